@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func (r *rig) blockAccount(account string) {
 	r.t.Helper()
-	same(r.t, "block "+account, must(r.relay.BlockAccount(r.t.Context(), account, operator)), true)
+	testkit.Equal(r.t, "block "+account, testkit.Must(r.relay.BlockAccount(r.t.Context(), account, operator)), true)
 }
 
 func TestBlockAccount(t *testing.T) {
@@ -23,7 +24,7 @@ func TestBlockAccount(t *testing.T) {
 		waiting, verified := r.poll(t.Context(), ann, relay.PullQuery{}), r.caller(ann)
 		r.blockAccount("acme")
 		_, err := waiting.wantResult("long poll", 0)
-		contains(t, "reason", refused(t, "long poll", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
+		testkit.Contains(t, "reason", refused(t, "long poll", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
 		_, err = r.relay.Push(t.Context(), verified, []wire.PushItem{mail(ann, bob)})
 		refused(t, "push that was verified earlier", err, relay.Unauthorized, "DENIED")
 		refused(t, "new key", r.tryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
@@ -35,8 +36,8 @@ func TestBlockAccount(t *testing.T) {
 		refused(t, "rotation to it", err, relay.BadRequest, "DENIED")
 
 		r.pushed(bob, mail(bob, ann), "accepted")
-		same(t, "unblocked", must(r.relay.UnblockAccount(t.Context(), "acme", operator)), true)
-		same(t, "waiting mail", len(r.pull(ann, relay.PullQuery{}).Items), 1)
+		testkit.Equal(t, "unblocked", testkit.Must(r.relay.UnblockAccount(t.Context(), "acme", operator)), true)
+		testkit.Equal(t, "waiting mail", len(r.pull(ann, relay.PullQuery{}).Items), 1)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,7 +26,7 @@ func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Deed) bool {
 	r.t.Helper()
 	changed, err := r.relay.Block(r.t.Context(), key, until, d)
-	ok(r.t, "block", err)
+	testkit.Succeeds(r.t, "block", err)
 	return changed
 }
 
@@ -37,31 +38,31 @@ func TestBlockAndUnblock(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	same(t, "block", r.block(beta.Pub(), t0.Add(time.Hour), operator), true)
+	testkit.Equal(t, "block", r.block(beta.Pub(), t0.Add(time.Hour), operator), true)
 	entry := r.lastLogEntry("block")
-	same(t, "host", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
+	testkit.Equal(t, "host", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
 	_, err := r.authenticate(beta)
-	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
+	testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
 	refused(t, "enrol", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(beta, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	e, _ := r.enrolment(beta)
-	same(t, "live", e.Live(), true)
+	testkit.Equal(t, "live", e.Live(), true)
 
 	d := r.denials(beta)
 	if len(d) != 1 || d[0].Source != relay.SourceOperator || d[0].Reason != operator.Reason || !d[0].AddedAt.Equal(t0) || !d[0].Until.Equal(t0.Add(time.Hour)) {
 		t.Fatalf("denials: got %+v; want the operator's, for an hour", d)
 	}
 	before := r.dump()
-	same(t, "identical block", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "identical block", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
+	testkit.Equal(t, "the store", r.dump(), before)
 
 	r.clock.Add(time.Hour) // the block expires
 	r.caller(beta)
-	same(t, "block, until it is unblocked", r.block(beta.Pub(), time.Time{}, because("one")), true)
-	same(t, "block for another reason", r.block(beta.Pub(), time.Time{}, because("two")), true)
-	same(t, "replaced", len(r.log("block")), 3)
+	testkit.Equal(t, "block, until it is unblocked", r.block(beta.Pub(), time.Time{}, because("one")), true)
+	testkit.Equal(t, "block for another reason", r.block(beta.Pub(), time.Time{}, because("two")), true)
+	testkit.Equal(t, "replaced", len(r.log("block")), 3)
 	d = r.denials(beta)
 	if len(d) != 2 || d[0].Reason != "two" {
 		t.Fatalf("denials: got %+v; want the newest and the expired one", d)
@@ -79,11 +80,11 @@ func TestBlockAndUnblock(t *testing.T) {
 		}
 	}
 	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt}, operator)
-	ok(t, "unblock", err)
-	same(t, "what it was", was.Reason+was.HostFP, "two"+beta.Pub().Fingerprint())
-	same(t, "log entry", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
+	testkit.Succeeds(t, "unblock", err)
+	testkit.Equal(t, "what it was", was.Reason+was.HostFP, "two"+beta.Pub().Fingerprint())
+	testkit.Equal(t, "log entry", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
 	r.caller(beta)
-	same(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
+	testkit.Equal(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 }
 
 // Blocking and unblocking a host leave the issuer's denials in place.
@@ -91,16 +92,16 @@ func TestBlocksAndOtherDenials(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	beta := r.enrol("beta")
-	ok(t, "a denial of the issuer", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "a denial of the issuer", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: beta.Pub().Fingerprint(), Reason: "stolen", Source: "issuer", AddedAt: t0})
 	}))
-	same(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
+	testkit.Equal(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
 	d := r.denials(beta)
-	same(t, "denials", len(d), 2)
+	testkit.Equal(t, "denials", len(d), 2)
 	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID}, operator)
-	ok(t, "unblock", err)
+	testkit.Succeeds(t, "unblock", err)
 	_, err = r.authenticate(beta)
-	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
+	testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
 }
 
 // A host can be blocked before it enrols.
@@ -108,11 +109,11 @@ func TestBlockOfAnUnknownHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	h := wiretest.NewHost("mallory")
-	same(t, "block", r.block(h.Pub(), time.Time{}, operator), true)
+	testkit.Equal(t, "block", r.block(h.Pub(), time.Time{}, operator), true)
 	refused(t, "enrol", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
 	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.denials(h)[0].ID}, operator)
-	ok(t, "unblock", err)
-	ok(t, "enrol", r.tryEnrol(h, ""))
+	testkit.Succeeds(t, "unblock", err)
+	testkit.Succeeds(t, "enrol", r.tryEnrol(h, ""))
 }
 
 func TestInvalidHostActionsAreRefused(t *testing.T) {
@@ -145,14 +146,14 @@ func TestInvalidHostActionsAreRefused(t *testing.T) {
 			t.Errorf("%s: got %v; want %v", tt.name, err, tt.want)
 		}
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 	was, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
-	same(t, "revoked", was, true)
-	ok(t, "revoke", err)
-	same(t, "host", r.lastLogEntry("revoke").Host.Name, "alpha")
+	testkit.Equal(t, "revoked", was, true)
+	testkit.Succeeds(t, "revoke", err)
+	testkit.Equal(t, "host", r.lastLogEntry("revoke").Host.Name, "alpha")
 	before = r.dump()
 	was, err = r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
-	ok(t, "revoke again", err)
-	same(t, "revoked again", was, false)
-	same(t, "the store", r.dump(), before)
+	testkit.Succeeds(t, "revoke again", err)
+	testkit.Equal(t, "revoked again", was, false)
+	testkit.Equal(t, "the store", r.dump(), before)
 }

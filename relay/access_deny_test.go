@@ -9,12 +9,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func list(id string, iat time.Duration, entries ...relay.DenyEntry) string {
-	return string(must(json.Marshal(relay.DenyList{ID: id, IAT: t0.Add(iat), Expires: t0.Add(iat + time.Hour), Deny: entries})))
+	return string(testkit.Must(json.Marshal(relay.DenyList{ID: id, IAT: t0.Add(iat), Expires: t0.Add(iat + time.Hour), Deny: entries})))
 }
 
 func byKey(h *wiretest.Host) relay.DenyEntry {
@@ -24,7 +25,7 @@ func byKey(h *wiretest.Host) relay.DenyEntry {
 func (r *rig) deny(source, token string) relay.DenyResult {
 	r.t.Helper()
 	res, err := r.relay.Deny(r.t.Context(), source, token)
-	ok(r.t, "deny", err)
+	testkit.Succeeds(r.t, "deny", err)
 	return res
 }
 
@@ -63,7 +64,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 			e := tt.entry(beta)
 			e.Reason = "stolen"
 			p, other := r.poll(t.Context(), beta, relay.PullQuery{}), r.poll(t.Context(), alpha, relay.PullQuery{})
-			same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, e)).Added, 1)
+			testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, e)).Added, 1)
 			r.caller(alpha)
 			other.wantWaiting("another host's poll")
 			if !tt.hit {
@@ -73,7 +74,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 				_, err := p.wantResult("poll", 0)
 				refused(t, "poll", err, relay.Unauthorized, "DENIED")
 				_, err = r.authenticate(beta)
-				same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
+				testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
 				refused(t, "enrol", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
 				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail is still queued
 			}
@@ -82,7 +83,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 				return
 			}
 			_, err := p.wantResult("poll", wait)
-			ok(t, "poll", err)
+			testkit.Succeeds(t, "poll", err)
 		})
 	}
 }
@@ -96,10 +97,10 @@ func TestDeniedCredentialIsReplaced(t *testing.T) {
 	refused(t, "the old one", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
 	next := quarter
 	next.Client = "c-2"
-	ok(t, "a new one", r.tryEnrol(beta, "", next.proof()))
+	testkit.Succeeds(t, "a new one", r.tryEnrol(beta, "", next.proof()))
 	r.caller(beta)
 	e, _ := r.enrolment(beta)
-	same(t, "client", e.ClientID, "c-2")
+	testkit.Equal(t, "client", e.ClientID, "c-2")
 }
 
 // A replayed or older list is refused. Fetching the same list again is not an error.
@@ -107,7 +108,7 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
 	h := wiretest.NewHost("mallory")
-	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(h))).Added, 1)
+	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(h))).Added, 1)
 	again := func(what, token, code string) {
 		t.Helper()
 		_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, token)
@@ -117,15 +118,15 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	again("the same again", list("l-1", 0, byKey(h)), "SEEN")
 	again("its jti with a newer iat", list("l-1", time.Minute, byKey(wiretest.NewHost("x"))), "SEEN")
 	again("an older one", list("l-0", -time.Second, byKey(wiretest.NewHost("x"))), "OLDER")
-	same(t, "the store", r.dump(), before)
-	same(t, "of the same second", r.deny(relay.SourceIssuer, list("l-2", 0, byKey(h))).Added, 0)
+	testkit.Equal(t, "the store", r.dump(), before)
+	testkit.Equal(t, "of the same second", r.deny(relay.SourceIssuer, list("l-2", 0, byKey(h))).Added, 0)
 	_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, "junk")
 	refused(t, "junk", err, relay.Unauthorized, "TOKEN_SIGNATURE")
 
 	// Fetched lists are ordered separately, so one may be older than a pushed list.
 	pulled := list("l-3", -time.Hour, byKey(wiretest.NewHost("y")))
-	same(t, "pulled", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Added: 1})
-	same(t, "pulled again", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Known: true})
+	testkit.Equal(t, "pulled", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Added: 1})
+	testkit.Equal(t, "pulled again", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Known: true})
 	_, err = r.relay.Deny(t.Context(), relay.SourceIssuerList, list("l-4", -2*time.Hour))
 	refused(t, "an older one pulled", err, relay.Conflict, "OLDER")
 	r.restart()
@@ -145,7 +146,7 @@ func TestDenialsEnd(t *testing.T) {
 		return e
 	}
 	entries := []relay.DenyEntry{entry(past, t0.Add(-time.Hour)), entry(soon, t0.Add(2*time.Hour)), entry(never, time.Time{})}
-	same(t, "added", r.deny(relay.SourceIssuerList, list("l-1", 0, entries...)).Added, 3)
+	testkit.Equal(t, "added", r.deny(relay.SourceIssuerList, list("l-1", 0, entries...)).Added, 3)
 	denied := func(after time.Duration, want ...bool) {
 		t.Helper()
 		r.clock.Set(t0.Add(after))
@@ -160,13 +161,13 @@ func TestDenialsEnd(t *testing.T) {
 	denied(16*time.Minute, false, true, true)
 	denied(2*time.Hour, false, false, true)
 	// Fetching the same entries under a new list ID adds nothing.
-	same(t, "added", r.deny(relay.SourceIssuerList, list("l-2", time.Hour, entries...)).Added, 0)
+	testkit.Equal(t, "added", r.deny(relay.SourceIssuerList, list("l-2", time.Hour, entries...)).Added, 0)
 
 	prune := func(want int64) {
 		t.Helper()
 		n, err := r.relay.PruneDenials(t.Context())
-		ok(t, "prune", err)
-		same(t, "pruned", n, want)
+		testkit.Succeeds(t, "prune", err)
+		testkit.Equal(t, "pruned", n, want)
 	}
 	r.clock.Set(t0.Add(day + 16*time.Minute))
 	prune(0)
@@ -174,9 +175,9 @@ func TestDenialsEnd(t *testing.T) {
 	prune(1)
 	r.clock.Add(day)
 	prune(1)
-	same(t, "left", len(r.allDenials()), 1)
+	testkit.Equal(t, "left", len(r.allDenials()), 1)
 	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.allDenials()[0].ID}, operator)
-	ok(t, "remove", err)
+	testkit.Succeeds(t, "remove", err)
 	denied(3*day, false, false, false)
 }
 
@@ -186,7 +187,7 @@ func TestDenialsFollowRotations(t *testing.T) {
 	r := newRig(t, hosted)
 	first := r.enrol("beta", quarter.proof())
 	last := r.rotated(r.rotated(first))
-	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(first))).Added, 2)
+	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(first))).Added, 2)
 	_, err := r.authenticate(last)
 	refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 	_, err = r.rotate(last, wiretest.NewHost("beta"))
@@ -218,18 +219,18 @@ func TestOperatorDenialsFollowRotations(t *testing.T) {
 			last := r.rotated(r.rotated(first))
 			p := r.poll(t.Context(), last, relay.PullQuery{})
 			changed, err := tt.deny(r, first)
-			ok(t, "deny", err)
-			same(t, "changed", changed, true)
+			testkit.Succeeds(t, "deny", err)
+			testkit.Equal(t, "changed", changed, true)
 			_, err = p.wantResult("poll", 0)
 			refused(t, "poll", err, relay.Unauthorized, "DENIED")
 			_, err = r.authenticate(last)
-			same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
-			same(t, "of the old key and of the last", len(r.allDenials()), 2)
+			testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
+			testkit.Equal(t, "of the old key and of the last", len(r.allDenials()), 2)
 			before := r.dump()
 			changed, err = tt.deny(r, first)
-			ok(t, "again", err)
-			same(t, "changed", changed, false)
-			same(t, "the store", r.dump(), before)
+			testkit.Succeeds(t, "again", err)
+			testkit.Equal(t, "changed", changed, false)
+			testkit.Equal(t, "the store", r.dump(), before)
 		})
 	}
 }
@@ -243,11 +244,11 @@ func TestLongDenyList(t *testing.T) {
 	for i := range 1201 {
 		entries = append(entries, relay.DenyEntry{ClientID: fmt.Sprintf("c-%d", i), Reason: "closed"})
 	}
-	ok(t, "a part", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "a part", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{ClientID: "c-7", Reason: "closed", Source: relay.SourceIssuer, AddedAt: t0})
 	}))
-	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, entries...)).Added, 1200)
-	same(t, "denials", len(r.allDenials()), 1201)
+	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, entries...)).Added, 1200)
+	testkit.Equal(t, "denials", len(r.allDenials()), 1201)
 	added := 0
 	for _, o := range r.log("deny") {
 		var entry struct {
@@ -255,12 +256,12 @@ func TestLongDenyList(t *testing.T) {
 			Added   int
 			Denials []any
 		}
-		ok(t, "the log's line", json.Unmarshal(o.Receipt, &entry))
-		same(t, "actor", entry.Actor, "issuer")
-		same(t, "named", len(entry.Denials), 50)
+		testkit.Succeeds(t, "the log's line", json.Unmarshal(o.Receipt, &entry))
+		testkit.Equal(t, "actor", entry.Actor, "issuer")
+		testkit.Equal(t, "named", len(entry.Denials), 50)
 		added += entry.Added
 	}
-	same(t, "added by the log", added, 1200)
+	testkit.Equal(t, "added by the log", added, 1200)
 }
 
 // Denying a credential that many hosts share ends all their long polls.
@@ -310,7 +311,7 @@ func (r *rig) rotatedBehind(h *wiretest.Host) *wiretest.Host {
 		last = wiretest.NewHost(h.Name)
 	}
 	_, err := r.rotate(h, last)
-	ok(r.t, "rotate", err)
+	testkit.Succeeds(r.t, "rotate", err)
 	return last
 }
 
@@ -324,17 +325,17 @@ func TestDryDenialWakesNoPoll(t *testing.T) {
 		dry := because("lost")
 		dry.Dry = true
 		_, changed, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, dry)
-		ok(t, "dry run", err)
-		same(t, "changed", changed, true)
+		testkit.Succeeds(t, "dry run", err)
+		testkit.Equal(t, "changed", changed, true)
 		p.wantWaiting("after a dry run")
 		d, _, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, because("lost"))
-		ok(t, "deny", err)
+		testkit.Succeeds(t, "deny", err)
 		_, err = p.wantResult("poll", 0)
 		refused(t, "poll", err, relay.Unauthorized, "DENIED")
 		_, err = r.relay.Unblock(t.Context(), relay.DenialRef{ID: d.ID}, operator)
-		ok(t, "remove", err)
+		testkit.Succeeds(t, "remove", err)
 		entry := r.lastLogEntry("unblock")
-		same(t, "host", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
+		testkit.Equal(t, "host", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
 		r.caller(beta)
 	})
 }
@@ -346,31 +347,31 @@ func TestOperatorDenies(t *testing.T) {
 	add := func(s relay.DenialSpec) (store.Denial, bool) {
 		t.Helper()
 		d, changed, err := r.relay.AddDenial(t.Context(), s, because("lost"))
-		ok(t, "add", err)
+		testkit.Succeeds(t, "add", err)
 		return d, changed
 	}
 	d, changed := add(relay.DenialSpec{ClientID: "c-1"})
-	same(t, "changed", changed, true)
-	same(t, "client", d.ClientID, "c-1")
+	testkit.Equal(t, "changed", changed, true)
+	testkit.Equal(t, "client", d.ClientID, "c-1")
 	_, err := r.authenticate(beta)
-	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
+	testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
 	again, changed := add(relay.DenialSpec{ClientID: "c-1"})
-	same(t, "changed", changed, false)
-	same(t, "id", again.ID, d.ID)
+	testkit.Equal(t, "changed", changed, false)
+	testkit.Equal(t, "id", again.ID, d.ID)
 	longer, changed := add(relay.DenialSpec{ClientID: "c-1", Until: t0.Add(time.Hour)})
-	same(t, "changed", changed, true)
-	same(t, "denials", len(r.allDenials()), 1)
+	testkit.Equal(t, "changed", changed, true)
+	testkit.Equal(t, "denials", len(r.allDenials()), 1)
 	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: longer.ID}, operator)
-	ok(t, "remove", err)
-	same(t, "removed", was.ClientID, "c-1")
+	testkit.Succeeds(t, "remove", err)
+	testkit.Equal(t, "removed", was.ClientID, "c-1")
 	r.caller(beta)
 
 	dry := because("lost")
 	dry.Dry = true
 	before := r.dump()
 	_, changed, err = r.relay.AddDenial(t.Context(), relay.DenialSpec{HostFP: beta.Pub().Fingerprint(), ClientID: "c-1"}, dry)
-	ok(t, "dry run", err)
-	same(t, "changed", changed, true)
+	testkit.Succeeds(t, "dry run", err)
+	testkit.Equal(t, "changed", changed, true)
 	for _, bad := range []relay.DenialSpec{
 		{}, {HostFP: "nobody"}, {ClientID: strings.Repeat("c", 201)}, {ClientID: "a\x1b[2J"}, {ClientID: "a\xff"},
 		{ClientID: "c-1", Until: t0},
@@ -379,7 +380,7 @@ func TestOperatorDenies(t *testing.T) {
 			t.Errorf("%+v: got no error; want a refusal", bad)
 		}
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 }
 
 func TestDenyOnARelayWithoutIssuer(t *testing.T) {
@@ -407,5 +408,5 @@ func TestDenyListIsObserved(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %d", e.Actor, e.Count))
 		}
 	}
-	same(t, "notified", strings.Join(got, ", "), "issuer 500, issuer 200, issuer-list 1")
+	testkit.Equal(t, "notified", strings.Join(got, ", "), "issuer 500, issuer 200, issuer-list 1")
 }

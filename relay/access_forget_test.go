@@ -6,12 +6,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func (r *rig) forget(h *wiretest.Host) (problem string) {
-	return must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Problem
+	return testkit.Must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Problem
 }
 
 func TestForgetKeepsNumbersAndDedup(t *testing.T) {
@@ -23,22 +24,22 @@ func TestForgetKeepsNumbersAndDedup(t *testing.T) {
 	r.pushed(ann, sent, "accepted")
 	ann = r.rotated(ann)
 	r.encKey(ann)
-	ok(t, "publish", r.publish(ann, t0, bob))
-	same(t, "with mail", r.forget(ann), relay.ProblemHasMail)
+	testkit.Succeeds(t, "publish", r.publish(ann, t0, bob))
+	testkit.Equal(t, "with mail", r.forget(ann), relay.ProblemHasMail)
 	r.ack(ann, 1)
-	same(t, "idle", r.forget(ann), "")
-	same(t, "again", r.forget(ann), relay.ProblemNotEnrolled)
-	same(t, "enrolments", r.totals().Enrolments, 1)
-	ok(t, "heartbeat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "idle", r.forget(ann), "")
+	testkit.Equal(t, "again", r.forget(ann), relay.ProblemNotEnrolled)
+	testkit.Equal(t, "enrolments", r.totals().Enrolments, 1)
+	testkit.Succeeds(t, "heartbeat", r.relay.Beat(t.Context()))
 	known, _ := r.lastSeen(ann)
-	same(t, "last seen", known, "never")
+	testkit.Equal(t, "last seen", known, "never")
 	r.pushed(bob, mail(bob, ann), "rejected:target not enrolled")
 
-	ok(t, "enrol again", r.tryEnrol(ann, ""))
+	testkit.Succeeds(t, "enrol again", r.tryEnrol(ann, ""))
 	received.Targets[0].Key = ann.Pub()
 	r.pushed(bob, received, "duplicate")
-	same(t, "next seq", r.pushed(bob, mail(bob, ann), "accepted").Targets[0].Seq, 2)
-	same(t, "mail it had sent", len(r.queue(bob)), 1)
+	testkit.Equal(t, "next seq", r.pushed(bob, mail(bob, ann), "accepted").Targets[0].Seq, 2)
+	testkit.Equal(t, "mail it had sent", len(r.queue(bob)), 1)
 }
 
 func TestForgetClearsNoRefusal(t *testing.T) {
@@ -47,8 +48,8 @@ func TestForgetClearsNoRefusal(t *testing.T) {
 	revoked, denied, member := r.enrol("revoked"), r.enrol("denied"), r.enrol("member", "acme")
 	r.revoke(revoked)
 	r.block(denied.Pub(), time.Time{}, operator)
-	same(t, "revoked", r.forget(revoked), relay.ProblemRevoked)
-	same(t, "others", r.forget(denied)+r.forget(member), "")
+	testkit.Equal(t, "revoked", r.forget(revoked), relay.ProblemRevoked)
+	testkit.Equal(t, "others", r.forget(denied)+r.forget(member), "")
 	r.blockAccount("acme")
 	refused(t, "revoked", r.tryEnrol(revoked, ""), relay.Forbidden, "REVOKED")
 	refused(t, "denied", r.tryEnrol(denied, ""), relay.Forbidden, "DENIED")
@@ -61,10 +62,10 @@ func TestForgetSkipsAHostThatCameBack(t *testing.T) {
 	idle, back := r.enrol("idle"), r.enrol("back")
 	r.clock.Add(100 * day)
 	r.caller(back)
-	list := must(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{idle.Pub(), back.Pub(), r.enrol("new").Pub()}, r.clock.Now().Add(-90*day), operator))
-	same(t, "idle", list[0].Done, true)
-	same(t, "seen, in memory only", list[1].Problem, relay.ProblemSeen)
-	same(t, "never seen, but new", list[2].Problem, relay.ProblemSeen)
+	list := testkit.Must(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{idle.Pub(), back.Pub(), r.enrol("new").Pub()}, r.clock.Now().Add(-90*day), operator))
+	testkit.Equal(t, "idle", list[0].Done, true)
+	testkit.Equal(t, "seen, in memory only", list[1].Problem, relay.ProblemSeen)
+	testkit.Equal(t, "never seen, but new", list[2].Problem, relay.ProblemSeen)
 }
 
 func TestForgetAcrossRestores(t *testing.T) {
@@ -72,23 +73,23 @@ func TestForgetAcrossRestores(t *testing.T) {
 	r := newRig(t)
 	gone, back, bob := r.enrol("gone"), r.enrol("back"), r.enrol("bob")
 	quota := store.Policy{Kind: "host-quota", Subject: gone.Pub().String(), Value: []byte("{}"), ChangedAt: t0}
-	ok(t, "set a policy", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.(store.PolicyTx).SetPolicy(quota) }))
+	testkit.Succeeds(t, "set a policy", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.(store.PolicyTx).SetPolicy(quota) }))
 	before := r.snapshot()
 	r.pushed(bob, mail(bob, gone), "accepted")
 	r.ack(gone, 1)
 	gone = r.rotated(gone)
-	same(t, "forget", r.forget(gone)+r.forget(back), "")
-	ok(t, "enrol again", r.tryEnrol(back, ""))
+	testkit.Equal(t, "forget", r.forget(gone)+r.forget(back), "")
+	testkit.Succeeds(t, "enrol again", r.tryEnrol(back, ""))
 
 	r.restore(before, withOldStore)
 	_, found := r.enrolment(gone)
-	same(t, "the forgotten host is enrolled", found, false)
+	testkit.Equal(t, "the forgotten host is enrolled", found, false)
 	_, found = r.enrolment(back)
-	same(t, "the returned host is enrolled", found, true)
-	ok(t, "enrol after the restore", r.tryEnrol(gone, ""))
+	testkit.Equal(t, "the returned host is enrolled", found, true)
+	testkit.Succeeds(t, "enrol after the restore", r.tryEnrol(gone, ""))
 	r.view(func(v store.Reader) error {
 		list, err := v.(store.PolicyReader).PoliciesOf(gone.Pub().String())
-		same(t, "policies", len(list), 0)
+		testkit.Equal(t, "policies", len(list), 0)
 		return err
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -23,13 +24,13 @@ func (r *rig) finishPurges() {
 		if !due {
 			return
 		}
-		must(r.relay.ContinuePurge(r.t.Context(), account))
+		testkit.Must(r.relay.ContinuePurge(r.t.Context(), account))
 	}
 }
 
 func (r *rig) purge(account string) relay.PurgeCounts {
 	r.t.Helper()
-	must(r.relay.StartPurge(r.t.Context(), account, operator))
+	testkit.Must(r.relay.StartPurge(r.t.Context(), account, operator))
 	r.finishPurges()
 	return r.purged(account)
 }
@@ -56,7 +57,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 	r.pushed(first, mail(first, d.outsider), "accepted")
 	r.pushed(idle, mail(idle, d.outsider), "accepted")
 	second := r.rotated(first) // the first key never had the account
-	ok(r.t, "join the account", r.tryEnrol(second, "", "acme"))
+	testkit.Succeeds(r.t, "join the account", r.tryEnrol(second, "", "acme"))
 	third := r.rotated(second)
 	r.pushed(idle, mail(idle, third), "accepted")
 	r.encKey(third)
@@ -64,14 +65,14 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 		r.setQuota(s, relay.Quota{Items: 100})
 	}
 	r.publishChain(wiretest.NewHost("secret-1"), first, second, third)
-	ok(r.t, "publish", r.publish(third, t0, d.outsider, idle))
+	testkit.Succeeds(r.t, "publish", r.publish(third, t0, d.outsider, idle))
 	queued, held, sent := mail(d.outsider, third), mail(d.outsider, third), mail(third, d.outsider)
 	r.pushed(d.outsider, queued, "accepted")
 	r.pushAndHold(d.outsider, third, held)
 	r.pushAndHold(third, d.outsider, sent)
 	r.push(third, item("envelope", "junk", to(d.outsider, []byte("junk"))))
-	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
-	same(r.t, "forget", r.forget(idle), "")
+	testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	testkit.Equal(r.t, "forget", r.forget(idle), "")
 	d.keys, d.unread = []*wiretest.Host{first, second, third, idle}, []string{queued.ID, held.ID}
 	return d
 }
@@ -79,7 +80,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 // wantGone checks that only the log, policies and revocations still refer to the account.
 func (r *rig) wantGone(d purgeFixture) {
 	r.t.Helper()
-	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
 	var dump string
 	for line := range strings.Lines(r.dump()) {
 		removedPolicy := strings.Contains(line, "-quota") && strings.Contains(line, "<nil>")
@@ -94,7 +95,7 @@ func (r *rig) wantGone(d purgeFixture) {
 	}
 	for _, h := range d.keys {
 		key := h.Pub()
-		same(r.t, "rows with a purged key", strings.Count(dump, fmt.Sprint(key[:])), 1)
+		testkit.Equal(r.t, "rows with a purged key", strings.Count(dump, fmt.Sprint(key[:])), 1)
 		refused(r.t, "enrol a purged key", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
 	}
 	r.wantNotice(d.outsider, d.unread...)
@@ -105,13 +106,13 @@ func TestPurge(t *testing.T) {
 	r := newRig(t, withAccounts)
 	d := r.accountToPurge()
 	before := r.dump()
-	must(r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann", Dry: true}))
-	same(t, "store after a dry run", r.dump(), before)
+	testkit.Must(r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann", Dry: true}))
+	testkit.Equal(t, "store after a dry run", r.dump(), before)
 	r.view(func(v store.Reader) error {
-		same(t, "plan", must(relay.PlanPurge(v, "acme")), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3})
+		testkit.Equal(t, "plan", testkit.Must(relay.PlanPurge(v, "acme")), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3})
 		return nil
 	})
-	same(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3, Notices: 2, DedupRows: 6})
+	testkit.Equal(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3, Notices: 2, DedupRows: 6})
 	r.wantGone(d)
 	refused(t, "new key", r.tryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
 }
@@ -126,7 +127,7 @@ func TestPurgeSurvivesARestore(t *testing.T) {
 			r.purge("acme")
 			after := r.snapshot()
 			r.restore(before, source)
-			same(t, "delivered before the purge resumes", len(r.pull(d.outsider, relay.PullQuery{}).Items), 0)
+			testkit.Equal(t, "delivered before the purge resumes", len(r.pull(d.outsider, relay.PullQuery{}).Items), 0)
 			r.finishPurges()
 			r.wantGone(d)
 			r.restore(after, source)
@@ -140,17 +141,17 @@ func TestRepeatedPurgeSparesNewHosts(t *testing.T) {
 	r := newRig(t, withAccounts)
 	old := r.enrol("old", "acme")
 	before := r.snapshot()
-	must(r.relay.StartPurge(t.Context(), "acme", operator))
+	testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
 	_, err := r.relay.UnblockAccount(t.Context(), "acme", operator)
 	refused(t, "unblock during the purge", err, relay.Conflict, "PURGING")
 	r.finishPurges()
-	must(r.relay.UnblockAccount(t.Context(), "acme", operator))
+	testkit.Must(r.relay.UnblockAccount(t.Context(), "acme", operator))
 	r.restore(before, withOldStore)
 	fresh := r.enrol("fresh", "acme")
 	r.finishPurges()
 	r.caller(fresh)
 	e, _ := r.enrolment(old)
-	same(t, "old host", e.AuthorizedBy+e.Name+e.Account, store.AuthorizedPurged)
+	testkit.Equal(t, "old host", e.AuthorizedBy+e.Name+e.Account, store.AuthorizedPurged)
 }
 
 func TestPurgeSparesAHostThatChangedAccount(t *testing.T) {
@@ -158,11 +159,11 @@ func TestPurgeSparesAHostThatChangedAccount(t *testing.T) {
 	r := newRig(t, withAccounts)
 	former := r.enrol("ann", "acme")
 	ann := r.rotated(former)
-	ok(t, "change the account", r.tryEnrol(ann, "", "other"))
-	same(t, "purged keys", r.purge("acme").Keys, 0)
+	testkit.Succeeds(t, "change the account", r.tryEnrol(ann, "", "other"))
+	testkit.Equal(t, "purged keys", r.purge("acme").Keys, 0)
 	r.caller(ann)
 	e, _ := r.enrolment(former)
-	same(t, "account of the former key", e.Account, "other")
+	testkit.Equal(t, "account of the former key", e.Account, "other")
 }
 
 func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
@@ -173,12 +174,12 @@ func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
 	r.pushed(eve, mail(eve, bob), "accepted")
 	r.pushed(ann, mail(ann, bob), "accepted")
 	r.full.Store(true) // the disk is full too
-	same(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 1, Sent: 1, Received: 2, Notices: 1, SendersFull: 1, DedupRows: 3})
+	testkit.Equal(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 1, Sent: 1, Received: 2, Notices: 1, SendersFull: 1, DedupRows: 3})
 }
 
 // insertMany stores n envelopes without the cost of sealing them.
 func (r *rig) insertMany(from, target *wiretest.Host, n int) {
-	ok(r.t, "fill", r.store.Update(r.t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(r.t, "fill", r.store.Update(r.t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < n && err == nil; i++ {
 			body := []byte(fmt.Sprint(i))
 			_, err = tx.Insert(store.Item{Target: target.Pub(), Sender: from.Pub(), Kind: store.KindEnvelope, ID: string(body),
@@ -197,17 +198,17 @@ func TestPurgeResumes(t *testing.T) {
 	r.insertMany(ann, bob, 600)
 	r.insertMany(eve, ann, 700)
 	r.full.Store(true)
-	must(r.relay.StartPurge(t.Context(), "acme", operator))
-	same(t, "finished in one call", must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+	testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
+	testkit.Equal(t, "finished in one call", testkit.Must(r.relay.ContinuePurge(t.Context(), "acme")), false)
 	r.full.Store(false)
 	r.restart()
 	var overlapping sync.WaitGroup
 	overlapping.Go(r.finishPurges)
 	r.finishPurges()
 	overlapping.Wait()
-	same(t, "purge", r.purged("acme"), relay.PurgeCounts{Keys: 1, Sent: 600, Received: 700, Notices: 700, DedupRows: 1300})
-	same(t, "mail of others", r.usage(bob).Items, 300)
-	same(t, "log entries", len(r.log("account-purged")), 1)
+	testkit.Equal(t, "purge", r.purged("acme"), relay.PurgeCounts{Keys: 1, Sent: 600, Received: 700, Notices: 700, DedupRows: 1300})
+	testkit.Equal(t, "mail of others", r.usage(bob).Items, 300)
+	testkit.Equal(t, "log entries", len(r.log("account-purged")), 1)
 }
 
 func TestRestoreDuringAPurge(t *testing.T) {
@@ -220,13 +221,13 @@ func TestRestoreDuringAPurge(t *testing.T) {
 			before := r.snapshot()
 			d := purgeFixture{keys: []*wiretest.Host{ann, r.rotated(ann), r.enrol("secret-2", "acme")}, outsider: bob}
 			r.full.Store(true)
-			must(r.relay.StartPurge(t.Context(), "acme", operator))
-			same(t, "finished", must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+			testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
+			testkit.Equal(t, "finished", testkit.Must(r.relay.ContinuePurge(t.Context(), "acme")), false)
 			r.full.Store(false)
 			during := r.snapshot()
 			for _, snapshot := range []string{before, during} {
 				r.restore(snapshot, source)
-				same(t, "deliverable after the restore", r.usage(bob).Items, 0)
+				testkit.Equal(t, "deliverable after the restore", r.usage(bob).Items, 0)
 				r.finishPurges()
 				r.wantGone(d)
 			}

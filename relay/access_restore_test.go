@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -28,7 +29,7 @@ var restoreSources = []string{withOldStore, withDamagedStore, withRecord, withNo
 // snapshot copies the store as a backup does.
 func (r *rig) snapshot() (path string) {
 	path = filepath.Join(r.t.TempDir(), sqlite.FileName)
-	ok(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
+	testkit.Succeeds(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
 	return path
 }
 
@@ -42,16 +43,16 @@ func (r *rig) restore(snapshot, source string, records ...sqlite.Access) string 
 	case withOldStore:
 		current = r.snapshot()
 	case withDamagedStore:
-		renewal.Salvage = must(sqlite.OpenSalvage(ctx, r.snapshot(), r.clock.Now(), func(sqlite.Signed) error { return nil }))
+		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.clock.Now(), func(sqlite.Signed) error { return nil }))
 		defer renewal.Salvage.Close()
 	case withRecord:
-		renewal.Access = append(records, must(r.store.Access(ctx)))
+		renewal.Access = append(records, testkit.Must(r.store.Access(ctx)))
 	}
 	r.close()
 	r.dir = r.t.TempDir()
 	path := filepath.Join(r.dir, sqlite.FileName)
-	ok(r.t, "copy", os.WriteFile(path, must(os.ReadFile(snapshot)), 0o600))
-	done := must(sqlite.Renew(ctx, path, current, renewal))
+	testkit.Succeeds(r.t, "copy", os.WriteFile(path, testkit.Must(os.ReadFile(snapshot)), 0o600))
+	done := testkit.Must(sqlite.Renew(ctx, path, current, renewal))
 	r.open()
 	return strings.Join(done.Warnings, "\n")
 }
@@ -61,7 +62,7 @@ func (r *rig) admitted(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
 	r.approve(h)
-	ok(r.t, "enrol "+name, r.join(h, "", ""))
+	testkit.Succeeds(r.t, "enrol "+name, r.join(h, "", ""))
 	return h
 }
 
@@ -77,10 +78,10 @@ func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
 			r.pushed(old, mail(old, bob), "accepted")
 			backup := r.snapshot()
 			next := r.rotated(old)
-			same(t, "forget", r.forget(early)+r.forget(next)+r.forget(back), "")
+			testkit.Equal(t, "forget", r.forget(early)+r.forget(next)+r.forget(back), "")
 			r.wantRefusedJoin(back, "", wire.ReasonPending)
 			r.approve(back)
-			ok(t, "enrol again", r.join(back, "", ""))
+			testkit.Succeeds(t, "enrol again", r.join(back, "", ""))
 
 			r.restore(backup, source)
 			r.wantRefusedJoin(early, "", wire.ReasonPending)
@@ -90,7 +91,7 @@ func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
 			refused(t, "the replayed rotation", err, relay.NotFound, "NOT_ENROLLED")
 			r.caller(back)
 			r.clock.Add(15 * day)
-			same(t, "notices to the forgotten sender", r.sweep().Skipped.NotEnrolled, 1)
+			testkit.Equal(t, "notices to the forgotten sender", r.sweep().Skipped.NotEnrolled, 1)
 		})
 	}
 }
@@ -116,13 +117,13 @@ func TestRevocationAlsoEndsTheKeysRotatedMeanwhile(t *testing.T) {
 	stolen := r.admitted("laptop")
 	backup := r.snapshot()
 	r.revoke(stolen)
-	record := must(r.store.Access(t.Context()))
+	record := testkit.Must(r.store.Access(t.Context()))
 	r.restore(backup, withNothing)
 	r.clock.Add(time.Minute)
 	next := r.rotated(r.rotated(stolen))
 
 	r.restore(backup, withOldStore, record)
-	if e := must(storeio.View(t.Context(), r.store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
+	if e := testkit.Must(storeio.View(t.Context(), r.store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
 		t.Error("the key that descends from the revoked one is live")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -51,20 +52,20 @@ func TestRevokeReachesEveryDescendant(t *testing.T) {
 				keys = append(keys, r.rotated(h))
 			case 1:
 				keys[last] = withName(h, fmt.Sprint("name", step))
-				ok(t, "rename", r.tryEnrol(keys[last], ""))
+				testkit.Succeeds(t, "rename", r.tryEnrol(keys[last], ""))
 			case 2: // it rotates twice while the relay has forgotten it
-				same(t, "forget", r.forget(keys[0]), "")
+				testkit.Equal(t, "forget", r.forget(keys[0]), "")
 				keys = append(keys, wiretest.NewHost(h.Name), r.enrol(h.Name))
 				r.publishChain(keys...)
 			}
 		}
 		if rnd.IntN(3) == 0 && len(keys) == 1 {
-			same(t, "forget", r.forget(keys[0]), "")
+			testkit.Equal(t, "forget", r.forget(keys[0]), "")
 		}
 		first := rnd.IntN(len(keys))
 		r.revoke(keys[first])
 		r.wantShutOut(keys[first:]...)
-		same(t, "a second revocation changed something", must(r.relay.RevokeHost(t.Context(), keys[first].Pub(), operator)), false)
+		testkit.Equal(t, "a second revocation changed something", testkit.Must(r.relay.RevokeHost(t.Context(), keys[first].Pub(), operator)), false)
 	}
 	r.caller(bystander)
 	if _, err := r.relay.RevokeHost(t.Context(), wiretest.NewHost("stranger").Pub(), operator); !errors.Is(err, store.ErrNotFound) {
@@ -77,14 +78,14 @@ func TestRevokeReachesForgottenAndForkedKeys(t *testing.T) {
 	r := newRig(t)
 	old := r.enrol("laptop")
 	forgotten := r.rotated(old)
-	same(t, "forget", r.forget(forgotten), "")
+	testkit.Equal(t, "forget", r.forget(forgotten), "")
 	r.revoke(old)
 	r.wantShutOut(old, forgotten)
 
 	// The thief publishes one successor of a key, and then enrols that key and rotates it again.
 	root, published := wiretest.NewHost("desk"), r.enrol("desk")
 	r.publishChain(root, published)
-	ok(t, "enrol", r.tryEnrol(root, ""))
+	testkit.Succeeds(t, "enrol", r.tryEnrol(root, ""))
 	recorded := r.rotated(root)
 	r.revoke(recorded)
 	r.wantShutOut(root, published, recorded)
@@ -96,9 +97,9 @@ func TestActionsFollowRotations(t *testing.T) {
 	old := r.enrol("laptop")
 	now := r.rotated(r.rotated(old))
 	entries := r.log("rotate")
-	same(t, "log entries", len(entries), 2)
-	contains(t, "first entry", string(entries[0].Receipt), old.Pub().Fingerprint())
-	contains(t, "last entry", string(entries[1].Receipt), now.Pub().Fingerprint())
+	testkit.Equal(t, "log entries", len(entries), 2)
+	testkit.Contains(t, "first entry", string(entries[0].Receipt), old.Pub().Fingerprint())
+	testkit.Contains(t, "last entry", string(entries[1].Receipt), now.Pub().Fingerprint())
 
 	subject := relay.QuotaSubject{Host: old.Pub()}
 	u, changed, err := r.relay.SetQuota(t.Context(), subject, relay.Quota{Items: 7}, operator)
@@ -108,9 +109,9 @@ func TestActionsFollowRotations(t *testing.T) {
 	if u, changed, err = r.relay.UnsetQuota(t.Context(), subject, operator); err != nil || !changed || u.Custom.Items != 0 {
 		t.Errorf("unset the quota: got %+v, %v, %v; want it removed", u, changed, err)
 	}
-	same(t, "forget", r.forget(old), "")
+	testkit.Equal(t, "forget", r.forget(old), "")
 	_, enrolled := r.enrolment(now)
-	same(t, "enrolled after forget", enrolled, false)
+	testkit.Equal(t, "enrolled after forget", enrolled, false)
 }
 
 func TestRevokeStolenHoldsSentMail(t *testing.T) {
@@ -121,7 +122,7 @@ func TestRevokeStolenHoldsSentMail(t *testing.T) {
 	innocent := mail(server, desk)
 	r.pushed(server, innocent, "accepted")
 	thief := r.rotated(old)
-	same(t, "v1 push", r.pushV1(thief, wireOf(mail(thief, desk))).Stored, 1)
+	testkit.Equal(t, "v1 push", r.pushV1(thief, wireOf(mail(thief, desk))).Stored, 1)
 	r.pushed(thief, receipt(thief, desk, innocent.ID, 1), "accepted")
 	for range relay.MaxItems / 50 { // more than one log entry can list
 		items := make([]wire.PushItem, 50)
@@ -136,20 +137,20 @@ func TestRevokeStolenHoldsSentMail(t *testing.T) {
 		return fmt.Sprint(was, held, err)
 	}
 
-	same(t, "dry run", revoke(relay.Deed{Actor: "ann", Dry: true}), fmt.Sprint(true, sent, nil))
-	same(t, "held after a dry run", r.totals().Held, 0)
+	testkit.Equal(t, "dry run", revoke(relay.Deed{Actor: "ann", Dry: true}), fmt.Sprint(true, sent, nil))
+	testkit.Equal(t, "held after a dry run", r.totals().Held, 0)
 	r.caller(thief)
 
-	same(t, "revoke", revoke(operator), fmt.Sprint(true, sent, nil))
-	same(t, "repeat", revoke(operator), fmt.Sprint(false, 0, nil))
+	testkit.Equal(t, "revoke", revoke(operator), fmt.Sprint(true, sent, nil))
+	testkit.Equal(t, "repeat", revoke(operator), fmt.Sprint(false, 0, nil))
 	r.wantShutOut(old, thief)
-	same(t, "hold entries", len(r.log("hold")), 2)
-	same(t, "revoke entries", len(r.log("revoke")), 1)
+	testkit.Equal(t, "hold entries", len(r.log("hold")), 2)
+	testkit.Equal(t, "revoke entries", len(r.log("revoke")), 1)
 	r.restart()
 	desk = r.rotated(desk)
-	same(t, "pull", seqs(r.pull(desk, relay.PullQuery{}).Items), "2:"+innocent.ID)
-	same(t, "v1 pull", len(must(r.relay.PullV1(t.Context(), r.caller(server), 0)).Items), 0)
-	same(t, "held", r.totals().Held, sent)
+	testkit.Equal(t, "pull", seqs(r.pull(desk, relay.PullQuery{}).Items), "2:"+innocent.ID)
+	testkit.Equal(t, "v1 pull", len(testkit.Must(r.relay.PullV1(t.Context(), r.caller(server), 0)).Items), 0)
+	testkit.Equal(t, "held", r.totals().Held, sent)
 }
 
 func TestRevokeStolenOnAFullDisk(t *testing.T) {
@@ -159,12 +160,12 @@ func TestRevokeStolenOnAFullDisk(t *testing.T) {
 	r.pushed(thief, mail(thief, desk), "accepted")
 	r.full.Store(true)
 	_, _, err := r.relay.RevokeStolen(t.Context(), thief.Pub(), operator)
-	contains(t, "error", refused(t, "revoke", err, relay.Unavailable, "STORE_FULL").Text, "the host is revoked, but")
+	testkit.Contains(t, "error", refused(t, "revoke", err, relay.Unavailable, "STORE_FULL").Text, "the host is revoked, but")
 	r.wantShutOut(thief)
 
 	r.full.Store(false)
 	was, held, err := r.relay.RevokeStolen(t.Context(), thief.Pub(), operator)
-	same(t, "with free space", fmt.Sprint(was, held, err), fmt.Sprint(false, 1, nil))
+	testkit.Equal(t, "with free space", fmt.Sprint(was, held, err), fmt.Sprint(false, 1, nil))
 }
 
 func TestRevokeStolenThroughAnotherReplica(t *testing.T) {
@@ -173,10 +174,10 @@ func TestRevokeStolenThroughAnotherReplica(t *testing.T) {
 	thief := a.rotated(old)
 	a.pushed(thief, mail(thief, desk), "accepted")
 	was, held, err := b.relay.RevokeStolen(t.Context(), old.Pub(), operator)
-	same(t, "revoke", fmt.Sprint(was, held, err), fmt.Sprint(true, 1, nil))
+	testkit.Equal(t, "revoke", fmt.Sprint(was, held, err), fmt.Sprint(true, 1, nil))
 	b.wantShutOut(old, thief)
 	refused(t, "enrol at the other replica", a.tryEnrol(thief, ""), relay.Forbidden, "REVOKED")
-	same(t, "pull", len(a.pull(desk, relay.PullQuery{}).Items), 0)
+	testkit.Equal(t, "pull", len(a.pull(desk, relay.PullQuery{}).Items), 0)
 }
 
 func TestFormerNamesAreNeverPushedOut(t *testing.T) {
@@ -188,22 +189,22 @@ func TestFormerNamesAreNeverPushedOut(t *testing.T) {
 		return keys
 	}
 	for i := range 100 {
-		ok(t, "rename", r.tryEnrol(withName(h, fmt.Sprint("name", i)), ""))
+		testkit.Succeeds(t, "rename", r.tryEnrol(withName(h, fmt.Sprint("name", i)), ""))
 	}
 	refused(t, "one rename too many", r.tryEnrol(withName(h, "last"), ""), relay.Forbidden, "DENIED")
-	ok(t, "enrol under the current name", r.tryEnrol(withName(h, "name99"), ""))
-	same(t, "found by its first name", slices.Equal(keysNamed("LAPTOP"), []wire.PublicKey{h.Pub()}), true)
+	testkit.Succeeds(t, "enrol under the current name", r.tryEnrol(withName(h, "name99"), ""))
+	testkit.Equal(t, "found by its first name", slices.Equal(keysNamed("LAPTOP"), []wire.PublicKey{h.Pub()}), true)
 
 	// A rotation to an enrolled key renames that key.
 	desk := r.enrol("desk")
 	_, err := r.rotate(r.enrol("printer"), desk)
-	ok(t, "rotate", err)
+	testkit.Succeeds(t, "rotate", err)
 	r.view(func(v store.Reader) error {
 		names, err := relay.FormerNames(v, desk.Pub())
-		same(t, "former names", strings.Join(names, " "), "desk")
+		testkit.Equal(t, "former names", strings.Join(names, " "), "desk")
 		return err
 	})
 
-	same(t, "forget", r.forget(h), "")
-	same(t, "keys after forget", len(keysNamed("laptop")), 0)
+	testkit.Equal(t, "forget", r.forget(h), "")
+	testkit.Equal(t, "keys after forget", len(keysNamed("laptop")), 0)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -73,6 +74,6 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 		})
 	}
 	all.Wait()
-	same(t, "queued", r.usage(target).Items, accepted)
-	same(t, "queued for the purged host", r.usage(doomed).Items, 0)
+	testkit.Equal(t, "queued", r.usage(target).Items, accepted)
+	testkit.Equal(t, "queued for the purged host", r.usage(doomed).Items, 0)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -40,7 +41,7 @@ var crashSenders = []string{"alpha0", "alpha1", "alpha2"}
 const crashTarget = "beta"
 
 func crashKey(dir, name string) wire.PrivateKey {
-	return must(wire.ParseKeyFile(must(os.ReadFile(filepath.Join(dir, name+".key")))))
+	return testkit.Must(wire.ParseKeyFile(testkit.Must(os.ReadFile(filepath.Join(dir, name+".key")))))
 }
 
 func openCrashed(dir string) (*sqlite.Store, error) {
@@ -209,7 +210,7 @@ func (c *crashLog) parseLine(line string) {
 	case "put":
 		c.sender[f[1]] = f[2]
 	case "held":
-		c.held[f[1]] = must(strconv.ParseInt(f[2], 10, 64))
+		c.held[f[1]] = testkit.Must(strconv.ParseInt(f[2], 10, 64))
 	case "released":
 		delete(c.held, f[1])
 	case "discarded":
@@ -238,10 +239,10 @@ func TestCrashDuringAdminActions(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(uint64(seed), 4))
 	dir := t.TempDir()
 	for _, name := range append([]string{"relay", crashTarget}, crashSenders...) {
-		ok(t, "write a key", os.WriteFile(filepath.Join(dir, name+".key"), wire.FormatKeyFile(must(wire.GenerateKey())), 0o600))
+		testkit.Succeeds(t, "write a key", os.WriteFile(filepath.Join(dir, name+".key"), wire.FormatKeyFile(testkit.Must(wire.GenerateKey())), 0o600))
 	}
-	st := must(openCrashed(dir))
-	ok(t, "enrol", st.Update(t.Context(), func(tx store.Tx) error {
+	st := testkit.Must(openCrashed(dir))
+	testkit.Succeeds(t, "enrol", st.Update(t.Context(), func(tx store.Tx) error {
 		for _, name := range append([]string{crashTarget}, crashSenders...) {
 			if err := tx.PutEnrolment(store.Enrolment{Key: crashKey(dir, name).Public(), Name: name, AuthorizedBy: "test", EnrolledAt: time.Now().UTC().Truncate(time.Millisecond)}); err != nil {
 				return err
@@ -249,7 +250,7 @@ func TestCrashDuringAdminActions(t *testing.T) {
 		}
 		return nil
 	}))
-	ok(t, "close", st.Close())
+	testkit.Succeeds(t, "close", st.Close())
 	output := &crashLog{map[string]string{}, map[string]int64{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for round := range rounds {
 		stopAt := 1 + rnd.IntN(500)
@@ -272,13 +273,13 @@ func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	var stderr strings.Builder
 	child.Stderr = &stderr
 	out, err := child.StdoutPipe()
-	ok(t, "pipe", err)
-	ok(t, "start", child.Start())
+	testkit.Succeeds(t, "pipe", err)
+	testkit.Succeeds(t, "start", child.Start())
 	lines := 0
 	for sc := bufio.NewScanner(out); sc.Scan(); { // read to EOF, because every line printed before the kill counts
 		output.parseLine(sc.Text())
 		if lines++; lines == n {
-			ok(t, "kill", child.Process.Kill()) // SIGKILL: no defers, no Close
+			testkit.Succeeds(t, "kill", child.Process.Kill()) // SIGKILL: no defers, no Close
 		}
 	}
 	_ = child.Wait() // "signal: killed"
@@ -291,14 +292,14 @@ func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 func (c *crashLog) verify(t *testing.T, dir string) {
 	t.Helper()
 	st, err := openCrashed(dir)
-	ok(t, "open after the kill", err)
+	testkit.Succeeds(t, "open after the kill", err)
 	defer func() {
-		ok(t, "consistency check", st.Check(context.Background()))
-		ok(t, "close", st.Close())
+		testkit.Succeeds(t, "consistency check", st.Check(context.Background()))
+		testkit.Succeeds(t, "close", st.Close())
 	}()
 	beta := crashKey(dir, crashTarget).Public()
 	indexes := map[string][]string{} // where each item was found, by ID
-	ok(t, "read the store", st.View(t.Context(), func(v store.Reader) error {
+	testkit.Succeeds(t, "read the store", st.View(t.Context(), func(v store.Reader) error {
 		if err := v.Page(beta, 0, 1<<30, func(it store.Item) bool { indexes[it.ID] = append(indexes[it.ID], "queued"); return true }); err != nil {
 			return err
 		}
@@ -308,7 +309,7 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 		for _, name := range crashSenders {
 			err := v.Page(crashKey(dir, name).Public(), 0, 1<<30, func(it store.Item) bool {
 				n, err := wire.ParseExpiryNotice(it.Wire, crashKey(dir, "relay").Public())
-				ok(t, "notice", err)
+				testkit.Succeeds(t, "notice", err)
 				indexes[n.ItemID] = append(indexes[n.ItemID], "discarded")
 				return true
 			})

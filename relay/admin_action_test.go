@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -44,7 +45,7 @@ func (r *rig) outcomes(do itemActionFunc, refs ...relay.ItemRef) []relay.Outcome
 		r.t.Fatalf("got %d outcomes, %v; want %d", len(list), err, len(refs))
 	}
 	for i, o := range list {
-		same(r.t, "the item it is about", o.ItemRef, refs[i])
+		testkit.Equal(r.t, "the item it is about", o.ItemRef, refs[i])
 	}
 	return list
 }
@@ -54,8 +55,8 @@ func (r *rig) wantSkipped(what string, do itemActionFunc, ref relay.ItemRef, pro
 	r.t.Helper()
 	before := r.dump()
 	o := r.outcomes(do, ref)[0]
-	same(r.t, what, o, relay.Outcome{ItemRef: ref, Problem: problem})
-	same(r.t, what+": the store", r.dump(), before)
+	testkit.Equal(r.t, what, o, relay.Outcome{ItemRef: ref, Problem: problem})
+	testkit.Equal(r.t, what+": the store", r.dump(), before)
 }
 
 // heldItems lists the held items as "1:id 2:id".
@@ -95,8 +96,8 @@ func (r *rig) lastLogEntry(op string) (entry struct {
 		r.t.Fatalf("log: got no line of %s", op)
 	}
 	last := ops[len(ops)-1]
-	ok(r.t, "decode", json.Unmarshal(last.Receipt, &entry))
-	same(r.t, op+": header of the log entry", fmt.Sprint(entry.V, entry.Type, entry.At, entry.Actor, entry.Reason),
+	testkit.Succeeds(r.t, "decode", json.Unmarshal(last.Receipt, &entry))
+	testkit.Equal(r.t, op+": header of the log entry", fmt.Sprint(entry.V, entry.Type, entry.At, entry.Actor, entry.Reason),
 		fmt.Sprint(1, "relay-"+op, wire.FormatTime(last.At), operator.Actor, operator.Reason))
 	return entry
 }
@@ -109,8 +110,8 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 		r.t.Fatalf("queue of %s: got %s; want a notice alone", h.Name, seqs(page.Items))
 	}
 	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
-	ok(r.t, "parse and verify the notice", err)
-	same(r.t, "its id", page.Items[0].ID, n.ID())
+	testkit.Succeeds(r.t, "parse and verify the notice", err)
+	testkit.Equal(r.t, "its id", page.Items[0].ID, n.ID())
 	return n
 }
 
@@ -118,7 +119,7 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 func (r *rig) dump() string {
 	r.t.Helper()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro")
-	ok(r.t, "open the file", err)
+	testkit.Succeeds(r.t, "open the file", err)
 	defer db.Close()
 	db.SetMaxOpenConns(1)
 	var tables []string
@@ -138,20 +139,20 @@ func (r *rig) dump() string {
 func queryRows(t testing.TB, db *sql.DB, query string) (list []string) {
 	t.Helper()
 	found, err := db.Query(query)
-	ok(t, query, err)
+	testkit.Succeeds(t, query, err)
 	defer found.Close()
 	columns, err := found.Columns()
-	ok(t, query, err)
+	testkit.Succeeds(t, query, err)
 	for found.Next() {
 		values := make([]any, len(columns))
 		into := make([]any, len(columns))
 		for i := range values {
 			into[i] = &values[i]
 		}
-		ok(t, query, found.Scan(into...))
+		testkit.Succeeds(t, query, found.Scan(into...))
 		list = append(list, fmt.Sprint(values))
 	}
-	ok(t, query, found.Err())
+	testkit.Succeeds(t, query, found.Err())
 	slices.Sort(list)
 	return list
 }
@@ -187,13 +188,13 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 			if !errors.Is(err, relay.ErrBadDeed) {
 				t.Fatalf("%s: got %v; want a bad request", tt.name, err)
 			}
-			contains(t, tt.name, err.Error(), tt.want)
+			testkit.Contains(t, tt.name, err.Error(), tt.want)
 		}
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 	list := r.outcomes(r.relay.Hold, append([]relay.ItemRef{good}, many[1:relay.MaxItems]...)...) // exactly the limit
-	same(t, "the one that is there", list[0].Done, true)
-	same(t, "one that is not", list[1].Problem, relay.ProblemGone)
+	testkit.Equal(t, "the one that is there", list[0].Done, true)
+	testkit.Equal(t, "one that is not", list[1].Problem, relay.ProblemGone)
 }
 
 // A dry run changes nothing, and reports the same result as the real run.
@@ -205,12 +206,12 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	r.push(alpha, one, two, held)
 	r.mustApply(r.relay.Hold, ref(beta, 3, held))
 	r.push(alpha, item("nonsense", "x")) // records a refusal to dismiss
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
 	denial := r.denials(alpha)[0].ID
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "x"}
 	output := func(list any, err error) string {
-		ok(t, "admin action", err)
+		testkit.Succeeds(t, "admin action", err)
 		return fmt.Sprintf("%+v", list)
 	}
 	for _, tt := range []struct {
@@ -235,13 +236,13 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		dry.Dry = true
 		before, lines := r.dump(), len(r.log(tt.op))
 		first := tt.do(dry)
-		same(t, tt.op+": a dry run again", tt.do(dry), first)
-		same(t, tt.op+": the store after a dry run", r.dump(), before)
-		same(t, tt.op+": result of the real run", tt.do(operator), first)
-		same(t, tt.op+": lines in the log", len(r.log(tt.op)), lines+1)
+		testkit.Equal(t, tt.op+": a dry run again", tt.do(dry), first)
+		testkit.Equal(t, tt.op+": the store after a dry run", r.dump(), before)
+		testkit.Equal(t, tt.op+": result of the real run", tt.do(operator), first)
+		testkit.Equal(t, tt.op+": lines in the log", len(r.log(tt.op)), lines+1)
 		r.lastLogEntry(tt.op)
 	}
-	same(t, "refusals", len(must(r.relay.Refusals(t.Context()))), 0)
+	testkit.Equal(t, "refusals", len(testkit.Must(r.relay.Refusals(t.Context()))), 0)
 }
 
 // An admin action that fails half-way changes nothing, and does not affect the pushes in
@@ -258,7 +259,7 @@ func TestAdminActionIsAtomic(t *testing.T) {
 	if !errors.Is(err, errObserver) {
 		t.Fatalf("hold: got %v; want the observer's error", err)
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 
 	fail.kind, fail.after = relay.Held, -1 // fail every hold
 	caller := r.caller(gamma)
@@ -286,9 +287,9 @@ func TestAdminActionIsAtomic(t *testing.T) {
 		}()
 	}
 	for range 2 * n {
-		ok(t, "admin action or push", <-results)
+		testkit.Succeeds(t, "admin action or push", <-results)
 	}
-	same(t, "held", r.heldItems(), "")
-	same(t, "queued", len(r.queue(beta)), 2+n)
-	same(t, "log", len(r.log("hold")), 0)
+	testkit.Equal(t, "held", r.heldItems(), "")
+	testkit.Equal(t, "queued", len(r.queue(beta)), 2+n)
+	testkit.Equal(t, "log", len(r.log("hold")), 0)
 }

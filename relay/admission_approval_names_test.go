@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -33,17 +34,17 @@ func checkApprovalCoversOneName(t *testing.T, asked, deciding *rig) {
 	refused(t, "rotate under the unseen name", err, relay.NotFound, "NOT_ENROLLED")
 	deciding.wantPendingName("desk")
 	deciding.approve(desk)
-	ok(t, "enrol under the second approved name", asked.join(withName(desk, "DESK"), "", ""))
+	testkit.Succeeds(t, "enrol under the second approved name", asked.join(withName(desk, "DESK"), "", ""))
 
 	// An enrolled host keeps its access and its name while a rename waits.
 	refused(t, "rename", asked.join(server, "", ""), relay.Forbidden, "DENIED")
-	same(t, "name", asked.caller(desk).Name, "DESK")
+	testkit.Equal(t, "name", asked.caller(desk).Name, "DESK")
 	deciding.wantPendingName("server")
 	deciding.approve(server)
-	ok(t, "enrol under the enrolled name", asked.join(desk, "", ""))
-	ok(t, "approved rename", asked.join(server, "", ""))
-	same(t, "pending", len(deciding.pendingHosts()), 0)
-	ok(t, "enrol after a rotation", asked.join(asked.rotated(server), "", ""))
+	testkit.Succeeds(t, "enrol under the enrolled name", asked.join(desk, "", ""))
+	testkit.Succeeds(t, "approved rename", asked.join(server, "", ""))
+	testkit.Equal(t, "pending", len(deciding.pendingHosts()), 0)
+	testkit.Succeeds(t, "enrol after a rotation", asked.join(asked.rotated(server), "", ""))
 }
 
 func TestApprovalCoversOneName(t *testing.T) {
@@ -68,9 +69,9 @@ func TestApprovalCoversTheNameInThePlan(t *testing.T) {
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
 	r.wantPendingName("desk")
 	_, err := r.relay.ApproveNamed(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
-	ok(t, "approve", err)
+	testkit.Succeeds(t, "approve", err)
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
-	ok(t, "enrol under the name that was seen", r.join(printer, "", ""))
+	testkit.Succeeds(t, "enrol under the name that was seen", r.join(printer, "", ""))
 }
 
 func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
@@ -79,9 +80,9 @@ func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
 	approved, invited, token := wiretest.NewHost("laptop"), wiretest.NewHost("runner"), r.invite(1)
 	r.approve(approved)
 	for h, token := range map[*wiretest.Host]string{approved: "", invited: token} {
-		ok(t, "enrol", r.join(h, "", token))
+		testkit.Succeeds(t, "enrol", r.join(h, "", token))
 		refused(t, "rename "+h.Name, r.join(withName(h, "desk"), "", token), relay.Forbidden, "DENIED")
-		ok(t, "enrol again", r.join(h, "", token))
+		testkit.Succeeds(t, "enrol again", r.join(h, "", token))
 	}
 }
 
@@ -90,16 +91,16 @@ func TestNameOfARevokedHostIsInUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	stolen := withName(r.enrol("laptop"), "printer")
-	ok(t, "rename", r.tryEnrol(stolen, ""))
+	testkit.Succeeds(t, "rename", r.tryEnrol(stolen, ""))
 	r.revoke(stolen)
 	r.requireApproval(true)
 	for _, name := range []string{"Laptop", "printer", "new"} {
 		r.wantRefusedJoin(wiretest.NewHost(name), "", wire.ReasonPending)
 	}
 	list := r.pendingHosts()
-	same(t, "pending", len(list), 3)
+	testkit.Equal(t, "pending", len(list), 3)
 	for _, j := range list {
-		same(t, j.Name+" is in use", j.NameInUse, j.Name != "new")
+		testkit.Equal(t, j.Name+" is in use", j.NameInUse, j.Name != "new")
 	}
 }
 
@@ -110,8 +111,8 @@ func TestApplicantsWithAName(t *testing.T) {
 	backup := r.snapshot()
 	want := func(step string, n int) {
 		t.Helper()
-		list := must(storeio.View(t.Context(), r.store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.relay.Applicants(v, "LAPTOP") }))
-		same(t, step, len(list), n)
+		list := testkit.Must(storeio.View(t.Context(), r.store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.relay.Applicants(v, "LAPTOP") }))
+		testkit.Equal(t, step, len(list), n)
 	}
 	var hosts []*wiretest.Host
 	for _, name := range []string{"laptop", "laptop", "Laptop", "desk"} {
@@ -121,10 +122,10 @@ func TestApplicantsWithAName(t *testing.T) {
 		hosts = append(hosts, h)
 	}
 	want("approved", 3)
-	ok(t, "enrol", r.join(hosts[0], "", ""))
+	testkit.Succeeds(t, "enrol", r.join(hosts[0], "", ""))
 	r.reject(hosts[1])
 	want("one enrolled and one rejected", 1)
-	must(r.relay.RotateEpoch(t.Context(), "ann", ""))
+	testkit.Must(r.relay.RotateEpoch(t.Context(), "ann", ""))
 	want("in a new epoch", 1)
 	r.restore(backup, withOldStore)
 	want("after a restore", 2)

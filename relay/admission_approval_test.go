@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -30,7 +31,7 @@ func (r *rig) join(h *wiretest.Host, addr, token string) error {
 	}
 	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 	if token != "" {
-		q.Proof = must(json.Marshal(wire.InviteProof{Token: token}))
+		q.Proof = testkit.Must(json.Marshal(wire.InviteProof{Token: token}))
 	}
 	return r.relay.Enrol(context.Background(), q)
 }
@@ -39,7 +40,7 @@ func (r *rig) join(h *wiretest.Host, addr, token string) error {
 func (r *rig) wantRefusedJoin(h *wiretest.Host, token, reason string) string {
 	r.t.Helper()
 	e := refused(r.t, "enrol "+h.Name, r.join(h, "192.0.2.1", token), relay.Forbidden, "DENIED")
-	same(r.t, "reason for "+h.Name, e.Reason, reason)
+	testkit.Equal(r.t, "reason for "+h.Name, e.Reason, reason)
 	if _, err := r.authenticate(h); err == nil {
 		r.t.Errorf("%s was refused, but its signed request is accepted", h.Name)
 	}
@@ -49,13 +50,13 @@ func (r *rig) wantRefusedJoin(h *wiretest.Host, token, reason string) string {
 func (r *rig) approve(h *wiretest.Host) {
 	r.t.Helper()
 	_, err := r.relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
-	ok(r.t, "approve "+h.Name, err)
+	testkit.Succeeds(r.t, "approve "+h.Name, err)
 }
 
 func (r *rig) reject(h *wiretest.Host) {
 	r.t.Helper()
 	_, err := r.relay.Reject(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
-	ok(r.t, "reject "+h.Name, err)
+	testkit.Succeeds(r.t, "reject "+h.Name, err)
 }
 
 func (r *rig) pendingHosts() (list []relay.JoinRequest) {
@@ -67,20 +68,20 @@ func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 func TestUnknownHostWaitsForApproval(t *testing.T) {
 	r := newRig(t, withApproval)
 	h := wiretest.NewHost("laptop")
-	contains(t, "refusal", r.wantRefusedJoin(h, "", wire.ReasonPending), "hosts approve "+h.Pub().Fingerprint())
+	testkit.Contains(t, "refusal", r.wantRefusedJoin(h, "", wire.ReasonPending), "hosts approve "+h.Pub().Fingerprint())
 	r.restart()
-	same(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
+	testkit.Equal(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
 
-	dry := must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
-	same(t, "dry run", dry[0].Changed, true)
-	same(t, "pending after a dry run", len(r.pendingHosts()), 1)
+	dry := testkit.Must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
+	testkit.Equal(t, "dry run", dry[0].Changed, true)
+	testkit.Equal(t, "pending after a dry run", len(r.pendingHosts()), 1)
 	r.wantRefusedJoin(h, "", wire.ReasonPending)
 
 	r.approve(h)
-	same(t, "pending after approval", len(r.pendingHosts()), 0)
-	ok(t, "enrol", r.join(h, "", ""))
-	same(t, "authorized by", r.caller(h).AuthorizedBy, "approval")
+	testkit.Equal(t, "pending after approval", len(r.pendingHosts()), 0)
+	testkit.Succeeds(t, "enrol", r.join(h, "", ""))
+	testkit.Equal(t, "authorized by", r.caller(h).AuthorizedBy, "approval")
 }
 
 func TestRejectionLastsUntilApproval(t *testing.T) {
@@ -89,13 +90,13 @@ func TestRejectionLastsUntilApproval(t *testing.T) {
 	r.wantRefusedJoin(h, "", wire.ReasonPending)
 	r.reject(h)
 	r.wantRefusedJoin(h, r.invite(1), wire.ReasonRejected)
-	same(t, "pending", len(r.pendingHosts()), 0)
-	same(t, "invite", r.onlyInvite().Uses, 0)
+	testkit.Equal(t, "pending", len(r.pendingHosts()), 0)
+	testkit.Equal(t, "invite", r.onlyInvite().Uses, 0)
 	r.requireApproval(false)
 	r.wantRefusedJoin(h, "", wire.ReasonRejected)
 	r.requireApproval(true)
 	r.approve(h)
-	ok(t, "enrol", r.join(h, "", ""))
+	testkit.Succeeds(t, "enrol", r.join(h, "", ""))
 
 	both := []wire.PublicKey{other.Pub(), h.Pub()}
 	_, err := r.relay.Reject(t.Context(), both, operator)
@@ -113,7 +114,7 @@ func TestApprovalFollowsRotation(t *testing.T) {
 	r.approve(h)
 	next := r.rotated(h) // before it has enrolled
 	refused(t, "the old key", r.join(h, "", ""), relay.Forbidden, "REVOKED")
-	ok(t, "the new key", r.join(next, "", ""))
+	testkit.Succeeds(t, "the new key", r.join(next, "", ""))
 
 	rejected := wiretest.NewHost("laptop")
 	r.reject(rejected)
@@ -125,13 +126,13 @@ func TestRotationAdmitsNoUnapprovedHost(t *testing.T) {
 	r := newRig(t, withApproval)
 	member, unknown, next := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("laptop")
 	r.approve(member)
-	ok(t, "enrol", r.join(member, "", ""))
+	testkit.Succeeds(t, "enrol", r.join(member, "", ""))
 	r.wantRefusedJoin(unknown, "", wire.ReasonPending)
-	same(t, "name in use", r.pendingHosts()[0].NameInUse, true)
+	testkit.Equal(t, "name in use", r.pendingHosts()[0].NameInUse, true)
 	_, err := r.rotate(unknown, next)
 	refused(t, "rotate a pending key", err, relay.NotFound, "NOT_ENROLLED")
 	record := wire.MakeRotation(unknown.Key, member.Key, member.Name, member.Enc.Public(), r.clock.Now())
-	ok(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
+	testkit.Succeeds(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
 	r.wantRefusedJoin(unknown, "", wire.ReasonPending)
 	r.wantRefusedJoin(next, "", wire.ReasonPending)
 }
@@ -143,17 +144,17 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 			backup := r.snapshot()
 			early, revoked := r.enrol("early"), r.enrol("revoked")
 			r.requireApproval(true)
-			ok(t, "enrol again", r.join(early, "", ""))
+			testkit.Succeeds(t, "enrol again", r.join(early, "", ""))
 			approved, invited, rejected := wiretest.NewHost("approved"), wiretest.NewHost("invited"), wiretest.NewHost("rejected")
 			r.approve(approved)
 			r.reject(rejected)
-			ok(t, "enrol", r.join(invited, "", r.invite(1)))
+			testkit.Succeeds(t, "enrol", r.join(invited, "", r.invite(1)))
 			rotated := r.rotated(invited)
 			r.revoke(revoked)
 
 			r.restore(backup, source)
 			for _, h := range []*wiretest.Host{early, approved, rotated} {
-				ok(t, "enrol "+h.Name, r.join(h, "", ""))
+				testkit.Succeeds(t, "enrol "+h.Name, r.join(h, "", ""))
 			}
 			for _, h := range []*wiretest.Host{revoked, invited} {
 				refused(t, "enrol "+h.Name, r.join(h, "", ""), relay.Forbidden, "REVOKED")
@@ -175,22 +176,22 @@ func TestPendingListIsBounded(t *testing.T) {
 		r.clock.Add(time.Minute)
 		r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	}
-	same(t, "transactions for retries", updates.Load(), 0)
+	testkit.Equal(t, "transactions for retries", updates.Load(), 0)
 
 	for i := range 520 {
 		refused(t, "flood", r.join(wiretest.NewHost(fmt.Sprint("flood", i)), "198.51.100.7", ""), relay.Forbidden, "DENIED")
 	}
-	same(t, "transactions for the flood", updates.Load(), 30)
+	testkit.Equal(t, "transactions for the flood", updates.Load(), 30)
 	list := r.pendingHosts()
-	same(t, "pending", len(list), 500)
-	same(t, "oldest", list[0].Key, mine.Pub())
+	testkit.Equal(t, "pending", len(list), 500)
+	testkit.Equal(t, "oldest", list[0].Key, mine.Pub())
 
 	r.clock.Add(23 * time.Hour)
 	r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	r.clock.Add(time.Hour)
-	same(t, "pending after a day", len(r.pendingHosts()), 1)
+	testkit.Equal(t, "pending after a day", len(r.pendingHosts()), 1)
 	r.restart()
-	same(t, "pending after a restart", len(r.pendingHosts()), 1)
+	testkit.Equal(t, "pending after a restart", len(r.pendingHosts()), 1)
 }
 
 func TestApprovalOnAFullDisk(t *testing.T) {
@@ -199,8 +200,8 @@ func TestApprovalOnAFullDisk(t *testing.T) {
 	r.full.Store(true)
 	r.restart()
 	r.wantRefusedJoin(h, "", wire.ReasonPending)
-	same(t, "pending", len(r.pendingHosts()), 1)
+	testkit.Equal(t, "pending", len(r.pendingHosts()), 1)
 	refused(t, "enrol", r.join(h, "", token), relay.Unavailable, "STORE_FULL")
-	same(t, "uses", r.onlyInvite().Uses, 0)
+	testkit.Equal(t, "uses", r.onlyInvite().Uses, 0)
 	r.reject(h)
 }

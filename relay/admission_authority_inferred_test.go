@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -18,7 +19,7 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 	logEntry := func(op string, entry func(now time.Time) any) step {
 		return func(r *rig) {
 			now := r.clock.Now()
-			ok(r.t, "log "+op, r.store.Update(r.t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, now, op, entry(now)) }))
+			testkit.Succeeds(r.t, "log "+op, r.store.Update(r.t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, now, op, entry(now)) }))
 		}
 	}
 	var (
@@ -29,10 +30,10 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 		approve  step = func(r *rig) { r.approve(wiretest.NewHost("expected")) }
 		reject   step = func(r *rig) { r.reject(wiretest.NewHost("unwanted")) }
 		admitted step = func(r *rig) { r.admitted("approved") }
-		invited  step = func(r *rig) { ok(r.t, "join", r.join(wiretest.NewHost("guest"), "", r.invite(1))) }
+		invited  step = func(r *rig) { testkit.Succeeds(r.t, "join", r.join(wiretest.NewHost("guest"), "", r.invite(1))) }
 		asks     step = func(r *rig) { r.wantRefusedJoin(wiretest.NewHost("waiting"), "", wire.ReasonPending) }
 		hosted   step = func(r *rig) {
-			ok(r.t, "save keys", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+			testkit.Succeeds(r.t, "save keys", r.store.Update(r.t.Context(), func(tx store.Tx) error {
 				return storeio.SetStateJSON(tx, "jwks", map[string]any{"issuer": "https://accounts.example", "fetched_at": r.clock.Now()})
 			}))
 		}
@@ -70,8 +71,8 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 			for range 2 {
 				r.restartWith("")
 				got := r.storedAuthority()
-				same(t, "authority", got.Name, c.want)
-				same(t, "unconfirmed", got.Inferred, c.want != "")
+				testkit.Equal(t, "authority", got.Name, c.want)
+				testkit.Equal(t, "unconfirmed", got.Inferred, c.want != "")
 			}
 			if c.want == "" {
 				r.enrol("visitor")
@@ -90,9 +91,9 @@ func TestSettingConfirmsAnInferredAuthority(t *testing.T) {
 		}
 		for _, name := range []string{relay.AuthorityApproval, ""} {
 			r.restartWith(name)
-			same(t, "unconfirmed", r.storedAuthority().Inferred, false)
+			testkit.Equal(t, "unconfirmed", r.storedAuthority().Inferred, false)
 			r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 		}
-		same(t, "logged changes", len(r.log("authority")), 0)
+		testkit.Equal(t, "logged changes", len(r.log("authority")), 0)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,7 +26,7 @@ func withAuthority(name string) func(*setup) {
 // syncAuthority syncs while another replica has the stored authority, or none does.
 func (r *rig) syncAuthority(inUse bool) {
 	r.t.Helper()
-	ok(r.t, "sync the authority", r.relay.SyncAuthority(r.t.Context(), func(store.Reader, string) (bool, error) { return inUse, nil }))
+	testkit.Succeeds(r.t, "sync the authority", r.relay.SyncAuthority(r.t.Context(), func(store.Reader, string) (bool, error) { return inUse, nil }))
 }
 
 func (r *rig) storedAuthority() (a relay.StoredAuthority) {
@@ -53,24 +54,24 @@ func (r *rig) unreviewed() string {
 func TestOnlyAnExplicitSettingOpensTheRelay(t *testing.T) {
 	r := newRig(t)
 	r.restartWith("")
-	same(t, "authority of a default relay", r.storedAuthority(), relay.StoredAuthority{})
+	testkit.Equal(t, "authority of a default relay", r.storedAuthority(), relay.StoredAuthority{})
 	r.restartWith(relay.AuthorityApproval)
 	first := r.storedAuthority()
 	for _, name := range []string{relay.AuthorityApproval, ""} {
 		r.clock.Add(time.Second)
 		r.restartWith(name)
 		r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
-		same(t, "stored authority", r.storedAuthority(), first)
+		testkit.Equal(t, "stored authority", r.storedAuthority(), first)
 	}
 	for _, name := range []string{relay.AuthorityHostKey, relay.AuthorityHostKey, ""} {
 		r.restartWith(name)
 		r.enrol("visitor")
 	}
 	r.view(func(v store.Reader) error {
-		same(t, "log entries", len(must(v.Log("authority", 0, 10))), 1)
-		alerts := must(v.Alerts(10))
-		same(t, "alerts", len(alerts), 1)
-		contains(t, "alert", alerts[0].Text, "from approval to host-key")
+		testkit.Equal(t, "log entries", len(testkit.Must(v.Log("authority", 0, 10))), 1)
+		alerts := testkit.Must(v.Alerts(10))
+		testkit.Equal(t, "alerts", len(alerts), 1)
+		testkit.Contains(t, "alert", alerts[0].Text, "from approval to host-key")
 		return nil
 	})
 }
@@ -82,13 +83,13 @@ func TestAuthorityIsInferredAndStoredOnAFullDisk(t *testing.T) {
 	r.restartWith("")
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 	r.restartWith(relay.AuthorityHostKey)
-	same(t, "after the change", r.storedAuthority().Name, relay.AuthorityHostKey)
+	testkit.Equal(t, "after the change", r.storedAuthority().Name, relay.AuthorityHostKey)
 
 	hosted := newRig(t)
-	ok(t, "save keys", hosted.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "save keys", hosted.store.Update(t.Context(), func(tx store.Tx) error {
 		return storeio.SetStateJSON(tx, "jwks", map[string]string{"issuer": "https://accounts.example"})
 	}))
-	same(t, "hosted", hosted.storedAuthority().String(), "jwks (issuer https://accounts.example)")
+	testkit.Equal(t, "hosted", hosted.storedAuthority().String(), "jwks (issuer https://accounts.example)")
 }
 
 func TestRestoreOfAnOpenStoreKeepsTheRelayPrivate(t *testing.T) {
@@ -109,12 +110,12 @@ func TestRunningRelayRestoresALostAuthority(t *testing.T) {
 	r := newRig(t)
 	r.restartWith(relay.AuthorityApproval)
 	r.restartWith("")
-	ok(t, "go back in time", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "go back in time", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", ChangedAt: t0})
 	}))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 	r.syncAuthority(false)
-	same(t, "stored authority", r.storedAuthority().Name, relay.AuthorityApproval)
+	testkit.Equal(t, "stored authority", r.storedAuthority().Name, relay.AuthorityApproval)
 }
 
 func TestReviewFollowsRotationUntilTheOperatorDecides(t *testing.T) {
@@ -125,12 +126,12 @@ func TestReviewFollowsRotationUntilTheOperatorDecides(t *testing.T) {
 	mine, stranger := r.rotated(r.enrol("mine")), r.enrol("stranger")
 	r.restartWith(relay.AuthorityApproval)
 	stranger = r.rotated(stranger)
-	contains(t, "unreviewed", r.unreviewed(), mine.Pub().String())
+	testkit.Contains(t, "unreviewed", r.unreviewed(), mine.Pub().String())
 	r.approve(mine)
 	r.restartWith("")
-	same(t, "unreviewed", r.unreviewed(), stranger.Pub().String())
+	testkit.Equal(t, "unreviewed", r.unreviewed(), stranger.Pub().String())
 	r.revoke(stranger)
-	same(t, "unreviewed", r.unreviewed(), "")
+	testkit.Equal(t, "unreviewed", r.unreviewed(), "")
 }
 
 func TestEnrolmentReadsTheAuthorityInItsTransaction(t *testing.T) {
@@ -143,7 +144,7 @@ func TestEnrolmentReadsTheAuthorityInItsTransaction(t *testing.T) {
 		}}).wrap
 	})
 	beforeUpdate.Store(new(func() {
-		ok(t, "require approval", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "require approval", r.store.Update(t.Context(), func(tx store.Tx) error {
 			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", Value: []byte(`{"name":"approval","serial":1}`), ChangedAt: t0})
 		}))
 	}))
@@ -162,7 +163,7 @@ func TestOpenReplicaDoesNotUndoAPrivateAuthority(t *testing.T) {
 	late.clock.Add(16 * time.Minute)
 	late.syncAuthority(true)
 	late.syncAuthority(false)
-	same(t, "after a lasting mistake", late.relay.AuthorityState().Stored.Name, relay.AuthorityApproval)
+	testkit.Equal(t, "after a lasting mistake", late.relay.AuthorityState().Stored.Name, relay.AuthorityApproval)
 
 	// A replica that opens the relay before it sees the private one is overruled.
 	racing := c.start(withAuthority(relay.AuthorityHostKey))
@@ -171,7 +172,7 @@ func TestOpenReplicaDoesNotUndoAPrivateAuthority(t *testing.T) {
 	visitor := racing.enrol("visitor")
 	private.syncAuthority(false)
 	racing.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
-	same(t, "unreviewed", private.unreviewed(), visitor.Pub().String())
+	testkit.Equal(t, "unreviewed", private.unreviewed(), visitor.Pub().String())
 }
 
 func TestReplicaWithoutAnIssuerServesNoHostOfAHostedRelay(t *testing.T) {

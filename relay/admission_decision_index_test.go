@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -56,7 +57,7 @@ func (r *rig) findDecisions(term string) (keys []wire.PublicKey, rows int) {
 }
 
 func (r *rig) backfill() {
-	for must(r.relay.BackfillApprovals(r.t.Context())) {
+	for testkit.Must(r.relay.BackfillApprovals(r.t.Context())) {
 	}
 }
 
@@ -66,7 +67,7 @@ func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
 	if r.shared != nil {
 		st = r.shared
 	}
-	ok(r.t, "add hosts", st.Update(r.t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(r.t, "add hosts", st.Update(r.t.Context(), func(tx store.Tx) (err error) {
 		for i := range n {
 			name := fmt.Sprint(prefix, i)
 			key := storetest.Key(name)
@@ -108,7 +109,7 @@ func TestDecisionSearchReadsOnlyItsResults(t *testing.T) {
 			a.addAsRelease("enrolled", n, relay.StateApproved, true)
 			a.addAsRelease("approved", n, relay.StateApproved, false)
 			b.wantDecisions("after approvals by 0.7.0", false)
-			must(a.relay.BackfillApprovals(t.Context()))
+			testkit.Must(a.relay.BackfillApprovals(t.Context()))
 			b.approve(wiretest.NewHost("meanwhile"))
 			b.wantDecisions("during the rebuild", false)
 			b.backfill()
@@ -121,8 +122,8 @@ func TestDecisionSearchReadsOnlyItsResults(t *testing.T) {
 		for i, step := range []func(){
 			func() { a.reject(h) },
 			func() { a.approve(h); a.approve(next); a.approve(early) },
-			func() { ok(t, "enrol", a.join(h, "", "")) },
-			func() { must(a.rotate(h, next)); a.rotated(early) },
+			func() { testkit.Succeeds(t, "enrol", a.join(h, "", "")) },
+			func() { testkit.Must(a.rotate(h, next)); a.rotated(early) },
 			func() { a.forget(next) },
 		} {
 			step()
@@ -157,7 +158,7 @@ func TestStartDoesNotReadEveryHost(t *testing.T) {
 		r.setup.Wrap = func(s store.Store) store.Store { return rowCountingStore{s, &rows[i]} }
 		r.restartWith(relay.AuthorityApproval)
 	}
-	same(t, "rows read with twice the hosts", rows[1], rows[0])
+	testkit.Equal(t, "rows read with twice the hosts", rows[1], rows[0])
 }
 
 func TestHostsChangeDuringTheBackfill(t *testing.T) {
@@ -167,12 +168,12 @@ func TestHostsChangeDuringTheBackfill(t *testing.T) {
 	r.addAsRelease("a", 2*relay.MaxItems, relay.StateApproved, true)
 	rotating, revoked, forgotten, approved := r.enrol("rotating"), r.enrol("revoked"), r.enrol("forgotten"), r.enrol("reviewed")
 	r.restartWith(relay.AuthorityApproval)
-	same(t, "unreviewed at the start", r.unreviewed(), "")
+	testkit.Equal(t, "unreviewed at the start", r.unreviewed(), "")
 	r.caller(rotating)
-	ok(t, "enrol again", r.join(rotating, "", ""))
+	testkit.Succeeds(t, "enrol again", r.join(rotating, "", ""))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 
-	for must(r.relay.BackfillApprovals(t.Context())) {
+	for testkit.Must(r.relay.BackfillApprovals(t.Context())) {
 		hook.beforeUpdate = func() { // between the scan and the write of the last batch
 			hook.beforeUpdate = nil
 			rotating = r.rotated(rotating)
@@ -181,7 +182,7 @@ func TestHostsChangeDuringTheBackfill(t *testing.T) {
 			r.approve(approved)
 		}
 	}
-	same(t, "unreviewed", r.unreviewed(), rotating.Pub().String())
+	testkit.Equal(t, "unreviewed", r.unreviewed(), rotating.Pub().String())
 	r.caller(approved)
 	r.wantRefusedJoin(forgotten, "", wire.ReasonPending)
 	if _, err := r.authenticate(revoked); err == nil {

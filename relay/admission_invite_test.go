@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -20,20 +21,20 @@ import (
 func (r *rig) invite(uses int) string {
 	r.t.Helper()
 	_, token, err := r.relay.CreateInvite(r.t.Context(), uses, day, operator)
-	ok(r.t, "create an invite", err)
+	testkit.Succeeds(r.t, "create an invite", err)
 	return token
 }
 
 func (r *rig) revokeInvite(token string) {
 	r.t.Helper()
-	_, _, err := r.relay.RevokeInvite(r.t.Context(), must(wire.ParseInvite(token)).ID(), operator)
-	ok(r.t, "revoke an invite", err)
+	_, _, err := r.relay.RevokeInvite(r.t.Context(), testkit.Must(wire.ParseInvite(token)).ID(), operator)
+	testkit.Succeeds(r.t, "revoke an invite", err)
 }
 
 func (r *rig) onlyInvite() relay.Invite {
 	r.t.Helper()
 	var list []relay.Invite
-	ok(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Invites(v); return err }))
+	testkit.Succeeds(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Invites(v); return err }))
 	if len(list) != 1 {
 		r.t.Fatalf("got %d invites; want 1", len(list))
 	}
@@ -44,10 +45,10 @@ func TestInviteUsesAreCountedOnce(t *testing.T) {
 	r := newRig(t, withApproval)
 	token, first := r.invite(3), wiretest.NewHost("first")
 	for range 2 { // as after a lost response
-		ok(t, "enrol", r.join(first, "", token))
+		testkit.Succeeds(t, "enrol", r.join(first, "", token))
 	}
-	same(t, "uses", r.onlyInvite().Uses, 1)
-	same(t, "authorized by", r.caller(first).AuthorizedBy, "invite "+r.onlyInvite().ID)
+	testkit.Equal(t, "uses", r.onlyInvite().Uses, 1)
+	testkit.Equal(t, "authorized by", r.caller(first).AuthorizedBy, "invite "+r.onlyInvite().ID)
 
 	var enrolled atomic.Int64
 	var wg sync.WaitGroup
@@ -59,12 +60,12 @@ func TestInviteUsesAreCountedOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	same(t, "enrolled", enrolled.Load(), 2)
-	same(t, "pending", len(r.pendingHosts()), 18)
-	same(t, "state", r.onlyInvite().State, store.InviteSpent)
+	testkit.Equal(t, "enrolled", enrolled.Load(), 2)
+	testkit.Equal(t, "pending", len(r.pendingHosts()), 18)
+	testkit.Equal(t, "state", r.onlyInvite().State, store.InviteSpent)
 
 	secret := strings.TrimPrefix(token, wire.InvitePrefix)
-	same(t, "token in the store", strings.Contains(string(must(os.ReadFile(r.snapshot()))), secret), false)
+	testkit.Equal(t, "token in the store", strings.Contains(string(testkit.Must(os.ReadFile(r.snapshot()))), secret), false)
 }
 
 func TestOpenInvitesOfAHost(t *testing.T) {
@@ -78,7 +79,7 @@ func TestOpenInvitesOfAHost(t *testing.T) {
 		{"rotated twice", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { return r.rotated(r.rotated(h)) }, 1},
 		{"host revoked", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.revoke(h); return h }, 1},
 		{"host forgotten", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host {
-			same(r.t, "forgotten", must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
+			testkit.Equal(r.t, "forgotten", testkit.Must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
 			return h
 		}, 1},
 		{"spent", 1, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 0},
@@ -87,15 +88,15 @@ func TestOpenInvitesOfAHost(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withApproval)
-			ok(t, "enrol another host", r.join(wiretest.NewHost("desk"), "", r.invite(5)))
+			testkit.Succeeds(t, "enrol another host", r.join(wiretest.NewHost("desk"), "", r.invite(5)))
 			token, h := r.invite(tt.uses), wiretest.NewHost("laptop")
-			ok(t, "enrol", r.join(h, "", token))
+			testkit.Succeeds(t, "enrol", r.join(h, "", token))
 			key := tt.change(r, h, token).Pub()
 			var list []relay.Invite
-			ok(t, "list", r.store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.relay.OpenInvitesOf(v, key); return err }))
-			same(t, "invites", len(list), tt.want)
+			testkit.Succeeds(t, "list", r.store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.relay.OpenInvitesOf(v, key); return err }))
+			testkit.Equal(t, "invites", len(list), tt.want)
 			for _, i := range list {
-				same(t, "ID", i.ID, must(wire.ParseInvite(token)).ID())
+				testkit.Equal(t, "ID", i.ID, testkit.Must(wire.ParseInvite(token)).ID())
 			}
 		})
 	}
@@ -108,11 +109,11 @@ func TestUnusableInvites(t *testing.T) {
 	revoked := r.invite(1)
 	r.revokeInvite(revoked)
 	for state, token := range map[string]string{"expired": expired, "revoked": revoked, "unknown": wire.NewInvite().Token(), "malformed": "mbxi_'"} {
-		prefix(t, "refusal", r.wantRefusedJoin(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
+		testkit.HasPrefix(t, "refusal", r.wantRefusedJoin(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
 	}
 	r.clock.Add(32 * day)
 	r.invite(1)
-	same(t, "the invite that is left", r.onlyInvite().State, store.InviteOpen)
+	testkit.Equal(t, "the invite that is left", r.onlyInvite().State, store.InviteOpen)
 }
 
 func TestInviteLimits(t *testing.T) {
@@ -125,8 +126,8 @@ func TestInviteLimits(t *testing.T) {
 			t.Errorf("%+v: got %v; want a bad request", c, err)
 		}
 	}
-	open := must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
-	ok(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	open := testkit.Must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
+	testkit.Succeeds(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < 1000 && err == nil; i++ {
 			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
 		}
@@ -142,7 +143,7 @@ func TestRestoreRevivesNoInvite(t *testing.T) {
 			r := newRig(t, withApproval)
 			spent, revoked, unused := r.invite(1), r.invite(1), r.invite(1)
 			backup := r.snapshot()
-			ok(t, "enrol", r.join(wiretest.NewHost("first"), "", spent))
+			testkit.Succeeds(t, "enrol", r.join(wiretest.NewHost("first"), "", spent))
 			r.revokeInvite(revoked)
 
 			warnings := r.restore(backup, source)
@@ -150,12 +151,12 @@ func TestRestoreRevivesNoInvite(t *testing.T) {
 			r.wantRefusedJoin(h, spent, wire.ReasonBadInvite)
 			r.wantRefusedJoin(h, revoked, wire.ReasonBadInvite)
 			if source == "store" {
-				same(t, "warnings", warnings, "")
-				ok(t, "an unused invite", r.join(h, "", unused))
+				testkit.Equal(t, "warnings", warnings, "")
+				testkit.Succeeds(t, "an unused invite", r.join(h, "", unused))
 				return
 			}
-			contains(t, "warnings", warnings, "open invite")
-			prefix(t, "refusal", r.wantRefusedJoin(h, unused, wire.ReasonBadInvite), "the invite is closed")
+			testkit.Contains(t, "warnings", warnings, "open invite")
+			testkit.HasPrefix(t, "refusal", r.wantRefusedJoin(h, unused, wire.ReasonBadInvite), "the invite is closed")
 		})
 	}
 }
@@ -168,7 +169,7 @@ func FuzzEnrolProof(f *testing.F) {
 	r.invite(1)
 	h := wiretest.NewHost("laptop")
 	f.Fuzz(func(t *testing.T, proof []byte) {
-		challenge := must(r.relay.Challenge(h.Name, h.Pub().String()))
+		challenge := testkit.Must(r.relay.Challenge(h.Name, h.Pub().String()))
 		err := r.relay.Enrol(t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof,
 			Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
 		refused(t, "enrol", err, relay.Forbidden, "DENIED")

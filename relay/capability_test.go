@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,7 +30,7 @@ func TestStoreWithoutOptionalInterfaces(t *testing.T) {
 		s.Wrap = func(st store.Store) store.Store { return basicStore{st} }
 		s.Limits.RotationsPerDay = 0
 	})
-	same(t, "features", must(r.relay.Info(t.Context(), nil)).Features, relay.Features{})
+	testkit.Equal(t, "features", testkit.Must(r.relay.Info(t.Context(), nil)).Features, relay.Features{})
 	a := r.enrol("alpha")
 	b := r.rotated(a)
 	_, _, err := r.relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
@@ -57,11 +58,11 @@ func TestStoreWithAnySubsetOfCapabilities(t *testing.T) {
 		t.Run(fmt.Sprintf("%04b", set), func(t *testing.T) {
 			r := newRig(t, withAccounts, func(s *setup) { s.Wrap = (&subsetStore{views: set, updates: set}).wrap })
 			protocol := set&hasProtocol != 0
-			same(t, "features", must(r.relay.Info(t.Context(), nil)).Features, relay.Features{Rotations: protocol, Redeliver: protocol})
+			testkit.Equal(t, "features", testkit.Must(r.relay.Info(t.Context(), nil)).Features, relay.Features{Rotations: protocol, Redeliver: protocol})
 			host := r.rotated(r.enrol("alpha", "acme"))
 			r.pushed(host, mail(host, host), "accepted")
-			same(t, "acked", r.ack(host, 1).Deleted, 1)
-			ok(t, "record stats", r.relay.RecordStats(t.Context()))
+			testkit.Equal(t, "acked", r.ack(host, 1).Deleted, 1)
+			testkit.Succeeds(t, "record stats", r.relay.RecordStats(t.Context()))
 			_, err := r.relay.Stats(t.Context(), t0, 0)
 			wantErrorIf(t, "stats", err, set&hasRecords == 0, errors.ErrUnsupported)
 
@@ -69,7 +70,7 @@ func TestStoreWithAnySubsetOfCapabilities(t *testing.T) {
 			_, err = r.relay.BlockAccount(t.Context(), "acme", operator)
 			wantErrorIf(t, "block", err, !canBlock, errors.ErrUnsupported)
 			_, err = r.authenticate(host)
-			same(t, "refused after the block", err != nil, canBlock)
+			testkit.Equal(t, "refused after the block", err != nil, canBlock)
 		})
 	}
 }
@@ -80,7 +81,7 @@ func TestTransactionThatLosesACapabilityFails(t *testing.T) {
 	r := newRig(t, withAccounts, func(s *setup) { s.Wrap = st.wrap })
 	host, blocked := r.enrol("alpha", "acme"), r.enrol("beta", "evil")
 	caller, blockedCaller := r.caller(host), r.caller(blocked)
-	must(r.relay.BlockAccount(t.Context(), "evil", operator))
+	testkit.Must(r.relay.BlockAccount(t.Context(), "evil", operator))
 	for set := range capabilitySet(hasAll + 1) {
 		st.views, st.updates = set, set
 		check := func(what string, err error, needs capabilitySet) {
@@ -125,7 +126,7 @@ func TestWrapperCannotHideStoredPolicies(t *testing.T) {
 	host := r.enrol("alpha", "acme")
 	r.caller(host)
 	direct := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
-	must(direct.BlockAccount(t.Context(), "acme", operator))
+	testkit.Must(direct.BlockAccount(t.Context(), "acme", operator))
 
 	_, err := r.authenticate(host)
 	wantErrorIf(t, "request", err, true, capability.ErrHidden)
@@ -141,7 +142,7 @@ func TestWrapperCannotHideStoredPolicies(t *testing.T) {
 	_, err = relay.New(t.Context(), o)
 	wantErrorIf(t, "start", err, true, capability.ErrHidden)
 
-	must(direct.UnblockAccount(t.Context(), "acme", operator))
+	testkit.Must(direct.UnblockAccount(t.Context(), "acme", operator))
 	r.caller(host)
 }
 
@@ -182,8 +183,8 @@ func TestWrappedReaderOfASharedStoreCannotHideMaintenance(t *testing.T) {
 			return err
 		})
 	}
-	ok(t, "read without policies", read())
+	testkit.Succeeds(t, "read without policies", read())
 	_, _, err := r.relay.SetMaintenance(t.Context(), true, operator)
-	ok(t, "turn maintenance on", err)
+	testkit.Succeeds(t, "turn maintenance on", err)
 	wantErrorIf(t, "read in maintenance", read(), true, capability.ErrHidden)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -19,10 +20,10 @@ import (
 func (r *rig) serve(span time.Duration) {
 	r.t.Helper()
 	for end := r.clock.Now().Add(span); ; r.clock.Add(relay.SweepEvery) {
-		ok(r.t, "beat", r.relay.Beat(r.t.Context()))
-		must(r.relay.PruneDenials(r.t.Context()))
+		testkit.Succeeds(r.t, "beat", r.relay.Beat(r.t.Context()))
+		testkit.Must(r.relay.PruneDenials(r.t.Context()))
 		if _, err := r.relay.Sweep(r.t.Context()); !errors.As(err, new(*relay.HeldSweepError)) {
-			ok(r.t, "sweep", err)
+			testkit.Succeeds(r.t, "sweep", err)
 		}
 		if !r.clock.Now().Before(end) {
 			return
@@ -37,9 +38,9 @@ func (r *rig) restoreInPlace(keepReplaced bool) {
 	path, replaced := filepath.Join(r.dir, "relay.db"), ""
 	if keepReplaced {
 		replaced = filepath.Join(r.t.TempDir(), "relay.db")
-		ok(r.t, "copy the store", os.WriteFile(replaced, must(os.ReadFile(path)), 0o600))
+		testkit.Succeeds(r.t, "copy the store", os.WriteFile(replaced, testkit.Must(os.ReadFile(path)), 0o600))
 	}
-	must(sqlite.Renew(r.t.Context(), path, replaced, sqlite.Renewal{Epoch: "5c1e0f0a-3b52-4f6e-8d1c-7a9b2e4d6f80", At: r.clock.Now()}))
+	testkit.Must(sqlite.Renew(r.t.Context(), path, replaced, sqlite.Renewal{Epoch: "5c1e0f0a-3b52-4f6e-8d1c-7a9b2e4d6f80", At: r.clock.Now()}))
 	r.open()
 }
 
@@ -53,14 +54,14 @@ var afterJump = []struct {
 	{"restore", func(r *rig) { r.restoreInPlace(true) }},
 	{"restore of a lost store", func(r *rig) { r.restoreInPlace(false) }},
 	{"rekey", func(r *rig) {
-		key := must(wire.GenerateKey())
-		must(r.store.Rekey(r.t.Context(), r.key.Public(), key, r.clock.Now(), "ann", "a test"))
+		key := testkit.Must(wire.GenerateKey())
+		testkit.Must(r.store.Rekey(r.t.Context(), r.key.Public(), key, r.clock.Now(), "ann", "a test"))
 		r.key, r.setup.Key = key, key
 		r.restart()
 	}},
 	{"epoch rotation", func(r *rig) {
 		stopped := relay.Detached(relay.Options{Store: r.store, Limits: r.setup.Limits, Now: r.clock.Now})
-		must(stopped.RotateEpoch(r.t.Context(), "ann", "a test"))
+		testkit.Must(stopped.RotateEpoch(r.t.Context(), "ann", "a test"))
 		r.restart()
 	}},
 }
@@ -88,16 +89,16 @@ func TestClockJumpsPostponeDeletion(t *testing.T) {
 			r.ack(gamma, 1)
 			r.queueMail(alpha, beta, expiring, lasting)
 			if hold && expiring > 0 {
-				ok(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
+				testkit.Succeeds(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
 					return tx.Hold(beta.Pub(), 1, r.clock.Now(), "ann", "a test")
 				}))
 			}
-			must(r.relay.Block(t.Context(), gamma.Pub(), t0.Add(5*time.Hour), operator))
+			testkit.Must(r.relay.Block(t.Context(), gamma.Pub(), t0.Add(5*time.Hour), operator))
 			wantKept := func(when string) {
 				t.Helper()
-				same(t, when+": items", r.totals().Items, int64(expiring+lasting))
-				same(t, when+": dedup row", r.dedup(alpha, delivered), true)
-				ok(t, when+": block", r.store.View(t.Context(), func(v store.Reader) error {
+				testkit.Equal(t, when+": items", r.totals().Items, int64(expiring+lasting))
+				testkit.Equal(t, when+": dedup row", r.dedup(alpha, delivered), true)
+				testkit.Succeeds(t, when+": block", r.store.View(t.Context(), func(v store.Reader) error {
 					_, err := v.Denied(gamma.Pub().Fingerprint(), "", t0)
 					return err
 				}))
@@ -118,14 +119,14 @@ func TestClockJumpsPostponeDeletion(t *testing.T) {
 				r.restart()
 			}
 			r.serve(80 * time.Minute)
-			same(t, "suspected in the end", r.status().Clock != nil, false)
+			testkit.Equal(t, "suspected in the end", r.status().Clock != nil, false)
 			if corrected {
 				wantKept("with a corrected clock")
 			} else {
-				same(t, "mail left", len(r.queue(beta)), lasting)
+				testkit.Equal(t, "mail left", len(r.queue(beta)), lasting)
 			}
 			r.restart()
-			same(t, "suspected at the next start", r.status().Clock != nil, false)
+			testkit.Equal(t, "suspected at the next start", r.status().Clock != nil, false)
 		})
 	}
 }
@@ -140,10 +141,10 @@ func TestCorrectClockExpiresMailOnTime(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			r.queueMail(alpha, beta, 1, 0)
 			r.clock.Add(10 * day)
-			ok(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 			r.clock.Add(4 * day)
 			start.do(r)
-			same(t, "expired", r.sweep().Expired.Envelopes, 1)
+			testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 1)
 		})
 	}
 }
@@ -155,29 +156,29 @@ func TestHeartbeatSavesAnUnsavedClockJump(t *testing.T) {
 	r.queueMail(r.enrol("alpha"), r.enrol("beta"), 1, 0)
 	r.clock.Add(40 * day)
 	hook.failing.Store(true)
-	same(t, "stored", r.relay.SuspectClock(t.Context(), "it moved") == nil, false)
+	testkit.Equal(t, "stored", r.relay.SuspectClock(t.Context(), "it moved") == nil, false)
 	hook.failing.Store(false)
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	r.restart()
 	r.wantHeldSweep()
 }
 
 func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
 	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
-	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
+	testkit.Must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
 	a.clock.Add(-40 * day)
 	then, beta := a.clock.Now(), a.enrol("beta")
 	a.queueMail(a.enrol("alpha"), beta, 1, 0)
-	ok(t, "deny", a.shared.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "deny", a.shared.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: beta.Pub().Fingerprint(), Reason: "a test", Source: "operator", AddedAt: then, Until: then.Add(day)})
 	}))
 	a.ageHeartbeat(40 * day)
 	a.clock.Add(40 * day)
 
-	same(t, "denials pruned before a heartbeat", must(b.relay.PruneDenials(t.Context())), 0)
-	same(t, "held until", b.wantHeldSweep().Until, a.wantHeldSweep().Until)
-	same(t, "expired", must(a.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 1)
-	same(t, "denials pruned after confirmation", must(b.relay.PruneDenials(t.Context())), 1)
+	testkit.Equal(t, "denials pruned before a heartbeat", testkit.Must(b.relay.PruneDenials(t.Context())), 0)
+	testkit.Equal(t, "held until", b.wantHeldSweep().Until, a.wantHeldSweep().Until)
+	testkit.Equal(t, "expired", testkit.Must(a.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 1)
+	testkit.Equal(t, "denials pruned after confirmation", testkit.Must(b.relay.PruneDenials(t.Context())), 1)
 }
 
 // A scheduled backup is due right after a jump, so it has a heartbeat from the wrong clock.
@@ -191,6 +192,6 @@ func TestBackupTakenDuringAHoldIsStillHeld(t *testing.T) {
 	r.clock.Set(t0)
 	r.restoreInPlace(false)
 	r.serve(relay.SweepEvery)
-	same(t, "suspected with a corrected clock", r.status().Clock != nil, false)
-	same(t, "items", r.totals().Items, 170)
+	testkit.Equal(t, "suspected with a corrected clock", r.status().Clock != nil, false)
+	testkit.Equal(t, "items", r.totals().Items, 170)
 }

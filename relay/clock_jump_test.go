@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -23,7 +24,7 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 			items = append(items, mail(from, to))
 		}
 		for _, res := range r.push(from, items...) {
-			same(r.t, "pushed", res.Status, "accepted")
+			testkit.Equal(r.t, "pushed", res.Status, "accepted")
 		}
 	}
 	var wires [][]byte
@@ -31,7 +32,7 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 		wires = append(wires, wireOf(mail(from, to)))
 	}
 	if lasting > 0 {
-		same(r.t, "v1 mail stored", r.pushV1(from, wires...).Stored, lasting)
+		testkit.Equal(r.t, "v1 mail stored", r.pushV1(from, wires...).Stored, lasting)
 	}
 }
 
@@ -47,21 +48,21 @@ func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	if _, err := r.relay.PlanSweep(r.t.Context(), false); !errors.As(err, new(*relay.HeldSweepError)) {
 		r.t.Errorf("dry run: got %v; want it held", err)
 	}
-	same(r.t, "items in a confirmed dry run", must(r.relay.PlanSweep(r.t.Context(), true)), held.Expire)
-	same(r.t, "items after a held sweep", r.totals(), before)
-	same(r.t, "receipt of a held sweep", s, relay.SweepReceipt{At: s.At})
+	testkit.Equal(r.t, "items in a confirmed dry run", testkit.Must(r.relay.PlanSweep(r.t.Context(), true)), held.Expire)
+	testkit.Equal(r.t, "items after a held sweep", r.totals(), before)
+	testkit.Equal(r.t, "receipt of a held sweep", s, relay.SweepReceipt{At: s.At})
 	return held
 }
 
 func (r *rig) recordClockJump() {
 	r.t.Helper()
-	ok(r.t, "suspect the clock", r.relay.SuspectClock(r.t.Context(), "it moved by 960h"))
+	testkit.Succeeds(r.t, "suspect the clock", r.relay.SuspectClock(r.t.Context(), "it moved by 960h"))
 }
 
 func (r *rig) status() relay.Status {
 	r.t.Helper()
 	s, err := r.relay.Status(r.t.Context())
-	ok(r.t, "status", err)
+	testkit.Succeeds(r.t, "status", err)
 	return s
 }
 
@@ -101,35 +102,35 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			r.queueMail(alpha, beta, tt.expiring, tt.lasting)
 			r.clock.Add(40 * day)
-			ok(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 			if tt.suspect {
 				r.recordClockJump()
-				same(t, "shown", r.status().Clock.Why, "it moved by 960h")
-				same(t, "problems before a sweep is held", len(r.status().Problems), 0)
+				testkit.Equal(t, "shown", r.status().Clock.Why, "it moved by 960h")
+				testkit.Equal(t, "problems before a sweep is held", len(r.status().Problems), 0)
 			}
 			if !tt.held {
-				same(t, "expired", r.sweep().Expired.Envelopes, int64(tt.expiring))
+				testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, int64(tt.expiring))
 				if tt.suspect {
-					same(t, "suspected after", r.status().Clock != nil, true)
+					testkit.Equal(t, "suspected after", r.status().Clock != nil, true)
 					r.clock.Add(time.Hour)
 					r.sweep()
 				}
-				same(t, "suspected after", r.status().Clock != nil, false)
+				testkit.Equal(t, "suspected after", r.status().Clock != nil, false)
 				r.queueMail(alpha, beta, 150, 0)
 				r.clock.Add(15 * day)
 				r.sweep() // not held, because the jump was cleared
-				same(t, "left", len(r.queue(beta)), tt.lasting)
+				testkit.Equal(t, "left", len(r.queue(beta)), tt.lasting)
 				return
 			}
 			held := r.wantHeldSweep()
-			same(t, "count", fmt.Sprint(held.Expire, " of ", held.Of), fmt.Sprint(tt.expiring, " of ", tt.expiring+tt.lasting))
-			same(t, "until", held.Until, r.clock.Now().Add(time.Hour))
+			testkit.Equal(t, "count", fmt.Sprint(held.Expire, " of ", held.Of), fmt.Sprint(tt.expiring, " of ", tt.expiring+tt.lasting))
+			testkit.Equal(t, "until", held.Until, r.clock.Now().Add(time.Hour))
 			s := r.status()
-			same(t, "problems", strings.Join(s.Problems, "|"), held.Error())
-			contains(t, "problem", held.Error(), fmt.Sprintf("%d of %d items would expire after a clock jump", tt.expiring, tt.expiring+tt.lasting))
-			contains(t, "problem", held.Error(), "relay admin jobs run sweep --confirm")
-			same(t, "shown", *s.Clock, relay.ClockStatus{Why: "it moved by 960h", Since: r.clock.Now(), HeldUntil: held.Until, Expire: held.Expire, Of: held.Of})
-			same(t, "log", r.ops(), "clock-jump sweep-held")
+			testkit.Equal(t, "problems", strings.Join(s.Problems, "|"), held.Error())
+			testkit.Contains(t, "problem", held.Error(), fmt.Sprintf("%d of %d items would expire after a clock jump", tt.expiring, tt.expiring+tt.lasting))
+			testkit.Contains(t, "problem", held.Error(), "relay admin jobs run sweep --confirm")
+			testkit.Equal(t, "shown", *s.Clock, relay.ClockStatus{Why: "it moved by 960h", Since: r.clock.Now(), HeldUntil: held.Until, Expire: held.Expire, Of: held.Of})
+			testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held")
 		})
 	}
 }
@@ -141,7 +142,7 @@ func newHeldSweepRig(t *testing.T) (*rig, *wiretest.Host) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.queueMail(alpha, beta, 150, 20)
 	r.clock.Add(40 * day)
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	r.recordClockJump()
 	r.wantHeldSweep()
 	return r, beta
@@ -157,24 +158,24 @@ func TestAHeldSweepRunsAfterAnHour(t *testing.T) {
 	r.clock.Add(10*time.Minute - time.Millisecond)
 	r.wantHeldSweep()
 	r.clock.Add(time.Millisecond)
-	same(t, "expired", r.sweep().Expired.Envelopes, 150)
-	same(t, "left", len(r.queue(beta)), 20)
-	same(t, "suspected", r.status().Clock != nil, false)
-	same(t, "log", r.ops(), "clock-jump sweep-held clock-settled sweep")
+	testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 150)
+	testkit.Equal(t, "left", len(r.queue(beta)), 20)
+	testkit.Equal(t, "suspected", r.status().Clock != nil, false)
+	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held clock-settled sweep")
 }
 
 func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
 	s, err := r.relay.SweepConfirmed(t.Context())
-	ok(t, "confirm", err)
-	same(t, "expired", s.Expired.Envelopes, 150)
-	same(t, "left", len(r.queue(beta)), 20)
-	same(t, "problems", len(r.status().Problems), 0)
-	same(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
+	testkit.Succeeds(t, "confirm", err)
+	testkit.Equal(t, "expired", s.Expired.Envelopes, 150)
+	testkit.Equal(t, "left", len(r.queue(beta)), 20)
+	testkit.Equal(t, "problems", len(r.status().Problems), 0)
+	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
 	_, err = r.relay.SweepConfirmed(t.Context()) // without a jump, this is an ordinary sweep
-	ok(t, "confirm again", err)
-	same(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
+	testkit.Succeeds(t, "confirm again", err)
+	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
 }
 
 func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
@@ -182,13 +183,13 @@ func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	r, beta := newHeldSweepRig(t)
 	r.clock.Add(-40 * day)
 	r.recordClockJump()
-	same(t, "sweep", r.sweep().Expired, relay.ExpiredCounts{})
-	same(t, "left", len(r.queue(beta)), 170)
-	same(t, "problems", len(r.status().Problems), 0)
+	testkit.Equal(t, "sweep", r.sweep().Expired, relay.ExpiredCounts{})
+	testkit.Equal(t, "left", len(r.queue(beta)), 170)
+	testkit.Equal(t, "problems", len(r.status().Problems), 0)
 	r.clock.Add(time.Hour)
 	r.sweep()
-	same(t, "suspected", r.status().Clock != nil, false)
-	same(t, "log", r.ops(), "clock-jump sweep-held clock-jump clock-settled")
+	testkit.Equal(t, "suspected", r.status().Clock != nil, false)
+	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held clock-jump clock-settled")
 }
 
 // A restart does not change when a hold ends.
@@ -198,11 +199,11 @@ func TestAHoldSurvivesARestart(t *testing.T) {
 	first := r.wantHeldSweep()
 	r.clock.Add(5 * time.Minute)
 	r.restart()
-	same(t, "shown at once", r.status().Clock.HeldUntil, first.Until)
-	same(t, "until", r.wantHeldSweep().Until, first.Until)
+	testkit.Equal(t, "shown at once", r.status().Clock.HeldUntil, first.Until)
+	testkit.Equal(t, "until", r.wantHeldSweep().Until, first.Until)
 	r.clock.Set(first.Until)
-	same(t, "expired", r.sweep().Expired.Envelopes, 150)
-	same(t, "left", len(r.queue(beta)), 20)
+	testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 150)
+	testkit.Equal(t, "left", len(r.queue(beta)), 20)
 }
 
 // A hold restarts if its start is in the future, the clock jumps again or its record is
@@ -211,15 +212,15 @@ func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	t.Parallel()
 	r, _ := newHeldSweepRig(t)
 	r.clock.Add(-9 * time.Minute) // too small to count as a jump
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "hold that starts in the future", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "hold that starts in the future", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	r.clock.Add(day)
 	r.recordClockJump()
-	same(t, "after another jump", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
-	ok(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
+	testkit.Equal(t, "after another jump", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
+	testkit.Succeeds(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
 	held := r.wantHeldSweep()
-	same(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
-	contains(t, "why", held.Why, "is unreadable")
+	testkit.Equal(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
+	testkit.Contains(t, "why", held.Why, "is unreadable")
 }
 
 // A held sweep keeps old dedup rows, so that a wrong clock cannot make a delivered item look new.
@@ -234,10 +235,10 @@ func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 	r.clock.Add(40 * day)
 	r.recordClockJump()
 	r.wantHeldSweep()
-	same(t, "known while held", r.dedup(alpha, it), true)
+	testkit.Equal(t, "known while held", r.dedup(alpha, it), true)
 	_, err := r.relay.SweepConfirmed(t.Context())
-	ok(t, "confirm", err)
-	same(t, "known after", r.dedup(alpha, it), false)
+	testkit.Succeeds(t, "confirm", err)
+	testkit.Equal(t, "known after", r.dedup(alpha, it), false)
 }
 
 // The jump must be stored at start-up, before a new heartbeat hides it.
@@ -259,14 +260,14 @@ func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 			r := newRig(t)
 			r.clock.Add(tt.away)
 			r.restart()
-			same(t, "suspected", r.status().Clock != nil, tt.suspect)
+			testkit.Equal(t, "suspected", r.status().Clock != nil, tt.suspect)
 			r.restart()
-			same(t, "after another start", r.status().Clock != nil, tt.suspect)
+			testkit.Equal(t, "after another start", r.status().Clock != nil, tt.suspect)
 			r.sweep()
-			same(t, "after a sweep of an empty store", r.status().Clock != nil, tt.suspect)
+			testkit.Equal(t, "after a sweep of an empty store", r.status().Clock != nil, tt.suspect)
 			r.clock.Add(time.Hour)
 			r.sweep()
-			same(t, "after an hour", r.status().Clock != nil, false)
+			testkit.Equal(t, "after an hour", r.status().Clock != nil, false)
 		})
 	}
 	r := newRig(t)
@@ -275,13 +276,13 @@ func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 	r.clock.Add(40 * day)
 	r.restart()
 	held := r.wantHeldSweep()
-	contains(t, "why", held.Why, "heartbeat is 960h")
+	testkit.Contains(t, "why", held.Why, "heartbeat is 960h")
 	var entry struct {
 		Why       string
 		Expire    int64     `json:"would_expire"`
 		HeldSince time.Time `json:"held_since"`
 	}
-	ok(t, "decode", json.Unmarshal(r.log("sweep-held")[0].Receipt, &entry))
+	testkit.Succeeds(t, "decode", json.Unmarshal(r.log("sweep-held")[0].Receipt, &entry))
 	if entry.Why != held.Why || entry.Expire != 150 || !entry.HeldSince.Equal(r.clock.Now()) {
 		t.Errorf("line in the log: got %+v; want why, how many and since when", entry)
 	}
@@ -301,13 +302,13 @@ func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 		t.Error("suspect on a failing store: got nil; want its error")
 	}
 	until := r.wantHeldSweep().Until
-	same(t, "shown", r.status().Clock.HeldUntil, until)
+	testkit.Equal(t, "shown", r.status().Clock.HeldUntil, until)
 	r.clock.Add(10 * time.Minute)
 	hook.failing.Store(false)
-	same(t, "until", r.wantHeldSweep().Until, until)
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "until", r.wantHeldSweep().Until, until)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	r.restart()
-	same(t, "until, after a restart", r.wantHeldSweep().Until, until)
+	testkit.Equal(t, "until, after a restart", r.wantHeldSweep().Until, until)
 }
 
 // A detached relay may lack the key for notices, and its heartbeat would make an old copy
@@ -326,7 +327,7 @@ func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 			t.Errorf("%d: got %v; want ErrDetached", i, err)
 		}
 	}
-	same(t, "left", len(r.queue(beta)), 1)
+	testkit.Equal(t, "left", len(r.queue(beta)), 1)
 }
 
 // Dedup rows are kept after a clock jump even if no item would expire, so that a late retry
@@ -339,10 +340,10 @@ func TestClockJumpKeepsDedupRows(t *testing.T) {
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
 	r.clock.Add(40 * day)
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	r.recordClockJump()
-	same(t, "pruned", r.sweep().Pruned, int64(0))
-	same(t, "known", r.dedup(alpha, it), true)
+	testkit.Equal(t, "pruned", r.sweep().Pruned, int64(0))
+	testkit.Equal(t, "known", r.dedup(alpha, it), true)
 	r.clock.Add(time.Hour)
-	same(t, "pruned after an hour", r.sweep().Pruned, int64(1))
+	testkit.Equal(t, "pruned after an hour", r.sweep().Pruned, int64(1))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -77,7 +78,7 @@ func (o *recorder) name(h *wiretest.Host, name string) { o.names[h.Pub()] = name
 func (r *rig) lines() (list []string) {
 	for _, op := range r.log("seen") {
 		var s string
-		ok(r.t, "decode", json.Unmarshal(op.Receipt, &s))
+		testkit.Succeeds(r.t, "decode", json.Unmarshal(op.Receipt, &s))
 		list = append(list, s)
 	}
 	return list
@@ -140,7 +141,7 @@ func TestEffects(t *testing.T) {
 	}
 	for _, tt := range steps {
 		before := len(r.lines())
-		ok(t, tt.name, tt.do())
+		testkit.Succeeds(t, tt.name, tt.do())
 		got := r.lines()[before:]
 		slices.Sort(got)
 		if !slices.Equal(got, tt.want) {
@@ -153,10 +154,10 @@ func TestEffects(t *testing.T) {
 		}
 		switch e.Kind {
 		case relay.EpochRotated:
-			same(t, "epoch", e.Epoch, r.epoch())
-			same(t, "who and why", e.Actor+": "+e.Reason, "test: why not")
+			testkit.Equal(t, "epoch", e.Epoch, r.epoch())
+			testkit.Equal(t, "who and why", e.Actor+": "+e.Reason, "test: why not")
 		case relay.Accepted, relay.Expired, relay.Held, relay.Released, relay.Discarded:
-			same(t, string(e.Kind)+": held", e.Item.Held, e.Kind == relay.Held || e.Kind == relay.Discarded)
+			testkit.Equal(t, string(e.Kind)+": held", e.Item.Held, e.Kind == relay.Held || e.Kind == relay.Discarded)
 			if e.Item.Target != e.Host || e.Item.Seq != e.Seq || e.Item.ID == "" || e.Item.Size == 0 || e.Item.Hash == [32]byte{} {
 				t.Errorf("effect %s: got %+v; want the whole item but its wire", e.Kind, e.Item)
 			}
@@ -210,9 +211,9 @@ func TestObserverUndoesTheEffect(t *testing.T) {
 		if err := tt.do(); !errors.Is(err, errObserver) {
 			t.Errorf("%s: got %v; want the observer's error", tt.name, err)
 		}
-		same(t, tt.name+": state", r.state(alpha, beta, gamma), before)
+		testkit.Equal(t, tt.name+": state", r.state(alpha, beta, gamma), before)
 		o.refuse = ""
-		ok(t, tt.name+", once the observer agrees", tt.do())
+		testkit.Succeeds(t, tt.name+", once the observer agrees", tt.do())
 		if r.state(alpha, beta, gamma) == before {
 			t.Errorf("%s: got no change; want the effect and its row", tt.name)
 		}

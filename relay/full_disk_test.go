@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -23,20 +24,20 @@ func TestFullDisk(t *testing.T) {
 	refused(t, "v1 push", err, relay.Unavailable, "STORE_FULL")
 	refused(t, "a new host", r.tryEnrol(gamma, ""), relay.Unavailable, "STORE_FULL")
 	s, err := r.relay.Status(t.Context())
-	ok(t, "status", err)
-	same(t, "problems", len(s.Problems), 1)
+	testkit.Succeeds(t, "status", err)
+	testkit.Equal(t, "problems", len(s.Problems), 1)
 
 	r.pushed(alpha, known, "duplicate")
-	ok(t, "a known host", r.tryEnrol(alpha, "again"))
-	same(t, "pull", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+known.ID)
+	testkit.Succeeds(t, "a known host", r.tryEnrol(alpha, "again"))
+	testkit.Equal(t, "pull", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+known.ID)
 	next := r.rotated(beta)
-	same(t, "ack", r.ack(next, 1).Deleted, 1)
-	ok(t, "list", r.publish(next, t0, alpha))
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "ack", r.ack(next, 1).Deleted, 1)
+	testkit.Succeeds(t, "list", r.publish(next, t0, alpha))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 
 	r.full.Store(false)
 	r.pushed(alpha, mail(alpha, next), "accepted")
-	ok(t, "a new host, later", r.tryEnrol(gamma, ""))
+	testkit.Succeeds(t, "a new host, later", r.tryEnrol(gamma, ""))
 }
 
 // On a full disk, a sweep still expires items and notifies their senders.
@@ -49,6 +50,6 @@ func TestSweepOfAFullDisk(t *testing.T) {
 	r.full.Store(true)
 	r.clock.Add(14 * day)
 	s := r.sweep()
-	same(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
-	same(t, "queues", r.queued(beta)+" "+r.queued(alpha), " 1:expired:"+it.ID+":"+beta.Pub().String())
+	testkit.Equal(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
+	testkit.Equal(t, "queues", r.queued(beta)+" "+r.queued(alpha), " 1:expired:"+it.ID+":"+beta.Pub().String())
 }

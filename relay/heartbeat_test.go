@@ -8,25 +8,26 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestBeatKeepsTheRelayFresh(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	same(t, "at start", r.relay.Fresh(), true)
+	testkit.Equal(t, "at start", r.relay.Fresh(), true)
 	r.clock.Add(3 * relay.BeatEvery)
-	same(t, "without a heartbeat", r.relay.Fresh(), false)
+	testkit.Equal(t, "without a heartbeat", r.relay.Fresh(), false)
 	s, err := r.relay.Status(t.Context())
-	ok(t, "status", err)
-	same(t, "problems", len(s.Problems), 1)
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "after one", r.relay.Fresh(), true)
+	testkit.Succeeds(t, "status", err)
+	testkit.Equal(t, "problems", len(s.Problems), 1)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "after one", r.relay.Fresh(), true)
 	s, err = r.relay.Status(t.Context())
-	ok(t, "status", err)
-	same(t, "problems after one", len(s.Problems), 0)
-	same(t, "heartbeat", s.Heartbeat, r.clock.Now())
-	same(t, "started", s.StartedAt, t0)
+	testkit.Succeeds(t, "status", err)
+	testkit.Equal(t, "problems after one", len(s.Problems), 0)
+	testkit.Equal(t, "heartbeat", s.Heartbeat, r.clock.Now())
+	testkit.Equal(t, "started", s.StartedAt, t0)
 }
 
 // A relay is not ready once a write or a status check finds its store missing. It is ready
@@ -45,16 +46,16 @@ func TestLostStoreIsNotFresh(t *testing.T) {
 		"a push":      push,
 		"a status":    func() error { _, err := r.relay.Status(t.Context()); return err },
 	} {
-		ok(t, "move", os.Rename(path, path+".away"))
+		testkit.Succeeds(t, "move", os.Rename(path, path+".away"))
 		if err := look(); (err == nil) != (name == "a status") {
 			t.Errorf("%s: got %v", name, err)
 		}
-		same(t, "after "+name, r.relay.Fresh(), false)
+		testkit.Equal(t, "after "+name, r.relay.Fresh(), false)
 		s, err := r.relay.Status(t.Context())
-		ok(t, "status", err)
-		same(t, "problems", strings.Join(s.Problems, "; "), "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
-		ok(t, "move back", os.Rename(path+".away", path))
-		ok(t, name+" with the store back", look())
-		same(t, "fresh after "+name, r.relay.Fresh(), true)
+		testkit.Succeeds(t, "status", err)
+		testkit.Equal(t, "problems", strings.Join(s.Problems, "; "), "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
+		testkit.Succeeds(t, "move back", os.Rename(path+".away", path))
+		testkit.Succeeds(t, name+" with the store back", look())
+		testkit.Equal(t, "fresh after "+name, r.relay.Fresh(), true)
 	}
 }

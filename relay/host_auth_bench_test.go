@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -63,7 +64,7 @@ func BenchmarkAccountsHop(b *testing.B) {
 func (r *rig) denyOthers(n int) {
 	r.t.Helper()
 	for from := 0; from < n; from += 10_000 {
-		ok(r.t, "denials", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(r.t, "denials", r.store.Update(r.t.Context(), func(tx store.Tx) error {
 			for i := from; i < min(from+10_000, n); i++ {
 				d := store.Denial{HostFP: fmt.Sprintf("%04x-0000-0000-%04x", i>>16, i&0xffff), Reason: "gone", Source: relay.SourceIssuer, AddedAt: t0}
 				if i%2 == 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -58,7 +59,7 @@ func (r *cacheRig) warm() {
 	r.wantAuth("")
 	views := r.watched.views.Load()
 	r.wantAuth("")
-	same(r.t, "reads with a warm cache", r.watched.views.Load()-views, 0)
+	testkit.Equal(r.t, "reads with a warm cache", r.watched.views.Load()-views, 0)
 }
 
 // byName authenticates a request that names its host but not its key.
@@ -90,9 +91,9 @@ func refusalOf(err error) string {
 func (r *cacheRig) wantAuth(want string) {
 	r.t.Helper()
 	_, err := r.authenticate(r.ann)
-	same(r.t, "request by key", refusalOf(err), want)
+	testkit.Equal(r.t, "request by key", refusalOf(err), want)
 	_, err = r.byName(r.ann)
-	same(r.t, "request by name", refusalOf(err), want)
+	testkit.Equal(r.t, "request by name", refusalOf(err), want)
 }
 
 // pushAs pushes from ann to bob as a caller that was verified earlier, so that only the
@@ -157,12 +158,12 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 			t.Parallel()
 			r := newCacheRig(t)
 			caller := r.caller(r.ann)
-			ok(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
+			testkit.Succeeds(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
 			r.warm() // fails if the dry run had any effect
-			ok(t, tt.name, tt.do(r, operator))
+			testkit.Succeeds(t, tt.name, tt.do(r, operator))
 			for range 2 { // the first round refills the caches
 				r.wantAuth(tt.auth)
-				same(t, "push", r.pushAs(caller), tt.push)
+				testkit.Equal(t, "push", r.pushAs(caller), tt.push)
 			}
 		})
 	}
@@ -176,18 +177,18 @@ func TestHostChangeAppliesToTheNextRequest(t *testing.T) {
 		auth, push string
 	}{
 		{"rotation", func(r *cacheRig) {
-			ok(r.t, "new key by name", errOf(r.byName(r.rotated(r.ann))))
+			testkit.Succeeds(r.t, "new key by name", errOf(r.byName(r.rotated(r.ann))))
 		}, unknownHost, unknownHost},
 		{"session end", func(r *cacheRig) { r.clock.Add(quarter.For) }, "SESSION_EXPIRED", "SESSION_EXPIRED"},
 		{"session renewal", func(r *cacheRig) {
 			r.clock.Add(quarter.For)
-			ok(r.t, "enrol again", r.tryEnrol(r.ann, "", quarter.proof()))
+			testkit.Succeeds(r.t, "enrol again", r.tryEnrol(r.ann, "", quarter.proof()))
 		}, "", relay.StatusAccepted},
 		{"deny list", func(r *cacheRig) {
 			r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{ClientID: quarter.Client}))
 		}, "DENIED", "DENIED"},
 		{"sender list", func(r *cacheRig) {
-			ok(r.t, "publish", r.publish(r.bob, t0, r.bob))
+			testkit.Succeeds(r.t, "publish", r.publish(r.bob, t0, r.bob))
 		}, "", "rejected:sender not accepted by target"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -197,7 +198,7 @@ func TestHostChangeAppliesToTheNextRequest(t *testing.T) {
 			tt.do(r)
 			for range 2 {
 				r.wantAuth(tt.auth)
-				same(t, "push", r.pushAs(caller), tt.push)
+				testkit.Equal(t, "push", r.pushAs(caller), tt.push)
 			}
 		})
 	}
@@ -213,8 +214,8 @@ func TestUncommittedRevocationDoesNotShow(t *testing.T) {
 		_, during = r.authenticate(r.ann)
 		return errors.Join(err, errOf(tx.Enrolment(r.ann.Pub())), undo)
 	})
-	same(t, "update", refusalOf(err), undo.Error())
-	ok(t, "request during the transaction", during)
+	testkit.Equal(t, "update", refusalOf(err), undo.Error())
+	testkit.Succeeds(t, "request during the transaction", during)
 	r.warm()
 }
 
@@ -225,11 +226,11 @@ func TestReadThatOverlapsARevocationIsNotCached(t *testing.T) {
 		r := newCacheRig(t)
 		r.watched.afterView = func() { r.revoke(r.bob) }
 		r.caller(r.bob)
-		same(t, "next request", refusalOf(errOf(r.authenticate(r.bob))), unknownHost)
+		testkit.Equal(t, "next request", refusalOf(errOf(r.authenticate(r.bob))), unknownHost)
 	})
 	t.Run("write first", func(t *testing.T) {
 		r := newCacheRig(t)
-		ok(t, "revoke", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "revoke", r.store.Update(t.Context(), func(tx store.Tx) error {
 			return errors.Join(errOf(tx.Revoke(r.ann.Pub(), t0)), errOf(r.authenticate(r.ann)))
 		}))
 		r.wantAuth(unknownHost)
@@ -242,7 +243,7 @@ func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
 	blocked := func(t *testing.T) (*cacheRig, relay.Caller) {
 		r := newCacheRig(t)
 		caller := r.caller(r.ann)
-		ok(t, "block", errOf(r.relay.Block(t.Context(), r.ann.Pub(), until, operator)))
+		testkit.Succeeds(t, "block", errOf(r.relay.Block(t.Context(), r.ann.Pub(), until, operator)))
 		r.clock.Set(until)
 		return r, caller
 	}
@@ -252,7 +253,7 @@ func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
 		r.warm()
 		r.clock.Set(back)
 		r.wantAuth("DENIED")
-		same(t, "push", r.pushAs(caller), "DENIED")
+		testkit.Equal(t, "push", r.pushAs(caller), "DENIED")
 	})
 	t.Run("during a request", func(t *testing.T) {
 		r, _ := blocked(t)
@@ -272,15 +273,15 @@ func TestNameOverTheHostLimitIsRefusedAtOnce(t *testing.T) {
 	}
 	setPerName(2)
 	twin := r.enrol("ann", session{Account: "second", For: day}.proof())
-	ok(t, "second host of the name", errOf(r.byName(twin)))
+	testkit.Succeeds(t, "second host of the name", errOf(r.byName(twin)))
 	r.warm()
 
 	setPerName(1)
-	same(t, "after the limit was lowered", refusalOf(errOf(r.byName(r.ann))), unknownHost)
+	testkit.Equal(t, "after the limit was lowered", refusalOf(errOf(r.byName(r.ann))), unknownHost)
 	setPerName(2)
 	r.warm()
 
 	r.enrol("ANN", session{Account: "third", For: day}.proof())
-	same(t, "after a third host enrolled", refusalOf(errOf(r.byName(r.ann))), unknownHost)
-	ok(t, "by key", errOf(r.authenticate(r.ann)))
+	testkit.Equal(t, "after a third host enrolled", refusalOf(errOf(r.byName(r.ann))), unknownHost)
+	testkit.Succeeds(t, "by key", errOf(r.authenticate(r.ann)))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,7 +26,7 @@ type session struct {
 	For                  time.Duration // duration of the session
 }
 
-func (s session) proof() string { return string(must(json.Marshal(s))) }
+func (s session) proof() string { return string(testkit.Must(json.Marshal(s))) }
 
 func (i stubIssuer) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
 	var text string
@@ -57,13 +58,13 @@ func TestSessionEnds(t *testing.T) {
 	r := newRig(t, hosted)
 	alpha, beta := r.enrol("alpha", session{Account: "a", Client: "c-a", For: time.Hour}.proof()), r.enrol("beta", quarter.proof())
 	e, _ := r.enrolment(beta)
-	same(t, "account", e.Account+" "+e.Org+" "+e.ClientID+" "+e.AuthorizedBy, "acme acme-org c-1 account-token")
-	same(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
+	testkit.Equal(t, "account", e.Account+" "+e.Org+" "+e.ClientID+" "+e.AuthorizedBy, "acme acme-org c-1 account-token")
+	testkit.Equal(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 
 	r.clock.Add(15*time.Minute - time.Millisecond)
 	caller := r.caller(beta)
-	same(t, "mail in the last millisecond", len(r.pull(beta, relay.PullQuery{}).Items), 1)
+	testkit.Equal(t, "mail in the last millisecond", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 	r.clock.Add(time.Millisecond)
 	over := func(what string, err error) {
 		t.Helper()
@@ -91,8 +92,8 @@ func TestSessionEnds(t *testing.T) {
 
 	// The host's mail is kept, and others can still push to it.
 	r.pushed(alpha, mail(alpha, beta), "accepted")
-	ok(t, "enrol again", r.tryEnrol(beta, "", quarter.proof()))
-	same(t, "mail", len(r.pull(beta, relay.PullQuery{}).Items), 2)
+	testkit.Succeeds(t, "enrol again", r.tryEnrol(beta, "", quarter.proof()))
+	testkit.Equal(t, "mail", len(r.pull(beta, relay.PullQuery{}).Items), 2)
 }
 
 func TestSessionsAreRenewed(t *testing.T) {
@@ -111,12 +112,12 @@ func TestSessionsAreRenewed(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, hosted)
 			beta := r.enrol("beta", quarter.proof())
-			ok(t, "enrol again", r.tryEnrol(beta, "", tt.next.proof()))
+			testkit.Succeeds(t, "enrol again", r.tryEnrol(beta, "", tt.next.proof()))
 			e, _ := r.enrolment(beta)
-			same(t, "session end", e.SessionEnds, t0.Add(tt.want))
-			same(t, "client", e.ClientID, tt.next.Client)
+			testkit.Equal(t, "session end", e.SessionEnds, t0.Add(tt.want))
+			testkit.Equal(t, "client", e.ClientID, tt.next.Client)
 			_, err := r.authenticate(beta)
-			same(t, "served", err == nil, tt.want > 0)
+			testkit.Equal(t, "served", err == nil, tt.want > 0)
 		})
 	}
 }
@@ -133,18 +134,18 @@ func TestAuthorityChanges(t *testing.T) {
 	_, err := r.authenticate(beta)
 	refused(t, "a host without an account", err, relay.Unauthorized, "SESSION_EXPIRED")
 	e := refused(t, "enrol without a token", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
-	same(t, "reason", e.Reason, "PROOF_MISSING")
-	same(t, "text", e.Text, "PROOF_MISSING: this relay wants an account's token")
-	ok(t, "enrol with one", r.tryEnrol(beta, "", quarter.proof()))
-	same(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
+	testkit.Equal(t, "reason", e.Reason, "PROOF_MISSING")
+	testkit.Equal(t, "text", e.Text, "PROOF_MISSING: this relay wants an account's token")
+	testkit.Succeeds(t, "enrol with one", r.tryEnrol(beta, "", quarter.proof()))
+	testkit.Equal(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 
 	r.setup.Authority = authority.HostKey{}
 	r.restart()
 	r.clock.Add(time.Hour)
 	r.caller(beta) // a relay without an issuer ignores sessions
-	ok(t, "enrol by the key alone", r.tryEnrol(beta, ""))
+	testkit.Succeeds(t, "enrol by the key alone", r.tryEnrol(beta, ""))
 	got, _ := r.enrolment(beta)
-	same(t, "the verified account is kept", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
+	testkit.Equal(t, "the verified account is kept", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
 }
 
 // Names and quotas are scoped to the account, whichever credential a host uses.
@@ -176,9 +177,9 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 		}
 		r.pushed(alpha, mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
 		// A token for another account moves the host's usage to that account.
-		ok(t, "enrol again", r.tryEnrol(one, "", of("initech", "c-1")))
-		same(t, "usage of the old account", r.accountUsage("acme").Items, 1)
-		same(t, "usage of the new account", r.accountUsage("initech").Items, 2)
+		testkit.Succeeds(t, "enrol again", r.tryEnrol(one, "", of("initech", "c-1")))
+		testkit.Equal(t, "usage of the old account", r.accountUsage("acme").Items, 1)
+		testkit.Equal(t, "usage of the new account", r.accountUsage("initech").Items, 2)
 		r.pushed(alpha, mail(alpha, two), "accepted")
 	})
 }
@@ -208,14 +209,14 @@ func TestHostedRefusals(t *testing.T) {
 		grant, thrown = tt.grant, tt.thrown
 		before := r.dump()
 		e := refused(t, tt.name, r.tryEnrol(h, "", "token"), relay.Forbidden, "DENIED")
-		same(t, tt.name+": text", e.Text, tt.text)
-		same(t, tt.name+": reason", e.Reason, tt.reason)
-		same(t, tt.name+": the store", r.dump(), before)
+		testkit.Equal(t, tt.name+": text", e.Text, tt.text)
+		testkit.Equal(t, tt.name+": reason", e.Reason, tt.reason)
+		testkit.Equal(t, tt.name+": the store", r.dump(), before)
 	}
 	grant, thrown = relay.Grant{OK: true, By: "account-token", Account: "acme", Org: "o", ClientID: "c-1", SessionEnds: t0.Add(time.Minute + 999*time.Microsecond)}, nil
-	ok(t, "grant", r.tryEnrol(h, "mine", "token"))
+	testkit.Succeeds(t, "grant", r.tryEnrol(h, "mine", "token"))
 	got, _ := r.enrolment(h)
-	same(t, "enrolment", got, store.Enrolment{Key: h.Pub(), Name: "beta", OwnerFP: "mine", Account: "acme", Org: "o", AuthorizedBy: "account-token",
+	testkit.Equal(t, "enrolment", got, store.Enrolment{Key: h.Pub(), Name: "beta", OwnerFP: "mine", Account: "acme", Org: "o", AuthorizedBy: "account-token",
 		ClientID: "c-1", EnrolledAt: t0, SessionEnds: t0.Add(time.Minute)})
 }
 
@@ -224,9 +225,9 @@ func TestAuthorityThatCannotDecide(t *testing.T) {
 	r := newRig(t, hosted)
 	beta := wiretest.NewHost("beta")
 	e := refused(t, "enrol", r.tryEnrol(beta, "", "no json"), relay.Forbidden, "DENIED")
-	same(t, "reason", e.Reason, "KEYS_UNAVAILABLE")
+	testkit.Equal(t, "reason", e.Reason, "KEYS_UNAVAILABLE")
 	_, found := r.enrolment(beta)
-	same(t, "stored", found, false)
+	testkit.Equal(t, "stored", found, false)
 }
 
 // A rotation keeps the session and does not extend it.
@@ -235,8 +236,8 @@ func TestSessionIsRotated(t *testing.T) {
 	r := newRig(t, hosted)
 	beta := r.rotated(r.enrol("beta", quarter.proof()))
 	e, _ := r.enrolment(beta)
-	same(t, "client", e.ClientID, "c-1")
-	same(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
+	testkit.Equal(t, "client", e.ClientID, "c-1")
+	testkit.Equal(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
 	r.caller(beta)
 	r.clock.Add(15 * time.Minute)
 	_, err := r.authenticate(beta)
@@ -258,12 +259,12 @@ func TestLongPollEndsWithItsSession(t *testing.T) {
 			p := r.poll(t.Context(), beta, relay.PullQuery{})
 			p.wantWaiting("before")
 			if tt.renew {
-				ok(t, "enrol", r.tryEnrol(beta, "", quarter.proof()))
+				testkit.Succeeds(t, "enrol", r.tryEnrol(beta, "", quarter.proof()))
 				p.wantWaiting("enrolled again")
 			}
 			_, err := p.wantResult("poll", 7*time.Second)
 			if tt.renew {
-				ok(t, "poll", err)
+				testkit.Succeeds(t, "poll", err)
 			} else {
 				refused(t, "poll", err, relay.Unauthorized, "SESSION_EXPIRED")
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -19,12 +20,12 @@ func TestEncAds(t *testing.T) {
 	look := func() relay.EncKeyAnswer {
 		t.Helper()
 		a, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
-		ok(t, "look up", err)
+		testkit.Succeeds(t, "look up", err)
 		return a
 	}
 	// Publish both forms, as a host does.
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), t0, t0.Add(wire.EncAdLifetime))
-	ok(t, "publish the ad", put(ad, sig))
+	testkit.Succeeds(t, "publish the ad", put(ad, sig))
 	if a := look(); a.Ad == nil || a.V1.EncPub != "" || a.AdKey != beta.Enc.Public().String() {
 		t.Errorf("ad alone: got %+v; want the v2 key, no v1 pair", a)
 	}
@@ -40,7 +41,7 @@ func TestEncAds(t *testing.T) {
 	is("both")
 	caller := r.caller(beta)
 	in, err := r.relay.Info(t.Context(), &caller)
-	ok(t, "info", err)
+	testkit.Succeeds(t, "info", err)
 	want := relay.AdInfo{EncPub: beta.Enc.Public().String(), Exp: t0.Add(wire.EncAdLifetime), V1: beta.Enc.Public().String()}
 	if in.You.Ad == nil || *in.You.Ad != want {
 		t.Errorf("info: got %+v; want %+v", in.You.Ad, want)
@@ -59,16 +60,16 @@ func TestEncAds(t *testing.T) {
 		{"too long", "beta", "lifetime over the maximum", beta.Key, t0, t0.Add(365 * day)},
 	} {
 		record, sig := wire.MakeEncAd(tt.key, tt.host, other, tt.iat, tt.exp)
-		contains(t, tt.name, refused(t, tt.name, put(record, sig), relay.BadRequest, "BAD_AD").Text, tt.reason)
+		testkit.Contains(t, tt.name, refused(t, tt.name, put(record, sig), relay.BadRequest, "BAD_AD").Text, tt.reason)
 		is("after one that is " + tt.name)
 	}
 	record, _ := wire.MakeEncAd(beta.Key, "beta", other, t0, t0.Add(day))
 	for name, sig := range map[string]string{"altered": sig, "signed by another": alpha.Key.Sign(record)} {
-		contains(t, name, refused(t, name, put(record, sig), relay.BadRequest, "BAD_AD").Text, "bad signature")
+		testkit.Contains(t, name, refused(t, name, put(record, sig), relay.BadRequest, "BAD_AD").Text, "bad signature")
 	}
-	contains(t, "unsigned", refused(t, "unsigned", put(record, ""), relay.BadRequest, "BAD_AD").Text, "unsigned")
-	contains(t, "no record", refused(t, "no record", put(nil, sig), relay.BadRequest, "BAD_AD").Text, "unsigned")
-	contains(t, "malformed", refused(t, "malformed", put([]byte(`{"v":2}`), sig), relay.BadRequest, "BAD_AD").Text, "malformed")
+	testkit.Contains(t, "unsigned", refused(t, "unsigned", put(record, ""), relay.BadRequest, "BAD_AD").Text, "unsigned")
+	testkit.Contains(t, "no record", refused(t, "no record", put(nil, sig), relay.BadRequest, "BAD_AD").Text, "unsigned")
+	testkit.Contains(t, "malformed", refused(t, "malformed", put([]byte(`{"v":2}`), sig), relay.BadRequest, "BAD_AD").Text, "malformed")
 	is("after all of them")
 
 	bad := r.relay.PutEncKey(t.Context(), caller, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
@@ -83,8 +84,8 @@ func TestEncAds(t *testing.T) {
 		t.Errorf("expired: got %+v; want the v1 pair alone", a)
 	}
 	in, err = r.relay.Info(t.Context(), &caller)
-	ok(t, "info", err)
-	same(t, "info of an expired ad", *in.You.Ad, relay.AdInfo{V1: beta.Enc.Public().String()})
+	testkit.Succeeds(t, "info", err)
+	testkit.Equal(t, "info of an expired ad", *in.You.Ad, relay.AdInfo{V1: beta.Enc.Public().String()})
 }
 
 // Keys published under a former name are not served, because their signatures cover that name.
@@ -94,15 +95,15 @@ func TestEncKeysOfARenamedHost(t *testing.T) {
 	beta := r.enrol("beta")
 	r.encKey(beta)
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), t0, t0.Add(day))
-	ok(t, "publish", r.relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
+	testkit.Succeeds(t, "publish", r.relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
 	beta.Name = "gamma"
-	ok(t, "enrol under another name", r.tryEnrol(beta, ""))
+	testkit.Succeeds(t, "enrol under another name", r.tryEnrol(beta, ""))
 	_, err := r.relay.EncKey(t.Context(), r.caller(beta), beta.Pub().String(), "")
 	refused(t, "look up", err, relay.NotFound, "NOT_FOUND")
 	r.encKey(beta)
 	a, err := r.relay.EncKey(t.Context(), r.caller(beta), "", "gamma")
-	ok(t, "look up, published again", err)
-	same(t, "host", a.Host, "gamma")
+	testkit.Succeeds(t, "look up, published again", err)
+	testkit.Equal(t, "host", a.Host, "gamma")
 }
 
 func TestEncKeyLookups(t *testing.T) {
@@ -131,8 +132,8 @@ func TestEncKeyLookups(t *testing.T) {
 				refused(t, "look up", err, relay.NotFound, "NOT_FOUND")
 				return
 			}
-			ok(t, "look up", err)
-			same(t, "host key", a.HostKey, beta.Pub())
+			testkit.Succeeds(t, "look up", err)
+			testkit.Equal(t, "host key", a.HostKey, beta.Pub())
 		})
 	}
 	r.revoke(beta)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,28 +26,28 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	none("no challenge was asked for", r.submitChallenge(alpha, "made-up", ""))
 
 	challenge, err := r.relay.Challenge("alpha", alpha.Pub().String())
-	ok(t, "challenge", err)
+	testkit.Succeeds(t, "challenge", err)
 	none("another key signs it as itself", r.submitChallenge(mallory, challenge, ""))
 	q := relay.EnrolRequest{Host: "alpha", Key: alpha.Pub().String(), Sig: mallory.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), ""))}
 	none("another key signs it for alpha", r.relay.Enrol(t.Context(), q))
 	q.Sig = alpha.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), "mine"))
 	none("signed for another owner_fp", r.relay.Enrol(t.Context(), q))
 	_, found := r.enrolment(alpha)
-	same(t, "alpha enrolled", found, false)
+	testkit.Equal(t, "alpha enrolled", found, false)
 
 	_, err = r.relay.Push(t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: alpha.Pub(), Name: "alpha"}}, []wire.PushItem{mail(alpha, beta)})
 	refused(t, "push of a key that never enrolled", err, relay.Unauthorized, "")
 	_, err = r.authenticate(alpha)
 	refused(t, "signed request of a key that never enrolled", err, relay.Unauthorized, "")
 
-	ok(t, "the key's holder signs it", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
+	testkit.Succeeds(t, "the key's holder signs it", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
 	none("a challenge is good once", r.submitChallenge(alpha, challenge, ""))
 	older, err := r.relay.Challenge("alpha", alpha.Pub().String())
-	ok(t, "challenge", err)
+	testkit.Succeeds(t, "challenge", err)
 	_, err = r.relay.Challenge("alpha", alpha.Pub().String())
-	ok(t, "challenge", err)
+	testkit.Succeeds(t, "challenge", err)
 	none("a new challenge replaces the older one", r.submitChallenge(alpha, older, ""))
-	same(t, "items", r.totals().Items, 0)
+	testkit.Equal(t, "items", r.totals().Items, 0)
 }
 
 func TestNamesAndRevokedKeys(t *testing.T) {
@@ -65,7 +66,7 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 		err := r.tryEnrol(wiretest.NewHost("MACBOOK"), "", "acme")
 		refused(t, "second key in the account", err, relay.Conflict, "NAME_TAKEN")
 		r.enrol("macbook", "globex")
-		ok(t, "the same key again", r.tryEnrol(first, "", "acme"))
+		testkit.Succeeds(t, "the same key again", r.tryEnrol(first, "", "acme"))
 		r.revoke(first)
 		r.enrol("macbook", "acme") // the name is free again
 	})
@@ -77,7 +78,7 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 		_, err := r.authenticate(h)
 		refused(t, "signed request", err, relay.Unauthorized, "")
 		e, _ := r.enrolment(h)
-		same(t, "live", e.Live(), false)
+		testkit.Equal(t, "live", e.Live(), false)
 		was, err := r.relay.RevokeHost(t.Context(), h.Pub(), operator)
 		if was || err != nil {
 			t.Errorf("revoke again: got %v, %v; want false", was, err)
@@ -91,19 +92,19 @@ func TestEnrolAgain(t *testing.T) {
 	r := newRig(t, withAccounts)
 	h := r.enrol("alpha", "acme")
 	r.clock.Add(time.Hour)
-	ok(t, "again, without a proof", r.tryEnrol(h, "mine"))
+	testkit.Succeeds(t, "again, without a proof", r.tryEnrol(h, "mine"))
 	got, _ := r.enrolment(h)
 	want := store.Enrolment{Key: h.Pub(), Name: "alpha", OwnerFP: "mine", Account: "acme", AuthorizedBy: "accounts", EnrolledAt: t0}
-	same(t, "enrolment", got, want)
-	same(t, "live enrolments", r.totals().Enrolments, 1)
+	testkit.Equal(t, "enrolment", got, want)
+	testkit.Equal(t, "live enrolments", r.totals().Enrolments, 1)
 
 	// The queue's usage moves to the new account.
 	beta := r.enrol("beta")
 	r.pushed(beta, mail(beta, h), "accepted")
 	charged := r.accountUsage("acme")
-	ok(t, "another account", r.tryEnrol(h, "mine", "globex"))
-	same(t, "usage of the old account", r.accountUsage("acme"), store.Usage{})
-	same(t, "usage of the new account", r.accountUsage("globex"), charged)
+	testkit.Succeeds(t, "another account", r.tryEnrol(h, "mine", "globex"))
+	testkit.Equal(t, "usage of the old account", r.accountUsage("acme"), store.Usage{})
+	testkit.Equal(t, "usage of the new account", r.accountUsage("globex"), charged)
 }
 
 func TestBoundedEnrolment(t *testing.T) {
@@ -118,7 +119,7 @@ func TestBoundedEnrolment(t *testing.T) {
 			refused(t, fmt.Sprintf("enrolment of %q", name), err, relay.BadRequest, "BAD_HOST")
 		}
 		_, err := r.relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
-		ok(t, "the longest name", err)
+		testkit.Succeeds(t, "the longest name", err)
 	})
 	t.Run("key", func(t *testing.T) {
 		r := newRig(t)
@@ -131,34 +132,34 @@ func TestBoundedEnrolment(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }), func(s *setup) { s.ChallengeLife = 50 * time.Millisecond })
 		one, two, three := wiretest.NewHost("one"), wiretest.NewHost("two"), wiretest.NewHost("three")
 		_, err := r.relay.Challenge("one", one.Pub().String())
-		ok(t, "first", err)
+		testkit.Succeeds(t, "first", err)
 		_, err = r.relay.Challenge("two", two.Pub().String())
-		ok(t, "second", err)
+		testkit.Succeeds(t, "second", err)
 		_, err = r.relay.Challenge("three", three.Pub().String())
 		refused(t, "third", err, relay.Unavailable, "FULL")
 		first, err := r.relay.Challenge("one", one.Pub().String())
-		ok(t, "a new one in place of its own", err)
+		testkit.Succeeds(t, "a new one in place of its own", err)
 		r.clock.Add(49 * time.Millisecond)
 		_, err = r.relay.Challenge("three", three.Pub().String())
 		refused(t, "third, 1 ms early", err, relay.Unavailable, "FULL")
 		r.clock.Add(time.Millisecond)
 		refused(t, "enrol with an expired one", r.submitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
-		ok(t, "third, after they expired", r.tryEnrol(three, ""))
+		testkit.Succeeds(t, "third, after they expired", r.tryEnrol(three, ""))
 	})
 	t.Run("enrolments", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.Enrolments = 2 }))
 		one, two := r.enrol("one"), r.enrol("two")
 		three := wiretest.NewHost("three")
 		refused(t, "third key", r.tryEnrol(three, ""), relay.Unavailable, "FULL")
-		ok(t, "a known key", r.tryEnrol(one, "again"))
+		testkit.Succeeds(t, "a known key", r.tryEnrol(one, "again"))
 		r.rotated(one) // a rotation does not count against the limit
 		r.revoke(two)
-		ok(t, "third key, after a revocation", r.tryEnrol(three, ""))
-		same(t, "live enrolments", r.totals().Enrolments, 2)
+		testkit.Succeeds(t, "third key, after a revocation", r.tryEnrol(three, ""))
+		testkit.Equal(t, "live enrolments", r.totals().Enrolments, 2)
 	})
 	t.Run("owner fingerprint", func(t *testing.T) {
 		r := newRig(t)
-		ok(t, "owner_fp of 64", r.tryEnrol(wiretest.NewHost("alpha"), strings.Repeat("f", 64)))
+		testkit.Succeeds(t, "owner_fp of 64", r.tryEnrol(wiretest.NewHost("alpha"), strings.Repeat("f", 64)))
 		for _, fp := range []string{strings.Repeat("f", 65), "a b", "é"} {
 			refused(t, fmt.Sprintf("owner_fp %q", fp), r.tryEnrol(wiretest.NewHost("alpha"), fp), relay.BadRequest, "BAD_OWNER")
 		}
@@ -166,12 +167,12 @@ func TestBoundedEnrolment(t *testing.T) {
 	t.Run("rate per address", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.EnrolPerMinute = 3 }))
 		for range 3 {
-			ok(t, "within the rate", r.relay.AllowAddress("192.0.2.1"))
+			testkit.Succeeds(t, "within the rate", r.relay.AllowAddress("192.0.2.1"))
 		}
 		refused(t, "fourth", r.relay.AllowAddress("192.0.2.1"), relay.TooMany, "RATE")
-		ok(t, "another address", r.relay.AllowAddress("192.0.2.2"))
+		testkit.Succeeds(t, "another address", r.relay.AllowAddress("192.0.2.2"))
 		r.clock.Add(time.Minute)
-		ok(t, "a minute later", r.relay.AllowAddress("192.0.2.1"))
+		testkit.Succeeds(t, "a minute later", r.relay.AllowAddress("192.0.2.1"))
 	})
 }
 
@@ -183,7 +184,7 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 	var last string
 	for range 110 { // ends between two compactions
 		c, err := r.relay.Challenge("one", one.Pub().String())
-		ok(t, "challenge", err)
+		testkit.Succeeds(t, "challenge", err)
 		if c == last || len(c) < 32 {
 			t.Fatalf("challenge: got %q after %q; want a fresh unguessable one", c, last)
 		}
@@ -191,9 +192,9 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 		r.clock.Add(time.Second)
 	}
 	_, err := r.relay.Challenge("two", two.Pub().String())
-	ok(t, "another key's", err)
+	testkit.Succeeds(t, "another key's", err)
 	r.clock.Add(5*time.Minute - 2*time.Second)
-	ok(t, "the newest one is open for five minutes", r.submitChallenge(one, last, ""))
+	testkit.Succeeds(t, "the newest one is open for five minutes", r.submitChallenge(one, last, ""))
 }
 
 // authorityFunc adapts a function to relay.EnrolmentAuthority.
@@ -226,42 +227,42 @@ func TestAuthority(t *testing.T) {
 
 	grant = relay.Grant{Reason: "no seat left in acme"}
 	e := refused(t, "denial", r.tryEnrol(h, "mine", "token"), relay.Forbidden, "DENIED")
-	same(t, "reason", e.Text, "no seat left in acme")
+	testkit.Equal(t, "reason", e.Text, "no seat left in acme")
 	nothing("denied")
-	same(t, "times asked", len(asked), 1)
+	testkit.Equal(t, "times asked", len(asked), 1)
 	if a := asked[0]; a.Name != "alpha" || a.Key != h.Pub() || a.OwnerFP != "mine" || a.Challenge == "" || string(a.Proof) != `"token"` {
 		t.Errorf("applicant: got %+v; want what the host sent", a)
 	}
 
 	grant.Reason = strings.Repeat("ü", 300)
 	e = refused(t, "long reason", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
-	same(t, "reason, cut at 200 characters", e.Text, strings.Repeat("ü", 200))
+	testkit.Equal(t, "reason, cut at 200 characters", e.Text, strings.Repeat("ü", 200))
 
 	grant, thrown = relay.Grant{OK: true, Account: "acme"}, errors.New("connection to 10.0.0.7 refused")
 	e = refused(t, "an authority that fails", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
-	contains(t, "reason", e.Text, "unavailable")
+	testkit.Contains(t, "reason", e.Text, "unavailable")
 	if strings.Contains(e.Text, "10.0.0.7") {
 		t.Errorf("reason: got %q; want nothing of the error", e.Text)
 	}
 	nothing("unavailable")
 
 	grant, thrown = relay.Grant{OK: true, By: "stub", Account: "acme", Org: "tools"}, nil
-	ok(t, "grant", r.tryEnrol(h, "mine"))
+	testkit.Succeeds(t, "grant", r.tryEnrol(h, "mine"))
 	got, _ := r.enrolment(h)
 	want := store.Enrolment{Key: h.Pub(), Name: "alpha", OwnerFP: "mine", Account: "acme", Org: "tools", AuthorizedBy: "stub", EnrolledAt: t0}
-	same(t, "enrolment", got, want)
+	testkit.Equal(t, "enrolment", got, want)
 
 	// A revocation during the call to the authority still applies.
 	late := wiretest.NewHost("late")
-	ok(t, "grant", r.tryEnrol(late, ""))
-	r2 := must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now,
+	testkit.Succeeds(t, "grant", r.tryEnrol(late, ""))
+	r2 := testkit.Must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now,
 		Authority: authorityFunc(func(relay.Applicant) (relay.Grant, error) { r.revoke(late); return grant, nil })}))
 	first := r.relay
 	challenge, err := r2.Challenge("late", late.Pub().String())
-	ok(t, "challenge", err)
+	testkit.Succeeds(t, "challenge", err)
 	q := relay.EnrolRequest{Host: "late", Key: late.Pub().String(), Sig: late.Key.Sign(wire.EnrolPayload(challenge, "late", late.Pub(), ""))}
 	refused(t, "revoked meanwhile", r2.Enrol(t.Context(), q), relay.Forbidden, "REVOKED")
-	same(t, "the rig's relay", r.relay, first)
+	testkit.Equal(t, "the rig's relay", r.relay, first)
 }
 
 func TestNameOverTheHostLimit(t *testing.T) {
@@ -286,26 +287,26 @@ func TestNameOverTheHostLimit(t *testing.T) {
 		hosts = append(hosts, r.enrol("macbook"))
 	}
 	for _, h := range hosts {
-		ok(t, "signed request by a name of 16", byName(h))
+		testkit.Succeeds(t, "signed request by a name of 16", byName(h))
 	}
 	refused(t, "signed request by the name of another's key", byName(alpha), relay.Unauthorized, "")
 
 	hosts = append(hosts, r.enrol("macbook"))
-	same(t, "v1 push", r.pushV1(alpha, wireOf(mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
+	testkit.Equal(t, "v1 push", r.pushV1(alpha, wireOf(mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
 	refused(t, "signed request by a name of 17", byName(hosts[3]), relay.Unauthorized, "")
 	r.pushed(alpha, mail(alpha, hosts[16]), "accepted") // v2 addresses hosts by key
-	same(t, "pull by key", len(r.pull(hosts[16], relay.PullQuery{}).Items), 1)
+	testkit.Equal(t, "pull by key", len(r.pull(hosts[16], relay.PullQuery{}).Items), 1)
 	hosts = append(hosts, r.enrol("macbook"))
 
 	// A name over the limit is ambiguous even within a verified account.
 	mine, friend := r.enrol("macbook", "acme"), r.enrol("friend", "acme")
-	same(t, "v1 push from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Error: "recipient host ambiguous"})
+	testkit.Equal(t, "v1 push from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Error: "recipient host ambiguous"})
 	r.pushed(friend, mail(friend, mine), "accepted")
 
 	r.revoke(mine)
 	r.revoke(hosts[0])
 	r.revoke(hosts[1])
-	ok(t, "signed request by a name of 16 again", byName(hosts[3]))
+	testkit.Succeeds(t, "signed request by a name of 16 again", byName(hosts[3]))
 }
 
 func TestSignedRequest(t *testing.T) {
@@ -349,11 +350,11 @@ func TestSignedRequest(t *testing.T) {
 				caller, err = r.relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
 			}
 			if !tt.good {
-				same(t, "text", refused(t, "signed request", err, relay.Unauthorized, "").Text, "bad relay hop")
+				testkit.Equal(t, "text", refused(t, "signed request", err, relay.Unauthorized, "").Text, "bad relay hop")
 				return
 			}
-			ok(t, "signed request", err)
-			same(t, "caller", caller.Key, alpha.Pub())
+			testkit.Succeeds(t, "signed request", err)
+			testkit.Equal(t, "caller", caller.Key, alpha.Pub())
 		})
 	}
 }
@@ -364,11 +365,11 @@ func TestDeniedHost(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	caller := r.caller(alpha)
-	ok(t, "deny", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "deny", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: alpha.Pub().Fingerprint(), Reason: "laptop stolen", Source: "issuer", AddedAt: t0, Until: t0.Add(time.Hour)})
 	}))
 	_, err := r.authenticate(alpha)
-	same(t, "reason", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
+	testkit.Equal(t, "reason", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
 	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "DENIED")
 	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 0)
@@ -382,5 +383,5 @@ func TestDeniedHost(t *testing.T) {
 	refused(t, "rotate a denied key", err, relay.BadRequest, "DENIED")
 	r.pushed(beta, mail(beta, alpha), "accepted") // its mail is still queued
 	r.clock.Add(time.Hour)
-	same(t, "pulled after the denial", len(r.pull(alpha, relay.PullQuery{}).Items), 1)
+	testkit.Equal(t, "pulled after the denial", len(r.pull(alpha, relay.PullQuery{}).Items), 1)
 }

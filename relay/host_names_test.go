@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -26,7 +27,7 @@ func TestHundredThousandOfOneName(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	want := int(r.setup.Limits.Enrolments)
 	for n := 2; n < want; {
-		ok(t, "enrol a thousand", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "enrol a thousand", r.store.Update(t.Context(), func(tx store.Tx) error {
 			for end := min(n+1000, want); n < end; n++ {
 				var key wire.PublicKey
 				binary.BigEndian.PutUint64(key[:], uint64(n))
@@ -39,8 +40,8 @@ func TestHundredThousandOfOneName(t *testing.T) {
 		}))
 	}
 	res, err := r.relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(mail(alpha, beta))})
-	ok(t, "v1 push", err)
-	same(t, "v1 push by name", res.Error, "recipient host ambiguous")
+	testkit.Succeeds(t, "v1 push", err)
+	testkit.Equal(t, "v1 push by name", res.Error, "recipient host ambiguous")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	if err := r.tryEnrol(alpha, ""); err != nil {
 		t.Errorf("a known key: got %v; want it to enrol again", err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -24,7 +25,7 @@ func chain(keys ...*wiretest.Host) (records [][]byte) {
 
 func (r *rig) publishChain(keys ...*wiretest.Host) {
 	r.t.Helper()
-	ok(r.t, "publish", r.relay.PublishRotations(r.t.Context(), r.caller(keys[len(keys)-1]), chain(keys...)))
+	testkit.Succeeds(r.t, "publish", r.relay.PublishRotations(r.t.Context(), r.caller(keys[len(keys)-1]), chain(keys...)))
 }
 
 // wantChain checks that a lookup from the first key leads through exactly the others.
@@ -52,7 +53,7 @@ func TestPublishedChain(t *testing.T) {
 	refused(t, "rotate a published key", err, relay.NotFound, "NOT_ENROLLED")
 	r.pushed(d, receipt(b, d, mail(d, d).ID, 1), "rejected:receipt is not signed by the sending host")
 
-	ok(t, "enrol a published key", r.tryEnrol(b, ""))
+	testkit.Succeeds(t, "enrol a published key", r.tryEnrol(b, ""))
 	r.wantChain(a, b)
 	r.wantChain(a, b, r.rotated(b))
 }
@@ -62,7 +63,7 @@ func TestPublishedLinksFromKnownKeysAreSkipped(t *testing.T) {
 	r := newRig(t)
 	live, revoked, blocked, thief := r.enrol("alpha"), r.enrol("alpha"), wiretest.NewHost("alpha"), r.enrol("alpha")
 	r.revoke(revoked)
-	must(r.relay.Block(t.Context(), blocked.Pub(), t0.Add(time.Minute), operator))
+	testkit.Must(r.relay.Block(t.Context(), blocked.Pub(), t0.Add(time.Minute), operator))
 	r.publishChain(live, revoked, blocked, thief)
 	r.clock.Add(time.Hour)
 	for _, h := range []*wiretest.Host{live, revoked, blocked} {
@@ -74,10 +75,10 @@ func TestOversizedLinkIsSkipped(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := wiretest.NewHost("alpha"), r.enrol("alpha")
-	rec := must(wire.ParseRotation(chain(a, b)[0])).Rec
+	rec := testkit.Must(wire.ParseRotation(chain(a, b)[0])).Rec
 	rec = fmt.Appendf(rec[:len(rec)-1], `,"x":%q}`, strings.Repeat("x", 1024))
 	doc := fmt.Appendf(nil, `{"rec":%s,"old_sig":%q,"new_sig":%q}`, rec, a.Key.Sign(rec), b.Key.Sign(rec))
-	ok(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), [][]byte{doc}))
+	testkit.Succeeds(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), [][]byte{doc}))
 	r.wantChain(a)
 }
 
@@ -102,7 +103,7 @@ func TestLookupStopsAtACycle(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := wiretest.NewHost("alpha"), wiretest.NewHost("alpha")
-	ok(t, "store a cycle", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "store a cycle", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.(store.RotationTx).PublishRotations(a.Pub(), []store.Rotation{
 			{Old: a.Pub(), New: b.Pub(), Record: chain(a, b)[0], At: t0},
 			{Old: b.Pub(), New: a.Pub(), Record: chain(b, a)[0], At: t0},
@@ -123,7 +124,7 @@ func TestOnlyTheCurrentKeyClosesAGap(t *testing.T) {
 	r.publishChain(early, retired, thief)
 	r.wantChain(early)
 
-	must(r.relay.Block(t.Context(), early.Pub(), t0.Add(time.Minute), operator))
+	testkit.Must(r.relay.Block(t.Context(), early.Pub(), t0.Add(time.Minute), operator))
 	r.publishChain(early, retired, current)
 	r.wantChain(early)
 

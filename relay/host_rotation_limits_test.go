@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -31,7 +32,7 @@ func TestSenderShareFollowsRotations(t *testing.T) {
 		alpha = r.rotated(alpha)
 	}
 	other := r.rotatedTimes(r.enrol("alpha"), 2)
-	must(r.rotate(alpha, other))
+	testkit.Must(r.rotate(alpha, other))
 	beta = r.rotated(beta)
 	r.restart()
 	r.pushed(other, mail(other, beta), overShare)
@@ -49,7 +50,7 @@ func TestPushRateFollowsRotations(t *testing.T) {
 		r.pushed(alpha, mail(alpha, beta), "accepted")
 		alpha = r.rotated(alpha)
 	}
-	must(r.rotate(alpha, other))
+	testkit.Must(r.rotate(alpha, other))
 	r.pushed(other, mail(other, beta), "rejected:rate")
 	r.clock.Add(time.Minute)
 	r.pushed(other, mail(other, beta), "accepted")
@@ -63,7 +64,7 @@ func TestRefusalLogFollowsRotations(t *testing.T) {
 		r.pushed(alpha, item("nonsense", "id"), "rejected:bad kind")
 		alpha = r.rotated(alpha)
 	}
-	if got := must(r.relay.Refusals(t.Context())); len(got) != 1 || got[0].Count != 3 || got[0].Sender != alpha.Pub() {
+	if got := testkit.Must(r.relay.Refusals(t.Context())); len(got) != 1 || got[0].Count != 3 || got[0].Sender != alpha.Pub() {
 		t.Errorf("got %+v; want one entry for the current key with count 3", got)
 	}
 }
@@ -76,10 +77,10 @@ func TestExpiryNoticeFollowsRotations(t *testing.T) {
 	r.pushed(alpha, it, "accepted")
 	alpha, beta = r.rotatedTimes(alpha, 20), r.rotatedTimes(beta, 20)
 	r.clock.Add(15 * day)
-	same(t, "notices", r.sweep().Notices, 1)
+	testkit.Equal(t, "notices", r.sweep().Notices, 1)
 	n := r.onlyNotice(alpha)
-	same(t, "item", n.ItemID, it.ID)
-	same(t, "target", n.Target, beta.Pub())
+	testkit.Equal(t, "item", n.ItemID, it.ID)
+	testkit.Equal(t, "target", n.Target, beta.Pub())
 }
 
 func TestRotationsPerDay(t *testing.T) {
@@ -89,8 +90,8 @@ func TestRotationsPerDay(t *testing.T) {
 		t.Helper()
 		before := r.dump()
 		_, err := r.rotate(from, to)
-		same(t, "retry after", refused(t, "rotate", err, relay.TooMany, "ROTATION_LIMIT").RetryAfter, wait)
-		same(t, "store", r.dump(), before)
+		testkit.Equal(t, "retry after", refused(t, "rotate", err, relay.TooMany, "ROTATION_LIMIT").RetryAfter, wait)
+		testkit.Equal(t, "store", r.dump(), before)
 	}
 	first := r.enrol("alpha")
 	alpha := first

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -22,9 +23,9 @@ func TestRotation(t *testing.T) {
 	doc := wire.MakeRotation(beta.Key, next.Key, "Beta", next.Enc.Public(), t0)
 	broken := func(f func(m map[string]any)) []byte {
 		var m map[string]any
-		ok(t, "decode", json.Unmarshal(doc, &m))
+		testkit.Succeeds(t, "decode", json.Unmarshal(doc, &m))
 		f(m)
-		return must(json.Marshal(m))
+		return testkit.Must(json.Marshal(m))
 	}
 
 	for name, doc := range map[string][]byte{
@@ -37,7 +38,7 @@ func TestRotation(t *testing.T) {
 		"over 1 KiB": broken(func(m map[string]any) {
 			rec := m["rec"].(map[string]any)
 			rec["note"] = strings.Repeat("x", 600)
-			signed := must(json.Marshal(rec))
+			signed := testkit.Must(json.Marshal(rec))
 			m["old_sig"], m["new_sig"] = beta.Key.Sign(signed), next.Key.Sign(signed)
 		}),
 		"not a rotation at all": []byte(`{}`),
@@ -48,24 +49,24 @@ func TestRotation(t *testing.T) {
 	}
 	_, err := r.rotate(wiretest.NewHost("beta"), next)
 	refused(t, "old key not enrolled", err, relay.NotFound, "NOT_ENROLLED")
-	same(t, "queue after refusals", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
+	testkit.Equal(t, "queue after refusals", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
 
 	moved, err := r.relay.Rotate(t.Context(), doc)
-	ok(t, "rotate", err)
-	same(t, "moved", moved, 2)
+	testkit.Succeeds(t, "rotate", err)
+	testkit.Equal(t, "moved", moved, 2)
 	_, err = r.authenticate(beta)
 	refused(t, "signed request of the old key", err, relay.Unauthorized, "")
 	got, _ := r.enrolment(next)
 	if got.Name != "beta" || got.Account != "acme" || got.AuthorizedBy != "accounts" || !got.Live() {
 		t.Errorf("new key: got %+v; want the old one's name and account", got)
 	}
-	same(t, "live enrolments", r.totals().Enrolments, 2)
-	same(t, "old queue", r.queued(beta), "")
-	same(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
+	testkit.Equal(t, "live enrolments", r.totals().Enrolments, 2)
+	testkit.Equal(t, "old queue", r.queued(beta), "")
+	testkit.Equal(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 
 	again := item(a.Kind, a.ID, to(next, wireOf(a)))
 	res := r.pushed(alpha, again, "duplicate")
-	same(t, "seq", r.accept(alpha, again, res).Targets[0].Seq, 1)
+	testkit.Equal(t, "seq", r.accept(alpha, again, res).Targets[0].Seq, 1)
 	r.pushed(alpha, a, "rejected:target not enrolled")
 
 	refused(t, "enrol the old key", r.tryEnrol(beta, "", "acme"), relay.Forbidden, "REVOKED")
@@ -73,7 +74,7 @@ func TestRotation(t *testing.T) {
 	refused(t, "rotate back", err, relay.Conflict, "REVOKED")
 	_, err = r.relay.Rotate(t.Context(), doc)
 	refused(t, "the same record again", err, relay.NotFound, "NOT_ENROLLED")
-	same(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
+	testkit.Equal(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 }
 
 func TestRotationToAKeyWithAQueue(t *testing.T) {
@@ -81,8 +82,8 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	next := wiretest.NewHost("beta")
-	ok(t, "enrol the new key", r.tryEnrol(next, ""))
-	ok(t, "list", r.publish(gamma, t0, beta))
+	testkit.Succeeds(t, "enrol the new key", r.tryEnrol(next, ""))
+	testkit.Succeeds(t, "list", r.publish(gamma, t0, beta))
 
 	twin := mail(alpha, beta) // identical bytes for both keys
 	twin.Targets = append(twin.Targets, to(next, wireOf(twin)))
@@ -90,17 +91,17 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	other := sealed(alpha, draft, beta, next)
 	a, b, c := mail(alpha, beta), mail(alpha, next), mail(alpha, beta)
 	r.push(alpha, a, b, twin, other, c)
-	same(t, "old queue", r.queued(beta), "1:"+a.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+c.ID)
-	same(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID)
+	testkit.Equal(t, "old queue", r.queued(beta), "1:"+a.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+c.ID)
+	testkit.Equal(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID)
 
 	moved, err := r.rotate(beta, next)
-	ok(t, "rotate", err)
-	same(t, "moved", moved, 3)
-	same(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+a.ID+" 5:"+other.ID+" 6:"+c.ID)
+	testkit.Succeeds(t, "rotate", err)
+	testkit.Equal(t, "moved", moved, 3)
+	testkit.Equal(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+a.ID+" 5:"+other.ID+" 6:"+c.ID)
 	r.pushed(alpha, item(other.Kind, other.ID, other.Targets[1]), "duplicate") // the new key's dedup row is kept
 	r.pushed(alpha, item(other.Kind, other.ID, to(next, other.Targets[0].Wire)), "rejected:conflict")
-	same(t, "usage of the old key", r.usage(beta), store.Usage{})
-	same(t, "usage of the new key", r.usage(next).Items, 6)
+	testkit.Equal(t, "usage of the old key", r.usage(beta), store.Usage{})
+	testkit.Equal(t, "usage of the new key", r.usage(next).Items, 6)
 
 	r.pushed(next, mail(next, gamma), "accepted") // gamma's list names the new key now
 	r.view(func(v store.Reader) error {
@@ -116,7 +117,7 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	_, err = r.rotate(next, &wiretest.Host{Name: "beta", Key: dead.Key, Enc: dead.Enc})
 	refused(t, "rotate to a revoked key", err, relay.Conflict, "REVOKED")
 	_, err = r.authenticate(next)
-	ok(t, "the key that stays", err)
+	testkit.Succeeds(t, "the key that stays", err)
 }
 
 // If both keys have a sender list, the newer list is kept.
@@ -138,13 +139,13 @@ func TestRotationOfSenderLists(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			beta, next := r.enrol("beta"), r.enrol("beta")
 			if !tt.old.IsZero() {
-				ok(t, "publish", r.publish(beta, tt.old, senders["old"]))
+				testkit.Succeeds(t, "publish", r.publish(beta, tt.old, senders["old"]))
 			}
 			if !tt.new.IsZero() {
-				ok(t, "publish", r.publish(next, tt.new, senders["new"]))
+				testkit.Succeeds(t, "publish", r.publish(next, tt.new, senders["new"]))
 			}
 			_, err := r.rotate(beta, next)
-			ok(t, "rotate", err)
+			testkit.Succeeds(t, "rotate", err)
 			for name, h := range senders {
 				want := "accepted"
 				if tt.want != "any" && tt.want != name {
@@ -161,15 +162,15 @@ func TestRotatedSenderRetries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	ok(t, "list", r.publish(beta, t0, alpha))
+	testkit.Succeeds(t, "list", r.publish(beta, t0, alpha))
 	it := mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.clock.Add(time.Hour)
 	next := r.rotated(r.rotated(alpha))
 	a := r.accept(next, it, r.pushed(next, it, "duplicate"))
-	same(t, "seq and at", a.Targets[0].Seq == 1 && a.At == wire.FormatTime(t0), true)
-	same(t, "v1", r.pushV1(next, wireOf(it)), relay.V1Result{Stored: 1})
-	same(t, "queue", r.queued(beta), "1:"+it.ID)
+	testkit.Equal(t, "seq and at", a.Targets[0].Seq == 1 && a.At == wire.FormatTime(t0), true)
+	testkit.Equal(t, "v1", r.pushV1(next, wireOf(it)), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
 	if got := r.queue(beta)[0]; got.Sender != alpha.Pub() {
 		t.Errorf("sender of the item: got another; want the key that pushed it")
 	}
@@ -182,25 +183,25 @@ func TestBothEndsRotated(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	held, gone := mail(alpha, beta), mail(alpha, beta)
-	same(t, "v1", r.pushV1(alpha, wireOf(gone), wireOf(held)), relay.V1Result{Stored: 2})
+	testkit.Equal(t, "v1", r.pushV1(alpha, wireOf(gone), wireOf(held)), relay.V1Result{Stored: 2})
 	r.ack(beta, 1)
 	alphaNext := r.rotated(alpha)
 	betaNext := r.rotated(beta)
 	retry := func(it wire.PushItem) wire.PushItem { return item(it.Kind, it.ID, to(betaNext, wireOf(it))) }
 	r.pushed(alphaNext, retry(held), "duplicate")
 	r.pushed(alphaNext, retry(gone), "duplicate")
-	same(t, "queue", r.queued(betaNext), "1:"+held.ID)
+	testkit.Equal(t, "queue", r.queued(betaNext), "1:"+held.ID)
 	r.clock.Add(22 * day)
-	same(t, "pruned", r.sweep().Pruned, 1)
+	testkit.Equal(t, "pruned", r.sweep().Pruned, 1)
 	r.pushed(alphaNext, retry(held), "duplicate")
-	same(t, "queue", r.queued(betaNext), "1:"+held.ID)
+	testkit.Equal(t, "queue", r.queued(betaNext), "1:"+held.ID)
 	// Rotating to a key that already has the same bytes leaves one copy.
 	third := r.enrol("beta")
 	r.pushed(alphaNext, item(held.Kind, held.ID, to(third, wireOf(held))), "accepted")
 	moved, err := r.rotate(betaNext, third)
-	ok(t, "rotate", err)
-	same(t, "moved", moved, 0)
-	same(t, "queue", r.queued(third), "1:"+held.ID)
+	testkit.Succeeds(t, "rotate", err)
+	testkit.Equal(t, "moved", moved, 0)
+	testkit.Equal(t, "queue", r.queued(third), "1:"+held.ID)
 }
 
 // A receipt is signed by the pushing key or by an older key of that host.
@@ -257,7 +258,7 @@ func TestRotationLeftovers(t *testing.T) {
 	_, err := r.relay.Rotate(t.Context(), wire.MakeRotation(mine.Key, into.Key, "web", into.Enc.Public(), t0))
 	refused(t, "rotate to a key whose account has that name", err, relay.BadRequest, "NAME_TAKEN")
 	e, _ := r.enrolment(mine)
-	same(t, "the old key lives", e.Live(), true)
+	testkit.Equal(t, "the old key lives", e.Live(), true)
 }
 
 // An item pushed while its target rotates is either rejected or queued once for the new key.
@@ -294,11 +295,11 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 		if res.Status == "accepted" {
 			accepted++
 		} else {
-			same(t, "status", res.Status, "rejected:target not enrolled")
+			testkit.Equal(t, "status", res.Status, "rejected:target not enrolled")
 		}
 	}
-	same(t, "queue of the old key", r.queued(beta), "")
-	same(t, "queue of the live key", len(r.queue(next)), accepted)
+	testkit.Equal(t, "queue of the old key", r.queued(beta), "")
+	testkit.Equal(t, "queue of the live key", len(r.queue(next)), accepted)
 	for i := range items { // the sender's retries, to the new key
 		items[i] = item(items[i].Kind, items[i].ID, to(next, wireOf(items[i])))
 	}
@@ -307,11 +308,11 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 		if res.Status == "duplicate" {
 			duplicates++
 		} else {
-			same(t, "status of a retry", res.Status, "accepted")
+			testkit.Equal(t, "status of a retry", res.Status, "accepted")
 		}
 	}
-	same(t, "duplicates", duplicates, accepted)
-	same(t, "queue after the retries", len(r.queue(next)), n)
+	testkit.Equal(t, "duplicates", duplicates, accepted)
+	testkit.Equal(t, "queue after the retries", len(r.queue(next)), n)
 }
 
 func TestRefusedRotationSaysWhatBecameOfTheOldKey(t *testing.T) {
@@ -340,9 +341,9 @@ func TestRefusedRotationSaysWhatBecameOfTheOldKey(t *testing.T) {
 		{"published to another key", published, other, wire.ReasonKeyRotated},
 	} {
 		_, err := r.rotate(tt.old, tt.next)
-		same(t, tt.name, refused(t, tt.name, err, relay.NotFound, "NOT_ENROLLED").Reason, tt.want)
+		testkit.Equal(t, tt.name, refused(t, tt.name, err, relay.NotFound, "NOT_ENROLLED").Reason, tt.want)
 	}
 	for h, want := range map[*wiretest.Host]string{rotated: wire.ReasonKeyRotated, revoked: wire.ReasonKeyRevoked} {
-		same(t, "reason", refused(t, "enrol", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED").Reason, want)
+		testkit.Equal(t, "reason", refused(t, "enrol", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED").Reason, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -39,17 +40,17 @@ func TestSenderList(t *testing.T) {
 	}
 	r.view(func(v store.Reader) error {
 		listed, _, err := v.Accepts(beta.Pub(), alpha.Pub())
-		same(t, "list stored by what was refused", listed, false)
+		testkit.Equal(t, "list stored by what was refused", listed, false)
 		return err
 	})
 
-	ok(t, "1,024 keys", put(beta, beta, keys[:1024], t0))
+	testkit.Succeeds(t, "1,024 keys", put(beta, beta, keys[:1024], t0))
 	refused(t, "the same iat", put(beta, beta, one, t0), relay.Conflict, "NOT_NEWER")
 	refused(t, "an older iat", put(beta, beta, one, t0.Add(-time.Millisecond)), relay.Conflict, "NOT_NEWER")
 	r.pushed(alpha, mail(alpha, beta), "rejected:sender not accepted by target")
-	ok(t, "a newer iat", put(beta, beta, one, t0.Add(time.Millisecond)))
+	testkit.Succeeds(t, "a newer iat", put(beta, beta, one, t0.Add(time.Millisecond)))
 	r.pushed(alpha, mail(alpha, beta), "accepted")
-	ok(t, "5 min ahead", put(beta, beta, nil, t0.Add(5*time.Minute)))
+	testkit.Succeeds(t, "5 min ahead", put(beta, beta, nil, t0.Add(5*time.Minute)))
 	r.pushed(alpha, mail(alpha, beta), "rejected:sender not accepted by target")
 }
 
@@ -60,7 +61,7 @@ func TestSenderListFinerThanAMillisecond(t *testing.T) {
 	beta := r.enrol("beta")
 	list := []byte(`{"host_pubkey":"` + beta.Pub().String() + `","iat":"2026-10-02T11:59:59.1239Z","senders":[],"type":"relay-senders","v":1}`)
 	sig := beta.Key.Sign(list)
-	ok(t, "publish", r.relay.PutSenders(t.Context(), r.caller(beta), list, sig))
+	testkit.Succeeds(t, "publish", r.relay.PutSenders(t.Context(), r.caller(beta), list, sig))
 	refused(t, "the same list again", r.relay.PutSenders(t.Context(), r.caller(beta), list, sig), relay.Conflict, "NOT_NEWER")
 }
 
@@ -70,16 +71,16 @@ func TestAllowlist(t *testing.T) {
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
 	for _, h := range []*wiretest.Host{alpha, mallory} { // without a list all enrolled senders pass
 		r.pushed(h, mail(h, beta), "accepted")
-		same(t, "v1", r.pushV1(h, wireOf(mail(h, beta))), relay.V1Result{Stored: 1})
+		testkit.Equal(t, "v1", r.pushV1(h, wireOf(mail(h, beta))), relay.V1Result{Stored: 1})
 	}
-	ok(t, "publish", r.publish(beta, t0, alpha))
+	testkit.Succeeds(t, "publish", r.publish(beta, t0, alpha))
 	before := r.queued(beta)
 	r.pushed(mallory, mail(mallory, beta), "rejected:sender not accepted by target")
 	r.pushed(mallory, receipt(mallory, beta, mail(beta, mallory).ID, 1), "rejected:sender not accepted by target")
-	same(t, "v1", r.pushV1(mallory, wireOf(mail(mallory, beta))), relay.V1Result{Error: "sender not accepted by target"})
-	same(t, "queue", r.queued(beta), before)
+	testkit.Equal(t, "v1", r.pushV1(mallory, wireOf(mail(mallory, beta))), relay.V1Result{Error: "sender not accepted by target"})
+	testkit.Equal(t, "queue", r.queued(beta), before)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
-	same(t, "v1 of a listed one", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "v1 of a listed one", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
 	r.pushed(mallory, mail(mallory, alpha), "accepted") // the list applies only to beta
 
 	r.restart() // the list survives a restart
@@ -91,19 +92,19 @@ func TestAllowlist(t *testing.T) {
 	r.sweep()
 	p := r.pull(beta, relay.PullQuery{})
 	last := p.Items[len(p.Items)-1]
-	same(t, "notice for beta", last.ID, "expired:"+it.ID+":"+alpha.Pub().String())
+	testkit.Equal(t, "notice for beta", last.ID, "expired:"+it.ID+":"+alpha.Pub().String())
 }
 
 func TestUnlistedSenderIsRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, unknown := r.enrol("alpha"), r.enrol("beta"), r.enrol("stranger")
-	ok(t, "publish", r.publish(beta, t0, alpha))
+	testkit.Succeeds(t, "publish", r.publish(beta, t0, alpha))
 	r.pushed(unknown, mail(unknown, beta), "rejected:sender not accepted by target")
 	r.view(func(v store.Reader) error {
 		l, err := v.SenderList(beta.Pub())
-		same(t, "senders", fmt.Sprint(l.Senders), fmt.Sprint([]wire.PublicKey{alpha.Pub()}))
-		same(t, "record and signature", beta.Pub().Verify(l.Record, l.Sig), true)
+		testkit.Equal(t, "senders", fmt.Sprint(l.Senders), fmt.Sprint([]wire.PublicKey{alpha.Pub()}))
+		testkit.Equal(t, "record and signature", beta.Pub().Verify(l.Record, l.Sig), true)
 		return err
 	})
 }

@@ -15,20 +15,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // newTmpfsRig returns a rig on a real 16 MiB file system.
 func newTmpfsRig(t *testing.T) *rig {
-	r := &rig{t: t, dir: t.TempDir(), key: must(wire.GenerateKey()), clock: &clock{}}
+	r := &rig{t: t, dir: t.TempDir(), key: testkit.Must(wire.GenerateKey()), clock: &clock{}}
 	if err := syscall.Mount("tmpfs", r.dir, "tmpfs", 0, "size=16m"); err != nil {
 		t.Skipf("uid %d cannot mount a small file system: %v", os.Geteuid(), err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(r.dir, syscall.MNT_DETACH) })
 	r.clock.Set(t0)
-	r.store = must(testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key.Public(), Now: r.clock.Now, Free: safefile.Space, SeqNow: func() int64 { return 0 }}))
+	r.store = testkit.Must(testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key.Public(), Now: r.clock.Now, Free: safefile.Space, SeqNow: func() int64 { return 0 }}))
 	t.Cleanup(r.close)
-	r.relay = must(relay.New(t.Context(), relay.Options{
+	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
 		Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now,
 	}))
 	return r

@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -24,7 +25,7 @@ func (r *rig) wantNotice(sender *wiretest.Host, ids ...string) {
 	r.t.Helper()
 	var got []string
 	for _, it := range r.pull(sender, relay.PullQuery{}).Items {
-		got = append(got, must(wire.ParseExpiryNotice(it.Wire, r.key.Public())).ItemID)
+		got = append(got, testkit.Must(wire.ParseExpiryNotice(it.Wire, r.key.Public())).ItemID)
 	}
 	if !slices.Equal(got, ids) {
 		r.t.Errorf("got notices for %v; want %v", got, ids)
@@ -44,13 +45,13 @@ func TestDamagedItemIsQuarantined(t *testing.T) {
 		{name: "on a full disk", pull: pull, full: true},
 		{name: "in the hash", pull: pull, hash: true},
 		{name: "v1", pull: func(r *rig, h *wiretest.Host) []store.Item {
-			return must(r.relay.PullV1(r.t.Context(), r.caller(h), 0)).Items
+			return testkit.Must(r.relay.PullV1(r.t.Context(), r.caller(h), 0)).Items
 		}},
 		{name: "found by a scan", pull: func(r *rig, h *wiretest.Host) []store.Item {
 			if err := r.relay.QuarantineDamaged(r.t.Context()); err != nil {
 				r.t.Fatal(err)
 			}
-			if held := must(r.relay.Status(r.t.Context())).Totals.Held; held != 1 {
+			if held := testkit.Must(r.relay.Status(r.t.Context())).Totals.Held; held != 1 {
 				r.t.Errorf("got %d held items; want 1", held)
 			}
 			return pull(r, h)
@@ -76,10 +77,10 @@ func TestDamagedItemIsQuarantined(t *testing.T) {
 			r.full.Store(false)
 			r.pushed(a, bad, relay.StatusAccepted)
 			refs := []relay.ItemRef{{Target: b.Pub(), Seq: 2, ID: bad.ID}}
-			if o := must(r.relay.Release(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; o.Problem != relay.ProblemDamaged {
+			if o := testkit.Must(r.relay.Release(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; o.Problem != relay.ProblemDamaged {
 				t.Errorf("release: got %+v; want it refused", o)
 			}
-			if o := must(r.relay.Discard(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; !o.Done {
+			if o := testkit.Must(r.relay.Discard(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; !o.Done {
 				t.Errorf("discard: got %+v; want it done", o)
 			}
 			r.wantNotice(a, bad.ID)
@@ -99,7 +100,7 @@ func TestDamagedHeldItemIsNotReleased(t *testing.T) {
 		bad := mail(a, b)
 		r.push(a, bad)
 		refs, by := []relay.ItemRef{{Target: b.Pub(), Seq: 1, ID: bad.ID}}, relay.Deed{Actor: "test"}
-		must(r.relay.Hold(t.Context(), refs, by))
+		testkit.Must(r.relay.Hold(t.Context(), refs, by))
 		testdb.FlipBit(t, r.store, bad.Targets[0].Wire)
 		if scan {
 			if err := r.relay.QuarantineDamaged(t.Context()); err != nil {
@@ -108,7 +109,7 @@ func TestDamagedHeldItemIsNotReleased(t *testing.T) {
 			r.pushed(a, bad, relay.StatusDuplicate) // the operator's hold still applies
 			r.wantNotice(a)
 		}
-		if o := must(r.relay.Release(t.Context(), refs, by))[0]; o.Done || o.Problem != relay.ProblemDamaged {
+		if o := testkit.Must(r.relay.Release(t.Context(), refs, by))[0]; o.Done || o.Problem != relay.ProblemDamaged {
 			t.Errorf("scan %v: got %+v; want it refused", scan, o)
 		}
 		r.wantNotice(a, bad.ID)

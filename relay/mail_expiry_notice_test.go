@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -18,13 +19,13 @@ func TestNoticeNeverTwice(t *testing.T) {
 	both := mail(alpha, beta, gamma)
 	r.push(alpha, it, both)
 	r.clock.Add(14 * day)
-	same(t, "a notice for each target", r.sweep().Notices, 3)
+	testkit.Equal(t, "a notice for each target", r.sweep().Notices, 3)
 	r.clock.Add(7*day + time.Millisecond)
-	same(t, "forgotten", r.sweep().Pruned, 3)
+	testkit.Equal(t, "forgotten", r.sweep().Pruned, 3)
 	r.pushed(alpha, it, "accepted") // a retry after the dedup horizon
 	r.clock.Add(14 * day)
 	s := r.sweep()
-	same(t, "second expiry", fmt.Sprint(s.Expired.Envelopes, s.Notices, s.Skipped.Duplicate), "1 0 1")
+	testkit.Equal(t, "second expiry", fmt.Sprint(s.Expired.Envelopes, s.Notices, s.Skipped.Duplicate), "1 0 1")
 }
 
 // A notice is skipped, and counted, if the sender is revoked or over its quota.
@@ -59,11 +60,11 @@ func TestNoticeSkipped(t *testing.T) {
 			held := len(r.queue(alpha))
 			r.clock.Add(14 * day)
 			s := r.sweep()
-			same(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
-			same(t, "skipped", s.Skipped, tt.want)
+			testkit.Equal(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
+			testkit.Equal(t, "skipped", s.Skipped, tt.want)
 			reported := 1 - int(tt.want.NotEnrolled+tt.want.OverCap)
-			same(t, "notices", s.Notices, int64(reported))
-			same(t, "queue of the sender", len(r.queue(alpha)), held+reported)
+			testkit.Equal(t, "notices", s.Notices, int64(reported))
+			testkit.Equal(t, "queue of the sender", len(r.queue(alpha)), held+reported)
 		})
 	}
 }

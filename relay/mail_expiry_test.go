@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -43,14 +44,14 @@ func TestSweep(t *testing.T) {
 	r.revoke(mallory)
 
 	r.clock.Set(t0.Add(16 * day))
-	same(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
+	testkit.Equal(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
 	first := r.sweep()
-	same(t, "sweep", first, relay.SweepReceipt{
+	testkit.Equal(t, "sweep", first, relay.SweepReceipt{
 		At: "2026-10-18T12:00:00.000Z", Expired: relay.ExpiredCounts{Envelopes: 2, Receipts: 1},
 		Notices: 1, Skipped: relay.SkippedNotices{NotEnrolled: 1},
 	})
-	same(t, "queue", r.queued(beta), "2:"+live.ID)
-	same(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(live)))})
+	testkit.Equal(t, "queue", r.queued(beta), "2:"+live.ID)
+	testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(live)))})
 
 	queue := r.queue(alpha)
 	if len(queue) != 1 {
@@ -58,43 +59,43 @@ func TestSweep(t *testing.T) {
 	}
 	id := "expired:" + e1.ID + ":" + beta.Pub().String()
 	got := queue[0]
-	same(t, "kind and id", got.Kind+" "+got.ID, "expired "+id)
-	same(t, "seq after the receipt's", got.Seq, 2)
-	same(t, "sender", got.Sender, r.key.Public())
+	testkit.Equal(t, "kind and id", got.Kind+" "+got.ID, "expired "+id)
+	testkit.Equal(t, "seq after the receipt's", got.Seq, 2)
+	testkit.Equal(t, "sender", got.Sender, r.key.Public())
 	n, err := wire.ParseExpiryNotice(got.Wire, r.key.Public())
-	ok(t, "parse and verify the notice", err)
+	testkit.Succeeds(t, "parse and verify the notice", err)
 	if n.ItemID != e1.ID || n.Target != beta.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
 		t.Errorf("notice: got %+v; want e1 for beta, accepted at t0, expired 14 days later", n)
 	}
 	if _, err := wire.ParseExpiryNotice(got.Wire, alpha.Pub()); err == nil {
 		t.Error("the notice verifies under another key")
 	}
-	same(t, "pulled as kind", r.pull(alpha, relay.PullQuery{}).Items[0].Kind, "expired")
+	testkit.Equal(t, "pulled as kind", r.pull(alpha, relay.PullQuery{}).Items[0].Kind, "expired")
 
 	late := r.accept(alpha, e1, r.pushed(alpha, e1, "duplicate"))
-	same(t, "at and seq", fmt.Sprint(late.At, late.Targets[0].Seq), wire.FormatTime(t0)+"1")
-	same(t, "queue", r.queued(beta), "2:"+live.ID)
+	testkit.Equal(t, "at and seq", fmt.Sprint(late.At, late.Targets[0].Seq), wire.FormatTime(t0)+"1")
+	testkit.Equal(t, "queue", r.queued(beta), "2:"+live.ID)
 
 	again := r.sweep()
-	same(t, "second sweep", again, relay.SweepReceipt{At: again.At})
-	same(t, "notices", len(r.queue(alpha)), 1)
+	testkit.Equal(t, "second sweep", again, relay.SweepReceipt{At: again.At})
+	testkit.Equal(t, "notices", len(r.queue(alpha)), 1)
 
 	r.clock.Set(t0.Add(22 * day)) // e2 and the receipt are 20 days old
 	pruned := r.sweep()
-	same(t, "sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
-	same(t, "rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
+	testkit.Equal(t, "sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
+	testkit.Equal(t, "rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
 
 	r.ack(alpha, 2)
 	e4 := mail(alpha, beta)
 	r.pushed(alpha, e4, "accepted")
 	for range 3 {
-		same(t, "fill the queue of alpha", r.pushV1(beta, wireOf(mail(beta, alpha))).Stored, 1)
+		testkit.Equal(t, "fill the queue of alpha", r.pushV1(beta, wireOf(mail(beta, alpha))).Stored, 1)
 	}
 	r.clock.Add(14 * day)
 	full := r.sweep()
-	same(t, "expired", full.Expired, relay.ExpiredCounts{Envelopes: 1})
-	same(t, "notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
-	same(t, "queue of alpha", r.usage(alpha).Items, 3)
+	testkit.Equal(t, "expired", full.Expired, relay.ExpiredCounts{Envelopes: 1})
+	testkit.Equal(t, "notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
+	testkit.Equal(t, "queue of alpha", r.usage(alpha).Items, 3)
 
 	log := r.log("sweep")
 	if len(log) != 3 {
@@ -102,9 +103,9 @@ func TestSweep(t *testing.T) {
 	}
 	for i, want := range []relay.SweepReceipt{first, pruned, full} {
 		var s relay.SweepReceipt
-		ok(t, "decode", json.Unmarshal(log[i].Receipt, &s))
-		same(t, fmt.Sprintf("receipt %d", i+1), s, want)
-		same(t, "its time", wire.FormatTime(log[i].At), want.At)
+		testkit.Succeeds(t, "decode", json.Unmarshal(log[i].Receipt, &s))
+		testkit.Equal(t, fmt.Sprintf("receipt %d", i+1), s, want)
+		testkit.Equal(t, "its time", wire.FormatTime(log[i].At), want.At)
 	}
 }
 
@@ -116,7 +117,7 @@ func TestExpiryBoundaries(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
-	same(t, "expires at", r.queue(beta)[0].ExpiresAt, t0.Add(14*day))
+	testkit.Equal(t, "expires at", r.queue(beta)[0].ExpiresAt, t0.Add(14*day))
 	for _, tt := range []struct {
 		name   string
 		at     time.Duration
@@ -131,11 +132,11 @@ func TestExpiryBoundaries(t *testing.T) {
 	} {
 		r.clock.Set(t0.Add(tt.at))
 		s := r.sweep()
-		same(t, tt.name+": queued", len(r.queue(beta)), tt.items)
-		same(t, tt.name+": pruned", s.Pruned, tt.pruned)
-		same(t, tt.name+": known", r.dedup(alpha, it), tt.known)
+		testkit.Equal(t, tt.name+": queued", len(r.queue(beta)), tt.items)
+		testkit.Equal(t, tt.name+": pruned", s.Pruned, tt.pruned)
+		testkit.Equal(t, tt.name+": known", r.dedup(alpha, it), tt.known)
 	}
-	same(t, "sweeps in the log", len(r.log("sweep")), 2)
+	testkit.Equal(t, "sweeps in the log", len(r.log("sweep")), 2)
 }
 
 // Only an envelope's expiry sends a notice. A notice has its own retention period.
@@ -145,20 +146,20 @@ func TestExpiryOfNoticesAndReceipts(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	r.clock.Add(14 * day)
-	same(t, "notices", r.sweep().Notices, 1)
+	testkit.Equal(t, "notices", r.sweep().Notices, 1)
 	r.clock.Add(14*day - time.Millisecond)
-	same(t, "notice held", r.sweep().Expired, relay.ExpiredCounts{})
+	testkit.Equal(t, "notice held", r.sweep().Expired, relay.ExpiredCounts{})
 	r.clock.Add(time.Millisecond)
 	s := r.sweep()
-	same(t, "notice dropped", s.Expired, relay.ExpiredCounts{Notices: 1})
-	same(t, "notices of it", s.Notices, 0)
-	same(t, "items", r.totals(), store.Totals{Enrolments: 2})
+	testkit.Equal(t, "notice dropped", s.Expired, relay.ExpiredCounts{Notices: 1})
+	testkit.Equal(t, "notices of it", s.Notices, 0)
+	testkit.Equal(t, "items", r.totals(), store.Totals{Enrolments: 2})
 }
 
 // fill puts one item that never expires into alpha's queue.
 func fill(r *rig, alpha, beta *wiretest.Host) {
 	r.t.Helper()
-	same(r.t, "fill", r.pushV1(beta, wireOf(mail(beta, alpha))), relay.V1Result{Stored: 1})
+	testkit.Equal(r.t, "fill", r.pushV1(beta, wireOf(mail(beta, alpha))), relay.V1Result{Stored: 1})
 }
 
 // Items from before the store first enforced expiry never expire.
@@ -172,9 +173,9 @@ func TestExpiryFrom(t *testing.T) {
 	r.clock.Set(t0.Add(time.Hour))
 	r.pushed(alpha, after, "accepted")
 	r.clock.Add(365 * day)
-	same(t, "expired", r.sweep().Expired, relay.ExpiredCounts{Envelopes: 1})
-	same(t, "queue", r.queued(beta), "1:"+before.ID)
-	same(t, "known still", r.dedup(alpha, before), true)
+	testkit.Equal(t, "expired", r.sweep().Expired, relay.ExpiredCounts{Envelopes: 1})
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+before.ID)
+	testkit.Equal(t, "known still", r.dedup(alpha, before), true)
 }
 
 // A sweep runs at most 20 transactions of 500 items, and leaves the rest for the next sweep.
@@ -187,7 +188,7 @@ func TestSweepBounds(t *testing.T) {
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
 	beta, sender := r.enrol("beta"), wiretest.NewHost("sender")
 	const n = 20*500 + 7
-	ok(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) error {
 		for i := range n {
 			w := []byte(`{}`)
 			if _, err := tx.Insert(store.Item{
@@ -203,18 +204,18 @@ func TestSweepBounds(t *testing.T) {
 	hook.beforeUpdate = func() { updates++ }
 	r.clock.Add(2 * time.Hour)
 	s := r.sweep()
-	same(t, "first run", fmt.Sprint(s.Expired.Receipts, s.More), "10000 true")
-	same(t, "transactions, including the log entry", updates, 21)
-	same(t, "left", r.usage(beta).Items, 7)
+	testkit.Equal(t, "first run", fmt.Sprint(s.Expired.Receipts, s.More), "10000 true")
+	testkit.Equal(t, "transactions, including the log entry", updates, 21)
+	testkit.Equal(t, "left", r.usage(beta).Items, 7)
 	s = r.sweep()
-	same(t, "second run", fmt.Sprint(s.Expired.Receipts, s.More), "7 false")
+	testkit.Equal(t, "second run", fmt.Sprint(s.Expired.Receipts, s.More), "7 false")
 	updates = 0
 	r.clock.Add(22 * day)
 	s = r.sweep()
-	same(t, "prune", fmt.Sprint(s.Pruned, s.More), "10000 true")
-	same(t, "its transactions", updates, 1+20+1)
+	testkit.Equal(t, "prune", fmt.Sprint(s.Pruned, s.More), "10000 true")
+	testkit.Equal(t, "its transactions", updates, 1+20+1)
 	s = r.sweep()
-	same(t, "second prune", fmt.Sprint(s.Pruned, s.More), "7 false")
+	testkit.Equal(t, "second prune", fmt.Sprint(s.Pruned, s.More), "7 false")
 }
 
 // A failed batch is rolled back, so the next sweep repeats it without sending a notice twice.
@@ -228,11 +229,11 @@ func TestSweepThatFails(t *testing.T) {
 	if _, err := r.relay.Sweep(context.Background()); !errors.Is(err, errObserver) {
 		t.Fatalf("sweep: got %v; want the observer's error", err)
 	}
-	same(t, "queue of beta", len(r.queue(beta)), 2) // one transaction: all or nothing
-	same(t, "queue of alpha", len(r.queue(alpha)), 0)
+	testkit.Equal(t, "queue of beta", len(r.queue(beta)), 2) // one transaction: all or nothing
+	testkit.Equal(t, "queue of alpha", len(r.queue(alpha)), 0)
 	fail.kind = ""
 	s := r.sweep()
-	same(t, "next sweep", fmt.Sprint(s.Expired.Envelopes, s.Notices), "2 2")
+	testkit.Equal(t, "next sweep", fmt.Sprint(s.Expired.Envelopes, s.Notices), "2 2")
 }
 
 // A held item keeps its expiry time, and its sender gets the usual notice.
@@ -244,7 +245,7 @@ func TestHeldItemExpires(t *testing.T) {
 	r.pushed(alpha, held, "accepted")
 	r.pushed(alpha, acked, "accepted")
 	r.clock.Add(day)
-	ok(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.Hold(beta.Pub(), 1, r.clock.Now(), "operator", "looks like spam")
 	}))
 	r.pushed(alpha, queued, "accepted")
@@ -255,39 +256,39 @@ func TestHeldItemExpires(t *testing.T) {
 		})
 		return list
 	}
-	same(t, "served", seqs(r.pull(beta, relay.PullQuery{}).Items), "2:"+acked.ID+" 3:"+queued.ID)
-	same(t, "acked past it", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 1, HeadSeq: 3})
+	testkit.Equal(t, "served", seqs(r.pull(beta, relay.PullQuery{}).Items), "2:"+acked.ID+" 3:"+queued.ID)
+	testkit.Equal(t, "acked past it", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 1, HeadSeq: 3})
 	late := r.accept(alpha, held, r.pushed(alpha, held, "duplicate"))
-	same(t, "a retry's seq", late.Targets[0].Seq, 1)
+	testkit.Equal(t, "a retry's seq", late.Targets[0].Seq, 1)
 	size := int64(len(held.Targets[0].Wire) + len(queued.Targets[0].Wire))
-	same(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: size})
+	testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: size})
 
 	r.clock.Set(t0.Add(14*day - time.Millisecond))
 	early := r.sweep()
-	same(t, "1 ms early", early, relay.SweepReceipt{At: early.At})
-	same(t, "held", len(quarantine()), 1)
+	testkit.Equal(t, "1 ms early", early, relay.SweepReceipt{At: early.At})
+	testkit.Equal(t, "held", len(quarantine()), 1)
 
 	beta2 := r.rotated(beta) // the held item moves to the new key
 	r.clock.Set(t0.Add(14 * day))
 	s := r.sweep()
-	same(t, "sweep", s, relay.SweepReceipt{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
-	same(t, "held after it", len(quarantine()), 0)
-	same(t, "queue", r.queued(beta2), "2:"+queued.ID)
-	same(t, "usage after the sweep", r.usage(beta2), store.Usage{Items: 1, Bytes: int64(len(queued.Targets[0].Wire))})
+	testkit.Equal(t, "sweep", s, relay.SweepReceipt{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
+	testkit.Equal(t, "held after it", len(quarantine()), 0)
+	testkit.Equal(t, "queue", r.queued(beta2), "2:"+queued.ID)
+	testkit.Equal(t, "usage after the sweep", r.usage(beta2), store.Usage{Items: 1, Bytes: int64(len(queued.Targets[0].Wire))})
 	page := r.pull(alpha, relay.PullQuery{})
 	if len(page.Items) != 1 || page.Items[0].Kind != "expired" {
 		t.Fatalf("queue of the sender: got %s; want the notice alone", seqs(page.Items))
 	}
 	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
-	ok(t, "parse and verify the notice", err)
+	testkit.Succeeds(t, "parse and verify the notice", err)
 	if n.ItemID != held.ID || n.Target != beta2.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
 		t.Errorf("notice: got %+v; want the held item for beta, accepted at t0, expired 14 days later", n)
 	}
 	again := r.sweep()
-	same(t, "second sweep", again, relay.SweepReceipt{At: again.At})
+	testkit.Equal(t, "second sweep", again, relay.SweepReceipt{At: again.At})
 	r.clock.Set(t0.Add(21*day + time.Millisecond))
 	pruned := r.sweep()
-	same(t, "pruned, with the acked one", pruned, relay.SweepReceipt{
+	testkit.Equal(t, "pruned, with the acked one", pruned, relay.SweepReceipt{
 		At: pruned.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1, Pruned: 2, // the queued item has expired too
 	})
 }

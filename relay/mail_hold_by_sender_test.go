@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -15,7 +16,7 @@ import (
 func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.Deed) string {
 	var sizes []int64
 	for b := (relay.MailBatch{}); sizes == nil || b.Next != (relay.ItemRef{}); {
-		b = must(r.relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
+		b = testkit.Must(r.relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
 		sizes = append(sizes, b.Items)
 	}
 	return fmt.Sprint(sizes)
@@ -53,21 +54,21 @@ func testSenderMail(t *testing.T, a, b *rig, batch int64) {
 	}
 
 	b.changeSenderMail(laptop, relay.MailDiscard, relay.Deed{Actor: "ann", Dry: true})
-	same(t, "after a dry run", a.usage(server).Items, batch/2+1)
-	same(t, "discard with nothing held", b.changeSenderMail(laptop, relay.MailDiscardHeld, operator), "[0]")
-	same(t, "hold", b.changeSenderMail(laptop, relay.MailHold, operator), twoBatches)
-	same(t, "deliverable", len(a.queue(desk)), 1)
-	same(t, "release by the former key", b.changeSenderMail(old, relay.MailRelease, operator), twoBatches)
-	same(t, "first after the release", a.queue(server)[0].ID, first.ID)
-	must(b.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator))
-	same(t, "discard held and queued", b.changeSenderMail(laptop, relay.MailDiscard, operator), twoBatches)
-	same(t, "repeat", b.changeSenderMail(laptop, relay.MailDiscard, operator), "[0]")
+	testkit.Equal(t, "after a dry run", a.usage(server).Items, batch/2+1)
+	testkit.Equal(t, "discard with nothing held", b.changeSenderMail(laptop, relay.MailDiscardHeld, operator), "[0]")
+	testkit.Equal(t, "hold", b.changeSenderMail(laptop, relay.MailHold, operator), twoBatches)
+	testkit.Equal(t, "deliverable", len(a.queue(desk)), 1)
+	testkit.Equal(t, "release by the former key", b.changeSenderMail(old, relay.MailRelease, operator), twoBatches)
+	testkit.Equal(t, "first after the release", a.queue(server)[0].ID, first.ID)
+	testkit.Must(b.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator))
+	testkit.Equal(t, "discard held and queued", b.changeSenderMail(laptop, relay.MailDiscard, operator), twoBatches)
+	testkit.Equal(t, "repeat", b.changeSenderMail(laptop, relay.MailDiscard, operator), "[0]")
 
-	same(t, "log entries", len(a.log("discard")), 2)
-	same(t, "the other sender's mail", a.usage(desk).Items, 1)
-	same(t, "notices, beyond the quota", a.usage(laptop).Items, batch+2)
+	testkit.Equal(t, "log entries", len(a.log("discard")), 2)
+	testkit.Equal(t, "the other sender's mail", a.usage(desk).Items, 1)
+	testkit.Equal(t, "notices, beyond the quota", a.usage(laptop).Items, batch+2)
 	notice := a.queue(laptop)[0]
-	same(t, "discarded", must(wire.ParseExpiryNotice(notice.Wire, notice.Sender)).Discarded, true)
+	testkit.Equal(t, "discarded", testkit.Must(wire.ParseExpiryNotice(notice.Wire, notice.Sender)).Discarded, true)
 }
 
 func TestSenderMailOnAFullDisk(t *testing.T) {
@@ -77,13 +78,13 @@ func TestSenderMailOnAFullDisk(t *testing.T) {
 	it := mail(laptop, desk)
 	r.pushed(laptop, it, "accepted")
 	r.full.Store(true)
-	must(r.relay.Block(t.Context(), laptop.Pub(), r.clock.Now().Add(time.Minute), operator))
+	testkit.Must(r.relay.Block(t.Context(), laptop.Pub(), r.clock.Now().Add(time.Minute), operator))
 	_, err := r.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator)
 	refused(t, "hold", err, relay.Unavailable, "STORE_FULL")
-	same(t, "discard", r.changeSenderMail(laptop, relay.MailDiscard, operator), "[1]")
+	testkit.Equal(t, "discard", r.changeSenderMail(laptop, relay.MailDiscard, operator), "[1]")
 
 	r.full.Store(false)
 	r.clock.Add(time.Minute)
 	r.pushed(laptop, it, "duplicate")
-	same(t, "left", r.usage(desk), store.Usage{})
+	testkit.Equal(t, "left", r.usage(desk), store.Usage{})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -22,23 +23,23 @@ func TestEarlierHoldsBecomePolicies(t *testing.T) {
 	sender, target := r.enrol("alpha").Pub(), r.enrol("beta").Pub()
 	logAction := func(op, items string) {
 		entry := fmt.Appendf(nil, `{"v":1,"groups":[{"target":%q,"sender":%q,"kind":"envelope","items":[%s]}]}`, target, sender, items)
-		ok(t, "log "+op, r.store.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(r.clock.Now(), op, entry) }))
+		testkit.Succeeds(t, "log "+op, r.store.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(r.clock.Now(), op, entry) }))
 	}
 	logAction("hold", `{"id":"held"},{"id":"discarded"},{"id":"released"}`)
 	logAction("discard", `{"id":"discarded"}`)
 	logAction("release", `{"id":"released"}`)
-	ok(t, "record", r.relay.RecordEarlierHolds(t.Context()))
+	testkit.Succeeds(t, "record", r.relay.RecordEarlierHolds(t.Context()))
 
 	value := func(sender, target wire.PublicKey, more string) string {
 		return fmt.Sprintf(`[{"sender":%q,"target":%q%s}]`, sender, target, more)
 	}
 	got := map[string]string{}
-	for _, p := range must(r.store.Access(t.Context())).Policies {
+	for _, p := range testkit.Must(r.store.Access(t.Context())).Policies {
 		got[p.Subject] = p.Value
 	}
-	same(t, "held", got["item held"], value(sender, target, ""))
-	same(t, "discarded", got["item discarded"], value(sender, target, `,"discarded":true`))
-	same(t, "released", got["item released"], "")
+	testkit.Equal(t, "held", got["item held"], value(sender, target, ""))
+	testkit.Equal(t, "discarded", got["item discarded"], value(sender, target, `,"discarded":true`))
+	testkit.Equal(t, "released", got["item released"], "")
 }
 
 // broadcast enrols hosts, and pushes one message to all of them.
@@ -57,10 +58,10 @@ func manyHosts(s *setup) { s.Limits.EnrolPerMinute, s.Limits.PushesPerMinute = 1
 
 // withheldRows returns the copies in each row of store.PolicyWithheld.
 func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
-	for _, p := range must(r.store.Access(r.t.Context())).Policies {
+	for _, p := range testkit.Must(r.store.Access(r.t.Context())).Policies {
 		if p.Kind == store.PolicyWithheld && p.Value != "" {
 			var copies []store.WithheldCopy
-			ok(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
+			testkit.Succeeds(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
 			rows = append(rows, copies)
 		}
 	}
@@ -69,18 +70,18 @@ func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
 
 // joinWithheldRows stores all copies of an item in one row, as version 0.8.0 did.
 func (r *rig) joinWithheldRows(id string) {
-	all, policies := slices.Concat(r.withheldRows()...), must(r.store.Access(r.t.Context())).Policies
+	all, policies := slices.Concat(r.withheldRows()...), testkit.Must(r.store.Access(r.t.Context())).Policies
 	for i := range all {
 		all[i].ItemID = ""
 	}
-	ok(r.t, "join the rows", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(r.t, "join the rows", r.store.Update(r.t.Context(), func(tx store.Tx) error {
 		for _, p := range policies {
 			if p.Kind != store.PolicyWithheld {
 				continue
 			}
 			row := store.Policy{Kind: p.Kind, Subject: p.Subject, ChangedAt: r.clock.Now()}
 			if p.Subject == store.WithheldPrefix+id {
-				row.Value = must(json.Marshal(all))
+				row.Value = testkit.Must(json.Marshal(all))
 			}
 			if err := tx.(store.PolicyTx).SetPolicy(row); err != nil {
 				return err
@@ -110,17 +111,17 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 			}
 			held := []relay.ItemRef{r.heldRef(hosts[i])}
 			if random.IntN(3) == 0 {
-				same(t, "discarded", must(r.relay.Discard(t.Context(), held, operator))[0].Done, true)
+				testkit.Equal(t, "discarded", testkit.Must(r.relay.Discard(t.Context(), held, operator))[0].Done, true)
 			} else {
-				held[0].Seq = must(r.relay.Release(t.Context(), held, operator))[0].NewSeq
+				held[0].Seq = testkit.Must(r.relay.Release(t.Context(), held, operator))[0].NewSeq
 				if random.IntN(2) == 0 {
-					same(t, "held again", must(r.relay.Hold(t.Context(), held, operator))[0].Done, true)
+					testkit.Equal(t, "held again", testkit.Must(r.relay.Hold(t.Context(), held, operator))[0].Done, true)
 				} else {
 					withheld--
 				}
 			}
 			rows := r.withheldRows()
-			same(t, fmt.Sprint("listed copies with seed ", seed), len(slices.Concat(rows...)), withheld)
+			testkit.Equal(t, fmt.Sprint("listed copies with seed ", seed), len(slices.Concat(rows...)), withheld)
 			if slices.ContainsFunc(rows, func(row []store.WithheldCopy) bool { return len(row) > 8 }) {
 				t.Fatalf("seed %d: a row has more than 8 copies", seed)
 			}
@@ -130,7 +131,7 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 
 // heldRef returns the one item that is held for a host.
 func (r *rig) heldRef(h *wiretest.Host) (ref relay.ItemRef) {
-	ok(r.t, "list held items", r.store.View(r.t.Context(), func(v store.Reader) error {
+	testkit.Succeeds(r.t, "list held items", r.store.View(r.t.Context(), func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool {
 			if it.Target == h.Pub() {
 				ref = relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID}
@@ -149,10 +150,10 @@ func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 	hosts, draft := r.broadcast(sender, 20)
 	r.changeSenderMail(sender, relay.MailHold, operator)
 
-	ok(t, "enrol", older.tryEnrol(sender, ""))
+	testkit.Succeeds(t, "enrol", older.tryEnrol(sender, ""))
 	var first, second []*wiretest.Host
 	for i, h := range hosts {
-		ok(t, "enrol", older.tryEnrol(h, ""))
+		testkit.Succeeds(t, "enrol", older.tryEnrol(h, ""))
 		if i%2 == 0 {
 			first = append(first, h)
 		} else {
@@ -160,15 +161,15 @@ func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 		}
 	}
 	older.pushed(sender, sealed(sender, draft, first...), "accepted")
-	record := must(r.store.Access(t.Context()))
-	ok(t, "merge", older.store.Update(t.Context(), func(tx store.Tx) error {
+	record := testkit.Must(r.store.Access(t.Context()))
+	testkit.Succeeds(t, "merge", older.store.Update(t.Context(), func(tx store.Tx) error {
 		_, _, err := sqlite.MergeAccess(t.Context(), tx, []sqlite.Access{record}, older.clock.Now())
 		return err
 	}))
 	older.pushed(sender, sealed(sender, draft, second...), "accepted")
 	for _, h := range hosts {
-		same(t, "deliverable items of "+h.Name, len(older.queue(h)), 0)
-		same(t, "held for "+h.Name, older.heldRef(h).ID, draft.ID)
+		testkit.Equal(t, "deliverable items of "+h.Name, len(older.queue(h)), 0)
+		testkit.Equal(t, "held for "+h.Name, older.heldRef(h).ID, draft.ID)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -28,40 +29,40 @@ func TestHoldAndRelease(t *testing.T) {
 	r.wantSkipped("another id under the number of a queued item", r.relay.Hold, ref(beta, 2, last), relay.ProblemGone)
 	r.mustApply(r.relay.Hold, ref(beta, 2, held))
 	entry := r.lastLogEntry("hold")
-	same(t, "log entry", fmt.Sprintf("%d %+v", entry.Items, entry.Groups), fmt.Sprintf("1 [{Target:%v Sender:%v Kind:envelope Notice: Bytes:%d Items:[{Seq:2 ID:%s NewSeq:0}]}]",
+	testkit.Equal(t, "log entry", fmt.Sprintf("%d %+v", entry.Items, entry.Groups), fmt.Sprintf("1 [{Target:%v Sender:%v Kind:envelope Notice: Bytes:%d Items:[{Seq:2 ID:%s NewSeq:0}]}]",
 		beta.Pub(), alpha.Pub(), len(wireOf(held)), held.ID))
 	r.view(func(v store.Reader) error {
 		h, err := v.HeldItem(beta.Pub(), 2)
-		same(t, "who, why and when", fmt.Sprint(h.Actor, h.Reason, h.HeldAt), fmt.Sprint(operator.Actor, operator.Reason, t0.Add(time.Hour)))
+		testkit.Equal(t, "who, why and when", fmt.Sprint(h.Actor, h.Reason, h.HeldAt), fmt.Sprint(operator.Actor, operator.Reason, t0.Add(time.Hour)))
 		return err
 	})
-	same(t, "held", r.totals().Held, 1)
-	same(t, "usage while held", r.usage(beta), charged)
-	same(t, "account usage while held", r.accountUsage("acme"), charged)
+	testkit.Equal(t, "held", r.totals().Held, 1)
+	testkit.Equal(t, "usage while held", r.usage(beta), charged)
+	testkit.Equal(t, "account usage while held", r.accountUsage("acme"), charged)
 	r.pushed(alpha, mail(alpha, beta), "rejected:quota:queue depth exceeded for beta")
-	same(t, "pulled", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+first.ID+" 3:"+last.ID)
-	same(t, "acked past it", r.ack(beta, 3).Deleted, 2)
-	same(t, "held after the ack", r.heldItems(), "2:"+held.ID)
-	same(t, "a retry's seq while held", r.accept(alpha, held, r.pushed(alpha, held, "duplicate")).Targets[0].Seq, 2)
+	testkit.Equal(t, "pulled", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+first.ID+" 3:"+last.ID)
+	testkit.Equal(t, "acked past it", r.ack(beta, 3).Deleted, 2)
+	testkit.Equal(t, "held after the ack", r.heldItems(), "2:"+held.ID)
+	testkit.Equal(t, "a retry's seq while held", r.accept(alpha, held, r.pushed(alpha, held, "duplicate")).Targets[0].Seq, 2)
 
 	r.wantSkipped("hold again", r.relay.Hold, ref(beta, 2, held), relay.ProblemHeld)
 	r.wantSkipped("another id under its number", r.relay.Release, ref(beta, 2, last), relay.ProblemGone)
 	out := r.mustApply(r.relay.Release, ref(beta, 2, held))
-	same(t, "new seq", out[0].NewSeq, 4)
-	same(t, "new seq in the log entry", r.lastLogEntry("release").Groups[0].Items[0].NewSeq, 4)
-	same(t, "usage after the release", r.usage(beta).Items, 1)
+	testkit.Equal(t, "new seq", out[0].NewSeq, 4)
+	testkit.Equal(t, "new seq in the log entry", r.lastLogEntry("release").Groups[0].Items[0].NewSeq, 4)
+	testkit.Equal(t, "usage after the release", r.usage(beta).Items, 1)
 	r.wantSkipped("release again", r.relay.Release, ref(beta, 2, held), relay.ProblemGone)
 	r.wantSkipped("release under the new number", r.relay.Release, ref(beta, 4, held), relay.ProblemNotHeld)
 	r.wantSkipped("discard of what is queued", r.relay.Discard, ref(beta, 4, held), relay.ProblemNotHeld)
 
 	page := r.pull(beta, relay.PullQuery{After: 3}) // continue after the last pull
-	same(t, "pulled once", seqs(page.Items), "4:"+held.ID)
-	same(t, "its bytes", string(page.Items[0].Wire), string(wireOf(held)))
-	same(t, "a retry's seq after the release", r.accept(alpha, held, r.pushed(alpha, held, "duplicate")).Targets[0].Seq, 4)
-	same(t, "acked", r.ack(beta, 4).Deleted, 1)
-	same(t, "pulled again", seqs(r.pull(beta, relay.PullQuery{}).Items), "")
+	testkit.Equal(t, "pulled once", seqs(page.Items), "4:"+held.ID)
+	testkit.Equal(t, "its bytes", string(page.Items[0].Wire), string(wireOf(held)))
+	testkit.Equal(t, "a retry's seq after the release", r.accept(alpha, held, r.pushed(alpha, held, "duplicate")).Targets[0].Seq, 4)
+	testkit.Equal(t, "acked", r.ack(beta, 4).Deleted, 1)
+	testkit.Equal(t, "pulled again", seqs(r.pull(beta, relay.PullQuery{}).Items), "")
 	r.pushed(alpha, held, "duplicate")
-	same(t, "left", r.totals(), store.Totals{Enrolments: 2})
+	testkit.Equal(t, "left", r.totals(), store.Totals{Enrolments: 2})
 	r.wantSkipped("hold of what was acked", r.relay.Hold, ref(beta, 4, held), relay.ProblemGone)
 }
 
@@ -74,9 +75,9 @@ func TestHeldAgain(t *testing.T) {
 	r.pushed(alpha, it, "accepted")
 	for seq := int64(1); seq < 4; seq++ {
 		r.mustApply(r.relay.Hold, ref(beta, seq, it))
-		same(t, "new seq", r.mustApply(r.relay.Release, ref(beta, seq, it))[0].NewSeq, seq+1)
+		testkit.Equal(t, "new seq", r.mustApply(r.relay.Release, ref(beta, seq, it))[0].NewSeq, seq+1)
 	}
-	same(t, "queued", r.queued(beta), "4:"+it.ID)
+	testkit.Equal(t, "queued", r.queued(beta), "4:"+it.ID)
 }
 
 // Discarding an item frees its quota and notifies its sender. A retry is a duplicate.
@@ -88,22 +89,22 @@ func TestDiscard(t *testing.T) {
 	r.push(alpha, it, other)
 	r.mustApply(r.relay.Hold, ref(beta, 1, it))
 	r.clock.Add(day)
-	same(t, "notice", r.mustApply(r.relay.Discard, ref(beta, 1, it))[0].Notice, relay.NoticeQueued)
-	same(t, "notice in the log entry", r.lastLogEntry("discard").Groups[0].Notice, relay.NoticeQueued)
+	testkit.Equal(t, "notice", r.mustApply(r.relay.Discard, ref(beta, 1, it))[0].Notice, relay.NoticeQueued)
+	testkit.Equal(t, "notice in the log entry", r.lastLogEntry("discard").Groups[0].Notice, relay.NoticeQueued)
 	n := r.onlyNotice(alpha)
 	if n.ItemID != it.ID || n.Target != beta.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(day)) {
 		t.Errorf("notice: got %+v; want the item for beta, accepted at t0, expired now", n)
 	}
-	same(t, "expiry time of the notice", r.queue(alpha)[0].ExpiresAt, t0.Add(15*day))
-	same(t, "held", r.heldItems(), "")
-	same(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(other)))})
-	same(t, "a retry's seq", r.accept(alpha, it, r.pushed(alpha, it, "duplicate")).Targets[0].Seq, 1)
-	same(t, "queue", r.queued(beta), "2:"+other.ID)
+	testkit.Equal(t, "expiry time of the notice", r.queue(alpha)[0].ExpiresAt, t0.Add(15*day))
+	testkit.Equal(t, "held", r.heldItems(), "")
+	testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(other)))})
+	testkit.Equal(t, "a retry's seq", r.accept(alpha, it, r.pushed(alpha, it, "duplicate")).Targets[0].Seq, 1)
+	testkit.Equal(t, "queue", r.queued(beta), "2:"+other.ID)
 	r.wantSkipped("discard again", r.relay.Discard, ref(beta, 1, it), relay.ProblemGone)
 	r.wantSkipped("release of what was discarded", r.relay.Release, ref(beta, 1, it), relay.ProblemGone)
 	r.clock.Add(13 * day) // only the other item expires, with its own notice
-	same(t, "swept", r.sweep().Notices, 1)
-	same(t, "notices", len(r.queue(alpha)), 2)
+	testkit.Equal(t, "swept", r.sweep().Notices, 1)
+	testkit.Equal(t, "notices", len(r.queue(alpha)), 2)
 }
 
 // An item stays held if its sender's queue is too full for the notice. The other items of
@@ -139,14 +140,14 @@ func TestDiscardNotifiesTheSender(t *testing.T) {
 			}
 			before := r.queued(alpha)
 			list := r.outcomes(r.relay.Discard, ref(beta, 1, it), ref(beta, 2, rcpt))
-			same(t, "the envelope", list[0], relay.Outcome{ItemRef: list[0].ItemRef, Done: tt.problem == "", Notice: tt.notice, Problem: tt.problem})
-			same(t, "the receipt", list[1], relay.Outcome{ItemRef: list[1].ItemRef, Done: true, Notice: relay.NoticeNone})
+			testkit.Equal(t, "the envelope", list[0], relay.Outcome{ItemRef: list[0].ItemRef, Done: tt.problem == "", Notice: tt.notice, Problem: tt.problem})
+			testkit.Equal(t, "the receipt", list[1], relay.Outcome{ItemRef: list[1].ItemRef, Done: true, Notice: relay.NoticeNone})
 			if tt.problem == "" {
-				same(t, "held", r.heldItems(), "")
+				testkit.Equal(t, "held", r.heldItems(), "")
 			} else {
-				same(t, "held", r.heldItems(), "1:"+it.ID)
+				testkit.Equal(t, "held", r.heldItems(), "1:"+it.ID)
 			}
-			same(t, "notified", len(r.queued(alpha)) > len(before), tt.notice == relay.NoticeQueued)
+			testkit.Equal(t, "notified", len(r.queued(alpha)) > len(before), tt.notice == relay.NoticeQueued)
 		})
 	}
 }
@@ -177,9 +178,9 @@ func TestDiscardCountsTheQuotaItFrees(t *testing.T) {
 		it := mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
 		r.mustApply(r.relay.Hold, ref(beta, 1, it))
-		same(t, tt.name, r.mustApply(r.relay.Discard, ref(beta, 1, it))[0].Notice, relay.NoticeQueued)
+		testkit.Equal(t, tt.name, r.mustApply(r.relay.Discard, ref(beta, 1, it))[0].Notice, relay.NoticeQueued)
 		r.onlyNotice(alpha)
-		same(t, tt.name+": the account", r.accountUsage("acme").Items, 1)
+		testkit.Equal(t, tt.name+": the account", r.accountUsage("acme").Items, 1)
 	}
 }
 
@@ -191,13 +192,13 @@ func TestDiscardNotifiesOnce(t *testing.T) {
 	it := mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.clock.Add(14 * day)
-	same(t, "notices", r.sweep().Notices, 1)
+	testkit.Equal(t, "notices", r.sweep().Notices, 1)
 	r.clock.Add(7*day + time.Millisecond)
-	same(t, "forgotten", r.sweep().Pruned, 1)
+	testkit.Equal(t, "forgotten", r.sweep().Pruned, 1)
 	r.pushed(alpha, it, "accepted")
 	r.mustApply(r.relay.Hold, ref(beta, 2, it))
-	same(t, "notice", r.mustApply(r.relay.Discard, ref(beta, 2, it))[0].Notice, relay.NoticeBefore)
-	same(t, "held", r.heldItems(), "")
+	testkit.Equal(t, "notice", r.mustApply(r.relay.Discard, ref(beta, 2, it))[0].Notice, relay.NoticeBefore)
+	testkit.Equal(t, "held", r.heldItems(), "")
 }
 
 // Held items move to their target's new key. Items for a revoked host are not released.
@@ -212,15 +213,15 @@ func TestHeldItemsFollowTheirHost(t *testing.T) {
 	r.wantSkipped("release from the old key", r.relay.Release, ref(beta, 1, one), relay.ProblemGone)
 	moved := r.heldBy(beta2)
 	at := slices.IndexFunc(moved, func(it store.HeldItem) bool { return it.ID == one.ID })
-	same(t, "held", len(moved), 2)
+	testkit.Equal(t, "held", len(moved), 2)
 	out := r.mustApply(r.relay.Release, ref(beta2, moved[at].Seq, one))
-	same(t, "pulled by the new key", seqs(r.pull(beta2, relay.PullQuery{}).Items), fmt.Sprintf("%d:%s", out[0].NewSeq, one.ID))
+	testkit.Equal(t, "pulled by the new key", seqs(r.pull(beta2, relay.PullQuery{}).Items), fmt.Sprintf("%d:%s", out[0].NewSeq, one.ID))
 	r.pushed(alpha, mail(alpha, beta), "rejected:target not enrolled")
 
 	r.revoke(lost)
 	r.wantSkipped("release to a revoked host", r.relay.Release, ref(lost, 1, never), relay.ProblemNoHost)
-	same(t, "discard of its mail", r.mustApply(r.relay.Discard, ref(lost, 1, never))[0].Notice, relay.NoticeQueued)
-	same(t, "notice", r.onlyNotice(alpha).Target, lost.Pub())
+	testkit.Equal(t, "discard of its mail", r.mustApply(r.relay.Discard, ref(lost, 1, never))[0].Notice, relay.NoticeQueued)
+	testkit.Equal(t, "notice", r.onlyNotice(alpha).Target, lost.Pub())
 }
 
 func (r *rig) heldBy(h *wiretest.Host) (list []store.HeldItem) {
@@ -246,9 +247,9 @@ func TestReleaseOfAnExpiredItem(t *testing.T) {
 	r.mustApply(r.relay.Hold, ref(beta, 1, it))
 	r.clock.Add(14 * day)
 	r.mustApply(r.relay.Release, ref(beta, 1, it))
-	same(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "2:"+it.ID)
-	same(t, "swept", r.sweep().Notices, 1)
-	same(t, "notice", r.onlyNotice(alpha).ExpiredAt, t0.Add(14*day))
+	testkit.Equal(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "2:"+it.ID)
+	testkit.Equal(t, "swept", r.sweep().Notices, 1)
+	testkit.Equal(t, "notice", r.onlyNotice(alpha).ExpiredAt, t0.Add(14*day))
 	r.wantSkipped("hold of what expired", r.relay.Hold, ref(beta, 2, it), relay.ProblemGone)
 }
 
@@ -266,9 +267,9 @@ func TestAdminActionsOnManyItems(t *testing.T) {
 	for _, o := range list {
 		got = append(got, fmt.Sprint(o.Done, o.Problem))
 	}
-	same(t, "outcomes", strings.Join(got, " "), "falsegone true true falsegone")
-	same(t, "lines in the log", len(r.log("hold")), 1)
-	same(t, "items in it", r.lastLogEntry("hold").Items, 2)
+	testkit.Equal(t, "outcomes", strings.Join(got, " "), "falsegone true true falsegone")
+	testkit.Equal(t, "lines in the log", len(r.log("hold")), 1)
+	testkit.Equal(t, "items in it", r.lastLogEntry("hold").Items, 2)
 	r.wantSkipped("nothing to do", r.relay.Hold, ref(beta, 1, one), relay.ProblemGone)
 }
 
@@ -302,7 +303,7 @@ func TestConcurrentAdminActions(t *testing.T) {
 		if one.Notice == "" {
 			want = 1
 		}
-		same(t, "queued", len(r.queue(beta)), want)
+		testkit.Equal(t, "queued", len(r.queue(beta)), want)
 		r.ack(beta, r.pull(beta, relay.PullQuery{}).HeadSeq)
 	}
 }
@@ -322,10 +323,10 @@ func TestAdminActionsOnADetachedRelay(t *testing.T) {
 	if _, err := keyless.Discard(t.Context(), []relay.ItemRef{ref(beta, 2, two)}, operator); !errors.Is(err, relay.ErrDetached) {
 		t.Errorf("discard without the key: got %v; want ErrDetached", err)
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 	o.Key = r.key
-	same(t, "discard with the key", r.mustApply(relay.Detached(o).Discard, ref(beta, 2, two))[0].Notice, relay.NoticeQueued)
-	same(t, "notice", r.onlyNotice(alpha).ItemID, two.ID)
+	testkit.Equal(t, "discard with the key", r.mustApply(relay.Detached(o).Discard, ref(beta, 2, two))[0].Notice, relay.NoticeQueued)
+	testkit.Equal(t, "notice", r.onlyNotice(alpha).ItemID, two.ID)
 }
 
 // On a full disk, holds and releases fail as a whole, but discards still work.
@@ -345,8 +346,8 @@ func TestAdminActionsOnAFullDisk(t *testing.T) {
 		_, err := call.do(t.Context(), []relay.ItemRef{call.ref}, operator)
 		refused(t, "admin action", err, relay.Unavailable, "STORE_FULL")
 	}
-	same(t, "the store", r.dump(), before)
-	same(t, "discard on a full disk", r.mustApply(r.relay.Discard, ref(beta, 1, one))[0].Notice, relay.NoticeQueued)
+	testkit.Equal(t, "the store", r.dump(), before)
+	testkit.Equal(t, "discard on a full disk", r.mustApply(r.relay.Discard, ref(beta, 1, one))[0].Notice, relay.NoticeQueued)
 }
 
 // One call moves at most 8 MiB, but always at least one item. The remaining items keep
@@ -357,7 +358,7 @@ func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	const mib = 1 << 20
 	insert := func(sizes ...int) (refs []relay.ItemRef) {
-		ok(t, "insert", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "insert", r.store.Update(t.Context(), func(tx store.Tx) error {
 			refs = nil
 			for _, size := range sizes {
 				it := store.Item{Target: beta.Pub(), Kind: store.KindEnvelope, ID: mail(alpha, beta).ID, Sender: alpha.Pub(), SenderHost: "alpha", AcceptedAt: t0, Wire: make([]byte, size)}
@@ -379,7 +380,7 @@ func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 			d.Dry = dry
 			before := fmt.Sprint(r.queued(beta), r.heldItems(), len(r.log("")))
 			list, err := do(t.Context(), refs, d)
-			ok(t, what, err)
+			testkit.Succeeds(t, what, err)
 			got := ""
 			for i, o := range list {
 				switch {
@@ -393,9 +394,9 @@ func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 					got += o.Problem + " "
 				}
 			}
-			same(t, fmt.Sprintf("%s, dry %v", what, dry), got, want)
+			testkit.Equal(t, fmt.Sprintf("%s, dry %v", what, dry), got, want)
 			if dry {
-				same(t, what+": after a dry run", fmt.Sprint(r.queued(beta), r.heldItems(), len(r.log(""))), before)
+				testkit.Equal(t, what+": after a dry run", fmt.Sprint(r.queued(beta), r.heldItems(), len(r.log(""))), before)
 				continue
 			}
 			return list
@@ -405,13 +406,13 @@ func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 	refs := insert(3*mib, 5*mib, 1, 100, 9*mib, 1)
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "gone"}
 	do("the first ones", r.relay.Hold, append(refs[:3:3], gone), "++later later ")
-	same(t, "in the log", r.lastLogEntry("hold").Items, 2)
-	same(t, "its bytes", r.lastLogEntry("hold").Groups[0].Bytes, 8*mib)
+	testkit.Equal(t, "in the log", r.lastLogEntry("hold").Items, 2)
+	testkit.Equal(t, "its bytes", r.lastLogEntry("hold").Groups[0].Bytes, 8*mib)
 	do("what was left", r.relay.Hold, append(refs[2:4:4], gone), "++gone ")
 	do("one that is larger by itself", r.relay.Hold, refs[4:], "+later ")
 	do("and the last one", r.relay.Hold, append(refs[:1:1], refs[5]), relay.ProblemHeld+" +")
 	out := do("back", r.relay.Release, refs, "++later later later later ")
-	same(t, "in order", out[1].NewSeq, out[0].NewSeq+1)
+	testkit.Equal(t, "in order", out[1].NewSeq, out[0].NewSeq+1)
 	do("nothing is moved", r.relay.Discard, refs[2:], "++++")
 }
 
@@ -476,7 +477,7 @@ func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	for _, it := range r.pull(beta, relay.PullQuery{}).Items {
 		got = append(got, it.ID)
 	}
-	same(t, "pulled", strings.Join(got, " "), strings.Join(want, " "))
+	testkit.Equal(t, "pulled", strings.Join(got, " "), strings.Join(want, " "))
 
 	// Discards also follow the queue order.
 	for i := range refs {
@@ -494,5 +495,5 @@ func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	for _, ref := range sorted {
 		want = append(want, fmt.Sprint(ref.Target, ref.Seq))
 	}
-	same(t, "in the log", strings.Join(got, " "), strings.Join(want, " "))
+	testkit.Equal(t, "in the log", strings.Join(got, " "), strings.Join(want, " "))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -88,8 +89,8 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 			old := r.enrol("beta")
 			r.pushed(alpha, mail(alpha, old), "accepted")
 			moved, err := r.rotate(old, beta)
-			ok(r.t, "rotate", err)
-			same(r.t, "moved", moved, 1)
+			testkit.Succeeds(r.t, "rotate", err)
+			testkit.Equal(r.t, "moved", moved, 1)
 		}, "envelope"},
 		{"a release", func(r *rig, alpha, beta *wiretest.Host) {
 			it := mail(alpha, beta)
@@ -104,7 +105,7 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 		{"an expiry notice", func(r *rig, alpha, beta *wiretest.Host) {
 			r.pushed(beta, mail(beta, alpha), "accepted")
 			r.clock.Add(14 * day)
-			same(r.t, "notices", r.sweep().Notices, 1)
+			testkit.Equal(r.t, "notices", r.sweep().Notices, 1)
 		}, "expired"},
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
@@ -114,7 +115,7 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 			p.wantWaiting("before")
 			tt.do(r, alpha, beta)
 			got, err := p.wantResult("poll", 0)
-			ok(t, "poll", err)
+			testkit.Succeeds(t, "poll", err)
 			if len(got.Items) != 1 || got.Items[0].Kind != tt.want || got.LastSeq != got.Items[0].Seq || got.HeadSeq != got.LastSeq {
 				t.Errorf("poll: got %s; want one %s", page(got), tt.want)
 			}
@@ -132,13 +133,13 @@ func TestLongPollIsEnded(t *testing.T) {
 	}{
 		{"by revocation", func(r *rig, beta *wiretest.Host) { r.revoke(beta) }, relay.Unauthorized, ""},
 		{"by a block", func(r *rig, beta *wiretest.Host) {
-			same(r.t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
+			testkit.Equal(r.t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
 		},
 			relay.Unauthorized, "DENIED"},
 		{"by a rotation to another key", func(r *rig, beta *wiretest.Host) { r.rotated(beta) }, relay.Unauthorized, ""},
 		{"by a new epoch", func(r *rig, _ *wiretest.Host) {
 			_, err := r.relay.RotateEpoch(r.t.Context(), "test", "restored")
-			ok(r.t, "rotate the epoch", err)
+			testkit.Succeeds(r.t, "rotate the epoch", err)
 		}, relay.Conflict, "EPOCH"},
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
@@ -158,22 +159,22 @@ func TestLongPollIsEnded(t *testing.T) {
 		r.relay.StopPolls()
 		for _, p := range []*poll{p, q} {
 			got, err := p.wantResult("poll", 0)
-			ok(t, "poll", err)
-			same(t, "page", page(got), " last 0 more false head 0")
+			testkit.Succeeds(t, "poll", err)
+			testkit.Equal(t, "page", page(got), " last 0 more false head 0")
 		}
 		_, err := r.poll(t.Context(), beta, relay.PullQuery{}).wantResult("poll after the stop", 0)
-		ok(t, "poll after the stop", err)
+		testkit.Succeeds(t, "poll after the stop", err)
 		r.pushed(alpha, mail(alpha, beta), "accepted")
 	})
 	bubble(t, "by a new epoch, though none was named", func(t *testing.T) {
 		r := newRig(t)
 		p := r.poll(t.Context(), r.enrol("beta"), relay.PullQuery{})
 		epoch, err := r.relay.RotateEpoch(t.Context(), "test", "no epoch was given")
-		ok(t, "rotate the epoch", err)
+		testkit.Succeeds(t, "rotate the epoch", err)
 		got, err := p.wantResult("poll", 0)
-		ok(t, "poll", err)
-		same(t, "page", page(got), " last 0 more false head 0")
-		same(t, "epoch", got.Epoch, epoch)
+		testkit.Succeeds(t, "poll", err)
+		testkit.Equal(t, "page", page(got), " last 0 more false head 0")
+		testkit.Equal(t, "epoch", got.Epoch, epoch)
 	})
 	bubble(t, "by its client", func(t *testing.T) {
 		r := newRig(t)
@@ -184,15 +185,15 @@ func TestLongPollIsEnded(t *testing.T) {
 			t.Errorf("poll: got %v; want the context's error", err)
 		}
 		s, err := r.relay.Status(t.Context())
-		ok(t, "status", err)
-		same(t, "polls that wait", s.LongPolls, 0)
+		testkit.Succeeds(t, "status", err)
+		testkit.Equal(t, "polls that wait", s.LongPolls, 0)
 	})
 }
 
 // pushAndHold stores and holds an item in one transaction, so that no poll sees it.
 func (r *rig) pushAndHold(from, to *wiretest.Host, it wire.PushItem) {
 	r.t.Helper()
-	ok(r.t, "push and hold at once", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(r.t, "push and hold at once", r.store.Update(r.t.Context(), func(tx store.Tx) error {
 		w := it.Targets[0].Wire
 		seq, err := tx.Insert(store.Item{Target: to.Pub(), Kind: store.KindEnvelope, ID: it.ID, Sender: from.Pub(), SenderHost: from.Name,
 			Hash: wire.Hash(w), Size: int64(len(w)), AcceptedAt: t0, ExpiresAt: t0.Add(14 * day), Wire: w})
@@ -218,13 +219,13 @@ func TestDryRunsWakeNoPoll(t *testing.T) {
 		_, discarded := r.relay.Discard(ctx, refs, dry)
 		_, blocked := r.relay.Block(ctx, beta.Pub(), time.Time{}, dry)
 		_, revoked := r.relay.RevokeHost(ctx, beta.Pub(), dry)
-		ok(t, "dry runs", errors.Join(released, discarded, blocked, revoked))
+		testkit.Succeeds(t, "dry runs", errors.Join(released, discarded, blocked, revoked))
 		for _, p := range []*poll{mine, hers} {
 			got, err := p.wantResult("poll", wait)
-			ok(t, "poll", err)
-			same(t, "items", len(got.Items), 0)
+			testkit.Succeeds(t, "poll", err)
+			testkit.Equal(t, "items", len(got.Items), 0)
 		}
-		same(t, "held", r.heldItems(), "1:"+it.ID)
+		testkit.Equal(t, "held", r.heldItems(), "1:"+it.ID)
 	})
 }
 
@@ -244,9 +245,9 @@ func TestLongPollTimesOut(t *testing.T) {
 		synctest.Wait()
 		p.wantWaiting("mail for others")
 		got, err := p.wantResult("poll", wait)
-		ok(t, "poll", err)
-		same(t, "page", page(got), " last 1 more false head 1")
-		same(t, "epoch", got.Epoch, r.epoch())
+		testkit.Succeeds(t, "poll", err)
+		testkit.Equal(t, "page", page(got), " last 1 more false head 1")
+		testkit.Equal(t, "epoch", got.Epoch, r.epoch())
 	})
 	bubble(t, "at once", func(t *testing.T) {
 		r := newRig(t)
@@ -254,11 +255,11 @@ func TestLongPollTimesOut(t *testing.T) {
 		it := mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
 		start := time.Now()
-		same(t, "mail is there", page(r.pull(beta, relay.PullQuery{Wait: wait})), "1:"+it.ID+" last 1 more false head 1")
-		same(t, "no wait asked", page(r.pull(beta, relay.PullQuery{After: 1})), " last 1 more false head 1")
+		testkit.Equal(t, "mail is there", page(r.pull(beta, relay.PullQuery{Wait: wait})), "1:"+it.ID+" last 1 more false head 1")
+		testkit.Equal(t, "no wait asked", page(r.pull(beta, relay.PullQuery{After: 1})), " last 1 more false head 1")
 		_, err := r.relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
 		refused(t, "stale epoch", err, relay.Conflict, "EPOCH")
-		same(t, "time it took", time.Since(start), 0)
+		testkit.Equal(t, "time it took", time.Since(start), 0)
 	})
 }
 
@@ -267,8 +268,8 @@ func TestLongPollLimits(t *testing.T) {
 	polls := func(t *testing.T, r *rig, want int) {
 		t.Helper()
 		s, err := r.relay.Status(t.Context())
-		ok(t, "status", err)
-		same(t, "polls that wait", s.LongPolls, want)
+		testkit.Succeeds(t, "status", err)
+		testkit.Equal(t, "polls that wait", s.LongPolls, want)
 	}
 	bubble(t, "a key", func(t *testing.T) {
 		r := newRig(t)
@@ -278,8 +279,8 @@ func TestLongPollLimits(t *testing.T) {
 			waiting = append(waiting, r.poll(t.Context(), beta, relay.PullQuery{}))
 		}
 		got, err := r.poll(t.Context(), beta, relay.PullQuery{}).wantResult("fifth", 0)
-		ok(t, "fifth", err)
-		same(t, "fifth", page(got), " last 0 more false head 0")
+		testkit.Succeeds(t, "fifth", err)
+		testkit.Equal(t, "fifth", page(got), " last 0 more false head 0")
 		other := r.poll(t.Context(), alpha, relay.PullQuery{})
 		other.wantWaiting("another key")
 		polls(t, r, 5)
@@ -302,7 +303,7 @@ func TestLongPollLimits(t *testing.T) {
 		alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 		a, b := r.poll(t.Context(), alpha, relay.PullQuery{}), r.poll(t.Context(), beta, relay.PullQuery{})
 		_, err := r.poll(t.Context(), gamma, relay.PullQuery{}).wantResult("third", 0)
-		ok(t, "third", err)
+		testkit.Succeeds(t, "third", err)
 		a.wantWaiting("first")
 		b.wantWaiting("second")
 		polls(t, r, 2)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -26,47 +27,47 @@ func TestPullAndAck(t *testing.T) {
 	caller := r.caller(beta)
 
 	p := r.pull(beta, relay.PullQuery{Epoch: epoch})
-	same(t, "page 1", page(p), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
-	same(t, "epoch", p.Epoch, epoch)
-	same(t, "sender", p.Items[0].Sender, alpha.Pub())
+	testkit.Equal(t, "page 1", page(p), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
+	testkit.Equal(t, "epoch", p.Epoch, epoch)
+	testkit.Equal(t, "sender", p.Items[0].Sender, alpha.Pub())
 	p = r.pull(beta, relay.PullQuery{After: p.LastSeq, Epoch: epoch})
-	same(t, "page 2", page(p), "3:"+c.ID+" last 3 more false head 3")
-	same(t, "empty page", page(r.pull(beta, relay.PullQuery{After: 3})), " last 3 more false head 3")
-	same(t, "beyond the head", page(r.pull(beta, relay.PullQuery{After: 99})), " last 99 more false head 3")
-	same(t, "a smaller limit", page(r.pull(beta, relay.PullQuery{Limit: 1})), "1:"+a.ID+" last 1 more true head 3")
-	same(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
-	same(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
+	testkit.Equal(t, "page 2", page(p), "3:"+c.ID+" last 3 more false head 3")
+	testkit.Equal(t, "empty page", page(r.pull(beta, relay.PullQuery{After: 3})), " last 3 more false head 3")
+	testkit.Equal(t, "beyond the head", page(r.pull(beta, relay.PullQuery{After: 99})), " last 99 more false head 3")
+	testkit.Equal(t, "a smaller limit", page(r.pull(beta, relay.PullQuery{Limit: 1})), "1:"+a.ID+" last 1 more true head 3")
+	testkit.Equal(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
+	testkit.Equal(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
 
 	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"})
 	e := refused(t, "pull with a stale epoch", err, relay.Conflict, "EPOCH")
-	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
+	testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 
 	for _, bad := range []float64{4, -1, 0.5, 2.5, math.NaN(), math.Inf(1), 1e300} {
 		_, err := r.relay.Ack(t.Context(), caller, epoch, bad)
 		e := refused(t, fmt.Sprint("ack ", bad), err, relay.BadRequest, "BAD_ACK")
-		same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
+		testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	}
 	_, err = r.relay.Ack(t.Context(), caller, "another", 2)
 	e = refused(t, "ack with an old epoch", err, relay.Conflict, "EPOCH")
-	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
+	testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	_, err = r.relay.Ack(t.Context(), caller, "another", 4)
 	refused(t, "ack beyond the head of an old epoch", err, relay.Conflict, "EPOCH")
 	_, err = r.relay.Ack(t.Context(), caller, "", 2)
 	refused(t, "ack without an epoch", err, relay.Conflict, "EPOCH")
-	same(t, "queue after refused acks", len(r.queue(beta)), 3)
+	testkit.Equal(t, "queue after refused acks", len(r.queue(beta)), 3)
 
-	same(t, "ack 2", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 2, HeadSeq: 3})
-	same(t, "left", page(r.pull(beta, relay.PullQuery{})), "3:"+c.ID+" last 3 more false head 3")
-	same(t, "ack 2 again", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
-	same(t, "an older ack", r.ack(beta, 1), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
-	same(t, "ack 0", r.ack(beta, 0), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
-	same(t, "queue", r.queued(beta), "3:"+c.ID)
-	same(t, "ack of an empty queue", r.ack(alpha, 0), relay.AckResult{})
+	testkit.Equal(t, "ack 2", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 2, HeadSeq: 3})
+	testkit.Equal(t, "left", page(r.pull(beta, relay.PullQuery{})), "3:"+c.ID+" last 3 more false head 3")
+	testkit.Equal(t, "ack 2 again", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
+	testkit.Equal(t, "an older ack", r.ack(beta, 1), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
+	testkit.Equal(t, "ack 0", r.ack(beta, 0), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
+	testkit.Equal(t, "queue", r.queued(beta), "3:"+c.ID)
+	testkit.Equal(t, "ack of an empty queue", r.ack(alpha, 0), relay.AckResult{})
 
 	in, err := r.relay.Info(t.Context(), &caller)
-	ok(t, "info", err)
-	same(t, "you", fmt.Sprint(in.You.HeadSeq, in.You.AckedThrough), "3 2")
-	same(t, "seqs are never reused", r.pushed(alpha, mail(alpha, beta), "accepted").Targets[0].Seq, 4)
+	testkit.Succeeds(t, "info", err)
+	testkit.Equal(t, "you", fmt.Sprint(in.You.HeadSeq, in.You.AckedThrough), "3 2")
+	testkit.Equal(t, "seqs are never reused", r.pushed(alpha, mail(alpha, beta), "accepted").Targets[0].Seq, 4)
 }
 
 func TestByteBudget(t *testing.T) {
@@ -75,11 +76,11 @@ func TestByteBudget(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	a, b := mail(alpha, beta), mail(alpha, beta)
 	r.push(alpha, a, b)
-	same(t, "first", page(r.pull(beta, relay.PullQuery{})), "1:"+a.ID+" last 1 more true head 2")
-	same(t, "second", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" last 2 more false head 2")
+	testkit.Equal(t, "first", page(r.pull(beta, relay.PullQuery{})), "1:"+a.ID+" last 1 more true head 2")
+	testkit.Equal(t, "second", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" last 2 more false head 2")
 	p, err := r.relay.PullV1(t.Context(), r.caller(beta), 0)
-	ok(t, "v1 pull", err)
-	same(t, "v1 page", fmt.Sprint(seqs(p.Items), " ", p.Cursor), "1:"+a.ID+" 1")
+	testkit.Succeeds(t, "v1 pull", err)
+	testkit.Equal(t, "v1 page", fmt.Sprint(seqs(p.Items), " ", p.Cursor), "1:"+a.ID+" 1")
 }
 
 func TestBudgetOfTwo(t *testing.T) {
@@ -95,7 +96,7 @@ func TestBudgetOfTwo(t *testing.T) {
 	} {
 		r.setup.Limits.MaxPullBytes = budget
 		r.restart()
-		same(t, fmt.Sprint("budget ", budget), page(r.pull(beta, relay.PullQuery{})), want)
+		testkit.Equal(t, fmt.Sprint("budget ", budget), page(r.pull(beta, relay.PullQuery{})), want)
 	}
 }
 
@@ -113,7 +114,7 @@ func TestPullWithARevokedKey(t *testing.T) {
 	_, err = r.relay.PullV1(t.Context(), caller, 0)
 	refused(t, "v1 pull", err, relay.Unauthorized, "")
 	refused(t, "v1 ack", r.relay.AckV1(t.Context(), caller, 1), relay.Unauthorized, "")
-	same(t, "queued", len(r.queue(beta)), 1)
+	testkit.Equal(t, "queued", len(r.queue(beta)), 1)
 }
 
 // A store error must not become a 401, which would make the host enrol again.
@@ -138,14 +139,14 @@ func TestInfo(t *testing.T) {
 	r := newRig(t)
 	beta, namesake := r.enrol("beta"), r.enrol("beta")
 	in, err := r.relay.Info(t.Context(), nil)
-	ok(t, "info", err)
+	testkit.Succeeds(t, "info", err)
 	if in.Key != r.key.Public() || in.Epoch != r.epoch() || in.Version != "test" || in.Limits.RetentionDays != 14 || in.You != nil {
 		t.Errorf("info for anyone: got %+v; want the relay's key, epoch, version, retention 14, no you", in)
 	}
 	r.encKey(namesake)
 	caller := r.caller(beta)
 	in, err = r.relay.Info(t.Context(), &caller)
-	ok(t, "info", err)
+	testkit.Succeeds(t, "info", err)
 	if in.You == nil || *in.You != (relay.You{Host: "beta", Key: beta.Pub()}) {
 		t.Errorf("you: got %+v; want the signing key's, not the shared name's", in.You)
 	}
@@ -175,15 +176,15 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	same(t, "one held", waiting(beta), rest)
+	testkit.Equal(t, "one held", waiting(beta), rest)
 	if rest == 0 || rest == all {
 		t.Errorf("got %d of %d bytes; want a part", rest, all)
 	}
 	if err := r.store.Update(t.Context(), func(tx store.Tx) error { _, err := tx.Release(beta.Pub(), 1); return err }); err != nil {
 		t.Fatal(err)
 	}
-	same(t, "released", waiting(beta), all)
-	same(t, "a host without mail", waiting(alpha), int64(0))
+	testkit.Equal(t, "released", waiting(beta), all)
+	testkit.Equal(t, "a host without mail", waiting(alpha), int64(0))
 }
 
 // byteBudget is a PageBudget with a fixed number of bytes.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,7 +29,7 @@ func TestRedelivery(t *testing.T) {
 				r.pushed(alpha, withRedeliver(pushed[noticeResult]), "accepted")
 				if noticeResult == "expired" {
 					r.clock.Add(15 * day)
-					same(t, "expired", r.sweep().Expired.Envelopes, 1)
+					testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 1)
 				}
 			}
 			r.mustApply(r.relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
@@ -45,11 +46,11 @@ func TestRedelivery(t *testing.T) {
 					r.pushed(alpha, withRedeliver(sealed(alpha, drafts[noticeResult], beta)), "rejected:conflict")
 				}
 			}
-			same(t, "recorded refusals", len(must(r.relay.Refusals(t.Context()))), 0)
+			testkit.Equal(t, "recorded refusals", len(testkit.Must(r.relay.Refusals(t.Context()))), 0)
 			again := sealed(alpha, drafts["acked"], beta)
 			r.pushed(alpha, again, "rejected:conflict")
 			a := r.accept(alpha, again, r.pushed(alpha, withRedeliver(again), "accepted"))
-			same(t, "accepted at", a.At, wire.FormatTime(r.clock.Now()))
+			testkit.Equal(t, "accepted at", a.At, wire.FormatTime(r.clock.Now()))
 			r.pushed(alpha, withRedeliver(again), "duplicate")
 			queue := r.queue(beta)
 			if len(queue) != 2 || queue[1].Hash != wire.Hash(wireOf(again)) || queue[1].Seq != a.Targets[0].Seq {
@@ -75,5 +76,5 @@ func TestRedeliveryOverQuotaChangesNothing(t *testing.T) {
 	r.pushed(alpha, it, "duplicate")
 	r.ack(beta, 2)
 	r.push(alpha, withRedeliver(it), withRedeliver(it))
-	same(t, "queue", r.queued(beta), "3:"+it.ID)
+	testkit.Equal(t, "queue", r.queued(beta), "3:"+it.ID)
 }

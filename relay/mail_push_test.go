@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -23,9 +24,9 @@ func TestResponseLostAfterCommit(t *testing.T) {
 	r.clock.Add(time.Minute)
 	again := r.pushed(alpha, it, "duplicate")
 	was, now := r.accept(alpha, it, first), r.accept(alpha, it, again)
-	same(t, "target", now.Targets[0], was.Targets[0])
-	same(t, "at", now.At, was.At)
-	same(t, "queue", r.queued(beta), "1:"+it.ID)
+	testkit.Equal(t, "target", now.Targets[0], was.Targets[0])
+	testkit.Equal(t, "at", now.At, was.At)
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
 }
 
 func TestAcceptDuplicateConflict(t *testing.T) {
@@ -38,16 +39,16 @@ func TestAcceptDuplicateConflict(t *testing.T) {
 
 	first := r.pushed(alpha, it, "accepted")
 	a := r.accept(alpha, it, first)
-	same(t, "hash", a.Targets[0].WireHash, hex64(w))
-	same(t, "at", a.At, wire.FormatTime(t0))
+	testkit.Equal(t, "hash", a.Targets[0].WireHash, hex64(w))
+	testkit.Equal(t, "at", a.At, wire.FormatTime(t0))
 
 	r.clock.Add(time.Hour)
 	again := r.accept(alpha, it, r.pushed(alpha, it, "duplicate"))
-	same(t, "seq", again.Targets[0].Seq, 1)
-	same(t, "at of the duplicate", again.At, wire.FormatTime(t0))
+	testkit.Equal(t, "seq", again.Targets[0].Seq, 1)
+	testkit.Equal(t, "at of the duplicate", again.At, wire.FormatTime(t0))
 
 	var spaced bytes.Buffer
-	ok(t, "indent", json.Indent(&spaced, w, "", " "))
+	testkit.Succeeds(t, "indent", json.Indent(&spaced, w, "", " "))
 	for _, tt := range []struct {
 		name string
 		wire []byte
@@ -60,7 +61,7 @@ func TestAcceptDuplicateConflict(t *testing.T) {
 			t.Errorf("%s: got targets %v, accept %s; want neither", tt.name, res.Targets, res.Accept)
 		}
 	}
-	same(t, "queue", r.queued(beta), "1:"+it.ID)
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
 	if got := r.queue(beta)[0]; !bytes.Equal(got.Wire, w) || got.Sender != alpha.Pub() || got.SenderHost != "alpha" {
 		t.Errorf("stored item: got %+v; want the exact bytes of alpha", got)
 	}
@@ -76,12 +77,12 @@ func TestMultiTargetAndWireChecks(t *testing.T) {
 	rejected := func(t *testing.T, it wire.PushItem, want string) {
 		t.Helper()
 		before := r.totals()
-		prefix(t, "status", r.push(alpha, it)[0].Status, want)
-		same(t, "items and bytes stored", r.totals(), before)
+		testkit.HasPrefix(t, "status", r.push(alpha, it)[0].Status, want)
+		testkit.Equal(t, "items and bytes stored", r.totals(), before)
 	}
 	t.Run("one full target", func(t *testing.T) {
 		rejected(t, mail(alpha, beta, gamma), "rejected:quota:queue depth exceeded for gamma")
-		same(t, "queue of beta", r.queued(beta), "")
+		testkit.Equal(t, "queue of beta", r.queued(beta), "")
 	})
 	t.Run("duplicate target", func(t *testing.T) {
 		it := mail(alpha, beta)
@@ -150,8 +151,8 @@ func TestRefusedVectorsThroughPush(t *testing.T) {
 	for _, tt := range refusedVectors(t) {
 		t.Run(tt.Why, func(t *testing.T) {
 			res := r.push(work, item(wire.KindEnvelope, tt.ItemID, to(home, tt.WireB64)))[0]
-			prefix(t, "status", res.Status, tt.Status)
-			same(t, "item_id", res.ItemID, tt.ItemID)
+			testkit.HasPrefix(t, "status", res.Status, tt.Status)
+			testkit.Equal(t, "item_id", res.ItemID, tt.ItemID)
 			if len(res.Targets) != 0 || res.Accept != nil || res.Sig != "" {
 				t.Errorf("got %+v; want no targets and no accept", res)
 			}
@@ -163,7 +164,7 @@ func TestRefusedVectorsThroughPush(t *testing.T) {
 			t.Errorf("%s, v1: got %+v; want it refused", tt.Why, v1)
 		}
 	}
-	same(t, "items stored", r.totals().Items, 0)
+	testkit.Equal(t, "items stored", r.totals().Items, 0)
 }
 
 // An invalid item is rejected for its first fault in the protocol's order. The other items
@@ -176,7 +177,7 @@ func TestPushCheckOrder(t *testing.T) {
 	alpha, mallory, beta, listed, full := r.enrol("alpha"), r.enrol("mallory"), r.enrol("beta"), r.enrol("listed"), r.enrol("full")
 	gone, unknown := r.enrol("gone"), wiretest.NewHost("stranger")
 	r.revoke(gone)
-	ok(t, "publish", r.publish(listed, t0, mallory))
+	testkit.Succeeds(t, "publish", r.publish(listed, t0, mallory))
 	known := mail(alpha, full)
 	r.pushed(alpha, known, "accepted")
 	r.pushed(alpha, mail(alpha, full), "accepted")
@@ -188,7 +189,7 @@ func TestPushCheckOrder(t *testing.T) {
 	unsealed := func(id string, to *wiretest.Host) []byte {
 		draft := alpha.Draft(to, "hello", "plain")
 		draft.ID = id
-		return must(wire.SignEnvelope(draft, alpha.Key, alpha.Name))
+		return testkit.Must(wire.SignEnvelope(draft, alpha.Key, alpha.Name))
 	}
 	shapeless := bytes.Replace(unsealed(good.ID, beta), []byte(`"v":3`), []byte(`"v":2`), 1)
 	_, rcpt := alpha.Receipt(good.ID, "read", 7)
@@ -236,13 +237,13 @@ func TestPushCheckOrder(t *testing.T) {
 			r.clock.Add(time.Minute)
 			before, mates := r.totals().Items, []wire.PushItem{mail(alpha, beta), mail(alpha, beta)}
 			res := r.push(alpha, mates[0], tt.item, mates[1])
-			prefix(t, "status", res[1].Status, "rejected:"+tt.want)
+			testkit.HasPrefix(t, "status", res[1].Status, "rejected:"+tt.want)
 			if !strings.HasSuffix(tt.want, ": ") {
-				same(t, "status", res[1].Status, "rejected:"+tt.want)
+				testkit.Equal(t, "status", res[1].Status, "rejected:"+tt.want)
 			}
-			same(t, "item_id", res[1].ItemID, tt.item.ID)
-			same(t, "mates", res[0].Status+" "+res[2].Status, "accepted accepted")
-			same(t, "items stored", r.totals().Items-before, 2)
+			testkit.Equal(t, "item_id", res[1].ItemID, tt.item.ID)
+			testkit.Equal(t, "mates", res[0].Status+" "+res[2].Status, "accepted accepted")
+			testkit.Equal(t, "items stored", r.totals().Items-before, 2)
 			r.ack(beta, res[2].Targets[0].Seq)
 		})
 	}
@@ -261,7 +262,7 @@ func TestPushAsParsed(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxTargets = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	good := mail(alpha, beta)
-	b64 := string(must(json.Marshal(good.Targets[0].Wire)))
+	b64 := string(testkit.Must(json.Marshal(good.Targets[0].Wire)))
 	target := `{"host_pubkey":"` + beta.Pub().String() + `","wire_b64":` + b64 + `}`
 	withID := func(rest string) string { return `{"item_id":"` + good.ID + `",` + rest + `}` }
 	tests := []struct{ name, item, want, id string }{
@@ -281,13 +282,13 @@ func TestPushAsParsed(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := r.relay.Limits()
 			items, err := wire.ParsePush([]byte(`{"items":[`+tt.item+`]}`), int(l.MaxBatch), int(l.MaxTargets))
-			ok(t, "parse", err)
+			testkit.Succeeds(t, "parse", err)
 			res := r.push(alpha, items...)[0]
-			same(t, "status", res.Status, tt.want)
-			same(t, "item_id", res.ItemID, tt.id)
+			testkit.Equal(t, "status", res.Status, tt.want)
+			testkit.Equal(t, "item_id", res.ItemID, tt.id)
 		})
 	}
-	same(t, "queue", r.queued(beta), "1:"+good.ID)
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+good.ID)
 }
 
 // Results are in the order of the request. An item that appears twice in a batch is stored once.
@@ -297,10 +298,10 @@ func TestPushBatchOfTheSameItem(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	a, b := mail(alpha, beta), mail(alpha, beta)
 	res := r.push(alpha, a, b, a)
-	same(t, "statuses", res[0].Status+" "+res[1].Status+" "+res[2].Status, "accepted accepted duplicate")
-	same(t, "ids", res[0].ItemID+res[1].ItemID+res[2].ItemID, a.ID+b.ID+a.ID)
-	same(t, "seq of the repeat", res[2].Targets[0].Seq, 1)
-	same(t, "queue", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
+	testkit.Equal(t, "statuses", res[0].Status+" "+res[1].Status+" "+res[2].Status, "accepted accepted duplicate")
+	testkit.Equal(t, "ids", res[0].ItemID+res[1].ItemID+res[2].ItemID, a.ID+b.ID+a.ID)
+	testkit.Equal(t, "seq of the repeat", res[2].Targets[0].Seq, 1)
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
 	empty, err := r.relay.Push(context.Background(), r.caller(alpha), nil)
 	if err != nil || len(empty) != 0 {
 		t.Errorf("push of nothing: got %v, %v; want no results", empty, err)
@@ -319,20 +320,20 @@ func TestPushPartialDuplicate(t *testing.T) {
 
 	r.clock.Add(time.Hour)
 	a := r.accept(alpha, both, r.pushed(alpha, both, "accepted"))
-	same(t, "at of a partial duplicate", a.At, wire.FormatTime(t0.Add(time.Hour)))
-	same(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
-	same(t, "at of the copy that was known", r.queue(beta)[0].AcceptedAt, t0)
+	testkit.Equal(t, "at of a partial duplicate", a.At, wire.FormatTime(t0.Add(time.Hour)))
+	testkit.Equal(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
+	testkit.Equal(t, "at of the copy that was known", r.queue(beta)[0].AcceptedAt, t0)
 
 	r.clock.Add(time.Hour)
 	a = r.accept(alpha, one, r.pushed(alpha, one, "duplicate"))
-	same(t, "at of the first target's retry", a.At, wire.FormatTime(t0))
+	testkit.Equal(t, "at of the first target's retry", a.At, wire.FormatTime(t0))
 	a = r.accept(alpha, both, r.pushed(alpha, both, "duplicate"))
-	same(t, "at of the whole item's retry", a.At, wire.FormatTime(t0.Add(time.Hour)))
+	testkit.Equal(t, "at of the whole item's retry", a.At, wire.FormatTime(t0.Add(time.Hour)))
 
 	r.ack(beta, 1) // an acked item is still a duplicate
 	a = r.accept(alpha, one, r.pushed(alpha, one, "duplicate"))
-	same(t, "at after the ack", a.At, wire.FormatTime(t0))
-	same(t, "queue of beta", r.queued(beta), "")
+	testkit.Equal(t, "at after the ack", a.At, wire.FormatTime(t0))
+	testkit.Equal(t, "queue of beta", r.queued(beta), "")
 
 	// Another sender's item with the same ID is not a duplicate.
 	mallory := r.enrol("mallory")
@@ -363,5 +364,5 @@ func TestPushRechecksItsCaller(t *testing.T) {
 	stale := mail(gamma, beta)
 	r.rotated(beta)
 	r.pushed(gamma, stale, "rejected:target not enrolled")
-	same(t, "items for retired keys", r.totals().Items, 0)
+	testkit.Equal(t, "items for retired keys", r.totals().Items, 0)
 }

@@ -12,18 +12,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // rejectionTotals sums the totals of a sender, and counts the items that can be traced.
 func rejectionTotals(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
-	for _, x := range must(rl.Rejections(context.Background())) {
+	for _, x := range testkit.Must(rl.Rejections(context.Background())) {
 		if x.Sender == sender.Pub() {
 			sum += x.Count
 		}
 	}
-	for _, x := range must(rl.RejectedItems(context.Background(), func(string) bool { return true })) {
+	for _, x := range testkit.Must(rl.RejectedItems(context.Background(), func(string) bool { return true })) {
 		if x.Sender == sender.Pub() {
 			items++
 		}
@@ -44,22 +45,22 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	for range 5 {
 		r.pushed(alpha, it, "rejected:rate")
 	}
-	same(t, "commits for rejected pushes", updates.Load(), 0)
+	testkit.Equal(t, "commits for rejected pushes", updates.Load(), 0)
 
 	r.full.Store(true)
-	ok(t, "beat on a full disk", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat on a full disk", r.relay.Beat(t.Context()))
 	r.full.Store(false)
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	updates.Store(0)
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "commits of a beat with nothing new", updates.Load(), 1)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "commits of a beat with nothing new", updates.Load(), 1)
 
 	r.restart()
-	same(t, "after a restart", fmt.Sprint(rejectionTotals(r.relay, alpha)), "5 1")
-	same(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
+	testkit.Equal(t, "after a restart", fmt.Sprint(rejectionTotals(r.relay, alpha)), "5 1")
+	testkit.Equal(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
 	r.clock.Add(22 * day)
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "past the horizon", fmt.Sprint(rejectionTotals(r.relay, alpha)), "0 0")
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "past the horizon", fmt.Sprint(rejectionTotals(r.relay, alpha)), "0 0")
 }
 
 func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
@@ -75,7 +76,7 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 		}
 	}
 	loud := sameShard()
-	ok(t, "enrol", r.tryEnrol(loud, ""))
+	testkit.Succeeds(t, "enrol", r.tryEnrol(loud, ""))
 	for round := range 30 {
 		r.clock.Add(time.Second)
 		items := make([]wire.PushItem, 200)
@@ -85,11 +86,11 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 		r.push(loud, items...)
 		if round%5 == 0 {
 			next := sameShard()
-			must(r.rotate(loud, next))
+			testkit.Must(r.rotate(loud, next))
 			loud = next
 		}
 	}
-	same(t, "the quiet sender", fmt.Sprint(rejectionTotals(r.relay, quiet)), "2 2")
+	testkit.Equal(t, "the quiet sender", fmt.Sprint(rejectionTotals(r.relay, quiet)), "2 2")
 	if sum, items := rejectionTotals(r.relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
 		t.Errorf("the loud sender: got %d totals and %d items; want its newest, at most 1,280 together", sum, items)
 	}
@@ -106,7 +107,7 @@ func TestEveryRejectedItemIsCounted(t *testing.T) {
 	}
 	r.push(alpha, items...)
 	sum, _ := rejectionTotals(r.relay, alpha)
-	same(t, "counted", sum, 2000)
+	testkit.Equal(t, "counted", sum, 2000)
 }
 
 func TestPurgeRemovesRejections(t *testing.T) {
@@ -116,15 +117,15 @@ func TestPurgeRemovesRejections(t *testing.T) {
 		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged", "acme")
 		r.push(alpha, item(wire.KindEnvelope, "1", to(beta, nil)), item(wire.KindEnvelope, "2", to(purged, nil), to(beta, nil)))
 		r.push(purged, item(wire.KindEnvelope, "3", to(beta, nil)))
-		ok(t, "beat", r.relay.Beat(t.Context()))
+		testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 		if !running {
 			r.relay = relay.Detached(relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits()})
 		}
 		r.purge("acme")
 		r.restart()
-		same(t, "alpha", fmt.Sprint(rejectionTotals(r.relay, alpha)), "1 1")
-		same(t, "purged", fmt.Sprint(rejectionTotals(r.relay, purged)), "0 0")
-		same(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
+		testkit.Equal(t, "alpha", fmt.Sprint(rejectionTotals(r.relay, alpha)), "1 1")
+		testkit.Equal(t, "purged", fmt.Sprint(rejectionTotals(r.relay, purged)), "0 0")
+		testkit.Equal(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
 	}
 }
 
@@ -136,24 +137,24 @@ func TestQuotaRejectionBlamesTheFullOneOfTwoNamesakes(t *testing.T) {
 	r.pushed(alpha, mail(alpha, full), "accepted")
 	r.pushed(alpha, mail(alpha, empty, full), "rejected:quota:queue depth exceeded for beta")
 
-	totals := must(r.relay.Rejections(t.Context()))
+	totals := testkit.Must(r.relay.Rejections(t.Context()))
 	if len(totals) != 1 || totals[0].Target != full.Pub() || totals[0].Kind() != "quota" {
 		t.Errorf("totals: got %+v; want one quota rejection for the full queue", totals)
 	}
 	causes := map[wire.PublicKey]wire.PublicKey{}
-	for _, x := range must(r.relay.RejectedItems(t.Context(), func(string) bool { return true })) {
+	for _, x := range testkit.Must(r.relay.RejectedItems(t.Context(), func(string) bool { return true })) {
 		causes[x.Target] = x.Cause
 	}
-	same(t, "cause for the empty queue", causes[empty.Pub()], full.Pub())
-	same(t, "cause for the full queue", causes[full.Pub()], wire.PublicKey{})
-	same(t, "count", r.relay.Counts().Refused["quota"], 1)
+	testkit.Equal(t, "cause for the empty queue", causes[empty.Pub()], full.Pub())
+	testkit.Equal(t, "cause for the full queue", causes[full.Pub()], wire.PublicKey{})
+	testkit.Equal(t, "count", r.relay.Counts().Refused["quota"], 1)
 }
 
 // refusals lists the recorded refusals, newest first, as "alpha: bad kind x2; …".
 func (r *rig) refusals() string {
 	r.t.Helper()
 	list, err := r.relay.Refusals(r.t.Context())
-	ok(r.t, "refusals", err)
+	testkit.Succeeds(r.t, "refusals", err)
 	var s []string
 	for _, x := range list {
 		s = append(s, fmt.Sprintf("%s: %s x%d", x.Name, x.Reason, x.Count))
@@ -166,7 +167,7 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 3; l.MaxItemBytes = 4000 }))
 	alpha, beta, closed := r.enrol("alpha"), r.enrol("beta"), r.enrol("closed")
-	ok(t, "publish", r.publish(closed, t0, beta))
+	testkit.Succeeds(t, "publish", r.publish(closed, t0, beta))
 	first := mail(alpha, beta)
 	r.pushed(alpha, first, "accepted")
 	other := mail(alpha, beta)
@@ -199,23 +200,23 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 		status := r.push(alpha, tt.it)[0].Status
 		after := r.refusals()
 		if tt.note == "" {
-			same(t, "refusals after "+status, after, before)
+			testkit.Equal(t, "refusals after "+status, after, before)
 			continue
 		}
 		reason := strings.TrimPrefix(status, "rejected:")
 		if tt.note != "*" {
-			same(t, "reason", reason, tt.note)
+			testkit.Equal(t, "reason", reason, tt.note)
 		}
-		prefix(t, "refusals", after, "alpha: "+reason+" x1")
+		testkit.HasPrefix(t, "refusals", after, "alpha: "+reason+" x1")
 	}
-	newest := must(r.relay.Refusals(t.Context()))[0]
-	same(t, "the newest", fmt.Sprint(newest.Sender, newest.ItemID, newest.Reason), fmt.Sprint(alpha.Pub(), first.ID, "conflict"))
+	newest := testkit.Must(r.relay.Refusals(t.Context()))[0]
+	testkit.Equal(t, "the newest", fmt.Sprint(newest.Sender, newest.ItemID, newest.Reason), fmt.Sprint(alpha.Pub(), first.ID, "conflict"))
 
-	before := len(must(r.relay.Refusals(t.Context())))
+	before := len(testkit.Must(r.relay.Refusals(t.Context())))
 	r.pushV1(beta, []byte("nonsense"))
 	r.pushV1(beta, wireOf(mail(beta, wiretest.NewHost("nobody")))) // an unknown host
-	same(t, "refusals after two v1 rejections", len(must(r.relay.Refusals(t.Context()))), before+1)
-	prefix(t, "v1", r.refusals(), "beta: ")
+	testkit.Equal(t, "refusals after two v1 rejections", len(testkit.Must(r.relay.Refusals(t.Context()))), before+1)
+	testkit.HasPrefix(t, "v1", r.refusals(), "beta: ")
 }
 
 // draftOf returns a different message that reuses an item's ID.
@@ -238,50 +239,50 @@ func TestRefusalLogIsBounded(t *testing.T) {
 		r.clock.Add(time.Second)
 		r.push(alpha, item("nonsense", "x"))
 	}
-	list := must(r.relay.Refusals(t.Context()))
-	same(t, "merged", len(list), 1)
-	same(t, "count and time", fmt.Sprint(list[0].Count, list[0].At), fmt.Sprint(3, t0.Add(3*time.Second)))
+	list := testkit.Must(r.relay.Refusals(t.Context()))
+	testkit.Equal(t, "merged", len(list), 1)
+	testkit.Equal(t, "count and time", fmt.Sprint(list[0].Count, list[0].At), fmt.Sprint(3, t0.Add(3*time.Second)))
 
 	id := strings.Repeat("ü", 10_000)
 	r.push(loud, item(wire.KindEnvelope, id))
-	same(t, "a long id, cut", must(r.relay.Refusals(t.Context()))[0].ItemID, id[:400])
+	testkit.Equal(t, "a long id, cut", testkit.Must(r.relay.Refusals(t.Context()))[0].ItemID, id[:400])
 	var whole map[string]any
-	ok(t, "decode", json.Unmarshal(wireOf(mail(loud, alpha)), &whole))
+	testkit.Succeeds(t, "decode", json.Unmarshal(wireOf(mail(loud, alpha)), &whole))
 	reasons := map[string]bool{}
 	for name, value := range whole { // each invalid field gives a different reason
 		for _, wrong := range []any{nil, 7, "?", []any{}, []any{"?"}, map[string]any{}} {
 			whole[name] = wrong
-			reasons[r.pushV1(loud, must(json.Marshal(whole))).Error] = true
+			reasons[r.pushV1(loud, testkit.Must(json.Marshal(whole))).Error] = true
 		}
 		delete(whole, name)
-		reasons[r.pushV1(loud, must(json.Marshal(whole))).Error] = true
+		reasons[r.pushV1(loud, testkit.Must(json.Marshal(whole))).Error] = true
 		whole[name] = value
 	}
 	if len(reasons) <= 10 {
 		t.Fatalf("reasons: got %d, %v; want more than are kept of one host", len(reasons), reasons)
 	}
 	ofLoud := 0
-	for _, x := range must(r.relay.Refusals(t.Context())) {
+	for _, x := range testkit.Must(r.relay.Refusals(t.Context())) {
 		if x.Sender == loud.Pub() {
 			ofLoud++
 		}
 	}
-	same(t, "kept of one host", ofLoud, 10)
-	contains(t, "the other host's refusals", r.refusals(), "alpha: bad kind x3")
+	testkit.Equal(t, "kept of one host", ofLoud, 10)
+	testkit.Contains(t, "the other host's refusals", r.refusals(), "alpha: bad kind x3")
 
 	for i := range 205 {
 		h := wiretest.NewHost(fmt.Sprint("h", i))
-		ok(t, "enrol", r.tryEnrol(h, ""))
+		testkit.Succeeds(t, "enrol", r.tryEnrol(h, ""))
 		r.clock.Add(time.Second)
 		r.push(h, item("nonsense", "x"))
 	}
-	list = must(r.relay.Refusals(t.Context()))
-	same(t, "kept", len(list), 200)
-	same(t, "the newest", list[0].Name, "h204")
-	same(t, "the oldest", list[199].Name, "h5")
-	ok(t, "beat", r.relay.Beat(t.Context()))
+	list = testkit.Must(r.relay.Refusals(t.Context()))
+	testkit.Equal(t, "kept", len(list), 200)
+	testkit.Equal(t, "the newest", list[0].Name, "h204")
+	testkit.Equal(t, "the oldest", list[199].Name, "h5")
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 	r.restart()
-	same(t, "kept over a restart", fmt.Sprint(must(r.relay.Refusals(t.Context()))), fmt.Sprint(list))
+	testkit.Equal(t, "kept over a restart", fmt.Sprint(testkit.Must(r.relay.Refusals(t.Context()))), fmt.Sprint(list))
 }
 
 // A heartbeat saves the refusals only if they changed.
@@ -290,28 +291,28 @@ func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	detached := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
-	stored := func() int { return len(must(detached.Refusals(t.Context()))) }
+	stored := func() int { return len(testkit.Must(detached.Refusals(t.Context()))) }
 	r.push(alpha, item("nonsense", "x"))
-	same(t, "before the heartbeat", stored(), 0)
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "after it", stored(), 1)
+	testkit.Equal(t, "before the heartbeat", stored(), 0)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "after it", stored(), 1)
 
-	ok(t, "forget", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", nil) }))
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "unchanged, so not stored again", stored(), 0)
+	testkit.Succeeds(t, "forget", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", nil) }))
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "unchanged, so not stored again", stored(), 0)
 	r.push(alpha, item("nonsense", "y"))
 	r.full.Store(true)
-	ok(t, "beat on a full disk", r.relay.Beat(t.Context()))
-	same(t, "stored on a full disk", stored(), 0)
+	testkit.Succeeds(t, "beat on a full disk", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "stored on a full disk", stored(), 0)
 	r.full.Store(false)
-	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "stored once there is free space", stored(), 1)
+	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Equal(t, "stored once there is free space", stored(), 1)
 
-	ok(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
+	testkit.Succeeds(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
 	r.restart()
-	same(t, "a record that can't be read", r.refusals(), "")
+	testkit.Equal(t, "a record that can't be read", r.refusals(), "")
 	r.push(alpha, item("nonsense", "x"))
-	same(t, "and after it", r.refusals(), "alpha: bad kind x1")
+	testkit.Equal(t, "and after it", r.refusals(), "alpha: bad kind x1")
 }
 
 // Dismissed refusals are removed from memory and from the store at once, also by a detached
@@ -324,20 +325,20 @@ func TestDismiss(t *testing.T) {
 		r.push(h, item("nonsense", "x"))
 		r.push(h, item(wire.KindEnvelope, ""))
 	}
-	list := must(r.relay.Refusals(t.Context()))
-	same(t, "to begin with", len(list), 4)
+	list := testkit.Must(r.relay.Refusals(t.Context()))
+	testkit.Equal(t, "to begin with", len(list), 4)
 	n, err := r.relay.Dismiss(t.Context(), []int64{list[0].ID, list[3].ID, 99}, operator)
-	ok(t, "dismiss", err)
-	same(t, "dismissed", n, 2)
-	same(t, "left", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
-	same(t, "in the log entry", len(r.lastLogEntry("dismiss-refused").Refusals), 2)
+	testkit.Succeeds(t, "dismiss", err)
+	testkit.Equal(t, "dismissed", n, 2)
+	testkit.Equal(t, "left", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
+	testkit.Equal(t, "in the log entry", len(r.lastLogEntry("dismiss-refused").Refusals), 2)
 	r.restart() // without a heartbeat in between
-	same(t, "left after a restart", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
+	testkit.Equal(t, "left after a restart", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
 
 	detached := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
 	n, err = detached.Dismiss(t.Context(), nil, operator)
-	ok(t, "dismiss all, without a relay", err)
-	same(t, "dismissed", n, 2)
+	testkit.Succeeds(t, "dismiss all, without a relay", err)
+	testkit.Equal(t, "dismissed", n, 2)
 	before := r.dump()
 	for _, ids := range [][]int64{nil, {1}, {-1}} {
 		n, err = detached.Dismiss(t.Context(), ids, operator)
@@ -348,10 +349,10 @@ func TestDismiss(t *testing.T) {
 	if _, err := detached.Dismiss(t.Context(), []int64{1, 1}, operator); err == nil {
 		t.Error("one named twice: got no error")
 	}
-	same(t, "the store", r.dump(), before)
+	testkit.Equal(t, "the store", r.dump(), before)
 	r.restart()
 	r.push(alpha, item("nonsense", "x"))
-	if id := must(r.relay.Refusals(t.Context()))[0].ID; id <= 4 {
+	if id := testkit.Must(r.relay.Refusals(t.Context()))[0].ID; id <= 4 {
 		t.Errorf("new id: got %d; want an unused one", id)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -22,7 +23,7 @@ func wireOf(it wire.PushItem) []byte { return it.Targets[0].Wire }
 func (r *rig) encKey(h *wiretest.Host) {
 	r.t.Helper()
 	sig := h.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc.Public()))
-	ok(r.t, "publish the v1 key of "+h.Name, r.relay.PutEncKey(context.Background(), r.caller(h), h.Enc.Public().String(), sig))
+	testkit.Succeeds(r.t, "publish the v1 key of "+h.Name, r.relay.PutEncKey(context.Background(), r.caller(h), h.Enc.Public().String(), sig))
 }
 
 func TestSealedEnvelopeIsStored(t *testing.T) {
@@ -31,18 +32,18 @@ func TestSealedEnvelopeIsStored(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.encKey(beta)
 	published, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
-	ok(t, "look up beta's key", err)
+	testkit.Succeeds(t, "look up beta's key", err)
 	enc, err := wire.ParseEncPublicKey(published.V1.EncPub)
-	ok(t, "parse it", err)
+	testkit.Succeeds(t, "parse it", err)
 
 	const plain = "The build is green."
 	draft := alpha.Draft(beta, "hello", plain)
 	w, err := wire.Seal(draft, enc, alpha.Key, "alpha")
-	ok(t, "seal", err)
-	same(t, "result", r.pushV1(alpha, w), relay.V1Result{Stored: 1})
-	same(t, "queue", r.queued(beta), "1:"+draft.ID)
+	testkit.Succeeds(t, "seal", err)
+	testkit.Equal(t, "result", r.pushV1(alpha, w), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+draft.ID)
 	stored, err := wire.ParseEnvelope(r.queue(beta)[0].Wire)
-	ok(t, "parse what is stored", err)
+	testkit.Succeeds(t, "parse what is stored", err)
 	if _, err := base64.StdEncoding.DecodeString(stored.Body); err != nil || stored.Body == plain || bytes.Contains(r.queue(beta)[0].Wire, []byte(plain)) {
 		t.Errorf("stored body: got %q; want base64 that is not the plain text", stored.Body)
 	}
@@ -58,13 +59,13 @@ func TestRetargetedCopy(t *testing.T) {
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	good := wireOf(mail(alpha, beta))
 	altered := bytes.Replace(good, []byte("reviewer@beta"), []byte("reviewer@gamma"), 1)
-	same(t, "result", r.pushV1(alpha, good, altered), relay.V1Result{Stored: 2})
+	testkit.Equal(t, "result", r.pushV1(alpha, good, altered), relay.V1Result{Stored: 2})
 	for h, want := range map[*wiretest.Host]error{beta: nil, gamma: wire.ErrBadSignature} {
 		items := r.queue(h)
 		if len(items) != 1 {
 			t.Fatalf("queue of %s: got %d items; want 1", h.Name, len(items))
 		}
-		same(t, "signature at "+h.Name, wire.VerifyEnvelope(items[0].Wire, alpha.Pub()), want)
+		testkit.Equal(t, "signature at "+h.Name, wire.VerifyEnvelope(items[0].Wire, alpha.Pub()), want)
 	}
 }
 
@@ -74,11 +75,11 @@ func TestSameEnvelopeTwice(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)
 	for range 2 {
-		same(t, "result", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
+		testkit.Equal(t, "result", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	}
 	p, err := r.relay.PullV1(t.Context(), r.caller(beta), 0)
-	ok(t, "pull", err)
-	same(t, "pulled", seqs(p.Items), "1:"+it.ID)
+	testkit.Succeeds(t, "pull", err)
+	testkit.Equal(t, "pulled", seqs(p.Items), "1:"+it.ID)
 }
 
 func TestDepthAndSize(t *testing.T) {
@@ -86,19 +87,19 @@ func TestDepthAndSize(t *testing.T) {
 	t.Run("queue depth", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
-		same(t, "batch of two", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta))), relay.V1Result{Stored: 2})
+		testkit.Equal(t, "batch of two", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta))), relay.V1Result{Stored: 2})
 		third := r.pushV1(alpha, wireOf(mail(alpha, beta)))
-		same(t, "third stored", third.Stored, 0)
-		contains(t, "error", third.Error, "queue depth")
+		testkit.Equal(t, "third stored", third.Stored, 0)
+		testkit.Contains(t, "error", third.Error, "queue depth")
 	})
 	t.Run("item size", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.MaxItemBytes = 1024 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		_, w := alpha.Envelope(beta, "hello", string(bytes.Repeat([]byte("x"), 2048)))
 		res := r.pushV1(alpha, w)
-		same(t, "stored", res.Stored, 0)
-		contains(t, "error", res.Error, "size")
-		same(t, "queue", r.queued(beta), "")
+		testkit.Equal(t, "stored", res.Stored, 0)
+		testkit.Contains(t, "error", res.Error, "size")
+		testkit.Equal(t, "queue", r.queued(beta), "")
 	})
 }
 
@@ -108,7 +109,7 @@ func TestPushPullAck(t *testing.T) {
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	r.pushV1(alpha, wireOf(mail(alpha, beta)))
 	p, err := r.relay.PullV1(t.Context(), r.caller(beta), 0)
-	ok(t, "pull", err)
+	testkit.Succeeds(t, "pull", err)
 	if len(p.Items) != 1 || p.Cursor != 1 || p.Items[0].SenderHost != "alpha" {
 		t.Fatalf("pull: got %+v; want one item from alpha, cursor 1", p)
 	}
@@ -119,8 +120,8 @@ func TestPushPullAck(t *testing.T) {
 	if _, err := wire.Open(w, gamma.Enc); err != wire.ErrUndecryptable {
 		t.Errorf("open by gamma: got %v; want ErrUndecryptable", err)
 	}
-	ok(t, "ack", r.relay.AckV1(t.Context(), r.caller(beta), float64(p.Cursor)))
-	same(t, "queue", r.queued(beta), "")
+	testkit.Succeeds(t, "ack", r.relay.AckV1(t.Context(), r.caller(beta), float64(p.Cursor)))
+	testkit.Equal(t, "queue", r.queued(beta), "")
 }
 
 func TestUnprovenOwnerHasNoQuota(t *testing.T) {
@@ -129,32 +130,32 @@ func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 	t.Run("unverified owner", func(t *testing.T) {
 		r := newRig(t, quota)
 		alpha, beta, gamma := r.enrol("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
-		ok(t, "enrol beta", r.tryEnrol(beta, "one-owner"))
-		ok(t, "enrol gamma", r.tryEnrol(gamma, "one-owner"))
-		same(t, "for beta", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta))), relay.V1Result{Stored: 2})
-		same(t, "for gamma", r.pushV1(alpha, wireOf(mail(alpha, gamma))), relay.V1Result{Stored: 1})
+		testkit.Succeeds(t, "enrol beta", r.tryEnrol(beta, "one-owner"))
+		testkit.Succeeds(t, "enrol gamma", r.tryEnrol(gamma, "one-owner"))
+		testkit.Equal(t, "for beta", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta))), relay.V1Result{Stored: 2})
+		testkit.Equal(t, "for gamma", r.pushV1(alpha, wireOf(mail(alpha, gamma))), relay.V1Result{Stored: 1})
 		next := r.pushV1(alpha, wireOf(mail(alpha, beta)))
-		same(t, "next for beta", next.Stored, 0)
-		contains(t, "error", next.Error, "quota:queue depth")
+		testkit.Equal(t, "next for beta", next.Stored, 0)
+		testkit.Contains(t, "error", next.Error, "quota:queue depth")
 	})
 	t.Run("verified account", func(t *testing.T) {
 		r := newRig(t, quota, withAccounts)
 		alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("gamma", "acme")
-		same(t, "for beta", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
+		testkit.Equal(t, "for beta", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
 		next := r.pushV1(alpha, wireOf(mail(alpha, gamma)))
-		same(t, "for gamma", next.Stored, 0)
-		contains(t, "error", next.Error, "quota:owner queue depth")
+		testkit.Equal(t, "for gamma", next.Stored, 0)
+		testkit.Contains(t, "error", next.Error, "quota:owner queue depth")
 	})
 	t.Run("push rate", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 2 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		for range 2 {
-			same(t, "within the rate", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
+			testkit.Equal(t, "within the rate", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
 		}
 		third := r.pushV1(alpha, wireOf(mail(alpha, beta)))
-		same(t, "third stored", third.Stored, 0)
-		contains(t, "error", third.Error, "rate")
-		same(t, "queued", len(r.queue(beta)), 2)
+		testkit.Equal(t, "third stored", third.Stored, 0)
+		testkit.Contains(t, "error", third.Error, "rate")
+		testkit.Equal(t, "queued", len(r.queue(beta)), 2)
 	})
 }
 
@@ -165,17 +166,17 @@ func TestAmbiguousName(t *testing.T) {
 	r.encKey(one)
 	r.encKey(two)
 	res := r.pushV1(alpha, wireOf(mail(alpha, one)))
-	same(t, "result", res, relay.V1Result{Error: "recipient host ambiguous"})
+	testkit.Equal(t, "result", res, relay.V1Result{Error: "recipient host ambiguous"})
 	_, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
 	refused(t, "look up by host", err, relay.NotFound, "NOT_FOUND")
 	_, err = r.relay.EncKey(t.Context(), r.caller(alpha), two.Pub().String(), "")
-	ok(t, "look up by key", err)
+	testkit.Succeeds(t, "look up by key", err)
 
 	// Within a verified account, the name is unique.
 	mine, friend := r.enrol("beta", "acme"), r.enrol("friend", "acme")
-	same(t, "from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Stored: 1})
-	same(t, "queues", r.queued(one)+r.queued(two), "")
-	same(t, "queue of the account's", len(r.queue(mine)), 1)
+	testkit.Equal(t, "from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "queues", r.queued(one)+r.queued(two), "")
+	testkit.Equal(t, "queue of the account's", len(r.queue(mine)), 1)
 }
 
 func TestV1RecipientHosts(t *testing.T) {
@@ -199,13 +200,13 @@ func TestV1RecipientHosts(t *testing.T) {
 		{"over max_targets", "too many", []string{"a@beta", "a@gamma", "a@delta"}},
 	} {
 		_, res := send(tt.to...)
-		same(t, tt.name+": stored", res.Stored, 0)
-		contains(t, tt.name, res.Error, tt.want)
+		testkit.Equal(t, tt.name+": stored", res.Stored, 0)
+		testkit.Contains(t, tt.name, res.Error, tt.want)
 	}
-	same(t, "items of what was refused", r.totals().Items, 0) // all hosts or none
+	testkit.Equal(t, "items of what was refused", r.totals().Items, 0) // all hosts or none
 
 	w, res := send("reviewer@BETA", "builder@gamma", "builder@beta")
-	same(t, "two hosts", res, relay.V1Result{Stored: 1})
+	testkit.Equal(t, "two hosts", res, relay.V1Result{Stored: 1})
 	for _, h := range []*wiretest.Host{beta, gamma} {
 		if q := r.queue(h); len(q) != 1 || !bytes.Equal(q[0].Wire, w) {
 			t.Errorf("queue of %s: got %v; want the raw envelope once", h.Name, seqs(q))
@@ -213,10 +214,10 @@ func TestV1RecipientHosts(t *testing.T) {
 	}
 
 	// That also holds if one host's sender list rejects the sender.
-	ok(t, "publish an empty sender list", r.publish(gamma, t0))
+	testkit.Succeeds(t, "publish an empty sender list", r.publish(gamma, t0))
 	_, res = send("reviewer@beta", "reviewer@gamma")
-	same(t, "one host refuses", res, relay.V1Result{Error: "sender not accepted by target"})
-	same(t, "queued for beta and delta", len(r.queue(beta))+len(r.queue(delta)), 1)
+	testkit.Equal(t, "one host refuses", res, relay.V1Result{Error: "sender not accepted by target"})
+	testkit.Equal(t, "queued for beta and delta", len(r.queue(beta))+len(r.queue(delta)), 1)
 }
 
 // A v1 sender seals each retry again, so duplicates are recognised by ID alone.
@@ -226,15 +227,15 @@ func TestV1DedupByID(t *testing.T) {
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	draft := alpha.Draft(beta, "hello", "once")
 	first := sealed(alpha, draft, beta)
-	same(t, "first", r.pushV1(alpha, wireOf(first)), relay.V1Result{Stored: 1})
-	same(t, "sealed again, with a full queue", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "first", r.pushV1(alpha, wireOf(first)), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "sealed again, with a full queue", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
 	if q := r.queue(beta); len(q) != 1 || !bytes.Equal(q[0].Wire, wireOf(first)) {
 		t.Errorf("queue: got %s; want the first bytes once", seqs(q))
 	}
 	// If a retry adds a host, only that host gets a copy.
 	draft.To = append(draft.To, "reviewer@gamma")
-	same(t, "one more host", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
-	same(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+draft.ID+" 1:"+draft.ID)
+	testkit.Equal(t, "one more host", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+draft.ID+" 1:"+draft.ID)
 	// v2 compares the bytes of an item that v1 stored.
 	r.pushed(alpha, first, "duplicate")
 	r.pushed(alpha, sealed(alpha, draft, beta), "rejected:conflict")
@@ -257,18 +258,18 @@ func TestV1BatchStopsAtTheFirstFailure(t *testing.T) {
 		before := r.totals().Items
 		good := mail(alpha, gamma)
 		res := r.pushV1(alpha, wireOf(good), tt.bad, wireOf(mail(alpha, beta)))
-		same(t, tt.name+": stored", res.Stored, 1)
-		contains(t, tt.name, res.Error, tt.want)
-		same(t, tt.name+": items", r.totals().Items-before, 1)
+		testkit.Equal(t, tt.name+": stored", res.Stored, 1)
+		testkit.Contains(t, tt.name, res.Error, tt.want)
+		testkit.Equal(t, tt.name+": items", r.totals().Items-before, 1)
 		r.ack(gamma, r.queue(gamma)[0].Seq)
 	}
 	// A rejection inside the transaction also ends the batch.
 	res := r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta)))
-	same(t, "over the depth: stored", res.Stored, 2)
-	contains(t, "over the depth", res.Error, "queue depth")
-	same(t, "one more: stored", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, gamma))).Stored, 0)
-	same(t, "queue of gamma", r.queued(gamma), "")
-	same(t, "nothing at all", r.pushV1(alpha), relay.V1Result{})
+	testkit.Equal(t, "over the depth: stored", res.Stored, 2)
+	testkit.Contains(t, "over the depth", res.Error, "queue depth")
+	testkit.Equal(t, "one more: stored", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, gamma))).Stored, 0)
+	testkit.Equal(t, "queue of gamma", r.queued(gamma), "")
+	testkit.Equal(t, "nothing at all", r.pushV1(alpha), relay.V1Result{})
 }
 
 // A v1 pull returns one page with only envelopes. Its cursor is the head, or the last seq
@@ -288,22 +289,22 @@ func TestV1Pull(t *testing.T) {
 		{0, "1:" + a.ID, 2}, {1, "", 3}, {2, "4:" + b.ID, 4}, {3, "4:" + b.ID, 4}, {4, "", 4}, {9, "", 4},
 	} {
 		p, err := r.relay.PullV1(t.Context(), r.caller(beta), tt.after)
-		ok(t, "pull", err)
-		same(t, fmt.Sprintf("after %d", tt.after), fmt.Sprintf("%s %d", seqs(p.Items), p.Cursor), fmt.Sprintf("%s %d", tt.want, tt.cursor))
+		testkit.Succeeds(t, "pull", err)
+		testkit.Equal(t, fmt.Sprintf("after %d", tt.after), fmt.Sprintf("%s %d", seqs(p.Items), p.Cursor), fmt.Sprintf("%s %d", tt.want, tt.cursor))
 	}
 	for _, bad := range []float64{-1, math.NaN()} {
 		refused(t, fmt.Sprint("ack ", bad), r.relay.AckV1(t.Context(), r.caller(beta), bad), relay.BadRequest, "BAD_ACK")
 	}
-	ok(t, "ack beyond the head", r.relay.AckV1(t.Context(), r.caller(beta), math.Inf(1)))
-	same(t, "queue", r.queued(beta), "")
+	testkit.Succeeds(t, "ack beyond the head", r.relay.AckV1(t.Context(), r.caller(beta), math.Inf(1)))
+	testkit.Equal(t, "queue", r.queued(beta), "")
 	r.view(func(v store.Reader) error {
 		acked, err := v.Acked(beta.Pub())
-		same(t, "acked through", acked, 4) // never beyond the head
+		testkit.Equal(t, "acked through", acked, 4) // never beyond the head
 		return err
 	})
 	c := mail(alpha, beta)
 	r.pushed(alpha, c, "accepted")
-	same(t, "the next item", r.queued(beta), "5:"+c.ID)
+	testkit.Equal(t, "the next item", r.queued(beta), "5:"+c.ID)
 }
 
 // v1 mail never expires, even after a v2 retry.
@@ -316,9 +317,9 @@ func TestV1NeverExpires(t *testing.T) {
 	r.pushed(alpha, it, "duplicate")
 	r.clock.Add(5 * 365 * day)
 	s := r.sweep()
-	same(t, "sweep", s, relay.SweepReceipt{At: s.At})
-	same(t, "queue", r.queued(beta), "1:"+it.ID)
-	same(t, "known still", r.pushed(alpha, it, "duplicate").Targets[0].Seq, 1)
+	testkit.Equal(t, "sweep", s, relay.SweepReceipt{At: s.At})
+	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
+	testkit.Equal(t, "known still", r.pushed(alpha, it, "duplicate").Targets[0].Seq, 1)
 	if at := r.queue(beta)[0].ExpiresAt; !at.Equal(time.Time{}) {
 		t.Errorf("expires at %v; want never", at)
 	}
@@ -331,18 +332,18 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	caller, other := r.caller(alpha), must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now}))
+	caller, other := r.caller(alpha), testkit.Must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now}))
 	next := wiretest.NewHost("beta")
 	hook.beforeUpdate = func() {
 		hook.beforeUpdate = nil
 		_, err := other.Rotate(t.Context(), wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), t0))
-		ok(t, "rotate", err)
+		testkit.Succeeds(t, "rotate", err)
 	}
 	it := mail(alpha, beta)
 	res, err := r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(it)})
-	ok(t, "push", err)
-	same(t, "result", res, relay.V1Result{Error: "target not enrolled"})
-	same(t, "items", r.totals().Items, 0)
-	same(t, "retry", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
-	same(t, "queue of the new key", r.queued(next), "1:"+it.ID)
+	testkit.Succeeds(t, "push", err)
+	testkit.Equal(t, "result", res, relay.V1Result{Error: "target not enrolled"})
+	testkit.Equal(t, "items", r.totals().Items, 0)
+	testkit.Equal(t, "retry", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
+	testkit.Equal(t, "queue of the new key", r.queued(next), "1:"+it.ID)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,8 +32,8 @@ func TestMaintenanceRefusesOnlyPushes(t *testing.T) {
 		}
 	}
 	page := r.pull(beta, relay.PullQuery{})
-	same(t, "pulled", len(page.Items), 1)
-	same(t, "acked", r.ack(beta, page.LastSeq).Deleted, int64(1))
+	testkit.Equal(t, "pulled", len(page.Items), 1)
+	testkit.Equal(t, "acked", r.ack(beta, page.LastSeq).Deleted, int64(1))
 	r.enrol("gamma")
 
 	set(false)
@@ -45,7 +46,7 @@ func TestRetriesDuringMaintenanceAreNotRateLimited(t *testing.T) {
 	r.pushed(alpha, mail(alpha, beta), relay.StatusAccepted)
 	it := mail(alpha, beta)
 	_, _, err := r.relay.SetMaintenance(t.Context(), true, operator)
-	ok(t, "turn it on", err)
+	testkit.Succeeds(t, "turn it on", err)
 	for range 3 {
 		_, err := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{it})
 		refused(t, "push", err, relay.Unavailable, "MAINTENANCE")
@@ -53,7 +54,7 @@ func TestRetriesDuringMaintenanceAreNotRateLimited(t *testing.T) {
 		refused(t, "v1 push", err, relay.Unavailable, "MAINTENANCE")
 	}
 	_, _, err = r.relay.SetMaintenance(t.Context(), false, operator)
-	ok(t, "turn it off", err)
+	testkit.Succeeds(t, "turn it off", err)
 	r.pushed(alpha, it, relay.StatusAccepted)
-	same(t, "rejections", len(must(r.relay.Rejections(t.Context()))), 0)
+	testkit.Equal(t, "rejections", len(testkit.Must(r.relay.Rejections(t.Context()))), 0)
 }

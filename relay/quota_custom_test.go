@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -20,7 +21,7 @@ var acme = relay.QuotaSubject{Account: "acme"}
 func (r *rig) setQuota(s relay.QuotaSubject, q relay.Quota) relay.QuotaUsage {
 	r.t.Helper()
 	u, _, err := r.relay.SetQuota(r.t.Context(), s, q, operator)
-	ok(r.t, "set a quota", err)
+	testkit.Succeeds(r.t, "set a quota", err)
 	return u
 }
 
@@ -92,8 +93,8 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 			} else {
 				r.setQuota(acme, tt.account)
 			}
-			same(t, "pushes", r.fillQueue(alpha, beta), tt.want)
-			contains(t, "a v1 push", r.pushV1(alpha, wireOf(mail(alpha, beta))).Error, "exceeded for beta")
+			testkit.Equal(t, "pushes", r.fillQueue(alpha, beta), tt.want)
+			testkit.Contains(t, "a v1 push", r.pushV1(alpha, wireOf(mail(alpha, beta))).Error, "exceeded for beta")
 			r.pushed(beta, mail(beta, alpha), "accepted")
 		})
 	}
@@ -106,30 +107,30 @@ func TestQuotaLifecycle(t *testing.T) {
 	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
 
 	u, changed, err := r.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Deed{Actor: "ann", Dry: true})
-	same(t, "a dry run", fmt.Sprint(u.Percent, changed, err), "150 true <nil>")
+	testkit.Equal(t, "a dry run", fmt.Sprint(u.Percent, changed, err), "150 true <nil>")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 
 	r.setQuota(hostSubject(beta), relay.Quota{Items: 2})
-	same(t, "both limits", r.setQuota(hostSubject(beta), relay.Quota{Bytes: 1 << 40}).Limit, relay.Quota{Items: 2, Bytes: 1 << 40})
-	same(t, "the largest sender share", r.setQuota(hostSubject(beta), relay.Quota{Items: 2}).SenderLimit, relay.Quota{Items: 2, Bytes: (2 << 40) / 5})
-	same(t, "log entries", len(r.log("set-quota")), 2)
-	same(t, "items after lowering", r.usage(beta).Items, 4)
-	same(t, "nearly full", r.fullQueues(), "host beta 200% true")
+	testkit.Equal(t, "both limits", r.setQuota(hostSubject(beta), relay.Quota{Bytes: 1 << 40}).Limit, relay.Quota{Items: 2, Bytes: 1 << 40})
+	testkit.Equal(t, "the largest sender share", r.setQuota(hostSubject(beta), relay.Quota{Items: 2}).SenderLimit, relay.Quota{Items: 2, Bytes: (2 << 40) / 5})
+	testkit.Equal(t, "log entries", len(r.log("set-quota")), 2)
+	testkit.Equal(t, "items after lowering", r.usage(beta).Items, 4)
+	testkit.Equal(t, "nearly full", r.fullQueues(), "host beta 200% true")
 
 	next := r.rotated(beta)
-	same(t, "nearly full after a rotation", r.fullQueues(), "host beta 200% true")
+	testkit.Equal(t, "nearly full after a rotation", r.fullQueues(), "host beta 200% true")
 	r.restart()
-	same(t, "pushes after a rotation", r.fillQueue(alpha, next), "0 queue depth exceeded for beta")
-	same(t, "the old key selects the host", r.setQuota(hostSubject(beta), relay.Quota{Items: 9}).Host.Key, next.Pub())
+	testkit.Equal(t, "pushes after a rotation", r.fillQueue(alpha, next), "0 queue depth exceeded for beta")
+	testkit.Equal(t, "the old key selects the host", r.setQuota(hostSubject(beta), relay.Quota{Items: 9}).Host.Key, next.Pub())
 	_, _, err = r.relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, operator)
-	same(t, "an unknown key is not found", errors.Is(err, store.ErrNotFound), true)
+	testkit.Equal(t, "an unknown key is not found", errors.Is(err, store.ErrNotFound), true)
 
 	for _, want := range []bool{true, false} {
 		_, changed, err = r.relay.UnsetQuota(t.Context(), hostSubject(next), operator)
-		same(t, "unset", changed && err == nil, want)
+		testkit.Equal(t, "unset", changed && err == nil, want)
 	}
 	r.pushed(alpha, mail(alpha, next), "accepted")
-	same(t, "nearly full with the default", r.fullQueues(), "")
+	testkit.Equal(t, "nearly full with the default", r.fullQueues(), "")
 }
 
 func TestSetQuotaRefusesBadInput(t *testing.T) {
@@ -148,15 +149,15 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 			t.Errorf("%.40q, %+v: got %v; want a bad request", tt.subject.Account, tt.quota, err)
 		}
 	}
-	ok(t, "fill the table", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "fill the table", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
 			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint("account:", i), Value: []byte(`{"items":1}`), ChangedAt: t0})
 		}
 		return err
 	}))
 	_, _, err := r.relay.SetQuota(t.Context(), acme, one, operator)
-	contains(t, "one quota too many", fmt.Sprint(err), "1000 accounts already have a quota")
-	same(t, "a changed quota", r.setQuota(relay.QuotaSubject{Account: "7"}, relay.Quota{Items: 2}).Limit.Items, 2)
+	testkit.Contains(t, "one quota too many", fmt.Sprint(err), "1000 accounts already have a quota")
+	testkit.Equal(t, "a changed quota", r.setQuota(relay.QuotaSubject{Account: "7"}, relay.Quota{Items: 2}).Limit.Items, 2)
 }
 
 func TestExpiryNoticesUseTheCustomQuota(t *testing.T) {
@@ -169,8 +170,8 @@ func TestExpiryNoticesUseTheCustomQuota(t *testing.T) {
 	r.fillQueue(alpha, beta)
 	r.clock.Add(14 * day)
 	swept := r.sweep()
-	same(t, "notices", swept.Notices, 3)
-	same(t, "skipped notices", swept.Skipped.OverCap, 1)
+	testkit.Equal(t, "notices", swept.Notices, 3)
+	testkit.Equal(t, "skipped notices", swept.Skipped.OverCap, 1)
 }
 
 func TestFullQueues(t *testing.T) {
@@ -192,15 +193,15 @@ func TestFullQueues(t *testing.T) {
 			r := newRig(t, withAccounts, limits(tt.set))
 			alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
 			r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
-			same(t, "three of five", r.fullQueues(), "")
+			testkit.Equal(t, "three of five", r.fullQueues(), "")
 			r.push(alpha, mail(alpha, beta))
-			same(t, "four of five", r.fullQueues(), tt.kind+" 80% false")
+			testkit.Equal(t, "four of five", r.fullQueues(), tt.kind+" 80% false")
 			r.restart()
-			same(t, "after a restart", r.fullQueues(), tt.kind+" 80% false")
+			testkit.Equal(t, "after a restart", r.fullQueues(), tt.kind+" 80% false")
 			r.fillQueue(alpha, beta)
-			same(t, "five of five", r.fullQueues(), tt.kind+" 100% true")
+			testkit.Equal(t, "five of five", r.fullQueues(), tt.kind+" 100% true")
 			r.ack(beta, 5)
-			same(t, "drained", r.fullQueues(), "")
+			testkit.Equal(t, "drained", r.fullQueues(), "")
 		})
 	}
 }
@@ -211,12 +212,12 @@ func TestQueueThatRejectsALargeItemIsFull(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.setQuota(hostSubject(beta), relay.Quota{Bytes: 100})
 	r.fillQueue(alpha, beta)
-	same(t, "after the rejection", r.fullQueues(), "host beta 0% true")
+	testkit.Equal(t, "after the rejection", r.fullQueues(), "host beta 0% true")
 	r.clock.Add(time.Hour)
-	same(t, "an hour later", r.fullQueues(), "")
+	testkit.Equal(t, "an hour later", r.fullQueues(), "")
 	r.fillQueue(alpha, beta)
 	r.revoke(beta)
-	same(t, "revoked", r.fullQueues(), "")
+	testkit.Equal(t, "revoked", r.fullQueues(), "")
 }
 
 // countingReader counts the queues whose usage is read.
@@ -233,7 +234,7 @@ func (c *countingReader) QueueUsage(key wire.PublicKey) (store.Usage, error) {
 func TestFullQueuesReadsABoundedNumber(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
-	ok(t, "fill queues", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "fill queues", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
 			key := wire.PublicKey{1, byte(i >> 8), byte(i)}
 			_, err = tx.Insert(store.Item{Target: key, Kind: store.KindEnvelope, ID: "id", Sender: wire.PublicKey{2}, AcceptedAt: t0, Wire: []byte("x")})
@@ -245,8 +246,8 @@ func TestFullQueuesReadsABoundedNumber(t *testing.T) {
 		r.view(func(v store.Reader) error {
 			counter := &countingReader{Reader: v}
 			list, err := r.relay.FullQueues(counter)
-			same(t, "queues reported", len(list), 100)
-			same(t, "queues read", counter.reads, 100)
+			testkit.Equal(t, "queues reported", len(list), 100)
+			testkit.Equal(t, "queues read", counter.reads, 100)
 			return err
 		})
 		r.clock.Add(40 * time.Second)

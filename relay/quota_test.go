@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -15,14 +16,14 @@ func TestSharesAndAccounts(t *testing.T) {
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems, l.MaxOwnerItems = 2, 3 }))
 	alpha, beta, h2 := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("h2", "acme")
 	mallory := wiretest.NewHost("mallory")
-	ok(t, "enrol mallory", r.tryEnrol(mallory, "the-owner-of-beta"))
+	testkit.Succeeds(t, "enrol mallory", r.tryEnrol(mallory, "the-owner-of-beta"))
 
 	r.pushed(mallory, mail(mallory, beta), "accepted")
 	r.pushed(mallory, mail(mallory, beta), "accepted")
 	r.pushed(mallory, mail(mallory, beta), "rejected:quota:sender share exceeded for beta")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	r.pushed(alpha, mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2")
-	same(t, "account depth", r.accountUsage("acme").Items, 3)
+	testkit.Equal(t, "account depth", r.accountUsage("acme").Items, 3)
 }
 
 // Each limit can be reached exactly, and is named in the next item's rejection. It never
@@ -52,8 +53,8 @@ func TestQuotas(t *testing.T) {
 			r.pushed(alpha, second, "accepted")
 			r.pushed(alpha, mail(alpha, beta), full)
 			r.pushed(alpha, first, "duplicate")
-			same(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: 2 * size})
-			same(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
+			testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: 2 * size})
+			testkit.Equal(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
 
 			r.ack(beta, 1)
 			r.pushed(alpha, first, "duplicate") // the dedup row outlives the item
@@ -62,16 +63,16 @@ func TestQuotas(t *testing.T) {
 			r.pushed(alpha, mail(alpha, beta), full)
 
 			next := r.rotated(beta) // the usage moves with the queue
-			same(t, "usage of the old key", r.usage(beta), store.Usage{})
-			same(t, "usage of the new key", r.usage(next), store.Usage{Items: 2, Bytes: 2 * size})
-			same(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
+			testkit.Equal(t, "usage of the old key", r.usage(beta), store.Usage{})
+			testkit.Equal(t, "usage of the new key", r.usage(next), store.Usage{Items: 2, Bytes: 2 * size})
+			testkit.Equal(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
 			r.pushed(alpha, mail(alpha, next), full)
 
 			r.clock.Add(14 * day)
 			r.pushed(alpha, mail(alpha, next), full) // until the sweep
-			same(t, "expired", r.sweep().Expired.Envelopes, 2)
-			same(t, "usage after the sweep", r.usage(next), store.Usage{})
-			same(t, "account after the sweep", r.accountUsage("acme"), store.Usage{})
+			testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 2)
+			testkit.Equal(t, "usage after the sweep", r.usage(next), store.Usage{})
+			testkit.Equal(t, "account after the sweep", r.accountUsage("acme"), store.Usage{})
 			r.pushed(alpha, mail(alpha, next), "accepted")
 			r.pushed(alpha, third, "rejected:target not enrolled") // addressed to the old key
 			r.pushed(alpha, item(third.Kind, third.ID, to(next, wireOf(third))), "duplicate")
@@ -97,16 +98,16 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 			r.pushed(alpha, first, "accepted")
 			both := mail(alpha, beta, zeta)
 			r.pushed(alpha, both, "accepted") // three of three
-			same(t, "account", r.accountUsage("acme").Items, 3)
+			testkit.Equal(t, "account", r.accountUsage("acme").Items, 3)
 			r.ack(zeta, 1) // two of three
 
 			r.pushed(alpha, mail(alpha, free, beta, zeta), "rejected:quota:"+tt.want)
-			same(t, "queues", r.queued(free)+r.queued(zeta), "")
-			same(t, "queue of beta", r.queued(beta), "1:"+first.ID+" 2:"+both.ID)
+			testkit.Equal(t, "queues", r.queued(free)+r.queued(zeta), "")
+			testkit.Equal(t, "queue of beta", r.queued(beta), "1:"+first.ID+" 2:"+both.ID)
 			// Copies that are already stored do not count again.
 			known := item(first.Kind, first.ID, first.Targets[0], sealedAs(alpha, first.ID, zeta))
 			r.pushed(alpha, known, "accepted")
-			same(t, "account", r.accountUsage("acme").Items, 3)
+			testkit.Equal(t, "account", r.accountUsage("acme").Items, 3)
 			r.pushed(alpha, known, "duplicate")
 		})
 	}
@@ -120,7 +121,7 @@ func TestQuotaOfPartialDuplicate(t *testing.T) {
 	both := mail(alpha, beta, gamma)
 	r.pushed(alpha, item(both.Kind, both.ID, both.Targets[0]), "accepted")
 	r.pushed(alpha, both, "accepted")
-	same(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
+	testkit.Equal(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
 }
 
 // Earlier items of a batch count against the quota of later ones.
@@ -133,7 +134,7 @@ func TestQuotaInsideABatch(t *testing.T) {
 	for _, x := range res {
 		got += x.Status + "\n"
 	}
-	same(t, "statuses", got, "accepted\naccepted\nrejected:quota:queue depth exceeded for beta\naccepted\n")
+	testkit.Equal(t, "statuses", got, "accepted\naccepted\nrejected:quota:queue depth exceeded for beta\naccepted\n")
 }
 
 func TestPushRate(t *testing.T) {
@@ -145,14 +146,14 @@ func TestPushRate(t *testing.T) {
 		a, b := mail(alpha, beta), wire.PushItem{Kind: "nonsense"} // b has no valid item_id
 		before := r.totals()
 		for i, res := range r.push(alpha, a, b) {
-			same(t, what+": status", res.Status, "rejected:rate")
-			same(t, what+": item_id", res.ItemID, []string{a.ID, ""}[i])
-			same(t, what+": targets", len(res.Targets), 0)
+			testkit.Equal(t, what+": status", res.Status, "rejected:rate")
+			testkit.Equal(t, what+": item_id", res.ItemID, []string{a.ID, ""}[i])
+			testkit.Equal(t, what+": targets", len(res.Targets), 0)
 		}
 		v1 := r.pushV1(alpha, wireOf(mail(alpha, beta)))
-		same(t, what+": v1 stored", v1.Stored, 0)
-		contains(t, what+": v1", v1.Error, "rate")
-		same(t, what+": items stored", r.totals(), before)
+		testkit.Equal(t, what+": v1 stored", v1.Stored, 0)
+		testkit.Contains(t, what+": v1", v1.Error, "rate")
+		testkit.Equal(t, what+": items stored", r.totals(), before)
 	}
 	// The limit counts requests, not items, and v1 and v2 share it.
 	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))

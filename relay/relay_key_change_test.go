@@ -7,18 +7,19 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func put(t *testing.T, path, text string) {
 	t.Helper()
-	ok(t, "write", os.WriteFile(path, []byte(text), 0o600))
+	testkit.Succeeds(t, "write", os.WriteFile(path, []byte(text), 0o600))
 }
 
 // KeepOldKey never loses or overwrites a file.
 func TestKeepOldKey(t *testing.T) {
 	t.Parallel()
-	old, now := must(wire.GenerateKey()), must(wire.GenerateKey())
+	old, now := testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())
 	fp := old.Public().Fingerprint()
 	for _, tt := range []struct {
 		name, text, want string
@@ -40,15 +41,15 @@ func TestKeepOldKey(t *testing.T) {
 				put(t, filepath.Join(dir, name), text)
 			}
 			kept, err := relay.KeepOldKey(dir, now.Public())
-			ok(t, "keep", err)
+			testkit.Succeeds(t, "keep", err)
 			want := ""
 			if tt.want != "" {
 				want = filepath.Join(dir, tt.want)
-				same(t, "kept", string(must(os.ReadFile(want))), tt.text)
+				testkit.Equal(t, "kept", string(testkit.Must(os.ReadFile(want))), tt.text)
 			}
-			same(t, "name", kept, want)
+			testkit.Equal(t, "name", kept, want)
 			for name, text := range tt.there {
-				same(t, name, string(must(os.ReadFile(filepath.Join(dir, name)))), text)
+				testkit.Equal(t, name, string(testkit.Must(os.ReadFile(filepath.Join(dir, name)))), text)
 			}
 		})
 	}
@@ -58,50 +59,50 @@ func TestKeepOldKey(t *testing.T) {
 // new name, because that may be the only copy.
 func TestFinishRekey(t *testing.T) {
 	t.Parallel()
-	old, next := must(wire.GenerateKey()), must(wire.GenerateKey())
+	old, next := testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())
 	dir := t.TempDir()
-	ok(t, "put", relay.PutKey(dir, old))
-	ok(t, "put again", relay.PutKey(dir, old))
+	testkit.Succeeds(t, "put", relay.PutKey(dir, old))
+	testkit.Succeeds(t, "put again", relay.PutKey(dir, old))
 	if err := relay.PutKey(dir, next); !errors.Is(err, relay.ErrKeyThere) {
 		t.Errorf("another key: got %v; want ErrKeyThere", err)
 	}
 	load := func() wire.PublicKey {
 		key, _, err := relay.LoadKey(dir, "", true)
-		ok(t, "load", err)
+		testkit.Succeeds(t, "load", err)
 		return key.Public()
 	}
-	ok(t, "stage", relay.StageKey(dir, must(wire.GenerateKey())))
-	ok(t, "stage another", relay.StageKey(dir, next))
-	same(t, "staged", relay.KeyStaged(dir), true)
+	testkit.Succeeds(t, "stage", relay.StageKey(dir, testkit.Must(wire.GenerateKey())))
+	testkit.Succeeds(t, "stage another", relay.StageKey(dir, next))
+	testkit.Equal(t, "staged", relay.KeyStaged(dir), true)
 	finished, kept, err := relay.FinishRekey(dir, old.Public())
-	ok(t, "finish for the old key", err)
-	same(t, "finished", finished, false)
-	same(t, "staged", relay.KeyStaged(dir), false)
-	same(t, "key", load(), old.Public())
+	testkit.Succeeds(t, "finish for the old key", err)
+	testkit.Equal(t, "finished", finished, false)
+	testkit.Equal(t, "staged", relay.KeyStaged(dir), false)
+	testkit.Equal(t, "key", load(), old.Public())
 	unused := filepath.Join(dir, "relay.key."+next.Public().Fingerprint()+".unused")
-	same(t, "set aside as", kept, unused)
-	same(t, "set aside", must(relay.ReadKey(unused)).Public(), next.Public())
-	same(t, "its mode", must(os.Stat(unused)).Mode().Perm(), 0o600)
-	ok(t, "stage it again", relay.StageKey(dir, next))
+	testkit.Equal(t, "set aside as", kept, unused)
+	testkit.Equal(t, "set aside", testkit.Must(relay.ReadKey(unused)).Public(), next.Public())
+	testkit.Equal(t, "its mode", testkit.Must(os.Stat(unused)).Mode().Perm(), 0o600)
+	testkit.Succeeds(t, "stage it again", relay.StageKey(dir, next))
 	_, kept, err = relay.FinishRekey(dir, old.Public())
-	ok(t, "set it aside again", err)
-	same(t, "set aside once", kept, unused)
+	testkit.Succeeds(t, "set it aside again", err)
+	testkit.Equal(t, "set aside once", kept, unused)
 	put(t, unused, "another file")
-	ok(t, "stage it again", relay.StageKey(dir, next))
+	testkit.Succeeds(t, "stage it again", relay.StageKey(dir, next))
 	_, kept, err = relay.FinishRekey(dir, old.Public())
-	ok(t, "set it aside beside another file", err)
-	same(t, "the other file", string(must(os.ReadFile(unused))), "another file")
-	same(t, "set aside", must(relay.ReadKey(kept)).Public(), next.Public())
+	testkit.Succeeds(t, "set it aside beside another file", err)
+	testkit.Equal(t, "the other file", string(testkit.Must(os.ReadFile(unused))), "another file")
+	testkit.Equal(t, "set aside", testkit.Must(relay.ReadKey(kept)).Public(), next.Public())
 
-	ok(t, "stage", relay.StageKey(dir, next))
+	testkit.Succeeds(t, "stage", relay.StageKey(dir, next))
 	finished, kept, err = relay.FinishRekey(dir, next.Public())
-	ok(t, "finish", err)
-	same(t, "finished", finished, true)
-	same(t, "key", load(), next.Public())
-	same(t, "kept", must(relay.ReadKey(kept)).Public(), old.Public())
+	testkit.Succeeds(t, "finish", err)
+	testkit.Equal(t, "finished", finished, true)
+	testkit.Equal(t, "key", load(), next.Public())
+	testkit.Equal(t, "kept", testkit.Must(relay.ReadKey(kept)).Public(), old.Public())
 	finished, _, err = relay.FinishRekey(dir, next.Public())
-	ok(t, "finish twice", err)
-	same(t, "finished", finished, false)
+	testkit.Succeeds(t, "finish twice", err)
+	testkit.Equal(t, "finished", finished, false)
 
 	put(t, filepath.Join(dir, "relay.key.next"), "junk")
 	if _, _, err := relay.FinishRekey(dir, next.Public()); !errors.Is(err, relay.ErrKeyFile) {

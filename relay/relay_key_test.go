@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestLoadKey(t *testing.T) {
 	t.Parallel()
-	key, other := must(wire.GenerateKey()), must(wire.GenerateKey())
+	key, other := testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())
 	jsonForm := string(wire.FormatKeyFile(key))
 	mismatch := strings.Replace(jsonForm, key.Public().String(), other.Public().String(), 1)
 	tests := []struct {
@@ -41,8 +42,8 @@ func TestLoadKey(t *testing.T) {
 		check := func(t *testing.T, got wire.PrivateKey, err error) {
 			t.Helper()
 			if tt.good {
-				ok(t, "load", err)
-				same(t, "key", got.Public(), key.Public())
+				testkit.Succeeds(t, "load", err)
+				testkit.Equal(t, "key", got.Public(), key.Public())
 				return
 			}
 			if !errors.Is(err, relay.ErrKeyFile) || !got.IsZero() {
@@ -59,25 +60,25 @@ func TestLoadKey(t *testing.T) {
 			got, source, err := relay.LoadKey(dir, tt.text, true)
 			check(t, got, err)
 			if tt.good {
-				same(t, "source", source, "MBX_RELAY_KEY")
+				testkit.Equal(t, "source", source, "MBX_RELAY_KEY")
 			}
-			same(t, "files written", len(files(t, dir)), 0)
+			testkit.Equal(t, "files written", len(files(t, dir)), 0)
 		})
 		t.Run(tt.name+", in the file", func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, relay.KeyFile)
-			ok(t, "write", os.WriteFile(path, []byte(tt.text), 0o600))
+			testkit.Succeeds(t, "write", os.WriteFile(path, []byte(tt.text), 0o600))
 			got, source, err := relay.LoadKey(dir, "", true)
 			check(t, got, err)
 			if tt.good {
-				same(t, "source", source, path)
+				testkit.Equal(t, "source", source, path)
 			}
-			same(t, "the file after", string(must(os.ReadFile(path))), tt.text)
+			testkit.Equal(t, "the file after", string(testkit.Must(os.ReadFile(path))), tt.text)
 
 			// The environment takes precedence, even over an invalid file.
 			got, source, err = relay.LoadKey(dir, other.Seed(), true)
-			ok(t, "load with MBX_RELAY_KEY", err)
-			same(t, "key and source", got.Public().String()+source, other.Public().String()+"MBX_RELAY_KEY")
+			testkit.Succeeds(t, "load with MBX_RELAY_KEY", err)
+			testkit.Equal(t, "key and source", got.Public().String()+source, other.Public().String()+"MBX_RELAY_KEY")
 		})
 	}
 }
@@ -85,7 +86,7 @@ func TestLoadKey(t *testing.T) {
 func files(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	ok(t, "list", err)
+	testkit.Succeeds(t, "list", err)
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -96,29 +97,29 @@ func TestLoadKeyFirstStart(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "store")
 	key, source, err := relay.LoadKey(dir, "", false)
-	ok(t, "first start", err)
+	testkit.Succeeds(t, "first start", err)
 	path := filepath.Join(dir, relay.KeyFile)
-	contains(t, "source", source, path)
+	testkit.Contains(t, "source", source, path)
 	st, err := os.Stat(path)
-	ok(t, "stat", err)
-	same(t, "mode", st.Mode(), os.FileMode(0o600))
-	same(t, "files", fmt.Sprint(files(t, dir)), "["+relay.KeyFile+"]")
-	same(t, "form", string(must(os.ReadFile(path))), string(wire.FormatKeyFile(key)))
+	testkit.Succeeds(t, "stat", err)
+	testkit.Equal(t, "mode", st.Mode(), os.FileMode(0o600))
+	testkit.Equal(t, "files", fmt.Sprint(files(t, dir)), "["+relay.KeyFile+"]")
+	testkit.Equal(t, "form", string(testkit.Must(os.ReadFile(path))), string(wire.FormatKeyFile(key)))
 	for _, exists := range []bool{false, true} {
 		again, source, err := relay.LoadKey(dir, "", exists)
-		ok(t, "next start", err)
-		same(t, "key", again.Public(), key.Public())
-		same(t, "source", source, path)
+		testkit.Succeeds(t, "next start", err)
+		testkit.Equal(t, "key", again.Public(), key.Public())
+		testkit.Equal(t, "source", source, path)
 	}
 
-	ok(t, "lose it", os.Remove(path))
+	testkit.Succeeds(t, "lose it", os.Remove(path))
 	got, _, err := relay.LoadKey(dir, "", true)
 	if !errors.Is(err, relay.ErrKeyLost) || !got.IsZero() {
 		t.Errorf("a store without its key: got %v; want ErrKeyLost and no key", err)
 	}
-	same(t, "files", len(files(t, dir)), 0)
+	testkit.Equal(t, "files", len(files(t, dir)), 0)
 
-	ok(t, "a folder in its place", os.Mkdir(path, 0o700))
+	testkit.Succeeds(t, "a folder in its place", os.Mkdir(path, 0o700))
 	if _, _, err := relay.LoadKey(dir, "", false); !errors.Is(err, relay.ErrKeyFile) {
 		t.Errorf("a folder: got %v; want ErrKeyFile", err)
 	}
@@ -137,17 +138,17 @@ func TestLoadKeyTwoFirstStarts(t *testing.T) {
 		}
 		all.Wait()
 		kept, _, err := relay.LoadKey(dir, "", true)
-		ok(t, "load what was written", err)
+		testkit.Succeeds(t, "load what was written", err)
 		good := 0
 		for i, k := range keys {
 			if errs[i] == nil {
 				good++
-				same(t, "key", k.Public(), kept.Public())
+				testkit.Equal(t, "key", k.Public(), kept.Public())
 			}
 		}
 		if good != len(keys) {
 			t.Errorf("got errors %v; want every start to find the one key", errs)
 		}
-		same(t, "files", fmt.Sprint(files(t, dir)), "["+relay.KeyFile+"]")
+		testkit.Equal(t, "files", fmt.Sprint(files(t, dir)), "["+relay.KeyFile+"]")
 	}
 }

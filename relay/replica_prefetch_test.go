@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -31,14 +32,14 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		o := c.open(hosted).setup.Options
 		r := relay.Detached(o)
 		// A write during a read opens both connections, so that none is opened during the request.
-		ok(t, "connect", o.Store.View(t.Context(), func(v store.Reader) error {
+		testkit.Succeeds(t, "connect", o.Store.View(t.Context(), func(v store.Reader) error {
 			_, err := v.Info()
 			return errors.Join(err, r.AccessCopied(t.Context(), relay.AccessChange{}, running.clock.Now()))
 		}))
 		_, err := r.Info(t.Context(), nil)
-		ok(t, "info", err)
+		testkit.Succeeds(t, "info", err)
 		before := forwarder.RoundTrips()
-		ok(t, "request", request(r))
+		testkit.Succeeds(t, "request", request(r))
 		return forwarder.RoundTrips() - before
 	}
 	sender := running.caller(hosts[0])

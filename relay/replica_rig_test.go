@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,7 +26,7 @@ type cluster struct {
 
 func newCluster(t *testing.T) cluster {
 	t.Parallel()
-	return cluster{t, pgtest.URL(t), must(wire.GenerateKey())}
+	return cluster{t, pgtest.URL(t), testkit.Must(wire.GenerateKey())}
 }
 
 // twoReplicas starts two replicas on a new database.
@@ -54,7 +55,7 @@ func (c cluster) open(change ...func(*setup)) *rig {
 
 func (c cluster) start(change ...func(*setup)) *rig {
 	r := c.open(change...)
-	r.relay = must(relay.New(c.t.Context(), r.setup.Options))
+	r.relay = testkit.Must(relay.New(c.t.Context(), r.setup.Options))
 	return r
 }
 
@@ -76,15 +77,15 @@ func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error 
 func beatAll(replicas ...*rig) {
 	for _, r := range replicas {
 		r.t.Helper()
-		ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
-		ok(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+		testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+		testkit.Succeeds(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
 	}
 }
 
 // ageHeartbeat makes the stored heartbeat as old as a restore or a clock jump would.
 func (r *rig) ageHeartbeat(age time.Duration) {
 	r.t.Helper()
-	ok(r.t, "set the heartbeat", r.shared.Update(r.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-age)) }))
+	testkit.Succeeds(r.t, "set the heartbeat", r.shared.Update(r.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-age)) }))
 }
 
 // idleSignal is a page budget that reports when its pull starts to wait.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -14,21 +15,21 @@ import (
 // pushMalformed pushes an item that counts as both a refusal and a rejection.
 func (r *rig) pushMalformed(from, target *wiretest.Host) {
 	r.t.Helper()
-	prefix(r.t, "status", r.push(from, item("envelope", "junk", to(target, []byte("junk"))))[0].Status, "rejected:")
+	testkit.HasPrefix(r.t, "status", r.push(from, item("envelope", "junk", to(target, []byte("junk"))))[0].Status, "rejected:")
 }
 
 // wantSamples checks the counts of the refusals and of the rejection totals by sender.
 func (r *rig) wantSamples(what string, want map[wire.PublicKey]int64) {
 	r.t.Helper()
 	refusals, rejections := map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}
-	for _, x := range must(r.relay.Refusals(r.t.Context())) {
+	for _, x := range testkit.Must(r.relay.Refusals(r.t.Context())) {
 		refusals[x.Sender] += x.Count
 	}
-	for _, x := range must(r.relay.Rejections(r.t.Context())) {
+	for _, x := range testkit.Must(r.relay.Rejections(r.t.Context())) {
 		rejections[x.Sender] += x.Count
 	}
-	same(r.t, what+": refusals", fmt.Sprint(refusals), fmt.Sprint(want))
-	same(r.t, what+": rejections", fmt.Sprint(rejections), fmt.Sprint(want))
+	testkit.Equal(r.t, what+": refusals", fmt.Sprint(refusals), fmt.Sprint(want))
+	testkit.Equal(r.t, what+": rejections", fmt.Sprint(rejections), fmt.Sprint(want))
 }
 
 func TestReplicasMergeRejections(t *testing.T) {
@@ -43,9 +44,9 @@ func TestReplicasMergeRejections(t *testing.T) {
 	for _, r := range []*rig{a, b} {
 		r.wantSamples("merged", map[wire.PublicKey]int64{alpha.Pub(): 2, beta.Pub(): 1})
 	}
-	for _, x := range must(a.relay.RejectedItems(t.Context(), func(id string) bool { return id == "junk" })) {
+	for _, x := range testkit.Must(a.relay.RejectedItems(t.Context(), func(id string) bool { return id == "junk" })) {
 		if x.Sender == alpha.Pub() {
-			same(t, "item", fmt.Sprint(x.Count, x.FirstAt, x.LastAt), fmt.Sprint(2, a.clock.Now(), b.clock.Now()))
+			testkit.Equal(t, "item", fmt.Sprint(x.Count, x.FirstAt, x.LastAt), fmt.Sprint(2, a.clock.Now(), b.clock.Now()))
 		}
 	}
 
@@ -54,10 +55,10 @@ func TestReplicasMergeRejections(t *testing.T) {
 	beatAll(a, b)
 	a.wantSamples("after a rotation", map[wire.PublicKey]int64{next.Pub(): 3, beta.Pub(): 1})
 
-	ids := []int64{must(a.relay.Refusals(t.Context()))[0].ID}
-	same(t, "dismissed", must(b.relay.Dismiss(t.Context(), ids, operator)), 1)
+	ids := []int64{testkit.Must(a.relay.Refusals(t.Context()))[0].ID}
+	testkit.Equal(t, "dismissed", testkit.Must(b.relay.Dismiss(t.Context(), ids, operator)), 1)
 	beatAll(a, b)
-	same(t, "refusals left", len(must(a.relay.Refusals(t.Context()))), 1)
+	testkit.Equal(t, "refusals left", len(testkit.Must(a.relay.Refusals(t.Context()))), 1)
 }
 
 func TestReplicasForgetPurgedAndOldRejections(t *testing.T) {
@@ -73,9 +74,9 @@ func TestReplicasForgetPurgedAndOldRejections(t *testing.T) {
 	b.clock.Add(-b.relay.DedupHorizon() - day)
 	b.pushMalformed(outsider, outsider)
 	beatAll(b)
-	same(t, "rejections before the sweep", len(must(a.relay.Rejections(t.Context()))), 1)
+	testkit.Equal(t, "rejections before the sweep", len(testkit.Must(a.relay.Rejections(t.Context()))), 1)
 	a.sweep()
-	same(t, "rejections after the sweep", len(must(a.relay.Rejections(t.Context()))), 0)
+	testkit.Equal(t, "rejections after the sweep", len(testkit.Must(a.relay.Rejections(t.Context()))), 0)
 }
 
 func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
@@ -96,18 +97,18 @@ func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
 	}
 	b.wantSamples("samples", map[wire.PublicKey]int64{alpha.Pub(): sent})
 	for _, r := range []*rig{a, b} {
-		total := must(r.relay.Stats(t.Context(), r.clock.Now().Add(-time.Hour), 0)).Total.Values
-		same(t, "accepted and rejected", fmt.Sprint(total.Accepted, total.Rejected), fmt.Sprint(sent, sent))
+		total := testkit.Must(r.relay.Stats(t.Context(), r.clock.Now().Add(-time.Hour), 0)).Total.Values
+		testkit.Equal(t, "accepted and rejected", fmt.Sprint(total.Accepted, total.Rejected), fmt.Sprint(sent, sent))
 	}
 
 	b.clock.Add(3 * relay.ActivitySlot)
 	b.view(func(v store.Reader) error {
-		activity := must(b.relay.TotalActivity(v))
+		activity := testkit.Must(b.relay.TotalActivity(v))
 		var recent int64
 		for _, n := range activity.Accepted[:relay.ActivitySlots-2] {
 			recent += n
 		}
-		same(t, "activity", fmt.Sprint(recent, activity.TotalAccepted), fmt.Sprint(sent, sent))
+		testkit.Equal(t, "activity", fmt.Sprint(recent, activity.TotalAccepted), fmt.Sprint(sent, sent))
 		return nil
 	})
 }
@@ -116,13 +117,13 @@ func TestReplicasReportEachOthersFullQueues(t *testing.T) {
 	a, b := twoReplicas(t, limits(func(l *relay.Limits) { l.MaxQueueBytes = 10 }))
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	// The queues stay empty, so only the rejecting replica knows that they are full.
-	prefix(t, "status", a.push(alpha, mail(alpha, beta))[0].Status, "rejected:quota")
-	prefix(t, "status", b.push(beta, mail(beta, alpha))[0].Status, "rejected:quota")
+	testkit.HasPrefix(t, "status", a.push(alpha, mail(alpha, beta))[0].Status, "rejected:quota")
+	testkit.HasPrefix(t, "status", b.push(beta, mail(beta, alpha))[0].Status, "rejected:quota")
 	beatAll(a, b)
 	for _, r := range []*rig{a, b} {
 		r.view(func(v store.Reader) error {
-			list := must(r.relay.FullQueues(v))
-			same(t, "two full queues", len(list) == 2 && list[0].Full && list[1].Full, true)
+			list := testkit.Must(r.relay.FullQueues(v))
+			testkit.Equal(t, "two full queues", len(list) == 2 && list[0].Full && list[1].Full, true)
 			return nil
 		})
 	}
@@ -133,12 +134,12 @@ func TestIdleReplicaNoticesAQuotaSetOnAnother(t *testing.T) {
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	a.push(alpha, mail(alpha, beta))
 	countFull := func() (n int) {
-		b.view(func(v store.Reader) error { n = len(must(b.relay.FullQueues(v))); return nil })
+		b.view(func(v store.Reader) error { n = len(testkit.Must(b.relay.FullQueues(v))); return nil })
 		return n
 	}
-	same(t, "full queues at first", countFull(), 0)
+	testkit.Equal(t, "full queues at first", countFull(), 0)
 	_, _, err := a.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 1}, operator)
-	ok(t, "set a quota", err)
+	testkit.Succeeds(t, "set a quota", err)
 	b.clock.Set(b.clock.Now().Add(time.Minute))
-	same(t, "full queues a minute later", countFull(), 1)
+	testkit.Equal(t, "full queues a minute later", countFull(), 1)
 }

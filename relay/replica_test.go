@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -22,23 +23,23 @@ func TestReplicasWakeEachOther(t *testing.T) {
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	result, it := b.startPoll(beta), mail(alpha, beta)
 	a.pushed(alpha, it, "accepted")
-	same(t, "mail", seqs(must(result()).Items), "1:"+it.ID)
+	testkit.Equal(t, "mail", seqs(testkit.Must(result()).Items), "1:"+it.ID)
 
 	result = b.startPoll(alpha)
-	epoch := must(a.relay.RotateEpoch(ctx, "ann", "a test"))
-	same(t, "epoch", must(result()).Epoch, epoch)
+	epoch := testkit.Must(a.relay.RotateEpoch(ctx, "ann", "a test"))
+	testkit.Equal(t, "epoch", testkit.Must(result()).Epoch, epoch)
 
 	for account, tt := range map[string]struct {
 		end  func(h *wiretest.Host)
 		code string
 	}{
 		"revoke":   {a.revoke, ""},
-		"detached": {func(h *wiretest.Host) { must(detached.RevokeHost(ctx, h.Pub(), operator)) }, ""},
+		"detached": {func(h *wiretest.Host) { testkit.Must(detached.RevokeHost(ctx, h.Pub(), operator)) }, ""},
 		"rotate":   {func(h *wiretest.Host) { a.rotated(h) }, ""},
 		"forget":   {func(h *wiretest.Host) { a.forget(h) }, ""},
-		"block":    {func(h *wiretest.Host) { must(a.relay.Block(ctx, h.Pub(), time.Time{}, operator)) }, "DENIED"},
-		"account":  {func(*wiretest.Host) { must(a.relay.BlockAccount(ctx, "account", operator)) }, "DENIED"},
-		"purge":    {func(*wiretest.Host) { must(a.relay.StartPurge(ctx, "purge", operator)) }, "DENIED"},
+		"block":    {func(h *wiretest.Host) { testkit.Must(a.relay.Block(ctx, h.Pub(), time.Time{}, operator)) }, "DENIED"},
+		"account":  {func(*wiretest.Host) { testkit.Must(a.relay.BlockAccount(ctx, "account", operator)) }, "DENIED"},
+		"purge":    {func(*wiretest.Host) { testkit.Must(a.relay.StartPurge(ctx, "purge", operator)) }, "DENIED"},
 	} {
 		h := a.enrol(account, account)
 		result := b.startPoll(h) // this also caches the caller
@@ -71,13 +72,13 @@ func TestReplicasFollowAClosedChainGap(t *testing.T) {
 	a, b := twoReplicas(t)
 	early, retired, peer := a.enrol("alpha"), a.enrol("alpha"), a.enrol("beta")
 	current := a.enrol("alpha")
-	must(a.relay.Rotate(t.Context(), chain(retired, current)[0]))
+	testkit.Must(a.relay.Rotate(t.Context(), chain(retired, current)[0]))
 	b.pushed(peer, mail(peer, early), "accepted")
 	stale, result := b.caller(early), b.startPoll(current)
 
 	a.publishChain(early, retired, current)
 	b.wantChain(early, retired, current)
-	same(t, "items for the current key", len(must(result()).Items), 1)
+	testkit.Equal(t, "items for the current key", len(testkit.Must(result()).Items), 1)
 	_, err := b.relay.Pull(t.Context(), stale, relay.PullQuery{})
 	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
 		t.Errorf("pull with the early key: got %v; want Unauthorized", err)
@@ -89,11 +90,11 @@ func TestReplicasShareMaintenanceMode(t *testing.T) {
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	b.pushed(alpha, mail(alpha, beta), "accepted")
 	_, _, err := a.relay.SetMaintenance(t.Context(), true, operator)
-	ok(t, "turn on", err)
+	testkit.Succeeds(t, "turn on", err)
 	_, err = b.relay.Push(t.Context(), b.caller(alpha), []wire.PushItem{mail(alpha, beta)})
 	refused(t, "push", err, relay.Unavailable, "MAINTENANCE")
 	_, _, err = a.relay.SetMaintenance(t.Context(), false, operator)
-	ok(t, "turn off", err)
+	testkit.Succeeds(t, "turn off", err)
 	b.pushed(alpha, mail(alpha, beta), "accepted")
 }
 
@@ -104,25 +105,25 @@ func TestReplicasRotateAStaleEpochOnce(t *testing.T) {
 	starting := []*rig{c.open(), c.open()}
 	var wg sync.WaitGroup
 	for _, r := range starting {
-		wg.Go(func() { r.relay = must(relay.New(t.Context(), r.setup.Options)) })
+		wg.Go(func() { r.relay = testkit.Must(relay.New(t.Context(), r.setup.Options)) })
 	}
 	wg.Wait()
-	same(t, "rotations after concurrent starts", len(a.log("rotate-epoch")), 1)
+	testkit.Equal(t, "rotations after concurrent starts", len(a.log("rotate-epoch")), 1)
 
 	result := starting[0].startPoll(a.enrol("alpha"))
 	a.ageHeartbeat(time.Hour)
 	beatAll(a, starting[0], starting[1])
-	same(t, "rotations after a restore under running replicas", len(a.log("rotate-epoch")), 2)
-	same(t, "epoch of the long poll", must(result()).Epoch, a.epoch())
+	testkit.Equal(t, "rotations after a restore under running replicas", len(a.log("rotate-epoch")), 2)
+	testkit.Equal(t, "epoch of the long poll", testkit.Must(result()).Epoch, a.epoch())
 }
 
 func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.Start(t)
 	_, url, err := primary.OwnedDatabase(t.Context())
-	ok(t, "create a database", err)
+	testkit.Succeeds(t, "create a database", err)
 	network := primary.Forward(t)
-	c := cluster{t, network.Via(url), must(wire.GenerateKey())}
+	c := cluster{t, network.Via(url), testkit.Must(wire.GenerateKey())}
 	a, b := c.start(), c.start()
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	standby := primary.StartStandby(t)
@@ -139,12 +140,12 @@ func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 			refused(t, "info during the failover", err, relay.Unavailable, relay.CodeStoreUnavailable)
 			in, err = r.relay.Info(t.Context(), nil)
 		}
-		ok(t, "info", err)
-		same(t, "the first epoch served is new", in.Epoch != before, true)
+		testkit.Succeeds(t, "info", err)
+		testkit.Equal(t, "the first epoch served is new", in.Epoch != before, true)
 	}
 	log := a.log("rotate-epoch")
-	same(t, "rotations", len(log), 1)
-	contains(t, "log entry", string(log[0].Receipt), `"actor":"database"`)
+	testkit.Equal(t, "rotations", len(log), 1)
+	testkit.Contains(t, "log entry", string(log[0].Receipt), `"actor":"database"`)
 	b.pushed(alpha, lost, "accepted")
 }
 
@@ -153,32 +154,32 @@ func TestReplicaWithAWrongClock(t *testing.T) {
 	a := c.start()
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
 	a.pushed(alpha, mail(alpha, beta), "accepted")
-	must(a.relay.Block(t.Context(), alpha.Pub(), a.clock.Now().Add(time.Hour), operator))
+	testkit.Must(a.relay.Block(t.Context(), alpha.Pub(), a.clock.Now().Add(time.Hour), operator))
 	epoch := a.epoch()
 
 	b := c.start(func(s *setup) { s.Now = func() time.Time { return time.Now().Add(400 * day) } })
 	beatAll(b, a, b)
-	same(t, "expired", b.sweep().Expired, relay.ExpiredCounts{})
-	same(t, "expired when confirmed", must(b.relay.SweepConfirmed(t.Context())).Expired, relay.ExpiredCounts{})
-	same(t, "denials pruned", must(b.relay.PruneDenials(t.Context())), 0)
-	same(t, "epoch", a.epoch(), epoch)
-	same(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
-	contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
-	same(t, "ready", b.relay.Fresh(), true)
+	testkit.Equal(t, "expired", b.sweep().Expired, relay.ExpiredCounts{})
+	testkit.Equal(t, "expired when confirmed", testkit.Must(b.relay.SweepConfirmed(t.Context())).Expired, relay.ExpiredCounts{})
+	testkit.Equal(t, "denials pruned", testkit.Must(b.relay.PruneDenials(t.Context())), 0)
+	testkit.Equal(t, "epoch", a.epoch(), epoch)
+	testkit.Equal(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
+	testkit.Contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
+	testkit.Equal(t, "ready", b.relay.Fresh(), true)
 }
 
 func TestReplicasHoldASweepAfterTheDatabaseClockJumps(t *testing.T) {
 	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
-	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
+	testkit.Must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
 	a.clock.Add(-40 * day)
 	a.queueMail(a.enrol("alpha"), a.enrol("beta"), 101, 0)
 	a.ageHeartbeat(40 * day)
 	a.clock.Add(40 * day)
 
 	until := a.wantHeldSweep().Until // no heartbeat has noticed the jump yet
-	same(t, "held on the other replica until", b.wantHeldSweep().Until, until)
-	same(t, "expired", must(b.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
-	same(t, "clock status", a.status().Clock, nil)
+	testkit.Equal(t, "held on the other replica until", b.wantHeldSweep().Until, until)
+	testkit.Equal(t, "expired", testkit.Must(b.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
+	testkit.Equal(t, "clock status", a.status().Clock, nil)
 }
 
 func TestReplicasShareChallenges(t *testing.T) {
@@ -186,14 +187,16 @@ func TestReplicasShareChallenges(t *testing.T) {
 	a, b := c.start(), c.start()
 	expiring := c.start(func(s *setup) { s.ChallengeLife = 5 * time.Millisecond })
 	alpha, beta, gamma := wiretest.NewHost("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
-	issue := func(r *rig, h *wiretest.Host) string { return must(r.relay.Challenge(h.Name, h.Pub().String())) }
+	issue := func(r *rig, h *wiretest.Host) string {
+		return testkit.Must(r.relay.Challenge(h.Name, h.Pub().String()))
+	}
 
 	expired := issue(expiring, gamma)
 	time.Sleep(10 * time.Millisecond) // the database's clock cannot be injected
 	refused(t, "an expired challenge", expiring.submitChallenge(gamma, expired, ""), relay.Unauthorized, "BAD_CHALLENGE")
 	b.clock.Add(time.Hour) // only the database's clock counts
 	current := issue(b, alpha)
-	same(t, "length", len(current), 32)
+	testkit.Equal(t, "length", len(current), 32)
 	refused(t, "another key's challenge", a.submitChallenge(beta, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
 
 	results := make(chan error)
@@ -204,44 +207,44 @@ func TestReplicasShareChallenges(t *testing.T) {
 	if first != nil {
 		first, second = second, first
 	}
-	ok(t, "one use", first)
+	testkit.Succeeds(t, "one use", first)
 	refused(t, "the other use", second, relay.Unauthorized, "BAD_CHALLENGE")
-	ok(t, "enrol through another replica", b.submitChallenge(gamma, issue(a, gamma), ""))
+	testkit.Succeeds(t, "enrol through another replica", b.submitChallenge(gamma, issue(a, gamma), ""))
 
-	ok(t, "enrol again at once", b.submitChallenge(alpha, issue(a, alpha), ""))
+	testkit.Succeeds(t, "enrol again at once", b.submitChallenge(alpha, issue(a, alpha), ""))
 	a.forget(alpha)
 	refused(t, "a replay after the host was forgotten", a.submitChallenge(alpha, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
 	earlier := issue(a, beta)
-	must(a.relay.RotateEpoch(t.Context(), "operator", "a restore"))
+	testkit.Must(a.relay.RotateEpoch(t.Context(), "operator", "a restore"))
 	refused(t, "a challenge of an earlier epoch", b.submitChallenge(beta, earlier, ""), relay.Unauthorized, "BAD_CHALLENGE")
 }
 
 func TestChallengeOutlastsItsWindow(t *testing.T) {
 	r, alpha := newCluster(t).start(func(s *setup) { s.ChallengeLife = 10 * time.Second }), wiretest.NewHost("alpha")
-	issue := func() string { return must(r.relay.Challenge(alpha.Name, alpha.Pub().String())) }
+	issue := func() string { return testkit.Must(r.relay.Challenge(alpha.Name, alpha.Pub().String())) }
 	used := issue()
-	ok(t, "enrol", r.submitChallenge(alpha, used, ""))
+	testkit.Succeeds(t, "enrol", r.submitChallenge(alpha, used, ""))
 	open := issue()
 	for issue() == open {
 		time.Sleep(50 * time.Millisecond)
 	}
 	refused(t, "the used one", r.submitChallenge(alpha, used, ""), relay.Unauthorized, "BAD_CHALLENGE")
-	ok(t, "the open one", r.submitChallenge(alpha, open, ""))
+	testkit.Succeeds(t, "the open one", r.submitChallenge(alpha, open, ""))
 }
 
 func TestChallengesAreStoredForAnOlderReplica(t *testing.T) {
 	r, alpha := newCluster(t).start(limits(func(l *relay.Limits) { l.OpenChallenges = 1 })), wiretest.NewHost("alpha")
-	ok(t, "register", r.setup.Store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "register", r.setup.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.(store.SharedTx).PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
 	}))
-	text := must(r.relay.Challenge(alpha.Name, alpha.Pub().String()))
+	text := testkit.Must(r.relay.Challenge(alpha.Name, alpha.Pub().String()))
 	r.view(func(v store.Reader) error {
-		same(t, "stored", string(must(v.(store.SharedReader).Entry("challenge", alpha.Pub().String())).Value), text)
+		testkit.Equal(t, "stored", string(testkit.Must(v.(store.SharedReader).Entry("challenge", alpha.Pub().String())).Value), text)
 		return nil
 	})
 	_, err := r.relay.Challenge("beta", wiretest.NewHost("beta").Pub().String())
 	refused(t, "beyond the limit", err, relay.Unavailable, "FULL")
-	ok(t, "one use", r.submitChallenge(alpha, text, ""))
+	testkit.Succeeds(t, "one use", r.submitChallenge(alpha, text, ""))
 	refused(t, "another use", r.submitChallenge(alpha, text, ""), relay.Unauthorized, "BAD_CHALLENGE")
 }
 
@@ -251,26 +254,26 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 	a.wantRefusedJoin(alpha, "", wire.ReasonPending)
 	b.wantRefusedJoin(beta, "", wire.ReasonPending)
 	b.wantRefusedJoin(alpha, "", wire.ReasonPending)
-	same(t, "pending on one", len(a.pendingHosts()), 2)
-	same(t, "pending on the other", len(b.pendingHosts()), 2)
+	testkit.Equal(t, "pending on one", len(a.pendingHosts()), 2)
+	testkit.Equal(t, "pending on the other", len(b.pendingHosts()), 2)
 
-	same(t, "name", must(a.relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
-	ok(t, "enrol after approval", b.join(beta, "", ""))
+	testkit.Equal(t, "name", testkit.Must(a.relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
+	testkit.Succeeds(t, "enrol after approval", b.join(beta, "", ""))
 	_, token, err := a.relay.CreateInvite(t.Context(), 1, time.Hour, operator)
-	ok(t, "invite", err)
-	ok(t, "enrol with the invite", b.join(alpha, "", token))
-	same(t, "forget", a.forget(alpha)+a.forget(beta), "")
+	testkit.Succeeds(t, "invite", err)
+	testkit.Succeeds(t, "enrol with the invite", b.join(alpha, "", token))
+	testkit.Equal(t, "forget", a.forget(alpha)+a.forget(beta), "")
 	beatAll(a, b)
-	same(t, "pending after they were admitted and forgotten", len(a.pendingHosts()), 0)
+	testkit.Equal(t, "pending after they were admitted and forgotten", len(a.pendingHosts()), 0)
 
 	const flood = 35 // more than a replica saves in a minute
 	for range flood {
 		a.wantRefusedJoin(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
 	}
-	same(t, "writes are limited", len(b.pendingHosts()) < flood, true)
+	testkit.Equal(t, "writes are limited", len(b.pendingHosts()) < flood, true)
 	a.clock.Add(relay.BeatEvery * 2)
 	beatAll(a)
-	same(t, "pending after a heartbeat", len(b.pendingHosts()), flood)
+	testkit.Equal(t, "pending after a heartbeat", len(b.pendingHosts()), flood)
 }
 
 func TestReplicasShareLastSeenTimes(t *testing.T) {
@@ -283,10 +286,10 @@ func TestReplicasShareLastSeenTimes(t *testing.T) {
 	a.caller(alpha)
 	beatAll(a)
 	b.view(func(v store.Reader) error {
-		e := must(v.Enrolment(alpha.Pub()))
-		same(t, "last seen", must(b.relay.LastSeen(v, e.Key)), first)
-		same(t, "idle since before its last request", must(b.relay.IdleSince(v, e, first.Add(40*time.Minute))), false)
-		same(t, "idle since later", must(b.relay.IdleSince(v, e, first.Add(2*time.Hour))), true)
+		e := testkit.Must(v.Enrolment(alpha.Pub()))
+		testkit.Equal(t, "last seen", testkit.Must(b.relay.LastSeen(v, e.Key)), first)
+		testkit.Equal(t, "idle since before its last request", testkit.Must(b.relay.IdleSince(v, e, first.Add(40*time.Minute))), false)
+		testkit.Equal(t, "idle since later", testkit.Must(b.relay.IdleSince(v, e, first.Add(2*time.Hour))), true)
 		return nil
 	})
 }

@@ -92,13 +92,6 @@ func (r *rig) log(op string) (ops []store.Op) {
 	return ops
 }
 
-func same[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
 // refused checks that err is a refusal with the given kind and code.
 func refused(t testing.TB, what string, err error, kind relay.Kind, code string) *relay.Error {
 	t.Helper()
@@ -110,32 +103,4 @@ func refused(t testing.TB, what string, err error, kind relay.Kind, code string)
 		t.Errorf("%s: got kind %d, code %q (%s); want kind %d, code %q", what, e.Kind, e.Code, e.Text, kind, code)
 	}
 	return e
-}
-
-func ok(t testing.TB, what string, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("%s: %v", what, err)
-	}
-}
-
-func contains(t testing.TB, what, got, want string) {
-	t.Helper()
-	if !strings.Contains(got, want) {
-		t.Errorf("%s: got %q; want it to contain %q", what, got, want)
-	}
-}
-
-func prefix(t testing.TB, what, got, want string) {
-	t.Helper()
-	if !strings.HasPrefix(got, want) {
-		t.Errorf("%s: got %q; want it to begin with %q", what, got, want)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -67,7 +68,7 @@ type setup struct {
 
 func newRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()
-	key := must(wire.GenerateKey())
+	key := testkit.Must(wire.GenerateKey())
 	r := &rig{t: t, dir: t.TempDir(), key: key, clock: &clock{}}
 	r.clock.Set(t0)
 	r.setup.Options = relay.Options{
@@ -149,7 +150,7 @@ func (r *rig) submitChallenge(h *wiretest.Host, challenge, ownerFP string, proof
 		Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ownerFP)),
 	}
 	if len(proof) > 0 {
-		q.Proof = must(json.Marshal(proof[0]))
+		q.Proof = testkit.Must(json.Marshal(proof[0]))
 	}
 	return r.relay.Enrol(context.Background(), q)
 }

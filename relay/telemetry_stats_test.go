@@ -10,19 +10,20 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func (r *rig) recordStats() {
 	r.t.Helper()
-	ok(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+	testkit.Succeeds(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
 }
 
 // history summarises a report as accepted/acked/rejected/expired/depth, with "-" for a gap.
 func history(t testing.TB, rl *relay.Relay, since time.Time, step time.Duration) string {
 	t.Helper()
 	report, err := rl.Stats(t.Context(), since, step)
-	ok(t, "stats", err)
+	testkit.Succeeds(t, "stats", err)
 	var cells []string
 	for _, b := range report.Buckets {
 		if v := b.Values; v == nil {
@@ -39,30 +40,30 @@ func TestStatsShowTrafficAndGaps(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.push(alpha, mail(alpha, beta), mail(alpha, beta), wire.PushItem{})
-	same(t, "before it is stored", history(t, r.relay, t0, 0), "2/0/1/0/2")
+	testkit.Equal(t, "before it is stored", history(t, r.relay, t0, 0), "2/0/1/0/2")
 	r.recordStats()
 	r.ack(beta, 1)
-	same(t, "stored in part", history(t, r.relay, t0, 0), "2/1/1/0/2")
+	testkit.Equal(t, "stored in part", history(t, r.relay, t0, 0), "2/1/1/0/2")
 	r.recordStats()
 	r.clock.Add(time.Minute)
 	r.recordStats()
 
 	r.clock.Add(3 * time.Minute)
 	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
-	ok(t, "record without a relay", stopped.RecordStats(t.Context()))
-	same(t, "a stopped store", history(t, stopped, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - -")
+	testkit.Succeeds(t, "record without a relay", stopped.RecordStats(t.Context()))
+	testkit.Equal(t, "a stopped store", history(t, stopped, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - -")
 	r.restart()
 	r.push(alpha, mail(alpha, beta))
 	r.recordStats()
-	same(t, "after a restart", history(t, r.relay, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - 1/0/0/0/2")
-	same(t, "from inside a step", history(t, r.relay, t0.Add(time.Minute), time.Hour), "1/0/0/0/2")
+	testkit.Equal(t, "after a restart", history(t, r.relay, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - 1/0/0/0/2")
+	testkit.Equal(t, "from inside a step", history(t, r.relay, t0.Add(time.Minute), time.Hour), "1/0/0/0/2")
 
 	r.clock.Set(t0.Add(15 * day))
 	r.sweep()
 	r.recordStats()
-	same(t, "by the day", history(t, r.relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
-	total := must(r.relay.Stats(t.Context(), t0, 0)).Total
-	same(t, "total", fmt.Sprint(total.Values.Accepted, total.UpMinutes, total.Minutes, total.Values.DiskUsed > 0), fmt.Sprint(5, 4, 15*24*60+1, true))
+	testkit.Equal(t, "by the day", history(t, r.relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
+	total := testkit.Must(r.relay.Stats(t.Context(), t0, 0)).Total
+	testkit.Equal(t, "total", fmt.Sprint(total.Values.Accepted, total.UpMinutes, total.Minutes, total.Values.DiskUsed > 0), fmt.Sprint(5, 4, 15*24*60+1, true))
 }
 
 func TestStatsCountOnceAfterAFailedWrite(t *testing.T) {
@@ -73,12 +74,12 @@ func TestStatsCountOnceAfterAFailedWrite(t *testing.T) {
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		r.push(alpha, mail(alpha, beta))
 		st.fail = fail
-		same(t, "the error", errors.Is(r.relay.RecordStats(t.Context()), fail), true)
+		testkit.Equal(t, "the error", errors.Is(r.relay.RecordStats(t.Context()), fail), true)
 		r.clock.Add(time.Minute)
-		same(t, fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+		testkit.Equal(t, fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
 		r.recordStats()
 		r.restart()
-		same(t, "after "+fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+		testkit.Equal(t, "after "+fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
 	}
 }
 
@@ -90,11 +91,11 @@ func TestStatsWaitInMemoryWhileTheDiskIsFull(t *testing.T) {
 	r.full.Store(true)
 	r.recordStats()
 	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
-	same(t, "stored", history(t, stopped, t0, 0), "-")
+	testkit.Equal(t, "stored", history(t, stopped, t0, 0), "-")
 	r.clock.Add(time.Minute)
 	r.full.Store(false)
 	r.recordStats()
-	same(t, "stored later", history(t, stopped, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+	testkit.Equal(t, "stored later", history(t, stopped, t0, 0), "1/0/0/0/1 0/0/0/0/1")
 }
 
 func TestStatsSurviveClockJumps(t *testing.T) {
@@ -106,7 +107,7 @@ func TestStatsSurviveClockJumps(t *testing.T) {
 		r.push(alpha, mail(alpha, beta))
 		r.recordStats()
 	}
-	same(t, "history", history(t, r.relay, t0, 0), "2/0/0/0/4 1/0/0/0/5")
+	testkit.Equal(t, "history", history(t, r.relay, t0, 0), "2/0/0/0/4 1/0/0/0/5")
 }
 
 func TestStatsUnderConcurrentUse(t *testing.T) {
@@ -119,7 +120,7 @@ func TestStatsUnderConcurrentUse(t *testing.T) {
 			for range 10 {
 				r.push(alpha, mail(alpha, beta))
 				r.recordStats()
-				if got, pushed := must(r.relay.Stats(t.Context(), t0, 0)).Total.Values.Accepted, r.relay.Counts().Accepted; got > pushed {
+				if got, pushed := testkit.Must(r.relay.Stats(t.Context(), t0, 0)).Total.Values.Accepted, r.relay.Counts().Accepted; got > pushed {
 					t.Errorf("got %d accepted; want at most %d", got, pushed)
 				}
 			}
@@ -127,7 +128,7 @@ func TestStatsUnderConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 	r.restart()
-	same(t, "history", history(t, r.relay, t0, 0), "40/0/0/0/40")
+	testkit.Equal(t, "history", history(t, r.relay, t0, 0), "40/0/0/0/40")
 }
 
 func TestStatsRanges(t *testing.T) {
@@ -148,6 +149,6 @@ func TestStatsRanges(t *testing.T) {
 		if errors.Is(err, relay.ErrBadDeed) {
 			got = err.Error()
 		}
-		contains(t, fmt.Sprint(tt.age, " in steps of ", tt.step), got, tt.want)
+		testkit.Contains(t, fmt.Sprint(tt.age, " in steps of ", tt.step), got, tt.want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -19,7 +20,7 @@ func lastSlots(list []int64) string { return fmt.Sprint(list[len(list)-3:]) }
 func TestActivity(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	same(t, "slots", len(r.relay.Activity().Accepted), relay.ActivitySlots)
+	testkit.Equal(t, "slots", len(r.relay.Activity().Accepted), relay.ActivitySlots)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	it := mail(alpha, beta, gamma)
 	r.push(alpha, it, item("nonsense", "x")) // two copies
@@ -34,19 +35,19 @@ func TestActivity(t *testing.T) {
 	r.clock.Add(relay.ActivitySlot)
 	r.pushV1(alpha, wireOf(mail(alpha, beta)))
 	a := r.relay.Activity()
-	same(t, "accepted", lastSlots(a.Accepted), "[2 0 1]")
-	same(t, "pulled", lastSlots(a.Pulled), "[0 2 0]")
-	same(t, "totals", fmt.Sprint(a.TotalAccepted, a.TotalPulled, a.TotalAcked), "3 2 1")
+	testkit.Equal(t, "accepted", lastSlots(a.Accepted), "[2 0 1]")
+	testkit.Equal(t, "pulled", lastSlots(a.Pulled), "[0 2 0]")
+	testkit.Equal(t, "totals", fmt.Sprint(a.TotalAccepted, a.TotalPulled, a.TotalAcked), "3 2 1")
 	r.clock.Add(relay.ActivitySlots * relay.ActivitySlot)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	a = r.relay.Activity()
-	same(t, "an old slot is forgotten", lastSlots(a.Accepted)+fmt.Sprint(a.Accepted[0]), "[0 0 1]0")
+	testkit.Equal(t, "an old slot is forgotten", lastSlots(a.Accepted)+fmt.Sprint(a.Accepted[0]), "[0 0 1]0")
 	r.clock.Add(-time.Hour)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
-	same(t, "after a clock that went back", lastSlots(r.relay.Activity().Accepted), "[0 0 1]")
-	same(t, "total", r.relay.Activity().TotalAccepted, 5)
+	testkit.Equal(t, "after a clock that went back", lastSlots(r.relay.Activity().Accepted), "[0 0 1]")
+	testkit.Equal(t, "total", r.relay.Activity().TotalAccepted, 5)
 	r.restart()
-	same(t, "total of a new process", r.relay.Activity().TotalAccepted, 0)
+	testkit.Equal(t, "total of a new process", r.relay.Activity().TotalAccepted, 0)
 }
 
 // No count is lost when a new slot begins during concurrent pushes.
@@ -72,7 +73,7 @@ func TestActivityCountsEveryItem(t *testing.T) {
 	for _, n := range a.Accepted {
 		sum += n
 	}
-	same(t, "sum of slots and total", fmt.Sprint(sum, a.TotalAccepted), fmt.Sprint(pushers*each, pushers*each))
+	testkit.Equal(t, "sum of slots and total", fmt.Sprint(sum, a.TotalAccepted), fmt.Sprint(pushers*each, pushers*each))
 }
 
 // Each item is counted once, and rejections are counted by reason. A failed write counts nothing.
@@ -100,15 +101,15 @@ func TestCounts(t *testing.T) {
 	r.clock.Add(14 * day)
 	r.sweep()
 	c := r.relay.Counts()
-	same(t, "accepted, and the notice of what expired", c.Accepted, 3)
-	same(t, "duplicates", c.Duplicates, 1)
-	same(t, "pulled", c.Pulled, 1)
-	same(t, "acked", c.Acked, 1)
-	same(t, "expired", c.Expired, 1)
-	same(t, "reasons", len(c.Refused), len(relay.RefusedReasons))
-	same(t, "malformed", c.Refused["malformed"], 1)
-	same(t, "of an unknown target", c.Refused["target-unknown"], 1)
-	same(t, "of a conflict", c.Refused["conflict"], 0)
+	testkit.Equal(t, "accepted, and the notice of what expired", c.Accepted, 3)
+	testkit.Equal(t, "duplicates", c.Duplicates, 1)
+	testkit.Equal(t, "pulled", c.Pulled, 1)
+	testkit.Equal(t, "acked", c.Acked, 1)
+	testkit.Equal(t, "expired", c.Expired, 1)
+	testkit.Equal(t, "reasons", len(c.Refused), len(relay.RefusedReasons))
+	testkit.Equal(t, "malformed", c.Refused["malformed"], 1)
+	testkit.Equal(t, "of an unknown target", c.Refused["target-unknown"], 1)
+	testkit.Equal(t, "of a conflict", c.Refused["conflict"], 0)
 }
 
 // lastSeen returns a host's last-seen time from the relay and from the store, as durations
@@ -123,7 +124,7 @@ func (r *rig) lastSeen(h *wiretest.Host) (known, stored string) {
 	}
 	r.view(func(v store.Reader) error {
 		at, err := r.relay.LastSeen(v, h.Pub())
-		ok(r.t, "last seen", err)
+		testkit.Succeeds(r.t, "last seen", err)
 		kept, err := v.Seen(h.Pub())
 		known, stored = since(at), since(kept)
 		return err
@@ -156,16 +157,16 @@ func TestLastSeen(t *testing.T) {
 		{"an hour", time.Hour, func() { r.caller(beta) }, "1h0m0s", "0s"},
 		{"its heartbeat", time.Hour, func() {}, "1h0m0s", "1h0m0s"},
 		{"blocked, and there", 3 * time.Hour, func() {
-			same(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
+			testkit.Equal(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
 			_, err := r.authenticate(beta)
 			refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 		}, "3h0m0s", "1h0m0s"},
 		{"a forged hop", 4 * time.Hour, func() {
 			forged := *beta
-			forged.Key = must(wire.GenerateKey())
+			forged.Key = testkit.Must(wire.GenerateKey())
 			hop := relay.Hop{Host: beta.Name, Key: beta.Pub().String()}
 			hop.TS, hop.Sig = wire.SignHop(forged.Key, "GET", "/", nil, r.clock.Now())
-			list := must(r.relay.Candidates(t.Context(), hop))
+			list := testkit.Must(r.relay.Candidates(t.Context(), hop))
 			if _, err := r.relay.Verify(list, hop, "GET", "/", nil); err == nil {
 				t.Error("a forged signed request: got no error")
 			}
@@ -175,10 +176,10 @@ func TestLastSeen(t *testing.T) {
 		tt.do()
 		known, kept := r.lastSeen(beta)
 		if tt.name == "a heartbeat" || tt.name == "within the hour" || tt.name == "the heartbeat after it" || tt.name == "its heartbeat" || tt.name == "a forged hop" {
-			ok(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 			known, kept = r.lastSeen(beta)
 		}
-		same(t, tt.name, known+" "+kept, tt.known+" "+tt.stored)
+		testkit.Equal(t, tt.name, known+" "+kept, tt.known+" "+tt.stored)
 	}
 }
 
@@ -194,7 +195,7 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 	for i := range hosts {
 		hosts[i] = wiretest.NewHost(fmt.Sprint("h", i))
 	}
-	ok(t, "enrol", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "enrol", r.store.Update(t.Context(), func(tx store.Tx) error {
 		for _, h := range hosts {
 			if err := tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, AuthorizedBy: "test", EnrolledAt: t0}); err != nil {
 				return err
@@ -206,7 +207,7 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 		r.caller(h)
 	}
 	for beat, want := range []int{1000, n, n} {
-		ok(t, "beat", r.relay.Beat(t.Context()))
+		testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
 		kept := 0
 		r.view(func(v store.Reader) error {
 			for _, h := range hosts {
@@ -220,6 +221,6 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 			}
 			return nil
 		})
-		same(t, fmt.Sprint("stored after heartbeat ", beat+1), kept, want)
+		testkit.Equal(t, fmt.Sprint("stored after heartbeat ", beat+1), kept, want)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // An old copy of the store is put back after its pending alerts were sent. Once the
@@ -26,16 +27,16 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	o.alert("summary", "", "quiet")
 	o.addAlerts(450, hostSubject) // more than one page, not yet routed
 	file := filepath.Join(o.dir, sqlite.FileName)
-	must(t, o.real.Close())
+	testkit.NoError(t, o.real.Close())
 	copied, err := os.ReadFile(file)
-	must(t, err)
+	testkit.NoError(t, err)
 	o.open()
 	o.start()
 	o.runFor(time.Minute, 5*time.Second)
 	wantEqual(t, "arrived before", len(c.arrived), 451)
 
-	must(t, o.real.Close())
-	must(t, os.WriteFile(file, copied, 0o600))
+	testkit.NoError(t, o.real.Close())
+	testkit.NoError(t, os.WriteFile(file, copied, 0o600))
 	o.open()
 	o.update(func(tx store.Tx) error { return delivery.MarkStoreReplaced(tx, o.now()) })
 	o.alert("epoch-rotated", "", "new")

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const crashChild = "MBX_DELIVERY_CHILD" // the store's folder, the webhook URL and the point at which to wait for the kill
@@ -102,7 +103,7 @@ func TestCrashAtEachBoundary(t *testing.T) {
 			s := newServer(t)
 			o := newRig(t, to(s.newChannel(t)))
 			o.alert("backup-failed", "backup", "p1 p2")
-			must(t, o.real.Close())
+			testkit.NoError(t, o.real.Close())
 			if part, ok := strings.CutPrefix(tt.at, "in "); ok {
 				s.to[part] = "taken, then silence"
 			}
@@ -137,8 +138,8 @@ func killAt(t *testing.T, s *server, dir, at string) {
 	child := exec.CommandContext(ctx, os.Args[0])
 	child.Env = append(os.Environ(), crashChild+"="+dir+"|"+s.URL+"|"+at)
 	out, err := child.StdoutPipe()
-	must(t, err)
-	must(t, child.Start())
+	testkit.NoError(t, err)
+	testkit.NoError(t, child.Start())
 	output := make(chan string, 1)
 	go func() {
 		sc := bufio.NewScanner(out)
@@ -150,6 +151,6 @@ func killAt(t *testing.T, s *server, dir, at string) {
 		wantEqual(t, "the child", line, "here")
 	case <-s.silent: // the server has the part and does not respond
 	}
-	must(t, child.Process.Kill()) // SIGKILL, so no deferred call runs
+	testkit.NoError(t, child.Process.Kill()) // SIGKILL, so no deferred call runs
 	_ = child.Wait()
 }

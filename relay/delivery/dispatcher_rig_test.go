@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,16 +60,9 @@ func newRig(t testing.TB, s delivery.Settings) *rig {
 	o := &rig{t: t, dir: t.TempDir(), set: s}
 	o.clock.Store(noon.UnixMilli())
 	o.open()
-	t.Cleanup(func() { must(t, errors.Join(o.real.Check(context.Background()), o.real.Close())) })
+	t.Cleanup(func() { testkit.NoError(t, errors.Join(o.real.Check(context.Background()), o.real.Close())) })
 	o.start()
 	return o
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // smallDevice reports a small disk, so that the store skips writing its reserve file.
@@ -78,7 +72,7 @@ func (o *rig) open() {
 	o.t.Helper()
 	var err error
 	o.real, err = testdb.Open(context.Background(), sqlite.Options{Dir: o.dir, Key: wire.PublicKey{1}, LockWait: 5 * time.Second})
-	must(o.t, err)
+	testkit.NoError(o.t, err)
 	o.store = o.real
 }
 
@@ -93,7 +87,7 @@ func (o *rig) start() delivery.Backlog {
 	o.t.Helper()
 	o.Dispatcher = o.courier()
 	b, err := o.Recover(context.Background())
-	must(o.t, err)
+	testkit.NoError(o.t, err)
 	return b
 }
 
@@ -107,13 +101,13 @@ func (o *rig) alert(kind, subject, text string) {
 
 func (o *rig) update(fn func(tx store.Tx) error) {
 	o.t.Helper()
-	must(o.t, o.real.Update(context.Background(), fn))
+	testkit.NoError(o.t, o.real.Update(context.Background(), fn))
 }
 
 func (o *rig) pass() string {
 	o.t.Helper()
 	detail, err := o.Pass(context.Background())
-	must(o.t, err)
+	testkit.NoError(o.t, err)
 	return detail
 }
 
@@ -124,7 +118,7 @@ func (o *rig) runFor(by, step time.Duration) {
 	for range by / step {
 		o.clock.Add(step.Milliseconds())
 		due := false
-		must(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { due, err = o.Due(r, o.now()); return err }))
+		testkit.NoError(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { due, err = o.Due(r, o.now()); return err }))
 		if due {
 			o.pass()
 		}
@@ -134,7 +128,7 @@ func (o *rig) runFor(by, step time.Duration) {
 // list returns all deliveries, oldest first.
 func (o *rig) list() (all []store.Delivery) {
 	o.t.Helper()
-	must(o.t, o.real.View(context.Background(), func(r store.Reader) error {
+	testkit.NoError(o.t, o.real.View(context.Background(), func(r store.Reader) error {
 		return r.Deliveries("", nil, func(d store.Delivery) bool { all = append(all, d); return true })
 	}))
 	slices.Reverse(all)
@@ -166,7 +160,7 @@ func (o *rig) onlyDelivery() store.Delivery {
 
 func (o *rig) resolve(id string, as delivery.Verdict) (err error) {
 	o.t.Helper()
-	must(o.t, o.real.Update(context.Background(), func(tx store.Tx) error {
+	testkit.NoError(o.t, o.real.Update(context.Background(), func(tx store.Tx) error {
 		_, err = delivery.Resolve(tx, id, as, o.now())
 		return nil
 	}))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // gaps formats the intervals between consecutive times.
@@ -53,7 +54,7 @@ func TestRetries(t *testing.T) {
 	o.runFor(60*24*time.Hour, 6*time.Hour)
 	wantEqual(t, "state after two months", o.onlyDelivery().State, store.DeliveryFailed)
 	c.cues = nil
-	must(t, o.resolve(d.ID, delivery.AsResend))
+	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
 	wantEqual(t, "after a resend", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
@@ -339,12 +340,12 @@ func TestRemovedChannel(t *testing.T) {
 	wantEqual(t, "alerts left", o.unrouted(), false)
 	d := o.onlyDelivery()
 	wantEqual(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
-	must(t, o.resolve(d.ID, delivery.AsResend))
+	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.runFor(2*time.Hour, time.Minute)
 	wantEqual(t, "after a resend", o.onlyDelivery().State, store.DeliveryFailed)
 	o.set = to(c)
 	o.start()
-	must(t, o.resolve(d.ID, delivery.AsResend))
+	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
 	wantEqual(t, "once it is back", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
@@ -457,7 +458,7 @@ func TestDue(t *testing.T) {
 	o := newRig(t, to(c))
 	due := func(what string, want bool) {
 		t.Helper()
-		must(t, o.real.View(t.Context(), func(r store.Reader) error {
+		testkit.NoError(t, o.real.View(t.Context(), func(r store.Reader) error {
 			got, err := o.Due(r, o.now())
 			wantEqual(t, "due "+what, got, want)
 			return err
@@ -485,7 +486,7 @@ func TestTest(t *testing.T) {
 	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: night}}})
 	o.clock.Store(at("2026-10-02 23:00").UnixMilli())
 	d, err := o.Test(t.Context(), "ops", "ann")
-	must(t, err)
+	testkit.NoError(t, err)
 	o.pass()
 	wantEqual(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
 	wantEqual(t, "the delivery", o.onlyDelivery().ID+o.onlyDelivery().State, d.ID+store.DeliveryDelivered)

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // docs/alerts.md lists every kind of alert with its description from Kinds.
 func TestDocumentedKinds(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../docs/alerts.md")
-	must(t, err)
+	testkit.NoError(t, err)
 	for _, k := range delivery.Kinds {
 		row := "| `" + k.Name + "`"
 		if k.Urgent {

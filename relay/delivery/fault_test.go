@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // flakyStore is a store that fails a range of its commits.
@@ -105,7 +106,7 @@ func TestNothingIsSentAfterUnknownCommit(t *testing.T) {
 			t.Errorf("%s: got %v after %d commits; want ErrUnknownOutcome of the marker", how, err, f.n)
 		}
 		wantEqual(t, how+": sent", c.count(), "")
-		must(t, o.checkSendingIsLocked(o.onlyDelivery()))
+		testkit.NoError(t, o.checkSendingIsLocked(o.onlyDelivery()))
 		o.pass()
 		d := o.onlyDelivery()
 		wantEqual(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 type ntfyServer struct {
@@ -45,7 +46,7 @@ func (s ntfyServer) messages(topic string) (all []ntfyMessage, text string) {
 	s.t.Helper()
 	for line := range bytes.Lines(s.get(s.url + "/" + topic + "/json?poll=1")) {
 		var m ntfyMessage
-		must(s.t, json.Unmarshal(line, &m))
+		testkit.NoError(s.t, json.Unmarshal(line, &m))
 		if m.Attachment != nil {
 			s.t.Errorf("%s: got the attachment %s; want text", topic, m.Attachment)
 		}
@@ -109,7 +110,7 @@ func TestIntegrationNtfyAuthentication(t *testing.T) {
 	t.Parallel()
 	const password, token = "pä:ss " + marker, "tk_" + marker + marker + "0"
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
-	must(t, err)
+	testkit.NoError(t, err)
 	s := startNtfy(t, "--auth-file", "users.db", "--auth-default-access", "read-only",
 		"--auth-users", "relay:"+string(hash)+":user", "--auth-access", "relay:alerts:rw", "--auth-tokens", "relay:"+token)
 	for _, tt := range []struct{ name, topic, settings, want string }{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 var tooMany = sendResult{err: &delivery.SendError{Class: delivery.NotSent, RetryAfter: time.Hour, Err: errors.New("too many requests")}}
@@ -43,9 +44,9 @@ func TestOperatorRequestsAreSentAtOnce(t *testing.T) {
 			o.runFor(tt.then, 5*time.Second)
 			o.clock.Add(tt.idle.Milliseconds())
 			c.cues, c.arrived = nil, nil
-			must(t, o.resolve("A", delivery.AsResend))
+			testkit.NoError(t, o.resolve("A", delivery.AsResend))
 			test, err := o.Test(t.Context(), "ops", "ann")
-			must(t, err)
+			testkit.NoError(t, err)
 			o.runFor(10*time.Second, 5*time.Second)
 			if len(c.arrived) < 2 || counted(c.arrived[:2]) != counted([]string{"word", test.Text}) {
 				t.Errorf("arrived: got %q; want what was asked for, first of all", c.arrived)
@@ -69,7 +70,7 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 		return errors.Join(errs...)
 	})
 	for i := range 20 {
-		must(t, o.resolve(fmt.Sprint(i), delivery.AsResend))
+		testkit.NoError(t, o.resolve(fmt.Sprint(i), delivery.AsResend))
 	}
 	o.runFor(time.Minute, 2*time.Second)
 	wantEqual(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart

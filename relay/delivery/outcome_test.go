@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // wordChannel wraps a real channel and sends one part per word. It cancels a send when the server
@@ -122,7 +123,7 @@ func (s *server) newChannel(t testing.TB) delivery.Channel {
 			return nil, nil
 		},
 	})
-	must(t, err)
+	testkit.NoError(t, err)
 	return wordChannel{all[0], s.silent}
 }
 
@@ -183,7 +184,7 @@ func TestOutcomes(t *testing.T) {
 					o.start()
 					o.runFor(25*time.Hour, time.Hour)
 					wantEqual(t, "arrived after another restart and a day", s.count(), want)
-					must(t, o.resolve(d.ID, delivery.AsResend))
+					testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 					o.runFor(25*time.Hour, time.Hour)
 					wantEqual(t, "state after a resend", o.onlyDelivery().State, store.DeliveryDelivered)
 					wantEqual(t, "arrived after a resend", s.count(), tt.resolved)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestSetSettingsDuringSend(t *testing.T) {
@@ -34,7 +35,7 @@ func TestSetSettingsFromAndToNone(t *testing.T) {
 	wantEqual(t, "without its channel", o.onlyDelivery().State, store.DeliveryFailed)
 
 	o.SetSettings(to(ops))
-	must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
+	testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 	o.runFor(time.Minute, 5*time.Second)
 	wantEqual(t, "resent", ops.count(), "a×1")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -30,7 +31,7 @@ func TestSharedStoreSends(t *testing.T) {
 			ctx, ch := t.Context(), &fakeChannel{name: "ops"}
 			st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}})
 			elect := func(term int64) context.Context {
-				must(t, st.Update(ctx, func(tx store.Tx) error {
+				testkit.NoError(t, st.Update(ctx, func(tx store.Tx) error {
 					return tx.(store.SharedTx).SetLease(store.Lease{Holder: "replica", Term: term, Expires: time.Now().Add(time.Minute)})
 				}))
 				return store.WithTerm(ctx, term)
@@ -49,10 +50,10 @@ func TestSharedStoreSends(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			must(t, st.Update(ctx, func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: noon, Kind: "crashed", Text: tt.text}) }))
+			testkit.NoError(t, st.Update(ctx, func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: noon, Kind: "crashed", Text: tt.text}) }))
 			_, err := leader.Pass(elect(1))
-			must(t, err)
-			must(t, st.View(ctx, func(r store.Reader) error {
+			testkit.NoError(t, err)
+			testkit.NoError(t, st.View(ctx, func(r store.Reader) error {
 				counts, err := r.DeliveryCounts()
 				wantEqual(t, tt.state+" deliveries", counts[tt.state], 1)
 				return err

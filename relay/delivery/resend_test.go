@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // If a channel's destination changes after a part was confirmed, a retry or resend sends
@@ -34,7 +35,7 @@ func TestNewDestinationGetsAllParts(t *testing.T) {
 				o.set = to(after)
 				o.start()
 				if tt.how != refused {
-					must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
+					testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 				}
 				o.runFor(time.Minute, 5*time.Second)
 				d := o.onlyDelivery()
@@ -49,7 +50,7 @@ func TestNewDestinationGetsAllParts(t *testing.T) {
 	o.pass()
 	o.set = to(singlePart{after})
 	o.start()
-	must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
+	testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 	o.pass()
 	wantEqual(t, "as one part", o.onlyDelivery().State+" "+after.count(), "delivered p1 p2×1")
 }
@@ -83,12 +84,12 @@ func TestSecondVerdict(t *testing.T) {
 			o.alert("backup-failed", "", "word")
 			o.pass()
 			o.clock.Add(time.Minute.Milliseconds())
-			must(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
+			testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 			if tried {
 				o.pass()
 			}
 			wantEqual(t, "sent again", o.onlyDelivery().State, store.DeliveryPending)
-			must(t, o.resolve(o.onlyDelivery().ID, as))
+			testkit.NoError(t, o.resolve(o.onlyDelivery().ID, as))
 			o.runFor(time.Hour, time.Minute)
 			wantEqual(t, fmt.Sprintf("%s, tried %v", as, tried), o.onlyDelivery().State+" "+c.count(), state+" word×1")
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func at(clock string) time.Time {
@@ -191,12 +192,12 @@ func TestOperatorRequestsIgnoreQuiet(t *testing.T) {
 				if test {
 					c.cues = c.cues[1:]
 					_, err := o.Test(t.Context(), "ops", "ann")
-					must(t, err)
+					testkit.NoError(t, err)
 				} else {
 					o.update(func(tx store.Tx) error {
 						return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "summary", Text: "p1 p2", Alerts: 1, State: store.DeliveryFailed, CreatedAt: noon, EndedAt: noon})
 					})
-					must(t, o.resolve("A", delivery.AsResend))
+					testkit.NoError(t, o.resolve("A", delivery.AsResend))
 				}
 				o.pass()
 				o.runFor(time.Minute, time.Second)
@@ -239,7 +240,7 @@ func TestDeliveryWithoutRuleIsDiscarded(t *testing.T) {
 				return all[slices.IndexFunc(all, func(d store.Delivery) bool { return d.Channel == channel })]
 			}
 			if tt.asked {
-				must(t, o.resolve(to("gone").ID, delivery.AsResend))
+				testkit.NoError(t, o.resolve(to("gone").ID, delivery.AsResend))
 				if tt.cues != nil {
 					o.pass()
 				}

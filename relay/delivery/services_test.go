@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // service is a real server that runs for the duration of a test.
@@ -38,7 +40,7 @@ func newService(t *testing.T) service {
 // file writes a file into the server's working directory and returns its name.
 func (s service) file(name, content string) string {
 	s.t.Helper()
-	must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
+	testkit.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
 	return name
 }
 
@@ -46,12 +48,12 @@ func (s service) file(name, content string) string {
 func (s service) certificate() *x509.CertPool {
 	s.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(s.t, err)
+	testkit.NoError(s.t, err)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), IPAddresses: []net.IP{net.ParseIP(s.host)}, NotAfter: time.Now().Add(time.Hour)}
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	must(s.t, err)
+	testkit.NoError(s.t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	must(s.t, err)
+	testkit.NoError(s.t, err)
 	public := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
 	s.file("cert.pem", string(public))
 	s.file("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
@@ -93,7 +95,7 @@ func (s service) start(ports []string, program string, args ...string) {
 func (s service) get(url string) []byte {
 	s.t.Helper()
 	res, err := http.Get(url)
-	must(s.t, err)
+	testkit.NoError(s.t, err)
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK {

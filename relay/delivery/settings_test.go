@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const hook = `{"type":"slack","url":"https://hooks.example/` + marker + `"}`
@@ -17,7 +18,7 @@ func TestParseSettings(t *testing.T) {
 	t.Parallel()
 	s, err := delivery.ParseSettings([]byte(`{"channels":{"ops":`+hook+`,"mail":{"type":"smtp","host":"mail.example","from":"relay@example.com","to":["ops@example.com"]}},
 		"rules":[{"kinds":["backup-failed","drill-failed"],"channels":["ops"],"quiet":"22:00-07:00","repeat":"90m"},{}],"best_effort":true}`), delivery.ChannelOptions{})
-	must(t, err)
+	testkit.NoError(t, err)
 	wantEqual(t, "channels", s.Channels[0].Name()+" "+s.Channels[1].Name(), "mail ops")
 	wantEqual(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {Repeat: time.Hour}})
 	wantEqual(t, "best effort", s.BestEffort, true)
@@ -114,11 +115,11 @@ func FuzzParseSettings(f *testing.F) {
 func TestSettingsInOrdinaryForms(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
-	must(t, os.WriteFile(filepath.Join(home, "url"), []byte("\ufeff\"https://hooks.example/x\" \r\n"), 0o600))
+	testkit.NoError(t, os.WriteFile(filepath.Join(home, "url"), []byte("\ufeff\"https://hooks.example/x\" \r\n"), 0o600))
 	s, err := delivery.ParseSettings([]byte(`{"Best-Effort":"Yes","Channels":{"ops":{"Type":"Slack","URL_file":"~/url"},
 		"mail":{"type":"SMTP","host":"mail.example ","port":"587","encryption":"STARTTLS","from":"r@example.com","to":"a@example.com, b@example.com"}},
 		"rules":{"kinds":"Backup_Failed","channels":"OPS","quiet":"22:00 – 7:00 UTC","repeat":"2 days"}}`), delivery.ChannelOptions{})
-	must(t, err)
+	testkit.NoError(t, err)
 	wantEqual(t, "destinations", s.Channels[0].To()+"; "+s.Channels[1].To(), "a@example.com, b@example.com; hooks.example")
 	wantEqual(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 48 * time.Hour}})
 	wantEqual(t, "best effort", s.BestEffort, true)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 type mailpit struct {
@@ -41,7 +42,7 @@ func (s mailpit) send(encryption, password string, m delivery.Message) error {
 
 func (s mailpit) api(path string, into any) {
 	s.t.Helper()
-	must(s.t, json.Unmarshal(s.get("http://"+s.host+":8025/api/v1/"+path), into))
+	testkit.NoError(s.t, json.Unmarshal(s.get("http://"+s.host+":8025/api/v1/"+path), into))
 }
 
 func TestIntegrationMailpit(t *testing.T) {
@@ -62,7 +63,7 @@ func TestIntegrationMailpit(t *testing.T) {
 			if err := s.send(tt.encryption, "wrong", m); resultOf(err) != "fatal" || !strings.HasPrefix(err.Error(), "AUTH: 535") {
 				t.Errorf("wrong password: got %s (%v); want a fatal 535", resultOf(err), err)
 			}
-			must(t, s.send(tt.encryption, marker, m))
+			testkit.NoError(t, s.send(tt.encryption, marker, m))
 			var list struct{ Total int }
 			s.api("messages", &list)
 			wantEqual(t, "messages", list.Total, 1)

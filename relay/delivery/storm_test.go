@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // addAlerts stores n alerts, the i-th with the subject subject(i).
@@ -35,7 +36,7 @@ func hostSubject(i int) string { return fmt.Sprint("host ", i) }
 func (o *rig) unrouted() bool {
 	o.t.Helper()
 	var left []store.Alert
-	must(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { left, err = r.Alerts(1); return err }))
+	testkit.NoError(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { left, err = r.Alerts(1); return err }))
 	return len(left) > 0
 }
 

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestAuditReplacesBidiControls(t *testing.T) {
-	d := must(hostdb.Open(t.Context(), t.TempDir(), true, time.Now))
+	d := testkit.Must(hostdb.Open(t.Context(), t.TempDir(), true, time.Now))
 	defer d.Close()
-	noError(t, d.Write(t.Context(), func(t *tx) error { return hostdb.Audit(t, "test", "a\u202eb\u2066c") }))
+	testkit.NoError(t, d.Write(t.Context(), func(t *tx) error { return hostdb.Audit(t, "test", "a\u202eb\u2066c") }))
 	var detail string
-	noError(t, d.File.QueryRow("SELECT detail FROM audit").Scan(&detail))
-	same(t, "detail", detail, "a?b?c")
+	testkit.NoError(t, d.File.QueryRow("SELECT detail FROM audit").Scan(&detail))
+	testkit.Equal(t, "detail", detail, "a?b?c")
 }

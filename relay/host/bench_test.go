@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -172,7 +173,7 @@ func BenchmarkHostRow(b *testing.B) {
 			alpha, beta := w.pairedHosts(false)
 			queueMessages(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
-			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
+			testkit.NoError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
@@ -248,7 +249,7 @@ func BenchmarkHostMemory(b *testing.B) {
 				var out bytes.Buffer
 				cmd.Stdout, cmd.Stderr = &out, &out
 				b.StartTimer()
-				noError(b, cmd.Start())
+				testkit.NoError(b, cmd.Start())
 				done := make(chan error, 1)
 				go func() { done <- cmd.Wait() }()
 				err := error(nil)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"net/http"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (h *testHost) cancelAll() []Waiting {
-	return must(h.Cancel(context.Background(), must(h.WaitingMail(context.Background())), func(int) {}))
+	return testkit.Must(h.Cancel(context.Background(), testkit.Must(h.WaitingMail(context.Background())), func(int) {}))
 }
 
 func TestCancelDuringATick(t *testing.T) {
@@ -35,12 +37,12 @@ func TestCancelDuringATick(t *testing.T) {
 			})
 			alpha.tick()
 			close(stages)
-			same(t, "stage", <-stages, c.stage)
-			same(t, "stopped", alpha.firstRoute(msg).Stopped, "cancelled")
+			testkit.Equal(t, "stage", <-stages, c.stage)
+			testkit.Equal(t, "stopped", alpha.firstRoute(msg).Stopped, "cancelled")
 			runRounds(alpha, beta)
-			same(t, "delivered", beta.copiesOf(msg), c.delivered)
-			same(t, "state", alpha.firstRoute(msg).State, c.state)
-			same(t, "alerts", len(alpha.alerts("builder")), 0)
+			testkit.Equal(t, "delivered", beta.copiesOf(msg), c.delivered)
+			testkit.Equal(t, "state", alpha.firstRoute(msg).State, c.state)
+			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 			alpha.wantHealthy()
 		})
 	}
@@ -49,10 +51,10 @@ func TestCancelDuringATick(t *testing.T) {
 func TestCancelKeepsToItsPlan(t *testing.T) {
 	alpha, beta := relayOnlyPair(newWorld(t))
 	arrived := alpha.send(beta, "planned")
-	plan := must(alpha.WaitingMail(t.Context()))
+	plan := testkit.Must(alpha.WaitingMail(t.Context()))
 	runRounds(alpha, beta)
 	later := alpha.send(beta, "not planned")
-	same(t, "cancelled", len(must(alpha.Cancel(t.Context(), plan, func(int) {}))), 0)
+	testkit.Equal(t, "cancelled", len(testkit.Must(alpha.Cancel(t.Context(), plan, func(int) {}))), 0)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, arrived, later)
 }

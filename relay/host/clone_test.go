@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // clone copies h's home and opens the copy. Like a cloned machine, it restarts h.
@@ -17,14 +18,14 @@ func (h *testHost) clone() *testHost {
 	t := h.w.t
 	c := &testHost{w: h.w, opts: h.opts}
 	c.opts.Home = filepath.Join(t.TempDir(), "clone")
-	noError(t, h.Close())
-	noError(t, os.Mkdir(c.opts.Home, 0o700))
-	for _, e := range must(os.ReadDir(h.opts.Home)) {
-		noError(t, os.WriteFile(filepath.Join(c.opts.Home, e.Name()), must(os.ReadFile(filepath.Join(h.opts.Home, e.Name()))), 0o600))
+	testkit.NoError(t, h.Close())
+	testkit.NoError(t, os.Mkdir(c.opts.Home, 0o700))
+	for _, e := range testkit.Must(os.ReadDir(h.opts.Home)) {
+		testkit.NoError(t, os.WriteFile(filepath.Join(c.opts.Home, e.Name()), testkit.Must(os.ReadFile(filepath.Join(h.opts.Home, e.Name()))), 0o600))
 	}
 	h.open()
 	c.open()
-	t.Cleanup(func() { noError(t, c.Close()) })
+	t.Cleanup(func() { testkit.NoError(t, c.Close()) })
 	return c
 }
 
@@ -32,7 +33,7 @@ func (h *testHost) clone() *testHost {
 func (h *testHost) runOnce() Report {
 	h.reopen()
 	h.SwitchLANOff()
-	return must(h.Once(h.w.t.Context()))
+	return testkit.Must(h.Once(h.w.t.Context()))
 }
 
 // deliverTo sends a message, which to fetches from the relay.
@@ -40,7 +41,7 @@ func (h *testHost) deliverTo(to *testHost) {
 	h.w.t.Helper()
 	h.send(to, "s")
 	h.runOnce()
-	same(h.w.t, "received", to.runOnce().Relay.Received, 1)
+	testkit.Equal(h.w.t, "received", to.runOnce().Relay.Received, 1)
 }
 
 func (h *testHost) wantCloneCheck(level Level) {
@@ -51,7 +52,7 @@ func (h *testHost) wantCloneCheck(level Level) {
 			got = c.Level
 		}
 	}
-	same(h.w.t, "the check for a clone", got, level)
+	testkit.Equal(h.w.t, "the check for a clone", got, level)
 }
 
 func TestCloneFailsDoctorUntilFixed(t *testing.T) {
@@ -64,26 +65,26 @@ func TestCloneFailsDoctorUntilFixed(t *testing.T) {
 		beta.wantCloneCheck(level)
 	}
 	hasCheck(t, beta.doctor(), LevelFail, "clone", "another copy", "rotate-key", "--clear-clone")
-	same(t, "logged", beta.auditCount("host.missed_mail"), 3)
-	same(t, "alerts", len(beta.alerts("owner")), 1)
+	testkit.Equal(t, "logged", beta.auditCount("host.missed_mail"), 3)
+	testkit.Equal(t, "alerts", len(beta.alerts("owner")), 1)
 	w.advance(2 * hostdb.CloneMemory)
 	w.relay.newEpoch()
 	beta.runOnce()
 	beta.wantCloneCheck(LevelFail)
 
-	noError(t, beta.ClearClone(t.Context()))
+	testkit.NoError(t, beta.ClearClone(t.Context()))
 	beta.runOnce()
 	beta.wantCloneCheck(LevelOK)
 	alpha.deliverTo(clone)
 	beta.tick() // a restore cannot explain a gap that opens while the host runs
 	beta.wantCloneCheck(LevelFail)
 
-	must(beta.RotateKey(t.Context()))
+	testkit.Must(beta.RotateKey(t.Context()))
 	beta.runOnce()
 	w.advance(time.Hour)
 	id := alpha.send(beta, "after the rotation")
 	alpha.runOnce()
-	same(t, "received by the clone", clone.runOnce().Relay.Received, 0)
+	testkit.Equal(t, "received by the clone", clone.runOnce().Relay.Received, 0)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, id)
 	beta.wantCloneCheck(LevelOK)
@@ -135,7 +136,7 @@ func TestRestoredHomeOnlyWarns(t *testing.T) {
 		beta.runOnce()
 		alpha.deliverTo(beta)
 		hasCheck(t, beta.doctor(), LevelWarn, "clone", "restored from a backup", "--clear-clone")
-		same(t, "alerts", len(beta.alerts("owner")), 0)
+		testkit.Equal(t, "alerts", len(beta.alerts("owner")), 0)
 		w.advance(hostdb.CloneMemory)
 		runRounds(beta, alpha)
 		beta.wantCloneCheck(LevelOK)
@@ -148,8 +149,8 @@ func TestStartingOverIsNoClone(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	alpha.send(beta, "s")
 	alpha.runOnce()
-	same(t, "received", beta.relayPassOnly().Received, 1)
-	noError(t, beta.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
+	testkit.NoError(t, beta.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
 	beta.tick()
 	beta.wantCloneCheck(LevelOK)
 }
@@ -168,25 +169,25 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 			hold := func(h *simHost) {
 				if refs := s.relay.waiting(h.testHost); len(refs) > 0 {
 					held[h] = refs[s.rand.IntN(len(refs)):]
-					must(s.relay.relay.Hold(ctx, held[h], by))
+					testkit.Must(s.relay.relay.Hold(ctx, held[h], by))
 				}
 			}
 			end := func(h *simHost) {
 				if len(held[h]) > 0 {
-					must(pick(s, s.relay.relay.Release, s.relay.relay.Discard)(ctx, held[h], by))
+					testkit.Must(pick(s, s.relay.relay.Release, s.relay.relay.Discard)(ctx, held[h], by))
 				}
 			}
 			events := []func(h *simHost){
 				s.send, s.send, s.send, s.send, hold, hold, end, end,
 				func(h *simHost) { h.lossy = s.steps + 4 },
 				func(h *simHost) { h.reopen() },
-				func(h *simHost) { must(h.RotateKey(ctx)) },
+				func(h *simHost) { testkit.Must(h.RotateKey(ctx)) },
 				func(*simHost) { s.relay.newEpoch() },
 				func(*simHost) { s.saveRelay() },
 				func(*simHost) { s.replaceRelay() },
 				func(*simHost) {
 					s.advance(pick(s, simDay, 61*simDay))
-					must(s.relay.relay.SweepConfirmed(ctx))
+					testkit.Must(s.relay.relay.SweepConfirmed(ctx))
 				},
 			}
 			received := 0
@@ -196,11 +197,11 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 				pick(s, events...)(pick(s, s.hosts...))
 				h := pick(s, s.hosts...)
 				if h.RelayURL() != s.url {
-					must(h.SetRelay(ctx, s.url, ""))
+					testkit.Must(h.SetRelay(ctx, s.url, ""))
 				}
-				received += must(h.Once(ctx)).Relay.Received
+				received += testkit.Must(h.Once(ctx)).Relay.Received
 				if h.auditCount("host.missed_mail")+h.auditCount("host.identity_lost") > 0 {
-					t.Fatalf("step %d: %s suspects a clone: %v", s.steps, h.Name(), must(h.Audit(ctx, "", 10)))
+					t.Fatalf("step %d: %s suspects a clone: %v", s.steps, h.Name(), testkit.Must(h.Audit(ctx, "", 10)))
 				}
 			}
 			if received < 10 {

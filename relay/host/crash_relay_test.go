@@ -25,6 +25,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -116,13 +117,13 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.stop()
 	task := childTask{Do: "relay", Relayed: relayTask{Dir: r.dir, Key: r.key.Seed(), Now: r.w.now.Load(), At: point, By: by.Key().String()}}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(must(json.Marshal(task))))
+	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(testkit.Must(json.Marshal(task))))
 	cmd.Stderr = os.Stderr
-	stdin, stdout := must(cmd.StdinPipe()), must(cmd.StdoutPipe())
-	noError(r.w.t, cmd.Start())
+	stdin, stdout := testkit.Must(cmd.StdinPipe()), testkit.Must(cmd.StdoutPipe())
+	testkit.NoError(r.w.t, cmd.Start())
 	line, err := bufio.NewReader(stdout).ReadString('\n')
-	noError(r.w.t, err)
-	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(strings.TrimSpace(line))))
+	testkit.NoError(r.w.t, err)
+	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(strings.TrimSpace(line))))
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	proxy.ErrorHandler = func(out http.ResponseWriter, _ *http.Request, _ error) {
 		if c, _, err := out.(http.Hijacker).Hijack(); err == nil {
@@ -135,7 +136,7 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 
 	during()
 
-	noError(r.w.t, stdin.Close())
+	testkit.NoError(r.w.t, stdin.Close())
 	err = cmd.Wait()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != -1 {
@@ -146,7 +147,7 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 
 func (r *testRelay) epoch() (epoch string) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		in, err := v.Info()
 		epoch = in.Epoch
 		return err
@@ -163,47 +164,47 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	m1 := alpha.send(beta, "m1")
 	alpha.lanFailedTwice()
 
-	w.relay.killAt("push:committing", alpha, func() { same(t, "accepted", alpha.relayPassOnly().Accepted, 0) })
-	same(t, "at the relay", w.relay.queued(beta), 0)
-	same(t, "outbox", alpha.outbox(), 1)
+	w.relay.killAt("push:committing", alpha, func() { testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0) })
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 
-	w.relay.killAt("push:committed", alpha, func() { same(t, "accepted", alpha.relayPassOnly().Accepted, 0) })
-	same(t, "at the relay", w.relay.queued(beta), 1)
-	same(t, "outbox", alpha.outbox(), 1)
+	w.relay.killAt("push:committed", alpha, func() { testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0) })
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	item := w.relay.queuedItems(beta)[0]
 
 	w.advance(time.Minute)
 	w.relay.killAt("pull:answering", beta, func() {
-		same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-		same(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
-		same(t, "time", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
-		same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
-		same(t, "outbox", alpha.outbox(), 0)
-		same(t, "received", beta.tick().Relay.Received, 0)
+		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+		testkit.Equal(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
+		testkit.Equal(t, "time", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
+		testkit.Equal(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
+		testkit.Equal(t, "outbox", alpha.outbox(), 0)
+		testkit.Equal(t, "received", beta.tick().Relay.Received, 0)
 	})
-	same(t, "inbox", beta.inbox(), 0)
-	same(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 
-	w.relay.killAt("ack:committing", beta, func() { same(t, "received", beta.tick().Relay.Received, 1) })
-	same(t, "at the relay", w.relay.queued(beta), 1)
-	same(t, "acked", w.relay.ackedBy(beta), 0)
-	same(t, "inbox", beta.inbox(), 1)
+	w.relay.killAt("ack:committing", beta, func() { testkit.Equal(t, "received", beta.tick().Relay.Received, 1) })
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "acked", w.relay.ackedBy(beta), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 
-	w.relay.killAt("ack:committed", beta, func() { same(t, "received", beta.tick().Relay.Received, 0) })
-	same(t, "at the relay", w.relay.queued(beta), 0)
-	same(t, "acked", w.relay.ackedBy(beta), item.Seq)
-	same(t, "not noted yet", beta.relayRow().Acked, 0)
+	w.relay.killAt("ack:committed", beta, func() { testkit.Equal(t, "received", beta.tick().Relay.Received, 0) })
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "acked", w.relay.ackedBy(beta), item.Seq)
+	testkit.Equal(t, "not noted yet", beta.relayRow().Acked, 0)
 
-	same(t, "received", beta.tick().Relay.Received, 0)
-	same(t, "ack noted", beta.relayRow().Acked, item.Seq)
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 0)
+	testkit.Equal(t, "ack noted", beta.relayRow().Acked, item.Seq)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 	m2 := alpha.send(beta, "m2")
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "m2 received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "m2 received", beta.tick().Relay.Received, 1)
 	if seq := queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m2); seq <= item.Seq {
 		t.Errorf("seq of m2: got %d; want it above %d", seq, item.Seq)
 	}
-	same(t, "inbox with m2", beta.inbox(), 2)
-	same(t, "epoch", w.relay.epoch(), epoch)
+	testkit.Equal(t, "inbox with m2", beta.inbox(), 2)
+	testkit.Equal(t, "epoch", w.relay.epoch(), epoch)
 }

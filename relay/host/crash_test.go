@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -94,15 +95,15 @@ func (h *testHost) child(c childTask, out any) {
 	h.w.t.Helper()
 	c.Home, c.Relay, c.Now = h.opts.Home, h.opts.RelayURL, h.opts.Now().UnixMilli()
 	port := h.lan.port.Load()
-	noError(h.w.t, h.Close())
+	testkit.NoError(h.w.t, h.Close())
 	defer func() {
 		h.w.t.Helper()
-		h.Host = must(Open(context.Background(), h.opts))
+		h.Host = testkit.Must(Open(context.Background(), h.opts))
 		h.lan.port.Store(port)
-		noError(h.w.t, h.db.Check(context.Background()))
+		testkit.NoError(h.w.t, h.db.Check(context.Background()))
 	}()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(must(json.Marshal(c))))
+	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(testkit.Must(json.Marshal(c))))
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
@@ -114,7 +115,7 @@ func (h *testHost) child(c childTask, out any) {
 	case c.At == "" && err != nil:
 		h.w.t.Errorf("%s in a child: %v\n%s", c.Do, err, stderr.String())
 	case c.At == "":
-		noError(h.w.t, json.Unmarshal(stdout.Bytes(), out))
+		testkit.NoError(h.w.t, json.Unmarshal(stdout.Bytes(), out))
 	}
 }
 
@@ -134,7 +135,7 @@ func (h *testHost) restarted() (r Report) {
 // queuedItems returns the items queued for h at the relay.
 func (r *testRelay) queuedItems(h *testHost) (items []store.Item) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool {
 			items = append(items, it)
 			return true
@@ -146,7 +147,7 @@ func (r *testRelay) queuedItems(h *testHost) (items []store.Item) {
 // ackedBy returns the last sequence number that h has acked at the relay.
 func (r *testRelay) ackedBy(h *testHost) (through int64) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
 		through, err = v.Acked(h.Key())
 		return err
 	}))
@@ -163,43 +164,43 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 
 	alpha.killAt("push:stored")
 	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
-	same(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
 
 	alpha.killAt("push:answered")
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
-	same(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 	item := w.relay.queuedItems(beta)[0]
-	same(t, "hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
+	testkit.Equal(t, "hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
 
-	same(t, "accepted", alpha.restarted().Relay.Accepted, 1)
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "state", alpha.sentState(msg), "relay-accepted")
-	same(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
-	same(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "accepted", alpha.restarted().Relay.Accepted, 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:checkpointed")
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "position", beta.relayRow().Position, item.Seq)
-	same(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "position", beta.relayRow().Position, item.Seq)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:acked")
-	same(t, "at the relay", w.relay.queued(beta), 0)
-	same(t, "acked", w.relay.ackedBy(beta), item.Seq)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "acked", w.relay.ackedBy(beta), item.Seq)
 
-	same(t, "accepted", beta.restarted().Relay.Received, 0)
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "ack noted", beta.relayRow().Acked, item.Seq)
+	testkit.Equal(t, "accepted", beta.restarted().Relay.Received, 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "ack noted", beta.relayRow().Acked, item.Seq)
 
 	r := alpha.restarted()
-	same(t, "receipts applied", r.Relay.Receipts, 1)
-	same(t, "state", alpha.sentState(msg), "settled")
-	same(t, "unconfirmed", r.Unconfirmed, 0)
-	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
-	same(t, "alerts", len(alpha.alerts("builder")), 0)
-	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
+	testkit.Equal(t, "receipts applied", r.Relay.Receipts, 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "unconfirmed", r.Unconfirmed, 0)
+	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
+	testkit.Equal(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
 }
 
 // Two messages are received in separate transactions. A crash between them leaves the first
@@ -209,33 +210,33 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	msgs := []string{alpha.send(beta, "first"), alpha.send(beta, "second")}
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.restarted().Relay.Accepted, 2)
+	testkit.Equal(t, "accepted", alpha.restarted().Relay.Accepted, 2)
 	items := w.relay.queuedItems(beta)
-	same(t, "at the relay", len(items), 2)
+	testkit.Equal(t, "at the relay", len(items), 2)
 
 	for _, again := range []string{"once", "again"} {
 		beta.killAt("receive:delivered")
-		same(t, "inbox, "+again, beta.inbox(), 1)
-		same(t, "position, "+again, beta.relayRow().Position, 0)
-		same(t, "at the relay, "+again, w.relay.queued(beta), 2)
+		testkit.Equal(t, "inbox, "+again, beta.inbox(), 1)
+		testkit.Equal(t, "position, "+again, beta.relayRow().Position, 0)
+		testkit.Equal(t, "at the relay, "+again, w.relay.queued(beta), 2)
 	}
 
 	beta.killAt("receive:checkpointed")
-	same(t, "inbox", beta.inbox(), 2)
-	same(t, "position", beta.relayRow().Position, items[1].Seq)
-	same(t, "at the relay", w.relay.queued(beta), 2)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "position", beta.relayRow().Position, items[1].Seq)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 2)
 
 	beta.killAt("receive:acked")
-	same(t, "at the relay", w.relay.queued(beta), 0)
-	same(t, "acked", w.relay.ackedBy(beta), items[1].Seq)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "acked", w.relay.ackedBy(beta), items[1].Seq)
 
-	same(t, "accepted", beta.restarted().Relay.Received, 0)
-	same(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "accepted", beta.restarted().Relay.Received, 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
 
 	r := alpha.restarted()
-	same(t, "unconfirmed", r.Unconfirmed, 0)
+	testkit.Equal(t, "unconfirmed", r.Unconfirmed, 0)
 	for _, m := range msgs {
-		same(t, "state", alpha.sentState(m), "settled")
+		testkit.Equal(t, "state", alpha.sentState(m), "settled")
 	}
 }
 
@@ -247,24 +248,24 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.restarted()
-	same(t, "received", beta.restarted().Relay.Received, 1)
+	testkit.Equal(t, "received", beta.restarted().Relay.Received, 1)
 
 	pending := func() int64 { return queryValue[int64](beta, "SELECT count(*) FROM receipts_out") }
 	beta.killAt("push:stored")
-	same(t, "pending before the push", pending(), 1)
-	same(t, "at the relay before the push", w.relay.queued(alpha), 0)
+	testkit.Equal(t, "pending before the push", pending(), 1)
+	testkit.Equal(t, "at the relay before the push", w.relay.queued(alpha), 0)
 	beta.killAt("push:answered")
-	same(t, "pending after the response", pending(), 1)
-	same(t, "at the relay after the response", w.relay.queued(alpha), 1)
-	same(t, "sent by the next start", beta.restarted().Relay.ReceiptsSent, 1)
-	same(t, "pending after the restart", pending(), 0)
-	same(t, "at the relay after it", w.relay.queued(alpha), 1)
+	testkit.Equal(t, "pending after the response", pending(), 1)
+	testkit.Equal(t, "at the relay after the response", w.relay.queued(alpha), 1)
+	testkit.Equal(t, "sent by the next start", beta.restarted().Relay.ReceiptsSent, 1)
+	testkit.Equal(t, "pending after the restart", pending(), 0)
+	testkit.Equal(t, "at the relay after it", w.relay.queued(alpha), 1)
 
 	alpha.killAt("receive:checkpointed")
-	same(t, "state", alpha.sentState(msg), "settled")
-	same(t, "receipts in the next start", alpha.restarted().Relay.Receipts, 0)
-	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
-	same(t, "at the relay at the end", w.relay.queued(alpha), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "receipts in the next start", alpha.restarted().Relay.Receipts, 0)
+	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	testkit.Equal(t, "at the relay at the end", w.relay.queued(alpha), 0)
 }
 
 // An interrupted rotation resumes with the key that it had already generated. Mail sealed
@@ -276,35 +277,35 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	beta.tick()
 	beta.send(alpha, "for the key of before")
 	beta.lanFailedTwice()
-	same(t, "accepted", beta.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "accepted", beta.relayPassOnly().Accepted, 1)
 	first := alpha.Key()
 
 	alpha.child(childTask{Do: "rotate", At: "rotate:staged"}, nil)
-	same(t, "key after the crash", alpha.Key(), first)
-	staged := must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
+	testkit.Equal(t, "key after the crash", alpha.Key(), first)
+	staged := testkit.Must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
 	var r Rotated
 	alpha.child(childTask{Do: "rotate"}, &r)
-	same(t, "resumed", r.Resumed, true)
-	same(t, "key", alpha.Key(), staged)
+	testkit.Equal(t, "resumed", r.Resumed, true)
+	testkit.Equal(t, "key", alpha.Key(), staged)
 
 	alpha.child(childTask{Do: "rotate", At: "rotate:renamed"}, nil)
 	last := alpha.Key()
 	if last == staged {
 		t.Error("key after the crash: got the previous key; want the new one")
 	}
-	same(t, "rotations", queryValue[int64](alpha, "SELECT count(*) FROM rotations"), 2)
-	same(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
+	testkit.Equal(t, "rotations", queryValue[int64](alpha, "SELECT count(*) FROM rotations"), 2)
+	testkit.Equal(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
 
-	same(t, "received", alpha.restarted().Relay.Received, 1)
-	same(t, "received again", alpha.restarted().Relay.Received, 0)
-	same(t, "in quarantine", queryValue[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
+	testkit.Equal(t, "received", alpha.restarted().Relay.Received, 1)
+	testkit.Equal(t, "received again", alpha.restarted().Relay.Received, 0)
+	testkit.Equal(t, "in quarantine", queryValue[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
 	for key, live := range map[wire.PublicKey]bool{first: false, staged: false, last: true} {
-		noError(t, w.relay.store.View(context.Background(), func(v store.Reader) error {
+		testkit.NoError(t, w.relay.store.View(context.Background(), func(v store.Reader) error {
 			e, err := v.Enrolment(key)
 			if errors.Is(err, store.ErrNotFound) { // this key never enrolled
 				return nil
 			}
-			same(t, "enrolment of "+key.Fingerprint()+" live", e.Live(), live)
+			testkit.Equal(t, "enrolment of "+key.Fingerprint()+" live", e.Live(), live)
 			return err
 		}))
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestSleepIsNotAFailure(t *testing.T) {
@@ -13,7 +14,7 @@ func TestSleepIsNotAFailure(t *testing.T) {
 	alpha.lan.off.Store(false)
 	got := beta.send(alpha, "task")
 	runRounds(beta, alpha)
-	must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))
+	testkit.Must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))
 	msg := alpha.send(beta, "friday")
 	w.advance(73 * time.Hour)
 	w.relay.intercept(requestLost) // the host wakes before its network is up
@@ -21,7 +22,7 @@ func TestSleepIsNotAFailure(t *testing.T) {
 	w.relay.intercept(nil)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
-	same(t, "did", beta.confirmation(got, "reviewer@alpha").Did, "merged")
+	testkit.Equal(t, "did", beta.confirmation(got, "reviewer@alpha").Did, "merged")
 	sameList(t, "alerts", alpha.alerts("builder"))
 }
 
@@ -34,7 +35,7 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	runRounds(beta)
 	w.advance(10 * 24 * time.Hour)
 	runWithoutRelay(alpha)
-	must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
+	testkit.Must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
 	runRounds(alpha)
 	wantConfirmedOnce(alpha, beta, msg)
 	sameList(t, "alerts", alpha.alerts("builder"))
@@ -46,11 +47,11 @@ func TestHostThatRunsDailyGivesUpWithTheCause(t *testing.T) {
 	w.relay.intercept(refusing(502, ""))
 	msg := alpha.send(beta, "hello")
 	for range 3 + hostdb.MaxExtensions {
-		same(t, "state", alpha.routeState(msg), "queued")
+		testkit.Equal(t, "state", alpha.routeState(msg), "queued")
 		w.advance(24 * time.Hour)
 		alpha.tick()
 	}
-	same(t, "last state", alpha.routeState(msg), "undelivered")
-	hasPart(t, "cause", alpha.firstRoute(msg).Error, "502")
+	testkit.Equal(t, "last state", alpha.routeState(msg), "undelivered")
+	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "502")
 	hasCheck(t, alpha.doctor(), LevelFail, "receiving", "for 7 days")
 }

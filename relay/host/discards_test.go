@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (r *testRelay) changeMailOf(h *testHost, op relay.MailOp) relay.MailBatch {
-	return must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Deed{Actor: "ann", Reason: "flood"}))
+	return testkit.Must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Deed{Actor: "ann", Reason: "flood"}))
 }
 
 func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
@@ -20,8 +21,8 @@ func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 		"new epoch":      func(w *world, _, _ *testHost) { w.relay.newEpoch() },
 		"resend due":     func(w *world, _, _ *testHost) { w.advance(2 * time.Hour) },
 		"cancelled":      func(_ *world, alpha, _ *testHost) { alpha.cancelAll() },
-		"sender rotated": func(_ *world, alpha, _ *testHost) { must(alpha.RotateKey(t.Context())); alpha.tick() },
-		"target rotated": func(_ *world, _, beta *testHost) { must(beta.RotateKey(t.Context())); beta.tick() },
+		"sender rotated": func(_ *world, alpha, _ *testHost) { testkit.Must(alpha.RotateKey(t.Context())); alpha.tick() },
+		"target rotated": func(_ *world, _, beta *testHost) { testkit.Must(beta.RotateKey(t.Context())); beta.tick() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, func(l *relay.Limits) { l.MaxPull = 2 })
@@ -32,17 +33,17 @@ func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 			}
 			w.relay.changeMailOf(alpha, relay.MailHold)
 			beforeDiscard(w, alpha, beta)
-			same(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 5)
+			testkit.Equal(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 5)
 			alpha.tick()
 
 			w.relay.wipe()
 			runRounds(alpha, beta)
 			w.advance(20 * 24 * time.Hour)
 			runRounds(alpha, beta)
-			same(t, "alerts", fmt.Sprint(alpha.alerts("builder")), "[Undelivered: the relay's operator discarded 5 messages]")
-			same(t, "delivered", beta.inbox(), 0)
+			testkit.Equal(t, "alerts", fmt.Sprint(alpha.alerts("builder")), "[Undelivered: the relay's operator discarded 5 messages]")
+			testkit.Equal(t, "delivered", beta.inbox(), 0)
 			for _, msg := range msgs {
-				same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+				testkit.Equal(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
 			}
 		})
 	}
@@ -54,20 +55,20 @@ func TestDiscardOfMailThatWasHandedOver(t *testing.T) {
 	runRounds(alpha, beta)
 	restore := beta.snapshot()
 	msg := alpha.send(beta, "flood")
-	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 	restore()
 	beta.lanUp.Store(false)
 	w.advance(time.Hour)
 	runRounds(alpha)
-	same(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 1)
+	testkit.Equal(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 1)
 	runRounds(alpha)
 
 	w.relay.wipe()
 	w.advance(24 * time.Hour)
 	runRounds(beta, alpha)
 	route := alpha.firstRoute(msg)
-	same(t, "route", route.State+" "+route.Stopped, "unconfirmed discarded")
-	same(t, "delivered", beta.inbox(), 0)
+	testkit.Equal(t, "route", route.State+" "+route.Stopped, "unconfirmed discarded")
+	testkit.Equal(t, "delivered", beta.inbox(), 0)
 }
 
 func TestDiscardWhoseAcceptWasLost(t *testing.T) {
@@ -78,8 +79,8 @@ func TestDiscardWhoseAcceptWasLost(t *testing.T) {
 	alpha.tick()
 	w.relay.changeMailOf(alpha, relay.MailDiscard)
 	alpha.tick()
-	same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
-	same(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 }
 
 // The restore loses the notice, so the sender pushes the message again.
@@ -99,13 +100,13 @@ func TestDiscardSurvivesARestore(t *testing.T) {
 			w.relay.restoreFile(file)
 			w.relay.start()
 			runRounds(alpha, beta)
-			same(t, "skipped by a release", len(w.relay.changeMailOf(alpha, relay.MailRelease).Skipped), 1)
+			testkit.Equal(t, "skipped by a release", len(w.relay.changeMailOf(alpha, relay.MailRelease).Skipped), 1)
 
 			w.advance(14*24*time.Hour + time.Minute)
-			must(w.relay.relay.SweepConfirmed(t.Context()))
+			testkit.Must(w.relay.relay.SweepConfirmed(t.Context()))
 			runRounds(alpha, beta)
-			same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
-			same(t, "delivered", beta.copiesOf(msg), 0)
+			testkit.Equal(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+			testkit.Equal(t, "delivered", beta.copiesOf(msg), 0)
 		})
 	}
 }

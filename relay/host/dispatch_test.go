@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // runDaemon runs h's daemon until the test ends.
@@ -22,18 +22,9 @@ func (h *testHost) runDaemon() {
 	go func() { ended <- h.Daemon(ctx, o) }()
 	h.w.t.Cleanup(func() {
 		stop()
-		noError(h.w.t, <-ended)
+		testkit.NoError(h.w.t, <-ended)
 	})
 	<-ready
-}
-
-func waitUntil(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for limit := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatalf("gave up waiting until %s", what)
-		}
-	}
 }
 
 // hang holds requests until the client gives up or release is called.
@@ -57,7 +48,7 @@ func (g *hang) hold(in *http.Request) {
 
 func (g *hang) waitFor(t testing.TB, n int) {
 	t.Helper()
-	waitUntil(t, fmt.Sprint(n, " requests hang"), func() bool { return g.begun.Load() >= int64(n) })
+	testkit.WaitUntil(t, fmt.Sprint(n, " requests hang"), func() bool { return g.begun.Load() >= int64(n) })
 }
 
 // hungPeers adds n peers that accept requests and never respond, and returns their addresses.
@@ -83,7 +74,7 @@ func (g *hang) hangRelay(w *world) {
 
 func (h *testHost) waitConfirmed(msg string) {
 	h.w.t.Helper()
-	waitUntil(h.w.t, "the message is confirmed", func() bool { return h.routeState(msg) == "confirmed" })
+	testkit.WaitUntil(h.w.t, "the message is confirmed", func() bool { return h.routeState(msg) == "confirmed" })
 }
 
 func TestDaemonServesOthersWhilePeersHang(t *testing.T) {
@@ -106,16 +97,16 @@ func TestDaemonServesOthersWhilePeersHang(t *testing.T) {
 	alpha.waitConfirmed(alpha.send(beta, "mail"))
 	beta.waitConfirmed(beta.send(alpha, "needs a receipt"))
 	relayed := alpha.send(far, "over the relay")
-	waitUntil(t, "the relay has the message", func() bool { return alpha.sentState(relayed) == "relay-accepted" })
+	testkit.WaitUntil(t, "the relay has the message", func() bool { return alpha.sentState(relayed) == "relay-accepted" })
 
-	command := must(Open(t.Context(), alpha.opts))
+	command := testkit.Must(Open(t.Context(), alpha.opts))
 	defer command.Close()
-	must(command.RotateKey(t.Context()))
-	waitUntil(t, "beta knows the new key", func() bool { return must(beta.pairedPeer(t.Context(), "alpha")).Key == command.Key() })
+	testkit.Must(command.RotateKey(t.Context()))
+	testkit.WaitUntil(t, "beta knows the new key", func() bool { return testkit.Must(beta.pairedPeer(t.Context(), "alpha")).Key == command.Key() })
 	alpha.waitConfirmed(alpha.send(beta, "with the new key"))
 
-	same(t, "requests to hung peers, one each", g.begun.Load(), int64(len(hung)))
-	same(t, "requests that timed out", g.ended.Load(), 0)
+	testkit.Equal(t, "requests to hung peers, one each", g.begun.Load(), int64(len(hung)))
+	testkit.Equal(t, "requests that timed out", g.ended.Load(), 0)
 }
 
 func TestDaemonUsesTheLANWhileTheRelayHangs(t *testing.T) {
@@ -133,18 +124,18 @@ func TestDaemonUsesTheLANWhileTheRelayHangs(t *testing.T) {
 	beta.runDaemon()
 	g.waitFor(t, 2)
 	alpha.waitConfirmed(alpha.send(beta, "mail"))
-	same(t, "requests that timed out", g.ended.Load(), 0)
+	testkit.Equal(t, "requests that timed out", g.ended.Load(), 0)
 
 	// A new key ends the hung pass, so that the LAN need not wait for it.
-	command := must(Open(t.Context(), alpha.opts))
+	command := testkit.Must(Open(t.Context(), alpha.opts))
 	defer command.Close()
-	must(command.RotateKey(t.Context()))
-	waitUntil(t, "the daemon has the new key", func() bool { return alpha.Key() == command.Key() })
+	testkit.Must(command.RotateKey(t.Context()))
+	testkit.WaitUntil(t, "the daemon has the new key", func() bool { return alpha.Key() == command.Key() })
 	alpha.waitConfirmed(alpha.send(beta, "with the new key"))
-	same(t, "the relay's state", alpha.relayRow().State, hostdb.RelayOK)
+	testkit.Equal(t, "the relay's state", alpha.relayRow().State, hostdb.RelayOK)
 
 	g.release()
-	waitUntil(t, "the relay has the message", func() bool { return alpha.sentState(relayed) == "relay-accepted" })
+	testkit.WaitUntil(t, "the relay has the message", func() bool { return alpha.sentState(relayed) == "relay-accepted" })
 }
 
 // failThenHang fails its first request, and holds later ones even after they time out.
@@ -171,12 +162,12 @@ func TestDaemonDoesNotWaitForARelayThatIsDown(t *testing.T) {
 	alpha.opts.Transport = &failThenHang{hang: g}
 	alpha.reopen()
 	alpha.runDaemon()
-	waitUntil(t, "the relay is down", func() bool { return alpha.relayRow().State == hostdb.RelayDown })
+	testkit.WaitUntil(t, "the relay is down", func() bool { return alpha.relayRow().State == hostdb.RelayDown })
 	alpha.requestTick()
 	g.waitFor(t, 1)
 	msg := alpha.send(beta, "hello")
-	waitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
-	same(t, "pushed", alpha.sentState(msg), "")
+	testkit.WaitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
+	testkit.Equal(t, "pushed", alpha.sentState(msg), "")
 }
 
 // The clock stands still, so only the end of the outage can end the row's backoff.
@@ -192,10 +183,10 @@ func TestDaemonRetriesRowsThatWereClaimedWhenTheRelayRecovered(t *testing.T) {
 	g.waitFor(t, 1)
 	w.relay.intercept(nil)
 	alpha.requestTick()
-	waitUntil(t, "the relay is back", func() bool { return alpha.relayRow().State == hostdb.RelayOK })
-	same(t, "pushed during the LAN request", alpha.sentState(msg), "")
+	testkit.WaitUntil(t, "the relay is back", func() bool { return alpha.relayRow().State == hostdb.RelayOK })
+	testkit.Equal(t, "pushed during the LAN request", alpha.sentState(msg), "")
 	g.release()
-	waitUntil(t, "the relay has the message", func() bool { return alpha.sentState(msg) == "relay-accepted" })
+	testkit.WaitUntil(t, "the relay has the message", func() bool { return alpha.sentState(msg) == "relay-accepted" })
 }
 
 func TestDaemonSendsAPeersMailOnceAndInOrder(t *testing.T) {
@@ -222,7 +213,7 @@ func TestDaemonSendsAPeersMailOnceAndInOrder(t *testing.T) {
 		}
 		want = append(want, alpha.sendBytes(10, "reviewer@peer").ID)
 	}
-	waitUntil(t, "the outbox is empty", func() bool { return alpha.outbox() == 0 })
+	testkit.WaitUntil(t, "the outbox is empty", func() bool { return alpha.outbox() == 0 })
 	mu.Lock()
 	defer mu.Unlock()
 	if !slices.Equal(got, want) {
@@ -244,8 +235,8 @@ func TestDaemonLimitsRequestsToPeersThatAreDown(t *testing.T) {
 	alpha.runDaemon()
 	g.waitFor(t, maxLANCalls/2)
 	msg := alpha.send(beta, "hello")
-	waitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
-	same(t, "requests to hung peers", g.begun.Load(), maxLANCalls/2)
+	testkit.WaitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
+	testkit.Equal(t, "requests to hung peers", g.begun.Load(), maxLANCalls/2)
 }
 
 func TestProbesDoNotWaitForHungPeers(t *testing.T) {
@@ -257,8 +248,8 @@ func TestProbesDoNotWaitForHungPeers(t *testing.T) {
 	alpha.sql("UPDATE peers SET lan_failures = 1")
 	var probes sync.WaitGroup
 	probes.Go(func() { _ = alpha.lan.probePeers(t.Context()) })
-	waitUntil(t, "zeta is up", func() bool { return !must(alpha.pairedPeer(t.Context(), "zeta")).LANDown() })
-	same(t, "requests that timed out", g.ended.Load(), 0)
+	testkit.WaitUntil(t, "zeta is up", func() bool { return !testkit.Must(alpha.pairedPeer(t.Context(), "zeta")).LANDown() })
+	testkit.Equal(t, "requests that timed out", g.ended.Load(), 0)
 	g.release()
 	probes.Wait()
 }
@@ -294,7 +285,7 @@ func BenchmarkHostHungPeers(b *testing.B) {
 				for to := range slices.Chunk(healthy, 20) {
 					alpha.sendBytes(1000, to...)
 				}
-				waitUntil(b, "all mail arrives", func() bool { return arrived.Load() == int64(len(healthy)) })
+				testkit.WaitUntil(b, "all mail arrives", func() bool { return arrived.Load() == int64(len(healthy)) })
 			}
 		})
 	}
@@ -310,7 +301,7 @@ func TestRemovedPeerGetsNoMoreMail(t *testing.T) {
 			var requests atomic.Int64
 			serve := func(out http.ResponseWriter, in *http.Request, next http.Handler) {
 				if in.Method == "POST" && in.URL.Path == path && requests.Add(1) == 1 {
-					must(alpha.RemovePeer(t.Context(), "beta"))
+					testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
 				}
 				if path == "/v1/relay/messages" && in.URL.Path == "/v2/relay/info" {
 					next = http.NotFoundHandler()
@@ -331,7 +322,7 @@ func TestRemovedPeerGetsNoMoreMail(t *testing.T) {
 				alpha.sendBytes(250_000, "reviewer@beta")
 			}
 			alpha.tick()
-			same(t, "requests with mail", requests.Load(), 1)
+			testkit.Equal(t, "requests with mail", requests.Load(), 1)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -35,7 +36,7 @@ var accountStates = []struct {
 		s.enrolled = false
 		w.advance(20 * time.Minute)
 		_, err := s.ackThrough(context.Background(), 0)
-		noError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))
+		testkit.NoError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))
 	}},
 	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute); alpha.tick() }},
 	{"no-token-source", func(w *hosted, alpha *member) { alpha.opts.TokenFile = ""; alpha.reopen(); alpha.tick() }},
@@ -57,7 +58,7 @@ var accountStates = []struct {
 	}},
 	{"token-too-old", func(w *hosted, alpha *member) { w.advance(15 * time.Minute); alpha.tick() }},
 	{"token-of-another-key", func(w *hosted, alpha *member) {
-		alpha.cloud = must(wire.GenerateKey())
+		alpha.cloud = testkit.Must(wire.GenerateKey())
 		alpha.issueToken(nil)
 		alpha.tick()
 	}},
@@ -76,20 +77,20 @@ var accountStates = []struct {
 	{"signed-in-for-another-relay", func(w *hosted, alpha *member) { writeLogin(alpha, "https://other.example"); alpha.tick() }},
 	{"cloud-key-missing", func(w *hosted, alpha *member) {
 		writeLogin(alpha, w.relay.url)
-		noError(w.t, os.Remove(filepath.Join(alpha.opts.Home, account.KeyFile)))
+		testkit.NoError(w.t, os.Remove(filepath.Join(alpha.opts.Home, account.KeyFile)))
 		alpha.tick()
 	}},
 	{"cloud-key-readable-by-others", func(w *hosted, alpha *member) {
-		noError(w.t, os.Chmod(filepath.Join(alpha.opts.Home, account.KeyFile), 0o644))
+		testkit.NoError(w.t, os.Chmod(filepath.Join(alpha.opts.Home, account.KeyFile), 0o644))
 		alpha.tick()
 	}},
 	{"cloud-key-damaged", func(w *hosted, alpha *member) {
-		noError(w.t, homefile.Write(filepath.Join(alpha.opts.Home, account.KeyFile), []byte("junk")))
+		testkit.NoError(w.t, homefile.Write(filepath.Join(alpha.opts.Home, account.KeyFile), []byte("junk")))
 		alpha.tick()
 	}},
 	{"account-damaged", func(w *hosted, alpha *member) {
 		alpha.tick()
-		noError(w.t, homefile.Write(filepath.Join(alpha.opts.Home, account.File), []byte(`{"v":1}`)))
+		testkit.NoError(w.t, homefile.Write(filepath.Join(alpha.opts.Home, account.File), []byte(`{"v":1}`)))
 	}},
 	{"before-sessions", func(w *hosted, alpha *member) {
 		alpha.tick()
@@ -120,6 +121,6 @@ func TestDoctorWithAnAccount(t *testing.T) {
 // writeLogin writes the account file that signing in would create.
 func writeLogin(m *member, relay string) {
 	m.w.t.Helper()
-	noError(m.w.t, homefile.Write(filepath.Join(m.opts.Home, account.File), []byte(`{"v":1,"base":"https://accounts.example","host_id":"host-1",
+	testkit.NoError(m.w.t, homefile.Write(filepath.Join(m.opts.Home, account.File), []byte(`{"v":1,"base":"https://accounts.example","host_id":"host-1",
 		"client_id":"client-1","token_endpoint":"https://accounts.example/token","jwks_uri":"","resources":{"api":"","relay":"`+relay+`"}}`)))
 }

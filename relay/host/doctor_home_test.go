@@ -15,13 +15,14 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // closedHome creates a home that no process has open.
 func closedHome(t *testing.T) Options {
 	t.Helper()
 	o := Options{Home: filepath.Join(t.TempDir(), "alpha"), Now: func() time.Time { return t0 }}
-	noError(t, Init(context.Background(), o, "alpha"))
+	testkit.NoError(t, Init(context.Background(), o, "alpha"))
 	return o
 }
 
@@ -31,16 +32,16 @@ var brokenHomes = []struct {
 	opens bool // Open succeeds despite the problem
 	spoil func(t *testing.T, e *checker)
 }{
-	{"no-home", false, func(t *testing.T, e *checker) { noError(t, os.RemoveAll(e.opts.Home)) }},
+	{"no-home", false, func(t *testing.T, e *checker) { testkit.NoError(t, os.RemoveAll(e.opts.Home)) }},
 	{"no-host", false, func(t *testing.T, e *checker) {
-		noError(t, os.RemoveAll(e.opts.Home))
-		noError(t, os.Mkdir(e.opts.Home, 0o700))
+		testkit.NoError(t, os.RemoveAll(e.opts.Home))
+		testkit.NoError(t, os.Mkdir(e.opts.Home, 0o700))
 	}},
 	{"home-is-a-file", false, func(t *testing.T, e *checker) {
-		noError(t, os.RemoveAll(e.opts.Home))
-		noError(t, os.WriteFile(e.opts.Home, nil, 0o600))
+		testkit.NoError(t, os.RemoveAll(e.opts.Home))
+		testkit.NoError(t, os.WriteFile(e.opts.Home, nil, 0o600))
 	}},
-	{"home-open-to-others", false, func(t *testing.T, e *checker) { noError(t, os.Chmod(e.opts.Home, 0o750)) }},
+	{"home-open-to-others", false, func(t *testing.T, e *checker) { testkit.NoError(t, os.Chmod(e.opts.Home, 0o750)) }},
 	{"home-not-writable", true, func(t *testing.T, e *checker) {
 		e.writable = func(path string) error {
 			if path == e.opts.Home {
@@ -53,17 +54,17 @@ var brokenHomes = []struct {
 	{"config-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdir.ConfigFile) }},
 	{"config-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdir.ConfigFile, `{"v":1,`) }},
 	{"config-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.ConfigFile), 0o644))
+		testkit.NoError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.ConfigFile), 0o644))
 	}},
 	{"keys-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdir.KeysFile) }},
 	{"keys-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdir.KeysFile, `{"v":1}`) }},
 	{"keys-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.KeysFile), 0o644))
+		testkit.NoError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.KeysFile), 0o644))
 	}},
 	{"keys-symlink", false, func(t *testing.T, e *checker) {
 		path := filepath.Join(e.opts.Home, hostdir.KeysFile)
-		noError(t, os.Rename(path, filepath.Join(e.opts.Home, "elsewhere")))
-		noError(t, os.Symlink("elsewhere", path))
+		testkit.NoError(t, os.Rename(path, filepath.Join(e.opts.Home, "elsewhere")))
+		testkit.NoError(t, os.Symlink("elsewhere", path))
 	}},
 	{"db-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdb.FileName) }},
 	{"db-empty", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdb.FileName, "") }},
@@ -73,12 +74,12 @@ var brokenHomes = []struct {
 	}},
 	{"db-newer", false, func(t *testing.T, e *checker) { setPragma(t, e, "user_version = 99") }},
 	{"db-damaged", true, func(t *testing.T, e *checker) {
-		f := must(os.OpenFile(filepath.Join(e.opts.Home, hostdb.FileName), os.O_WRONLY, 0))
-		must(f.WriteAt([]byte(strings.Repeat("\xff", 4096)), 4*4096))
-		noError(t, f.Close())
+		f := testkit.Must(os.OpenFile(filepath.Join(e.opts.Home, hostdb.FileName), os.O_WRONLY, 0))
+		testkit.Must(f.WriteAt([]byte(strings.Repeat("\xff", 4096)), 4*4096))
+		testkit.NoError(t, f.Close())
 	}},
 	{"db-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdb.FileName), 0o604))
+		testkit.NoError(t, os.Chmod(filepath.Join(e.opts.Home, hostdb.FileName), 0o604))
 	}},
 	{"db-not-writable", true, func(t *testing.T, e *checker) {
 		e.writable = func(path string) error {
@@ -89,26 +90,26 @@ var brokenHomes = []struct {
 		}
 	}},
 	{"lock-symlink", true, func(t *testing.T, e *checker) {
-		noError(t, os.Symlink(hostdir.KeysFile, filepath.Join(e.opts.Home, hostdir.LockFile)))
+		testkit.NoError(t, os.Symlink(hostdir.KeysFile, filepath.Join(e.opts.Home, hostdir.LockFile)))
 	}},
 	{"disk-full", true, func(t *testing.T, e *checker) { e.free = func(string) (int64, error) { return 1<<20 - 1, nil } }},
 }
 
 func removeFile(t *testing.T, e *checker, file string) {
 	t.Helper()
-	noError(t, os.Remove(filepath.Join(e.opts.Home, file)))
+	testkit.NoError(t, os.Remove(filepath.Join(e.opts.Home, file)))
 }
 
 func overwriteFile(t *testing.T, e *checker, file, content string) {
 	t.Helper()
-	noError(t, os.WriteFile(filepath.Join(e.opts.Home, file), []byte(content), 0o600))
+	testkit.NoError(t, os.WriteFile(filepath.Join(e.opts.Home, file), []byte(content), 0o600))
 }
 
 func setPragma(t *testing.T, e *checker, set string) {
 	t.Helper()
-	d := must(hostdb.Open(context.Background(), e.opts.Home, false, e.opts.Now))
-	must(d.File.ExecContext(context.Background(), "PRAGMA "+set))
-	noError(t, d.Close())
+	d := testkit.Must(hostdb.Open(context.Background(), e.opts.Home, false, e.opts.Now))
+	testkit.Must(d.File.ExecContext(context.Background(), "PRAGMA "+set))
+	testkit.NoError(t, d.Close())
 }
 
 func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
@@ -119,18 +120,18 @@ func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
 			fingerprint := ""
 			if h, err := Open(context.Background(), e.opts); err == nil {
 				fingerprint = h.Key().Fingerprint()
-				noError(t, h.Close())
+				testkit.NoError(t, h.Close())
 			}
 			tt.spoil(t, e)
 			h, err := Open(context.Background(), e.opts)
 			if err == nil {
-				noError(t, h.Close())
+				testkit.NoError(t, h.Close())
 			}
 			if tt.opens != (err == nil) {
 				t.Errorf("open: got %v; want an error: %v", err, !tt.opens)
 			}
 			d := e.run(context.Background())
-			same(t, "healthy", d.Healthy, false)
+			testkit.Equal(t, "healthy", d.Healthy, false)
 			golden(t, tt.name, d, e.opts.Home, "HOME", fingerprint, "OWN-KEY")
 		})
 	}
@@ -143,18 +144,18 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	alpha := w.host("alpha")
 	leaveAtRelay(w, alpha, "hello")
 	alpha.send(alpha, "to itself")
-	before, commits := dumpDatabase(alpha), must(alpha.db.DataVersion())
+	before, commits := dumpDatabase(alpha), testkit.Must(alpha.db.DataVersion())
 	names := listFiles(t, alpha.opts.Home, false)
 	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message accepted by the relay")
-	same(t, "database", dumpDatabase(alpha), before)
-	same(t, "commits", must(alpha.db.DataVersion()), commits)
-	same(t, "files", listFiles(t, alpha.opts.Home, false), names)
+	testkit.Equal(t, "database", dumpDatabase(alpha), before)
+	testkit.Equal(t, "commits", testkit.Must(alpha.db.DataVersion()), commits)
+	testkit.Equal(t, "files", listFiles(t, alpha.opts.Home, false), names)
 }
 
 // dumpDatabase returns the entire contents of host.db as text.
 func dumpDatabase(h *testHost) string {
 	var b strings.Builder
-	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
 		var tables []string
 		err := t.Each("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name", nil, func(scan func(...any) error) error {
 			var name string
@@ -170,7 +171,7 @@ func dumpDatabase(h *testHost) string {
 			if err != nil {
 				return err
 			}
-			columns := must(rows.Columns())
+			columns := testkit.Must(rows.Columns())
 			for rows.Next() {
 				row := make([]any, len(columns))
 				for i := range row {
@@ -197,14 +198,14 @@ func dumpDatabase(h *testHost) string {
 func listFiles(t *testing.T, dir string, contents bool) string {
 	t.Helper()
 	var b strings.Builder
-	for _, entry := range must(os.ReadDir(dir)) {
-		fi := must(entry.Info())
+	for _, entry := range testkit.Must(os.ReadDir(dir)) {
+		fi := testkit.Must(entry.Info())
 		if strings.HasSuffix(entry.Name(), "-shm") { // readers take locks here; it holds no data
 			continue
 		}
 		fmt.Fprintln(&b, entry.Name(), fi.Mode(), fi.Size(), fi.ModTime())
 		if contents {
-			fmt.Fprintf(&b, "%x\n", must(os.ReadFile(filepath.Join(dir, entry.Name()))))
+			fmt.Fprintf(&b, "%x\n", testkit.Must(os.ReadFile(filepath.Join(dir, entry.Name()))))
 		}
 	}
 	return b.String()
@@ -220,13 +221,13 @@ func TestDoctorChangesNoByte(t *testing.T) {
 		o := alpha.opts
 		o.Home = filepath.Join(t.TempDir(), name)
 		// Copy in another process, because closing a file here would drop SQLite's locks on it.
-		noError(t, exec.Command("cp", "-Rp", alpha.opts.Home, o.Home).Run())
+		testkit.NoError(t, exec.Command("cp", "-Rp", alpha.opts.Home, o.Home).Run())
 		return o
 	}
 	crashed, noIndex := copyHome("crashed"), copyHome("no-index")
-	noError(t, os.Remove(filepath.Join(noIndex.Home, hostdb.FileName+"-shm")))
+	testkit.NoError(t, os.Remove(filepath.Join(noIndex.Home, hostdb.FileName+"-shm")))
 	closed := copyHome("closed")
-	noError(t, must(Open(context.Background(), closed)).Close())
+	testkit.NoError(t, testkit.Must(Open(context.Background(), closed)).Close())
 	if _, err := os.Stat(filepath.Join(closed.Home, hostdb.FileName+"-wal")); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("got %v; want no log beside a closed database", err)
 	}
@@ -238,8 +239,8 @@ func TestDoctorChangesNoByte(t *testing.T) {
 		if after := listFiles(t, o.Home, true); after != before {
 			t.Errorf("%s: the home has changed: got\n%.2000s\nwant\n%.2000s", filepath.Base(o.Home), after, before)
 		}
-		h := must(Open(context.Background(), o))
-		noError(t, errors.Join(h.db.Check(context.Background()), h.Close()))
+		h := testkit.Must(Open(context.Background(), o))
+		testkit.NoError(t, errors.Join(h.db.Check(context.Background()), h.Close()))
 	}
 	for _, tt := range brokenHomes {
 		e := newChecker(closedHome(t))
@@ -260,14 +261,14 @@ func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	t.Parallel()
 	e := newChecker(closedHome(t))
 	calls := 0
-	noError(t, hostdb.Inspect(context.Background(), e.opts.Home, t0, func(*hostdb.DB, int) error {
+	testkit.NoError(t, hostdb.Inspect(context.Background(), e.opts.Home, t0, func(*hostdb.DB, int) error {
 		calls++
 		if calls == 1 {
-			h := must(Open(context.Background(), e.opts))
-			must(h.NewPairToken(context.Background(), time.Minute))
-			noError(t, h.Close())
+			h := testkit.Must(Open(context.Background(), e.opts))
+			testkit.Must(h.NewPairToken(context.Background(), time.Minute))
+			testkit.NoError(t, h.Close())
 		}
 		return nil
 	}))
-	same(t, "calls", calls, 2)
+	testkit.Equal(t, "calls", calls, 2)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -45,7 +46,7 @@ var doctorStates = []struct {
 	{"daemon-without-passes", true, func(w *world, alpha *testHost) { alpha.tick(); holdDaemonLock(alpha); w.advance(3 * time.Hour) }},
 	{"rotated-since", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 	}},
 	{"key-mismatch", true, func(w *world, alpha *testHost) { alpha.tick(); replaceRelayKey(w); alpha.tick() }},
 	{"key-mismatch-owner", true, func(w *world, alpha *testHost) {
@@ -55,7 +56,7 @@ var doctorStates = []struct {
 	}},
 	{"key-not-expected", true, func(w *world, alpha *testHost) {
 		w.relay.stop()
-		setRelay(alpha, must(wire.GenerateKey()).Public().Fingerprint())
+		setRelay(alpha, testkit.Must(wire.GenerateKey()).Public().Fingerprint())
 		w.relay.start()
 		alpha.tick()
 	}},
@@ -177,20 +178,20 @@ var doctorStates = []struct {
 	}},
 	{"rotation-begun", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		noError(w.t, must(alpha.self.Keyring().Next("alpha", w.clock())).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
+		testkit.NoError(w.t, testkit.Must(alpha.self.Keyring().Next("alpha", w.clock())).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
 	}},
 	{"rotation-does-not-follow", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		noError(w.t, must(hostdir.NewKeyring()).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
+		testkit.NoError(w.t, testkit.Must(hostdir.NewKeyring()).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
 	}},
 	{"rotation-not-noted", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		_, _, err := hostdir.RotateKeys(alpha.opts.Home, "alpha", w.clock(), func(string) {})
-		noError(w.t, err)
+		testkit.NoError(w.t, err)
 	}},
 	{"rotation-refused", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 			if in.URL.Path == "/v2/relay/rotate" {
 				out.WriteHeader(http.StatusConflict)
@@ -203,7 +204,7 @@ var doctorStates = []struct {
 	}},
 	{"rotation-peers-not-told", true, func(w *world, alpha *testHost) {
 		pair(alpha, w.host("beta"), false)
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
 		w.advance(5 * time.Second)
 	}},
@@ -211,7 +212,7 @@ var doctorStates = []struct {
 		for i := range 7 {
 			addPeerRow(alpha, fmt.Sprintf("peer%d", i), "")
 		}
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 		w.advance(49 * time.Hour)
 		alpha.tick()
 	}},
@@ -219,7 +220,7 @@ var doctorStates = []struct {
 		beta := w.host("beta")
 		pair(alpha, beta, true)
 		beta.sql("UPDATE peers SET key = zeroblob(32)") // beta has another key on record for alpha
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
 		w.advance(5 * time.Second)
 	}},
@@ -254,8 +255,8 @@ var doctorStates = []struct {
 	}},
 	{"clock-back", true, func(w *world, alpha *testHost) { alpha.tick(); w.advance(-3 * 24 * time.Hour) }},
 	{"tokens", false, func(w *world, alpha *testHost) {
-		must(alpha.NewPairToken(context.Background(), time.Minute))
-		must(alpha.NewPairToken(context.Background(), TokenLife))
+		testkit.Must(alpha.NewPairToken(context.Background(), time.Minute))
+		testkit.Must(alpha.NewPairToken(context.Background(), TokenLife))
 		w.advance(3 * time.Minute)
 	}},
 }
@@ -278,7 +279,7 @@ func TestDoctor(t *testing.T) {
 				e.free = func(string) (int64, error) { return 100 << 20, nil }
 			}
 			d := e.run(context.Background())
-			same(t, "host", d.Host, "alpha")
+			testkit.Equal(t, "host", d.Host, "alpha")
 			served, expected := "", ""
 			if tt.relay {
 				r := alpha.relayRow()
@@ -294,19 +295,19 @@ func TestDoctor(t *testing.T) {
 func setRelay(h *testHost, key string) {
 	h.w.t.Helper()
 	_, err := h.SetRelay(context.Background(), h.w.relay.url, key)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 }
 
 // holdDaemonLock makes this process the home's daemon until the test ends.
 func holdDaemonLock(h *testHost) {
-	l := must(hostdir.LockDaemon(h.opts.Home))
-	h.w.t.Cleanup(func() { noError(h.w.t, l.Close()) })
+	l := testkit.Must(hostdir.LockDaemon(h.opts.Home))
+	h.w.t.Cleanup(func() { testkit.NoError(h.w.t, l.Close()) })
 }
 
 // replaceRelayKey restarts the relay with an empty store and a new key.
 func replaceRelayKey(w *world) {
 	w.relay.stop()
-	w.relay.dir, w.relay.key = w.t.TempDir(), must(wire.GenerateKey())
+	w.relay.dir, w.relay.key = w.t.TempDir(), testkit.Must(wire.GenerateKey())
 	w.relay.start()
 }
 
@@ -318,10 +319,10 @@ func enrolAndRevoke(w *world, h *testHost) {
 	waiting := h.outbox()
 	h.sql("UPDATE outbox SET next_at = next_at + 1000000")
 	h.tick() // enrols
-	must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Deed{Actor: "test"}))
+	testkit.Must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Deed{Actor: "test"}))
 	h.sql("UPDATE outbox SET next_at = next_at - 1000000")
 	h.relayPassOnly()
-	same(w.t, "outbox", h.outbox(), waiting)
+	testkit.Equal(w.t, "outbox", h.outbox(), waiting)
 }
 
 func addQuarantined(h *testHost, reason string, n int) {
@@ -334,8 +335,8 @@ func addQuarantined(h *testHost, reason string, n int) {
 // addPeerRow adds a paired host that does not exist.
 func addPeerRow(h *testHost, name, refused string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
-		return h.addPeer(t, name, must(wire.GenerateKey()).Public(), "", deadAddr)
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
+		return h.addPeer(t, name, testkit.Must(wire.GenerateKey()).Public(), "", deadAddr)
 	}))
 	h.sql("UPDATE peers SET ad_refused = ? WHERE fold = ?", refused, name)
 }
@@ -348,8 +349,8 @@ func leaveAtRelay(w *world, alpha *testHost, subject string) string {
 		pair(alpha, beta, false)
 		beta.tick()
 	}
-	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: subject, Body: "body"}))
+	s := testkit.Must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: subject, Body: "body"}))
 	alpha.lanFailedTwice()
-	same(w.t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(w.t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	return s.ID
 }

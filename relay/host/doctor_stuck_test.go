@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
@@ -25,7 +26,7 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 		{"REVOKED", "relay line", func(w *world, alpha, _ *testHost) { w.relay.revoke(alpha) }},
 		{"no encryption key", "enrolled", func(w *world, _, beta *testHost) { w.relay.revoke(beta) }},
 		{"sender not accepted", "paired", func(w *world, _, beta *testHost) {
-			must(beta.RemovePeer(w.t.Context(), "alpha"))
+			testkit.Must(beta.RemovePeer(w.t.Context(), "alpha"))
 			beta.tick()
 		}},
 		{"no relay is set", "--no-lan", func(_ *world, alpha, _ *testHost) { alpha.Host.opts.RelayURL = "" }},
@@ -36,7 +37,7 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 			c.start(w, alpha, beta)
 			msg := alpha.send(beta, "hello")
 			alpha.tick()
-			hasPart(t, "cause", alpha.firstRoute(msg).Error, c.cause)
+			testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, c.cause)
 			noCheck(t, alpha.doctor(), LevelFail, "sending")
 			runRounds(alpha)
 			hasCheck(t, alpha.doctor(), LevelFail, "sending", c.cause, c.fix)
@@ -54,7 +55,7 @@ func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
 		w.advance(2 * hostdb.FirstResend)
 		runRounds(alpha)
 	}
-	same(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)
+	testkit.Equal(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "quarantine")
 }
 
@@ -83,10 +84,10 @@ func TestBackoffEndsWithTheOutage(t *testing.T) {
 }
 
 func TestDoctorNamesOnlyDocumentedSettings(t *testing.T) {
-	docs := string(must(os.ReadFile("../../docs/settings.md"))) + string(must(os.ReadFile("../../docs/hosts.md")))
-	for _, entry := range must(os.ReadDir("internal/doctor")) {
+	docs := string(testkit.Must(os.ReadFile("../../docs/settings.md"))) + string(testkit.Must(os.ReadFile("../../docs/hosts.md")))
+	for _, entry := range testkit.Must(os.ReadDir("internal/doctor")) {
 		file := filepath.Join("internal/doctor", entry.Name())
-		for _, name := range regexp.MustCompile(`MBX_[A-Z_]+`).FindAll(must(os.ReadFile(file)), -1) {
+		for _, name := range regexp.MustCompile(`MBX_[A-Z_]+`).FindAll(testkit.Must(os.ReadFile(file)), -1) {
 			if !strings.Contains(docs, "`"+string(name)+"`") {
 				t.Errorf("%s names %s; want a documented setting", file, name)
 			}

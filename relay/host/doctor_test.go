@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -92,12 +93,12 @@ func golden(t *testing.T, name string, d Diagnosis, standIns ...string) {
 	got = regexp.MustCompile(`\buid \d+|chown -R \d+`).ReplaceAllStringFunc(got, func(s string) string { return s[:strings.LastIndex(s, " ")] + " UID" })
 	path := filepath.Join("testdata", "doctor", name+".golden")
 	if *update {
-		noError(t, os.MkdirAll(filepath.Dir(path), 0o755))
-		noError(t, os.WriteFile(path, []byte(got), 0o644))
+		testkit.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		testkit.NoError(t, os.WriteFile(path, []byte(got), 0o644))
 		return
 	}
 	want, err := os.ReadFile(path)
-	noError(t, err)
+	testkit.NoError(t, err)
 	if got != string(want) {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
@@ -112,7 +113,7 @@ func TestDoctorOnAnEnrolledHost(t *testing.T) {
 	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().Epoch)
 	hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 	hasCheck(t, d, LevelWarn, "quarantine", "1 item", "undecryptable body", "agentmbx relay quarantine")
-	same(t, "healthy", d.Healthy, true)
+	testkit.Equal(t, "healthy", d.Healthy, true)
 }
 
 func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
@@ -129,14 +130,14 @@ func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 		relay.ServeHTTP(out, in)
 	})
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "sealing-key", "beta", "unsigned: a v1 key only")
 
 	w.relay.intercept(nil)
 	alpha.lanFailedTwice()
-	same(t, "accepted from an honest relay", alpha.relayPassOnly().Accepted, 1)
-	same(t, "state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "accepted from an honest relay", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
 }
 
@@ -146,12 +147,12 @@ func TestDoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	enrolAndRevoke(w, alpha)
-	same(t, "state", alpha.relayRow().State, hostdb.RelayEnrolFailed)
+	testkit.Equal(t, "state", alpha.relayRow().State, hostdb.RelayEnrolFailed)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "relay", "not enrolled", "403", "revoked")
 	hasCheck(t, d, LevelFail, "relay-mail", "1 message is queued")
 	noCheck(t, d, LevelOK, "relay")
-	same(t, "healthy", d.Healthy, false)
+	testkit.Equal(t, "healthy", d.Healthy, false)
 }
 
 func TestDoctorAndThePinnedKey(t *testing.T) {
@@ -167,7 +168,7 @@ func TestDoctorAndThePinnedKey(t *testing.T) {
 	alpha.tick()
 	d := alpha.doctor()
 	hasCheck(t, d, LevelFail, "relay", second, first, "agentmbx relay set "+w.relay.url+" --key "+second)
-	same(t, "healthy", d.Healthy, false)
+	testkit.Equal(t, "healthy", d.Healthy, false)
 
 	setRelay(alpha, second)
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
@@ -181,16 +182,16 @@ func TestDoctorAndAKeyExpectedUnseen(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	served := w.relay.key.Public().Fingerprint()
-	wrong := must(wire.GenerateKey()).Public().Fingerprint()
+	wrong := testkit.Must(wire.GenerateKey()).Public().Fingerprint()
 	w.relay.stop()
 	setRelay(alpha, wrong)
 	d := alpha.doctor()
-	same(t, "healthy before the relay was reached", d.Healthy, true)
+	testkit.Equal(t, "healthy before the relay was reached", d.Healthy, true)
 	hasCheck(t, d, LevelInfo, "relay", wrong)
 
 	w.relay.start()
 	alpha.tick()
-	same(t, "pinned", alpha.relayRow().Key.IsZero(), true)
+	testkit.Equal(t, "pinned", alpha.relayRow().Key.IsZero(), true)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", served, wrong, "agentmbx relay set "+w.relay.url+" --key "+served)
 
 	w.relay.stop()
@@ -206,10 +207,10 @@ func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 	alpha := w.host("alpha")
 	msg := leaveAtRelay(w, alpha, "hello")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", msg)
-	noError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *tx) error {
 		return alpha.markUndelivered(t, msg, "beta", "rejected", "the host refused it")
 	}))
-	same(t, "state", alpha.sentState(msg), "rejected")
+	testkit.Equal(t, "state", alpha.sentState(msg), "rejected")
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-mail", "1 resent message rejected")
 }
 
@@ -218,7 +219,7 @@ func TestDiagnosisAsJSON(t *testing.T) {
 	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{
 		{Level: LevelInfo, Name: "relay", Text: "not set"}, {Level: LevelWarn, Name: "disk", Text: "low", Fix: "make room"},
 	}}
-	same(t, "json", string(must(json.Marshal(d))), `{"home":"/h","host":"alpha","fingerprint":"f","healthy":true,"checks":[`+
+	testkit.Equal(t, "json", string(testkit.Must(json.Marshal(d))), `{"home":"/h","host":"alpha","fingerprint":"f","healthy":true,"checks":[`+
 		`{"level":"info","name":"relay","text":"not set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
 }
 
@@ -229,7 +230,7 @@ func TestDoctorFindsThePinnedRelay(t *testing.T) {
 	setRelay(alpha, w.relay.key.Public().Fingerprint())
 	alpha.opts.RelayURL = w.relay.url + "/"
 	alpha.reopen()
-	same(t, "relay", alpha.relayURL(), w.relay.url)
+	testkit.Equal(t, "relay", alpha.relayURL(), w.relay.url)
 	replaceRelayKey(w)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", w.relay.key.Public().Fingerprint())
@@ -241,11 +242,11 @@ func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
 	advisesRestore := func(response string) bool {
 		w.relay.on(http.MethodPost, "/v1/relay/enrol", refusing(http.StatusForbidden, response))
 		w.advance(time.Hour)
-		same(t, "state", alpha.tick().Relay.State, hostdb.RelayEnrolFailed)
+		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayEnrolFailed)
 		return strings.Contains(alpha.doctor().String(), "restore the newest keys.json")
 	}
-	same(t, "with the code", advisesRestore(`{"error":"no","code":"REVOKED"}`), true)
-	same(t, "with the word in the text", advisesRestore(`{"error":"your licence is REVOKED","code":"OTHER"}`), false)
+	testkit.Equal(t, "with the code", advisesRestore(`{"error":"no","code":"REVOKED"}`), true)
+	testkit.Equal(t, "with the word in the text", advisesRestore(`{"error":"your licence is REVOKED","code":"OTHER"}`), false)
 }
 
 func TestDoctorsAdviceDoesNotDependOnTheStoredText(t *testing.T) {
@@ -254,7 +255,7 @@ func TestDoctorsAdviceDoesNotDependOnTheStoredText(t *testing.T) {
 	alpha.opts.RelayURL = strings.Replace(w.relay.url, "http:", "https:", 1)
 	alpha.reopen()
 	alpha.tick()
-	same(t, "rows", alpha.sql("UPDATE relays SET detail = 'reworded'"), 1)
+	testkit.Equal(t, "rows", alpha.sql("UPDATE relays SET detail = 'reworded'"), 1)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "reworded", "does not serve HTTPS")
 }
 
@@ -265,6 +266,6 @@ func TestDoctorIgnoresTheCauseOfAnEarlierState(t *testing.T) {
 	alpha.opts.RelayURL = strings.Replace(w.relay.url, "http:", "https:", 1)
 	alpha.reopen()
 	alpha.tick()
-	same(t, "rows", alpha.sql("UPDATE relays SET state = ?, detail = ''", hostdb.RelayQuarantineFull), 1)
+	testkit.Equal(t, "rows", alpha.sql("UPDATE relays SET state = ?, detail = ''", hostdb.RelayQuarantineFull), 1)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", "quarantine")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,8 +32,8 @@ func replaced(k relayclient.EncKey, old, new string) relayclient.EncKey {
 }
 
 func TestEncKeyAdvertisementVerification(t *testing.T) {
-	key, other := must(wire.GenerateKey()), must(wire.GenerateKey())
-	enc, otherEnc := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
+	key, other := testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())
+	enc, otherEnc := testkit.Must(wire.GenerateEncKey()).Public(), testkit.Must(wire.GenerateEncKey()).Public()
 	good := adOf(key, "beta", enc, t0, wire.EncAdLifetime)
 	withV1 := good
 	withV1.EncPub, withV1.Sig = otherEnc.String(), "AAAA"
@@ -64,12 +65,12 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 		{"v1 only", "unsigned: a v1 key only", v1Only},
 	} {
 		ad, refused := checkAd(tc.k, &hostdb.Peer{Name: "beta", Key: key.Public()}, t0)
-		same(t, tc.name, refused, tc.refused)
+		testkit.Equal(t, tc.name, refused, tc.refused)
 		if refused == "" {
-			same(t, tc.name+": key", ad.EncPub, enc)
-			same(t, tc.name+": iat is kept", ad.IAT.IsZero(), false)
+			testkit.Equal(t, tc.name+": key", ad.EncPub, enc)
+			testkit.Equal(t, tc.name+": iat is kept", ad.IAT.IsZero(), false)
 		} else {
-			same(t, tc.name+": a key all the same", ad.EncPub.IsZero(), true)
+			testkit.Equal(t, tc.name+": a key all the same", ad.EncPub.IsZero(), true)
 		}
 	}
 }
@@ -119,27 +120,27 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 		alpha.lanFailedTwice()
 		for range 2 {
 			r := alpha.relayPassOnly()
-			same(t, lie.name+": state", r.State, "ok")
-			same(t, lie.name+": accepted", r.Accepted, 0)
-			same(t, lie.name+": rejected", r.Rejected, 0)
-			same(t, lie.name+": failed", r.Failed, 1)
+			testkit.Equal(t, lie.name+": state", r.State, "ok")
+			testkit.Equal(t, lie.name+": accepted", r.Accepted, 0)
+			testkit.Equal(t, lie.name+": rejected", r.Rejected, 0)
+			testkit.Equal(t, lie.name+": failed", r.Failed, 1)
 		}
-		same(t, lie.name+": outbox", alpha.outbox(), 1)
-		same(t, lie.name+": bytes sealed", alpha.count("wires"), 0)
-		hasPart(t, lie.name+": reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
-		hasPart(t, lie.name+": outbox error", alpha.rowError(msg), lie.reason)
+		testkit.Equal(t, lie.name+": outbox", alpha.outbox(), 1)
+		testkit.Equal(t, lie.name+": bytes sealed", alpha.count("wires"), 0)
+		testkit.Contains(t, lie.name+": reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
+		testkit.Contains(t, lie.name+": outbox error", alpha.rowError(msg), lie.reason)
 		refused++
-		same(t, lie.name+": audited once", alpha.auditCount("enc_ad.refused"), refused)
+		testkit.Equal(t, lie.name+": audited once", alpha.auditCount("enc_ad.refused"), refused)
 		hasCheck(t, alpha.doctor(), LevelWarn, "sealing-key", "beta", lie.reason)
-		hasPart(t, lie.name+": reason in the peer list", must(alpha.Peers(t.Context()))[0].AdRefused, lie.reason)
+		testkit.Contains(t, lie.name+": reason in the peer list", testkit.Must(alpha.Peers(t.Context()))[0].AdRefused, lie.reason)
 	}
 	w.relay.intercept(nil)
-	same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "honest: reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
+	testkit.Equal(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "honest: reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
 	for _, it := range w.relay.queuedItems(beta) {
-		same(t, "beta opens it", beta.opens(it.Wire), true)
-		same(t, "mallory opens it", mallory.opens(it.Wire), false)
+		testkit.Equal(t, "beta opens it", beta.opens(it.Wire), true)
+		testkit.Equal(t, "mallory opens it", mallory.opens(it.Wire), false)
 	}
 }
 
@@ -150,7 +151,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	key := beta.self.Keyring().Key
-	first, second, third := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
+	first, second, third := testkit.Must(wire.GenerateEncKey()).Public(), testkit.Must(wire.GenerateEncKey()).Public(), testkit.Must(wire.GenerateEncKey()).Public()
 	at := w.clock().Add(-time.Hour)
 	for _, tc := range []struct {
 		name    string
@@ -171,8 +172,8 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 		alpha.send(beta, tc.name)
 		alpha.lanFailedTwice()
 		r := alpha.relayPassOnly()
-		same(t, tc.name+": refused", queryValue[string](alpha, "SELECT ad_refused FROM peers"), tc.refused)
-		same(t, tc.name+": accepted", r.Accepted > 0, tc.refused == "")
+		testkit.Equal(t, tc.name+": refused", queryValue[string](alpha, "SELECT ad_refused FROM peers"), tc.refused)
+		testkit.Equal(t, tc.name+": accepted", r.Accepted > 0, tc.refused == "")
 		alpha.sql("DELETE FROM outbox")
 	}
 }
@@ -185,9 +186,9 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	calls := w.relay.listen(nil)
 	check := func(what string, times int) {
 		t.Helper()
-		same(t, what+": state", alpha.relayPassOnly().State, "ok")
-		same(t, what+": v2", calls.count("POST /v2/relay/enc-key"), times)
-		same(t, what+": v1", calls.count("POST /v1/relay/enc-key"), times)
+		testkit.Equal(t, what+": state", alpha.relayPassOnly().State, "ok")
+		testkit.Equal(t, what+": v2", calls.count("POST /v2/relay/enc-key"), times)
+		testkit.Equal(t, what+": v1", calls.count("POST /v1/relay/enc-key"), times)
 	}
 	check("at first", 1)
 	check("at once", 1)
@@ -228,9 +229,9 @@ func TestAdWithoutAV1Form(t *testing.T) {
 		return false
 	})
 	for range 5 {
-		same(t, "state", alpha.relayPassOnly().State, "ok")
+		testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
 	}
-	same(t, "published", calls.count("POST /v2/relay/enc-key"), 1)
+	testkit.Equal(t, "published", calls.count("POST /v2/relay/enc-key"), 1)
 }
 
 // A host that enrols under another's name gets none of its mail, because senders address
@@ -239,14 +240,14 @@ func TestANameSquatterGetsNoMail(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, mallory := w.host("alpha"), w.host("beta"), w.host("beta")
 	pair(alpha, beta, false)
-	same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok")
+	testkit.Equal(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok")
 	alpha.send(beta, "before beta is there")
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0)
 	beta.tick()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "mallory's queue", w.relay.queued(mallory), 0)
-	same(t, "beta receives", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "mallory's queue", w.relay.queued(mallory), 0)
+	testkit.Equal(t, "beta receives", beta.tick().Relay.Received, 1)
 }
 
 func TestTheSealingKeyOverTheLAN(t *testing.T) {
@@ -255,14 +256,14 @@ func TestTheSealingKeyOverTheLAN(t *testing.T) {
 	pinned := func() string {
 		return queryValue[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
 	}
-	same(t, "pinned at first", pinned(), "")
-	noError(t, alpha.RefreshEncKey(t.Context(), "beta"))
+	testkit.Equal(t, "pinned at first", pinned(), "")
+	testkit.NoError(t, alpha.RefreshEncKey(t.Context(), "beta"))
 	enc := beta.self.Keyring().Enc.Public()
-	same(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
-	same(t, "audited", alpha.auditCount("enc_key.pinned"), 1)
-	noError(t, alpha.RefreshEncKey(t.Context(), "Beta"))
-	same(t, "pinned still", pinned(), strings.ToUpper(hexOf(enc[:])))
-	same(t, "audited once", alpha.auditCount("enc_key.pinned"), 1)
+	testkit.Equal(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
+	testkit.Equal(t, "audited", alpha.auditCount("enc_key.pinned"), 1)
+	testkit.NoError(t, alpha.RefreshEncKey(t.Context(), "Beta"))
+	testkit.Equal(t, "pinned still", pinned(), strings.ToUpper(hexOf(enc[:])))
+	testkit.Equal(t, "audited once", alpha.auditCount("enc_key.pinned"), 1)
 }
 
 func TestAnImpostorIsPinned(t *testing.T) {
@@ -273,11 +274,11 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	if err := alpha.RefreshEncKey(t.Context(), "beta"); err == nil {
 		t.Error("got no error; want the response rejected")
 	}
-	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
-	same(t, "audited", alpha.auditCount("enc_key.rejected"), 1)
+	testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	testkit.Equal(t, "audited", alpha.auditCount("enc_key.rejected"), 1)
 	// Mail is not sent either, since it could be sealed for the wrong host.
 	alpha.send(beta, "hello")
 	alpha.tick()
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }

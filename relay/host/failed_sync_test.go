@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestDaemonEndsAfterAFailedSync(t *testing.T) {
@@ -32,6 +33,6 @@ func TestDaemonEndsAfterAFailedSync(t *testing.T) {
 	}
 
 	a.open()
-	same(t, "messages kept", queryValue[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
+	testkit.Equal(t, "messages kept", queryValue[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
 	a.send(b, "after the restart")
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -91,7 +92,7 @@ func alteringResult(change func(r *pushResult, a wire.Accept)) func(http.Respons
 			return body
 		}
 		change(&d.Results[0], a)
-		return must(json.Marshal(d))
+		return testkit.Must(json.Marshal(d))
 	})
 }
 
@@ -130,13 +131,15 @@ func (r *testRelay) pushes() func() map[string][]string {
 }
 
 // newEpoch rotates the epoch, as a restore does, but keeps the store's contents.
-func (r *testRelay) newEpoch() { must(r.relay.RotateEpoch(context.Background(), "test", "restored")) }
+func (r *testRelay) newEpoch() {
+	testkit.Must(r.relay.RotateEpoch(context.Background(), "test", "restored"))
+}
 
 // plant inserts an item directly into a host's queue, bypassing the checks of a push.
 func (r *testRelay) plant(to *testHost, kind, id string, sender wire.PublicKey, body []byte) {
 	r.w.t.Helper()
 	now := r.w.clock()
-	noError(r.w.t, r.store.Update(context.Background(), func(t store.Tx) error {
+	testkit.NoError(r.w.t, r.store.Update(context.Background(), func(t store.Tx) error {
 		_, err := t.Insert(store.Item{
 			Target: to.Key(), Kind: kind, ID: id, Sender: sender, Hash: wire.Hash(body), Size: int64(len(body)),
 			AcceptedAt: now, ExpiresAt: now.Add(14 * 24 * time.Hour), Wire: body,
@@ -156,7 +159,7 @@ func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg strin
 // pin adds other as a peer of h, but not the reverse.
 func (h *testHost) pin(other *testHost, addr string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
 		return h.addPeer(t, other.Name(), other.Key(), "", addr)
 	}))
 }
@@ -192,7 +195,7 @@ func (h *testHost) count(table string) int {
 // quarantineReason returns the reason recorded for the only quarantined item.
 func (h *testHost) quarantineReason() string {
 	h.w.t.Helper()
-	list := must(h.Quarantine(context.Background(), 0, 10))
+	list := testkit.Must(h.Quarantine(context.Background(), 0, 10))
 	if len(list) != 1 {
 		h.w.t.Errorf("got %d items in quarantine; want 1", len(list))
 		return ""
@@ -203,9 +206,9 @@ func (h *testHost) quarantineReason() string {
 // alertText returns the body of the newest alert in a mailbox.
 func (h *testHost) alertText(mailbox string) (text string) {
 	h.w.t.Helper()
-	for _, m := range must(h.Inbox(context.Background(), mailbox, "", true, 1000)) {
+	for _, m := range testkit.Must(h.Inbox(context.Background(), mailbox, "", true, 1000)) {
 		if m.Kind == "alert" {
-			text = must(h.Read(context.Background(), mailbox, m.ID)).Body
+			text = testkit.Must(h.Read(context.Background(), mailbox, m.ID)).Body
 		}
 	}
 	return text
@@ -215,6 +218,6 @@ func (h *testHost) alertText(mailbox string) (text string) {
 func (h *testHost) prune(age time.Duration) Pruned {
 	h.w.t.Helper()
 	p, err := h.Prune(context.Background(), age)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return p
 }

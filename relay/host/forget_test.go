@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,19 +19,19 @@ func TestForgottenHostRecovers(t *testing.T) {
 			beta.tick()
 		}
 	}
-	must(beta.RotateKey(t.Context()))
+	testkit.Must(beta.RotateKey(t.Context()))
 	tick()
 	alpha.sendByRelay(beta, "before")
 	tick()
 	beta.sendByRelay(alpha, "unconfirmed")
-	outcomes := must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "ops"}))
-	same(t, "forgotten", outcomes[0].Done, true)
+	outcomes := testkit.Must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "ops"}))
+	testkit.Equal(t, "forgotten", outcomes[0].Done, true)
 	alpha.send(beta, "meanwhile")
 	alpha.lanFailedTwice()
 	alpha.relayPassOnly()
 
 	beta.tick()
-	same(t, "copies queued again after beta has returned", len(w.relay.waiting(alpha)), 0)
+	testkit.Equal(t, "copies queued again after beta has returned", len(w.relay.waiting(alpha)), 0)
 	tick()
 	beta.once(t, "returned", "before", "meanwhile")
 	alpha.once(t, "returned", "unconfirmed")

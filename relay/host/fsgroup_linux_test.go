@@ -9,33 +9,34 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestHomeOnFSGroupVolume(t *testing.T) {
 	o := Options{Home: filepath.Join(t.TempDir(), "home")}
-	noError(t, Init(t.Context(), o, "alpha"))
-	noError(t, os.Chmod(o.Home, fs.ModeSetgid|0o770))
-	for _, e := range must(os.ReadDir(o.Home)) {
-		noError(t, os.Chmod(filepath.Join(o.Home, e.Name()), 0o660))
+	testkit.NoError(t, Init(t.Context(), o, "alpha"))
+	testkit.NoError(t, os.Chmod(o.Home, fs.ModeSetgid|0o770))
+	for _, e := range testkit.Must(os.ReadDir(o.Home)) {
+		testkit.NoError(t, os.Chmod(filepath.Join(o.Home, e.Name()), 0o660))
 	}
-	noError(t, must(Open(t.Context(), o)).Close())
+	testkit.NoError(t, testkit.Must(Open(t.Context(), o)).Close())
 }
 
 func TestKeysMountedAsSecret(t *testing.T) {
 	o := Options{Home: filepath.Join(t.TempDir(), "home")}
-	noError(t, Init(t.Context(), o, "alpha"))
+	testkit.NoError(t, Init(t.Context(), o, "alpha"))
 	link, secret := filepath.Join(o.Home, hostdir.KeysFile), filepath.Join(t.TempDir(), "secret")
-	noError(t, errors.Join(os.Rename(link, secret), os.Symlink(secret, link), os.Chmod(secret, 0o444)))
+	testkit.NoError(t, errors.Join(os.Rename(link, secret), os.Symlink(secret, link), os.Chmod(secret, 0o444)))
 	_, err := Open(t.Context(), o)
-	same(t, "world-readable secret refused", errors.Is(err, ErrUnsafe), true)
+	testkit.Equal(t, "world-readable secret refused", errors.Is(err, ErrUnsafe), true)
 
-	noError(t, os.Chmod(secret, 0o440))
+	testkit.NoError(t, os.Chmod(secret, 0o440))
 	if os.Geteuid() == 0 {
-		noError(t, must(Open(t.Context(), o)).Close())
+		testkit.NoError(t, testkit.Must(Open(t.Context(), o)).Close())
 		_, _, err = hostdir.RotateKeys(o.Home, "alpha", time.Now(), func(string) {})
-		same(t, "rotation refused", errors.Is(err, ErrUnsafe), true)
-		noError(t, os.Chown(secret, 10001, -1))
+		testkit.Equal(t, "rotation refused", errors.Is(err, ErrUnsafe), true)
+		testkit.NoError(t, os.Chown(secret, 10001, -1))
 	}
 	_, err = Open(t.Context(), o)
-	same(t, "secret that root does not own refused", errors.Is(err, ErrUnsafe), true)
+	testkit.Equal(t, "secret that root does not own refused", errors.Is(err, ErrUnsafe), true)
 }

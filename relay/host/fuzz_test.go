@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -23,17 +24,17 @@ import (
 func FuzzKeysFile(f *testing.F) {
 	dir := f.TempDir()
 	path, again := filepath.Join(dir, hostdir.KeysFile), filepath.Join(dir, "again.json")
-	k := must(hostdir.NewKeyring())
-	noError(f, k.Write(path))
-	f.Add(must(os.ReadFile(path)))
-	next := must(k.Next("alpha", t0))
-	noError(f, next.Write(path))
-	f.Add(must(os.ReadFile(path)))
+	k := testkit.Must(hostdir.NewKeyring())
+	testkit.NoError(f, k.Write(path))
+	f.Add(testkit.Must(os.ReadFile(path)))
+	next := testkit.Must(k.Next("alpha", t0))
+	testkit.NoError(f, next.Write(path))
+	f.Add(testkit.Must(os.ReadFile(path)))
 	f.Add([]byte(`{"v":1,"host_key":"","enc_key":"","retired_enc_keys":null,"rotations":["{}"]}`))
 	f.Add([]byte(`{}`))
 	f.Add([]byte(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		noError(t, os.WriteFile(path, data, 0o600))
+		testkit.NoError(t, os.WriteFile(path, data, 0o600))
 		k, err := hostdir.ReadKeys(path)
 		if err != nil {
 			if !errors.Is(err, hostdir.ErrBadKeys) && len(data) <= homefile.MaxSize {
@@ -44,9 +45,9 @@ func FuzzKeysFile(f *testing.F) {
 		if k.Key.IsZero() || k.Enc.IsZero() {
 			t.Fatal("a keyring without keys was read")
 		}
-		noError(t, k.Write(again))
+		testkit.NoError(t, k.Write(again))
 		k2, err := hostdir.ReadKeys(again)
-		noError(t, err)
+		testkit.NoError(t, err)
 		if k2.Key.Seed() != k.Key.Seed() || k2.Enc.Seed() != k.Enc.Seed() || len(k2.Retired) != len(k.Retired) || len(k2.Rotations) != len(k.Rotations) {
 			t.Fatal("what was written is not what was read")
 		}
@@ -63,17 +64,17 @@ func FuzzConfigFile(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		noError(t, os.WriteFile(filepath.Join(home, hostdir.ConfigFile), data, 0o600))
+		testkit.NoError(t, os.WriteFile(filepath.Join(home, hostdir.ConfigFile), data, 0o600))
 		c, err := hostdir.ReadConfig(home)
 		if err != nil {
-			hasPart(t, "error", err.Error(), hostdir.ConfigFile)
+			testkit.Contains(t, "error", err.Error(), hostdir.ConfigFile)
 			return
 		}
 		if c.V != 1 || !wire.ValidHostName(c.Host) {
 			t.Fatalf("got %+v; want a configuration that names a host", c)
 		}
-		noError(t, hostdir.WriteConfig(home, c))
-		same(t, "written and read", must(hostdir.ReadConfig(home)), c)
+		testkit.NoError(t, hostdir.WriteConfig(home, c))
+		testkit.Equal(t, "written and read", testkit.Must(hostdir.ReadConfig(home)), c)
 	})
 }
 
@@ -102,14 +103,14 @@ var errUndo = errors.New("undo")
 func FuzzItem(f *testing.F) {
 	ctx := context.Background()
 	o := Options{Home: filepath.Join(f.TempDir(), "beta"), Now: func() time.Time { return t0 }}
-	noError(f, Init(ctx, o, "beta"))
-	h := must(Open(ctx, o))
-	f.Cleanup(func() { noError(f, h.Close()) })
-	alpha, relayKey := wiretest.NewHost("alpha"), must(wire.GenerateKey())
-	noError(f, h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
-	sent := must(h.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hello", Body: "hello"}))
+	testkit.NoError(f, Init(ctx, o, "beta"))
+	h := testkit.Must(Open(ctx, o))
+	f.Cleanup(func() { testkit.NoError(f, h.Close()) })
+	alpha, relayKey := wiretest.NewHost("alpha"), testkit.Must(wire.GenerateKey())
+	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
+	sent := testkit.Must(h.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hello", Body: "hello"}))
 	beta := &wiretest.Host{Name: "beta", Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
-	noError(f, h.db.Write(ctx, func(t *tx) error { return ensureMailbox(t, "reviewer", true) }))
+	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return ensureMailbox(t, "reviewer", true) }))
 
 	_, good := alpha.Envelope(beta, "hello", "hello")
 	f.Add(good)
@@ -133,11 +134,11 @@ func FuzzItem(f *testing.F) {
 		judge := func(what string, fn func(x *tx) (string, error)) {
 			err := h.db.Write(ctx, func(x *tx) error {
 				before, err := contents(x)
-				noError(t, err)
+				testkit.NoError(t, err)
 				result, err := fn(x)
-				noError(t, err)
+				testkit.NoError(t, err)
 				after, err := contents(x)
-				noError(t, err)
+				testkit.NoError(t, err)
 				rejected := result != resultAccepted && result != resultDuplicate && result != resultStale
 				switch {
 				case rejected && !strings.HasPrefix(result, "rejected:"):
@@ -151,8 +152,8 @@ func FuzzItem(f *testing.F) {
 				// Receiving it again must report a duplicate.
 				if result == resultAccepted {
 					second, err := fn(x)
-					noError(t, err)
-					same(t, what+" again", second, resultDuplicate)
+					testkit.NoError(t, err)
+					testkit.Equal(t, what+" again", second, resultDuplicate)
 				}
 				return errUndo
 			})
@@ -198,7 +199,7 @@ func FuzzItem(f *testing.F) {
 // therefore never skips an item or moves back.
 func FuzzCheckPage(f *testing.F) {
 	seed := func(after, head, last int64, more bool, seqs ...int64) {
-		f.Add(after, head, last, more, must(json.Marshal(seqs)))
+		f.Add(after, head, last, more, testkit.Must(json.Marshal(seqs)))
 	}
 	seed(0, 3, 3, false, 1, 2, 3)
 	seed(2, 3, 3, false, 3)
@@ -230,7 +231,7 @@ func FuzzCheckPage(f *testing.F) {
 		case !good && !errors.As(err, &failure):
 			t.Fatalf("got %v for a page that contradicts itself", err)
 		case !good:
-			same(t, "state", failure.state, hostdb.RelayBadResponse)
+			testkit.Equal(t, "state", failure.state, hostdb.RelayBadResponse)
 		}
 	})
 }

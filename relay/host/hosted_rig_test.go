@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,7 +32,7 @@ func newHosted(t testing.TB) *hosted {
 	w.issuer = jwkstest.NewIssuer(t, w.key)
 	w.relay.stop()
 	w.relay.authority = func() relay.EnrolmentAuthority {
-		return must(jwks.New(context.Background(), jwks.Options{
+		return testkit.Must(jwks.New(context.Background(), jwks.Options{
 			Issuer: w.issuer.URL, Audience: w.relay.url, URL: w.issuer.URL + jwkstest.JWKSPath, Store: w.relay.store, Now: w.clock,
 		}))
 	}
@@ -48,8 +49,8 @@ type member struct {
 
 func (w *hosted) member(name string) *member {
 	w.t.Helper()
-	m := &member{testHost: w.host(name), hosted: w, cloud: must(wire.GenerateKey())}
-	noError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
+	m := &member{testHost: w.host(name), hosted: w, cloud: testkit.Must(wire.GenerateKey())}
+	testkit.NoError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
 	m.opts.TokenFile = filepath.Join(w.t.TempDir(), "token")
 	m.reopen()
 	m.relay.waitForToken.Store(true)
@@ -70,13 +71,13 @@ func (m *member) issueToken(change jwkstest.JSON) {
 
 func (m *member) writeToken(token string) {
 	m.w.t.Helper()
-	noError(m.w.t, os.WriteFile(m.opts.TokenFile, []byte(token+"\n"), 0o600))
+	testkit.NoError(m.w.t, os.WriteFile(m.opts.TokenFile, []byte(token+"\n"), 0o600))
 }
 
 // sessionRow returns the session that the host has stored for its relay.
 func (m *member) sessionRow() (r hostdb.Session) {
 	m.w.t.Helper()
-	noError(m.w.t, m.db.Read(context.Background(), func(t *tx) (err error) {
+	testkit.NoError(m.w.t, m.db.Read(context.Background(), func(t *tx) (err error) {
 		r, err = hostdb.LoadSession(t, m.relayURL())
 		return err
 	}))

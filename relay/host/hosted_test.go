@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,32 +24,32 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	calls := w.relay.listen(nil)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	row := alpha.sessionRow()
-	same(t, "ends", row.Ends, t0.Add(10*time.Minute).UnixMilli())
-	same(t, "renewed at", row.RenewAt, t0.Add(8*time.Minute).UnixMilli())
+	testkit.Equal(t, "ends", row.Ends, t0.Add(10*time.Minute).UnixMilli())
+	testkit.Equal(t, "renewed at", row.RenewAt, t0.Add(8*time.Minute).UnixMilli())
 
 	w.advance(8*time.Minute - time.Second)
 	alpha.tick()
-	same(t, "enrolments before it is time", calls.count("POST /v1/relay/enrol"), 1)
+	testkit.Equal(t, "enrolments before it is time", calls.count("POST /v1/relay/enrol"), 1)
 	w.advance(time.Second)
 	alpha.tick()
-	same(t, "the same token: enrolments", calls.count("POST /v1/relay/enrol"), 1)
-	hasPart(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
+	testkit.Equal(t, "the same token: enrolments", calls.count("POST /v1/relay/enrol"), 1)
+	testkit.Contains(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
 	w.advance(30 * time.Second)
 	alpha.issueToken(nil)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
-	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	row = alpha.sessionRow()
-	same(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
-	same(t, "renewal error", row.RenewError, "")
+	testkit.Equal(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
+	testkit.Equal(t, "renewal error", row.RenewError, "")
 	w.advance(5 * time.Minute) // past the first session's expiry
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
-	same(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
-	same(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
+	testkit.Equal(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
 
 	e := Options{Home: alpha.opts.Home}
-	if data := string(must(os.ReadFile(e.Home + "/host.db"))); strings.Contains(data, strings.TrimSpace(string(must(os.ReadFile(alpha.opts.TokenFile))))) {
+	if data := string(testkit.Must(os.ReadFile(e.Home + "/host.db"))); strings.Contains(data, strings.TrimSpace(string(testkit.Must(os.ReadFile(alpha.opts.TokenFile))))) {
 		t.Error("the database holds a token")
 	}
 }
@@ -59,18 +60,18 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	same(t, "fresh", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+	testkit.Equal(t, "fresh", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
 	w.advance(9*time.Minute + 50*time.Second)
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
 	alpha.tick() // this session lasts 25 s and is due for renewal after 20 s
 	w.advance(9 * time.Second)
-	same(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+	testkit.Equal(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	alpha.tick()
 	w.advance(9 * time.Second)
 	alpha.tick()
 	w.advance(2 * time.Second)
-	same(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
+	testkit.Equal(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
 }
 
 // If the session expires during any request, no mail is lost or duplicated. The next pass
@@ -90,7 +91,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			alpha.tick()
 			// Receive and ack one message first, so that the queue position is not zero.
 			first := beta.sendByRelay(alpha.testHost, "earlier")
-			same(t, "received", alpha.tick().Relay.Received, 1)
+			testkit.Equal(t, "received", alpha.tick().Relay.Received, 1)
 			in := beta.sendByRelay(alpha.testHost, "in")
 			alpha.send(beta.testHost, "out")
 			alpha.lanFailedTwice()
@@ -119,7 +120,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			}
 			for _, m := range []*member{alpha, beta} {
 				m.issueToken(nil)
-				same(t, m.Name()+"'s state then", m.tick().Relay.State, hostdb.RelayOK)
+				testkit.Equal(t, m.Name()+"'s state then", m.tick().Relay.State, hostdb.RelayOK)
 			}
 			for range 3 {
 				w.advance(30 * time.Second)
@@ -127,16 +128,16 @@ func TestSessionEndsInMidCall(t *testing.T) {
 				alpha.tick()
 				beta.tick()
 			}
-			same(t, "alpha's inbox", alpha.inbox(), 2)
-			same(t, "beta's inbox", beta.inbox(), 1)
-			same(t, "outbox", alpha.outbox()+beta.outbox(), 0)
+			testkit.Equal(t, "alpha's inbox", alpha.inbox(), 2)
+			testkit.Equal(t, "beta's inbox", beta.inbox(), 1)
+			testkit.Equal(t, "outbox", alpha.outbox()+beta.outbox(), 0)
 			for _, msg := range []string{first, in} {
-				same(t, "beta's mail", beta.sentState(msg), "settled")
+				testkit.Equal(t, "beta's mail", beta.sentState(msg), "settled")
 			}
-			same(t, "alpha's mail", queryValue[string](alpha.testHost, "SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
-			same(t, "quarantined", queryValue[int64](alpha.testHost, "SELECT count(*) FROM quarantine"), 0)
-			same(t, "went back in time", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.epoch_changed"), 0)
-			same(t, "lost enrolments", alpha.auditCount("relay.enrolment_lost"), 0)
+			testkit.Equal(t, "alpha's mail", queryValue[string](alpha.testHost, "SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
+			testkit.Equal(t, "quarantined", queryValue[int64](alpha.testHost, "SELECT count(*) FROM quarantine"), 0)
+			testkit.Equal(t, "went back in time", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.epoch_changed"), 0)
+			testkit.Equal(t, "lost enrolments", alpha.auditCount("relay.enrolment_lost"), 0)
 		})
 	}
 }
@@ -157,7 +158,7 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 		_, err := s.receiveMail(context.Background(), 25*time.Second, &report)
 		ended <- err
 	}()
-	for ticker := time.NewTicker(10 * time.Millisecond); must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
+	for ticker := time.NewTicker(10 * time.Millisecond); testkit.Must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
 	}
 	w.advance(time.Second)
 	if failure, is := (<-ended).(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
@@ -166,8 +167,8 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	beta.sendByRelay(alpha.testHost, "late")
 	alpha.issueToken(nil)
 	r := alpha.tick().Relay
-	same(t, "state", r.State, hostdb.RelayOK)
-	same(t, "received", r.Received, 1)
+	testkit.Equal(t, "state", r.State, hostdb.RelayOK)
+	testkit.Equal(t, "received", r.Received, 1)
 }
 
 // The relay's reason for refusing a token determines the host's backoff.
@@ -182,7 +183,7 @@ func TestRefusedTokens(t *testing.T) {
 		{"too old", "TOKEN_EXPIRED", hostdb.RelayEnrolFailed, func(m *member) {
 			m.issueToken(jwkstest.JSON{"iat": t0.Add(-time.Hour).Unix(), "exp": t0.Add(-50 * time.Minute).Unix()})
 		}, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"of another cloud key", "TOKEN_BINDING", hostdb.RelayEnrolFailed, func(m *member) { m.cloud = must(wire.GenerateKey()); m.issueToken(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"of another cloud key", "TOKEN_BINDING", hostdb.RelayEnrolFailed, func(m *member) { m.cloud = testkit.Must(wire.GenerateKey()); m.issueToken(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
 		{"no keys", "KEYS_UNAVAILABLE", hostdb.RelayKeysUnavailable, func(m *member) { m.hosted.issuer.Serve(jwkstest.Status(500)) }, []time.Duration{time.Minute, time.Minute, time.Minute}},
 		{"denied", "", hostdb.RelayDenied, func(m *member) { deny(m) }, []time.Duration{time.Minute, 2 * time.Minute}},
 	} {
@@ -193,10 +194,10 @@ func TestRefusedTokens(t *testing.T) {
 			for i, wait := range tt.waits {
 				before := w.clock()
 				r := alpha.tick().Relay
-				same(t, fmt.Sprint(i, ": state"), r.State, tt.state)
-				hasPart(t, "detail", r.Detail, tt.reason)
-				same(t, "reason", alpha.sessionRow().Reason, tt.reason)
-				same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
+				testkit.Equal(t, fmt.Sprint(i, ": state"), r.State, tt.state)
+				testkit.Contains(t, "detail", r.Detail, tt.reason)
+				testkit.Equal(t, "reason", alpha.sessionRow().Reason, tt.reason)
+				testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
 				w.advance(wait)
 			}
 		})
@@ -226,10 +227,10 @@ func TestDeniedWhileInUse(t *testing.T) {
 		t.Errorf("got %v; want denied with the reason, and a hold", err)
 	}
 	r := alpha.tick()
-	same(t, "state", r.Relay.State, hostdb.RelayDenied)
-	hasPart(t, "detail", r.Relay.Detail, "left the company")
+	testkit.Equal(t, "state", r.Relay.State, hostdb.RelayDenied)
+	testkit.Contains(t, "detail", r.Relay.Detail, "left the company")
 	alpha.send(beta.testHost, "hello")
-	same(t, "over the LAN", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "over the LAN", alpha.tick().LAN.Sent, 1)
 }
 
 // A failing token source does not affect the current session. Once that expires, the host
@@ -240,26 +241,26 @@ func TestTokenSourceFails(t *testing.T) {
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
 	alpha.tick()
-	noError(t, os.Remove(alpha.opts.TokenFile))
+	testkit.NoError(t, os.Remove(alpha.opts.TokenFile))
 	w.advance(9 * time.Minute)
 	beta.issueToken(nil)
 	beta.sendByRelay(alpha.testHost, "hello")
 	r := alpha.tick().Relay
-	same(t, "state", r.State, hostdb.RelayOK)
-	same(t, "received", r.Received, 1)
-	hasPart(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE: ")
+	testkit.Equal(t, "state", r.State, hostdb.RelayOK)
+	testkit.Equal(t, "received", r.Received, 1)
+	testkit.Contains(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE: ")
 
 	w.advance(2 * time.Minute)
 	calls := w.relay.listen(nil)
 	r = alpha.tick().Relay
-	same(t, "state", r.State, hostdb.RelayNoToken)
-	same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
+	testkit.Equal(t, "state", r.State, hostdb.RelayNoToken)
+	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
 	alpha.tick()
-	same(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
-	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
+	testkit.Equal(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
+	testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 	alpha.issueToken(nil)
 	w.advance(30 * time.Second)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 }
 
 func TestExpiredTokenIsNotSentAgain(t *testing.T) {
@@ -269,9 +270,9 @@ func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	w.advance(11 * time.Minute)
 	calls := w.relay.listen(nil)
 	r := alpha.tick().Relay
-	same(t, "state", r.State, hostdb.RelayNoToken)
-	hasPart(t, "detail", r.Detail, "still returns the token that expired at 2026-10-02T12:10:00.000Z")
-	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
+	testkit.Equal(t, "state", r.State, hostdb.RelayNoToken)
+	testkit.Contains(t, "detail", r.Detail, "still returns the token that expired at 2026-10-02T12:10:00.000Z")
+	testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 }
 
 // If the relay refuses a session that it has just created, the host backs off.
@@ -287,8 +288,8 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
-	same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
+	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
 }
 
 // The host sends no token to a relay that uses the host-key authority, and tracks no
@@ -299,15 +300,15 @@ func TestNoTokenForAHostKeyRelay(t *testing.T) {
 	var enrolled []string
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v1/relay/enrol" {
-			body := must(io.ReadAll(in.Body))
+			body := testkit.Must(io.ReadAll(in.Body))
 			enrolled = append(enrolled, string(body))
 			in.Body = io.NopCloser(bytes.NewReader(body))
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	if len(enrolled) != 1 || strings.Contains(enrolled[0], "proof") {
 		t.Errorf("got %q; want one enrolment without a proof", enrolled)
 	}
-	same(t, "sessions that end", queryValue[int64](alpha, "SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
+	testkit.Equal(t, "sessions that end", queryValue[int64](alpha, "SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const year = 365 * 24 * time.Hour
@@ -50,11 +51,11 @@ func TestClocksApart(t *testing.T) {
 						t.Errorf("got the states %v; want one of them to be %s", states, hostdb.RelaySkew)
 					}
 					if overLAN && who == "both hosts" {
-						same(t, "between hosts that agree", beta.copiesOf(msg), 1)
+						testkit.Equal(t, "between hosts that agree", beta.copiesOf(msg), 1)
 					} else if n := beta.copiesOf(msg); n != 0 && (overLAN || who != "both hosts") {
 						t.Errorf("got %d copies while the clocks are apart", n)
 					}
-					same(t, "alerts meanwhile", len(alpha.alerts("builder")), 0)
+					testkit.Equal(t, "alerts meanwhile", len(alpha.alerts("builder")), 0)
 
 					alpha.setClockOffset(0)
 					beta.setClockOffset(0)
@@ -64,11 +65,11 @@ func TestClocksApart(t *testing.T) {
 						beta.tick()
 						w.advance(10 * time.Minute)
 					}
-					same(t, "outbox", alpha.outbox(), 0)
-					same(t, "pending receipts", beta.count("receipts_out"), 0)
-					same(t, "copies", beta.copiesOf(msg), 1)
-					same(t, "confirmed", queryValue[string](alpha, "SELECT state FROM routes"), "confirmed")
-					same(t, "alerts", len(alpha.alerts("builder")), 0)
+					testkit.Equal(t, "outbox", alpha.outbox(), 0)
+					testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 0)
+					testkit.Equal(t, "copies", beta.copiesOf(msg), 1)
+					testkit.Equal(t, "confirmed", queryValue[string](alpha, "SELECT state FROM routes"), "confirmed")
+					testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 					if !overLAN {
 						relay.sawNoBody()
 					}
@@ -94,13 +95,13 @@ func TestRelayClockApart(t *testing.T) {
 				wantStateIn(t, "state", state, hostdb.RelaySkew, hostdb.RelayUnavailable)
 				w.advance(20 * time.Second)
 			}
-			hasPart(t, "what to do", alpha.relayRow().Detail, "clock")
+			testkit.Contains(t, "what to do", alpha.relayRow().Detail, "clock")
 			wantNotLost(alpha, beta, msgs...)
 			w.advance(-skew)
 			alpha.setClockOffset(0)
 			beta.setClockOffset(0)
 			wantArriveOnce(alpha, beta, msgs...)
-			same(t, "state", alpha.relayRow().State, hostdb.RelayOK)
+			testkit.Equal(t, "state", alpha.relayRow().State, hostdb.RelayOK)
 		})
 	}
 }
@@ -120,10 +121,10 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 	}, tamperOn(callInfo, func(c *proxiedCall) { c.editJSON(func(m map[string]any) { delete(m, "you") }) }))
 	hold := int64(0)
 	for i := range 12 {
-		same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
+		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
 		before := relay.count("")
-		same(t, "state during the backoff", alpha.tick().Relay.State, hostdb.RelayRefused)
-		same(t, "calls then", relay.count("")-before, 0)
+		testkit.Equal(t, "state during the backoff", alpha.tick().Relay.State, hostdb.RelayRefused)
+		testkit.Equal(t, "calls then", relay.count("")-before, 0)
 		next := alpha.relayRow().HoldUntil - w.now.Load()
 		if next < hold || next > time.Hour.Milliseconds() {
 			t.Errorf("hold %d: got %d ms after %d; want it to grow to an hour", i, next, hold)
@@ -131,7 +132,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 		hold = next
 		w.advance(time.Duration(next+1) * time.Millisecond)
 	}
-	same(t, "the longest", hold, time.Hour.Milliseconds())
+	testkit.Equal(t, "the longest", hold, time.Hour.Milliseconds())
 	wantNotLost(alpha, beta, msgs...)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, msgs...)
@@ -156,10 +157,10 @@ func TestClockSetBack(t *testing.T) {
 		w.advance(-year - 3*time.Hour)
 		beta.lanUp.Store(true)
 		r := alpha.tick()
-		same(t, "sent at once", r.LAN.Sent, 1)
-		same(t, "receipts sent at once", r.Receipts.Sent > 0, true)
-		same(t, "arrived", beta.copiesOf(msg), 1)
-		same(t, "confirmed", queryValue[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
+		testkit.Equal(t, "sent at once", r.LAN.Sent, 1)
+		testkit.Equal(t, "receipts sent at once", r.Receipts.Sent > 0, true)
+		testkit.Equal(t, "arrived", beta.copiesOf(msg), 1)
+		testkit.Equal(t, "confirmed", queryValue[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
 	})
 	t.Run("undeliverable mail expires", func(t *testing.T) {
 		w := newWorld(t)
@@ -171,11 +172,11 @@ func TestClockSetBack(t *testing.T) {
 		w.advance(-year)
 		alpha.tick()
 		alpha.tickHourlyFor(hostdb.OutboxLife)
-		same(t, "given up before its time", alpha.tick().GivenUp, 0)
+		testkit.Equal(t, "given up before its time", alpha.tick().GivenUp, 0)
 		w.advance(time.Millisecond)
-		same(t, "given up", alpha.tick().GivenUp, 1)
-		same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
-		same(t, "alerts", len(alpha.alerts("builder")), 1)
+		testkit.Equal(t, "given up", alpha.tick().GivenUp, 1)
+		testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
+		testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
 	})
 	t.Run("undeliverable receipts expire", func(t *testing.T) {
 		w := newWorld(t)
@@ -190,11 +191,11 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		w.advance(-year)
 		alpha.tick()
-		same(t, "pending receipts", alpha.count("receipts_out"), 1)
+		testkit.Equal(t, "pending receipts", alpha.count("receipts_out"), 1)
 		alpha.tickHourlyFor(hostdb.OutboxLife + time.Millisecond)
 		alpha.tick()
-		same(t, "pending after 72 hours", alpha.count("receipts_out"), 0)
-		same(t, "audited", alpha.auditCount("receipt.expired"), 1)
+		testkit.Equal(t, "pending after 72 hours", alpha.count("receipts_out"), 0)
+		testkit.Equal(t, "audited", alpha.auditCount("receipt.expired"), 1)
 	})
 	t.Run("relayed mail keeps its deadline", func(t *testing.T) {
 		w := newWorld(t)
@@ -222,7 +223,7 @@ func TestClockSetBack(t *testing.T) {
 		alpha.sql("UPDATE wires SET sealed_at = sealed_at + ?", year.Milliseconds()) // as if the clock was a year ahead
 		relay.clearHooks()
 		alpha.lanFailedTwice()
-		same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
 		if limit := (15*24*time.Hour + 5*time.Minute).Milliseconds(); left > limit {
 			t.Errorf("got a deadline in %d ms; want %d at most", left, limit)
@@ -233,13 +234,13 @@ func TestClockSetBack(t *testing.T) {
 		w := newWorld(t)
 		alpha := w.host("alpha")
 		w.advance(year)
-		token := must(alpha.NewPairToken(context.Background(), time.Hour))
+		token := testkit.Must(alpha.NewPairToken(context.Background(), time.Hour))
 		w.advance(-year)
 		if token == "" {
 			t.Error("no token")
 		}
-		must(alpha.NewPairToken(context.Background(), time.Hour))
-		same(t, "tokens that pair", alpha.count("pair_tokens"), 1)
+		testkit.Must(alpha.NewPairToken(context.Background(), time.Hour))
+		testkit.Equal(t, "tokens that pair", alpha.count("pair_tokens"), 1)
 	})
 	t.Run("receipt numbers keep rising", func(t *testing.T) {
 		w := newWorld(t)
@@ -249,25 +250,25 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		beta.tick()
 		w.advance(-year)
-		must(beta.Read(context.Background(), "reviewer", msg))
-		must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
+		testkit.Must(beta.Read(context.Background(), "reviewer", msg))
+		testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 		beta.tick()
-		same(t, "state", queryValue[string](alpha, "SELECT state FROM confirmations"), "acked")
-		same(t, "pending receipts", beta.count("receipts_out"), 0)
+		testkit.Equal(t, "state", queryValue[string](alpha, "SELECT state FROM confirmations"), "acked")
+		testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 0)
 	})
 	t.Run("rotations are announced", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		beta.lanUp.Store(false)
 		w.advance(year)
-		must(alpha.RotateKey(context.Background()))
+		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
 		w.advance(-year)
 		beta.lanUp.Store(true)
 		alpha.tick()
-		same(t, "still pending", alpha.count("rotation_peers"), 0)
+		testkit.Equal(t, "still pending", alpha.count("rotation_peers"), 0)
 		key := alpha.Key()
-		same(t, "the key that beta knows", hexOf(queryValue[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
+		testkit.Equal(t, "the key that beta knows", hexOf(queryValue[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
 	})
 	t.Run("last-seen times and sessions", func(t *testing.T) {
 		w := newWorld(t)
@@ -281,12 +282,12 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		beta.tick()
 		alpha.tick()
-		same(t, "arrived", beta.copiesOf(msg), 1)
+		testkit.Equal(t, "arrived", beta.copiesOf(msg), 1)
 		for _, h := range []*testHost{alpha, beta} {
-			same(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
-			same(t, "relay ok lately", h.relayRow().OKAt, w.now.Load())
-			same(t, "sealing key published lately", h.relayRow().AdAt, w.now.Load())
+			testkit.Equal(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
+			testkit.Equal(t, "relay ok lately", h.relayRow().OKAt, w.now.Load())
+			testkit.Equal(t, "sealing key published lately", h.relayRow().AdAt, w.now.Load())
 		}
-		same(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+		testkit.Equal(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	})
 }

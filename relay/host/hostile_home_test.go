@@ -18,14 +18,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // copyHome copies a closed home's files.
 func copyHome(t testing.TB, from, to string) {
 	t.Helper()
-	noError(t, os.MkdirAll(to, 0o700))
-	for _, e := range must(os.ReadDir(from)) {
-		noError(t, os.WriteFile(filepath.Join(to, e.Name()), must(os.ReadFile(filepath.Join(from, e.Name()))), 0o600))
+	testkit.NoError(t, os.MkdirAll(to, 0o700))
+	for _, e := range testkit.Must(os.ReadDir(from)) {
+		testkit.NoError(t, os.WriteFile(filepath.Join(to, e.Name()), testkit.Must(os.ReadFile(filepath.Join(from, e.Name()))), 0o600))
 	}
 }
 
@@ -37,12 +38,12 @@ func usedHome(t testing.TB, w *world) (home string) {
 		alpha.send(beta, fmt.Sprint("message ", i))
 	}
 	_, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "here", Body: strings.Repeat("x", 100_000)})
-	noError(t, err)
+	testkit.NoError(t, err)
 	alpha.tick()
 	home = filepath.Join(t.TempDir(), "copy")
-	noError(t, alpha.Close())
+	testkit.NoError(t, alpha.Close())
 	copyHome(t, alpha.opts.Home, home)
-	alpha.Host = must(Open(context.Background(), alpha.opts))
+	alpha.Host = testkit.Must(Open(context.Background(), alpha.opts))
 	return home
 }
 
@@ -75,23 +76,23 @@ func TestDamagedDatabase(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
-	whole := must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
+	whole := testkit.Must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
 	other := filepath.Join(t.TempDir(), "other.db")
 	func() {
-		db := must(sql.Open("sqlite", other))
-		must(db.Exec("CREATE TABLE cats (name TEXT); INSERT INTO cats VALUES ('Tom'); PRAGMA user_version = 3"))
-		noError(t, db.Close())
+		db := testkit.Must(sql.Open("sqlite", other))
+		testkit.Must(db.Exec("CREATE TABLE cats (name TEXT); INSERT INTO cats VALUES ('Tom'); PRAGMA user_version = 3"))
+		testkit.NoError(t, db.Close())
 	}()
 	w.relay.stop()
-	relayDB := must(os.ReadFile(filepath.Join(w.relay.dir, "relay.db")))
+	relayDB := testkit.Must(os.ReadFile(filepath.Join(w.relay.dir, "relay.db")))
 	w.relay.start()
 	edited := func(pragma string) []byte {
 		path := filepath.Join(t.TempDir(), "edited.db")
-		noError(t, os.WriteFile(path, whole, 0o600))
-		db := must(sql.Open("sqlite", path))
-		must(db.Exec(pragma))
-		noError(t, db.Close())
-		return must(os.ReadFile(path))
+		testkit.NoError(t, os.WriteFile(path, whole, 0o600))
+		db := testkit.Must(sql.Open("sqlite", path))
+		testkit.Must(db.Exec(pragma))
+		testkit.NoError(t, db.Close())
+		return testkit.Must(os.ReadFile(path))
 	}
 	header := func(edit func(b []byte)) []byte {
 		b := append([]byte{}, whole...)
@@ -106,7 +107,7 @@ func TestDamagedDatabase(t *testing.T) {
 		"zeros":                  {make([]byte, len(whole)), ErrForeignDB},
 		"text":                   {[]byte(strings.Repeat("not a database\n", 1000)), ErrForeignDB},
 		"a byte":                 {[]byte{'S'}, ErrDamagedDB},
-		"another program's":      {must(os.ReadFile(other)), ErrForeignDB},
+		"another program's":      {testkit.Must(os.ReadFile(other)), ErrForeignDB},
 		"a relay's":              {relayDB, ErrForeignDB},
 		"newer":                  {edited("PRAGMA user_version = 99"), ErrNewerDB},
 		"of another application": {edited("PRAGMA application_id = 7"), ErrForeignDB},
@@ -120,7 +121,7 @@ func TestDamagedDatabase(t *testing.T) {
 	} {
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
-		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), c.data, 0o600))
+		testkit.NoError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), c.data, 0o600))
 		err := exerciseHome(o)
 		switch {
 		case c.want != nil && !errors.Is(err, c.want):
@@ -132,14 +133,14 @@ func TestDamagedDatabase(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 		if c.want != nil {
-			if after := must(os.ReadFile(filepath.Join(o.Home, hostdb.FileName))); string(after) != string(c.data) {
+			if after := testkit.Must(os.ReadFile(filepath.Join(o.Home, hostdb.FileName))); string(after) != string(c.data) {
 				t.Errorf("%s: the file was changed", name)
 			}
 		}
 		for _, f := range []string{hostdb.FileName + "-wal", hostdb.FileName + "-shm"} {
 			_ = os.Remove(filepath.Join(o.Home, f))
 		}
-		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), whole, 0o600))
+		testkit.NoError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), whole, 0o600))
 		if err := exerciseHome(o); err != nil {
 			t.Errorf("%s: a copy put back: got %v", name, err)
 		}
@@ -152,7 +153,7 @@ func TestFlippedBytes(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
-	whole := must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
+	whole := testkit.Must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
 	failed := 0
 	for seed := range uint64(22) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -162,7 +163,7 @@ func TestFlippedBytes(t *testing.T) {
 		}
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
-		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), data, 0o600))
+		testkit.NoError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), data, 0o600))
 		if err := exerciseHome(o); err != nil {
 			failed++
 		}
@@ -195,24 +196,30 @@ func TestFilesOfAHome(t *testing.T) {
 	}{
 		"a link": {func(path string) {
 			elsewhere := filepath.Join(t.TempDir(), "elsewhere")
-			noError(t, os.Rename(path, elsewhere))
-			noError(t, os.Symlink(elsewhere, path))
+			testkit.NoError(t, os.Rename(path, elsewhere))
+			testkit.NoError(t, os.Symlink(elsewhere, path))
 		}, "symbolic link"},
-		"readable by all":    {func(path string) { noError(t, os.Chmod(path, 0o644)) }, "chmod 600"},
-		"writable by others": {func(path string) { noError(t, os.Chmod(path, 0o620)) }, "chmod 600"},
-		"a folder":           {func(path string) { noError(t, os.Remove(path)); noError(t, os.Mkdir(path, 0o700)) }, "not a regular file"},
-		"a pipe":             {func(path string) { noError(t, os.Remove(path)); noError(t, syscall.Mkfifo(path, 0o600)) }, "not a regular file"},
-		"cut":                {func(path string) { b := must(os.ReadFile(path)); noError(t, os.WriteFile(path, b[:len(b)/2], 0o600)) }, ""},
-		"empty":              {func(path string) { noError(t, os.WriteFile(path, nil, 0o600)) }, ""},
-		"10 MB":              {func(path string) { noError(t, os.WriteFile(path, []byte(strings.Repeat("x", 10<<20)), 0o600)) }, ""},
-		"gone":               {func(path string) { noError(t, os.Remove(path)) }, ""},
+		"readable by all":    {func(path string) { testkit.NoError(t, os.Chmod(path, 0o644)) }, "chmod 600"},
+		"writable by others": {func(path string) { testkit.NoError(t, os.Chmod(path, 0o620)) }, "chmod 600"},
+		"a folder":           {func(path string) { testkit.NoError(t, os.Remove(path)); testkit.NoError(t, os.Mkdir(path, 0o700)) }, "not a regular file"},
+		"a pipe": {func(path string) {
+			testkit.NoError(t, os.Remove(path))
+			testkit.NoError(t, syscall.Mkfifo(path, 0o600))
+		}, "not a regular file"},
+		"cut": {func(path string) {
+			b := testkit.Must(os.ReadFile(path))
+			testkit.NoError(t, os.WriteFile(path, b[:len(b)/2], 0o600))
+		}, ""},
+		"empty": {func(path string) { testkit.NoError(t, os.WriteFile(path, nil, 0o600)) }, ""},
+		"10 MB": {func(path string) { testkit.NoError(t, os.WriteFile(path, []byte(strings.Repeat("x", 10<<20)), 0o600)) }, ""},
+		"gone":  {func(path string) { testkit.NoError(t, os.Remove(path)) }, ""},
 	}
 	for _, file := range []string{hostdir.ConfigFile, hostdir.KeysFile, hostdb.FileName} {
 		for name, way := range ways {
 			o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 			copyHome(t, home, o.Home)
 			path := filepath.Join(o.Home, file)
-			secret := string(must(os.ReadFile(filepath.Join(home, hostdir.KeysFile))))
+			secret := string(testkit.Must(os.ReadFile(filepath.Join(home, hostdir.KeysFile))))
 			way.spoil(path)
 			ended := make(chan error, 1)
 			go func() { ended <- exerciseHome(o) }()
@@ -222,9 +229,9 @@ func TestFilesOfAHome(t *testing.T) {
 					t.Errorf("%s %s: got no error", file, name)
 					continue
 				}
-				hasPart(t, file+" "+name, err.Error(), way.part)
+				testkit.Contains(t, file+" "+name, err.Error(), way.part)
 				if file != hostdir.ConfigFile || name != "gone" { // without a config, the error is about the home
-					hasPart(t, file+" "+name, err.Error(), file)
+					testkit.Contains(t, file+" "+name, err.Error(), file)
 				}
 				for _, line := range strings.Split(secret, "\n") {
 					if _, key, is := strings.Cut(line, `": "`); is && len(key) > 20 && strings.Contains(err.Error(), key[:20]) {
@@ -239,17 +246,17 @@ func TestFilesOfAHome(t *testing.T) {
 	// If a file is damaged while the host is open, ticks fail until it is repaired.
 	o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 	copyHome(t, home, o.Home)
-	h := must(Open(context.Background(), o))
+	h := testkit.Must(Open(context.Background(), o))
 	defer h.Close()
 	for _, file := range []string{hostdir.ConfigFile, hostdir.KeysFile} {
-		good := must(os.ReadFile(filepath.Join(o.Home, file)))
-		noError(t, homefile.Write(filepath.Join(o.Home, file), []byte("junk")))
+		good := testkit.Must(os.ReadFile(filepath.Join(o.Home, file)))
+		testkit.NoError(t, homefile.Write(filepath.Join(o.Home, file), []byte("junk")))
 		if _, err := h.Tick(context.Background()); err == nil {
 			t.Errorf("a tick over a spoilt %s: got no error", file)
 		}
-		noError(t, homefile.Write(filepath.Join(o.Home, file), good))
+		testkit.NoError(t, homefile.Write(filepath.Join(o.Home, file), good))
 		_, err := h.Tick(context.Background())
-		noError(t, err)
+		testkit.NoError(t, err)
 	}
 }
 
@@ -257,20 +264,20 @@ func TestHomesThatOthersCanEnter(t *testing.T) {
 	w := newWorld(t)
 	home := usedHome(t, w)
 	for _, mode := range []fs.FileMode{0o755, 0o710, 0o701, 0o770} {
-		noError(t, os.Chmod(home, mode))
+		testkit.NoError(t, os.Chmod(home, mode))
 		_, err := Open(context.Background(), Options{Home: home})
 		if err == nil {
 			t.Errorf("%04o: got no error", mode)
 			continue
 		}
-		hasPart(t, mode.String(), err.Error(), "chmod 700")
+		testkit.Contains(t, mode.String(), err.Error(), "chmod 700")
 		if err := Init(context.Background(), Options{Home: home}, "again"); err == nil {
 			t.Errorf("%04o: init got no error", mode)
 		}
 	}
-	noError(t, os.Chmod(home, 0o700))
-	h := must(Open(context.Background(), Options{Home: home}))
-	noError(t, h.Close())
+	testkit.NoError(t, os.Chmod(home, 0o700))
+	h := testkit.Must(Open(context.Background(), Options{Home: home}))
+	testkit.NoError(t, h.Close())
 	if err := Init(context.Background(), Options{Home: home}, "again"); !errors.Is(err, ErrExists) {
 		t.Errorf("init over a home: got %v; want %v", err, ErrExists)
 	}
@@ -284,7 +291,7 @@ func TestHomesThatOthersCanEnter(t *testing.T) {
 func TestTwoDaemonsOnOneHome(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	second := must(Open(context.Background(), alpha.opts))
+	second := testkit.Must(Open(context.Background(), alpha.opts))
 	defer second.Close()
 	start := func(h *Host) (stop func() error) {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -308,19 +315,19 @@ func TestTwoDaemonsOnOneHome(t *testing.T) {
 			t.Errorf("once beside a daemon: got %v; want %v", err, ErrDaemonRuns)
 		}
 		_, err := pair[1].Send(context.Background(), Draft{To: []string{"owner@alpha"}, Subject: "beside", Body: "the daemon"})
-		noError(t, err)
-		noError(t, stop())
+		testkit.NoError(t, err)
+		testkit.NoError(t, stop())
 		_, err = pair[1].Once(context.Background())
-		noError(t, err)
+		testkit.NoError(t, err)
 	}
-	same(t, "sent beside it", len(must(alpha.Inbox(context.Background(), "owner", "", true, 10))), 2)
+	testkit.Equal(t, "sent beside it", len(testkit.Must(alpha.Inbox(context.Background(), "owner", "", true, 10))), 2)
 }
 
 // diskFull stops the host's database from growing. The returned function lifts the limit.
 func (h *testHost) diskFull() (space func()) {
 	h.w.t.Helper()
 	pragma := func(s string) int64 {
-		return must(hostdb.WriteValue(context.Background(), h.db, func(t *tx) (int64, error) { return hostdb.Value[int64](t, s) }))
+		return testkit.Must(hostdb.WriteValue(context.Background(), h.db, func(t *tx) (int64, error) { return hostdb.Value[int64](t, s) }))
 	}
 	pragma(fmt.Sprintf("PRAGMA max_page_count = %d", pragma("PRAGMA page_count")+2))
 	return func() { pragma("PRAGMA max_page_count = 4294967294") }
@@ -341,10 +348,10 @@ func TestFullDisk(t *testing.T) {
 				return s.ID, err
 			}
 			msg, err := mail(alpha, "beta", "hello")
-			noError(t, err)
+			testkit.NoError(t, err)
 			if !overLAN {
 				alpha.lanFailedTwice()
-				same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+				testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 			}
 
 			space := beta.diskFull()
@@ -353,33 +360,33 @@ func TestFullDisk(t *testing.T) {
 			if err == nil {
 				t.Fatal("mail was sent with a full disk")
 			}
-			hasPart(t, "error", err.Error(), "the disk is full")
-			same(t, "stored of it", beta.count("messages")+beta.count("routes")+beta.count("outbox")-before, 0)
+			testkit.Contains(t, "error", err.Error(), "the disk is full")
+			testkit.Equal(t, "stored of it", beta.count("messages")+beta.count("routes")+beta.count("outbox")-before, 0)
 			for range 3 {
 				if overLAN {
-					same(t, "sent", alpha.tick().LAN.Sent, 0)
+					testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 0)
 				} else {
 					_, err := beta.Tick(context.Background())
 					if err == nil {
 						t.Error("a page was received with a full disk")
 					} else {
-						hasPart(t, "error", err.Error(), "the disk is full")
+						testkit.Contains(t, "error", err.Error(), "the disk is full")
 					}
-					same(t, "still at the relay", w.relay.queued(beta), 1)
+					testkit.Equal(t, "still at the relay", w.relay.queued(beta), 1)
 				}
 				w.advance(time.Minute)
 				wantNotLost(alpha, beta, msg)
 			}
-			same(t, "arrived", beta.copiesOf(msg), 0)
-			same(t, "quarantine", beta.count("quarantine"), 0)
+			testkit.Equal(t, "arrived", beta.copiesOf(msg), 0)
+			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
 
 			space()
 			w.advance(time.Hour)
 			wantArriveOnce(alpha, beta, msg)
 			reply, err := mail(beta, "alpha", "room again")
-			noError(t, err)
+			testkit.NoError(t, err)
 			settle(alpha, beta)
-			same(t, "sent after that", alpha.copiesOf(reply), 1)
+			testkit.Equal(t, "sent after that", alpha.copiesOf(reply), 1)
 		})
 	}
 }
@@ -404,7 +411,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	const each = 15
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
-	cli := must(Open(context.Background(), alpha.opts)) // a separate database handle, like another process
+	cli := testkit.Must(Open(context.Background(), alpha.opts)) // a separate database handle, like another process
 	defer cli.Close()
 	cli.lan.port.Store(alpha.lan.port.Load())
 	ctx := context.Background()
@@ -467,14 +474,14 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	close(done)
 	loops.Wait()
 	settle(alpha, beta)
-	same(t, "sent", len(out), 2*each)
+	testkit.Equal(t, "sent", len(out), 2*each)
 	for _, id := range out {
-		same(t, id, beta.copiesOf(id), 1)
+		testkit.Equal(t, id, beta.copiesOf(id), 1)
 	}
 	for _, id := range in {
-		same(t, id, alpha.copiesOf(id), 1)
+		testkit.Equal(t, id, alpha.copiesOf(id), 1)
 	}
-	same(t, "at beta", beta.inbox(), 2*each)
-	same(t, "at alpha", alpha.inbox(), each)
-	same(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
+	testkit.Equal(t, "at beta", beta.inbox(), 2*each)
+	testkit.Equal(t, "at alpha", alpha.inbox(), each)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,13 +35,13 @@ func TestIDsOfOthersMail(t *testing.T) {
 			alpha.tick()
 			// Send to both, so that mallory knows the ID before beta has the message.
 			s, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@mallory"}, Subject: "real", Body: "the body of real"})
-			noError(t, err)
+			testkit.NoError(t, err)
 			e := mallory.Draft(wireHost(beta), "squatted", "squatted")
 			e.ID, e.Thread, e.To = s.ID, s.ID, []string{c.to}
-			squatted := must(wire.Seal(e, wireHost(beta).Enc.Public(), mallory.Key, mallory.Name))
+			squatted := testkit.Must(wire.Seal(e, wireHost(beta).Enc.Public(), mallory.Key, mallory.Name))
 			squat := func() {
-				same(t, "mallory's own", mallory.sendEnvelopes(beta, squatted)[0], "accepted")
-				same(t, "mallory's own again", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
+				testkit.Equal(t, "mallory's own", mallory.sendEnvelopes(beta, squatted)[0], "accepted")
+				testkit.Equal(t, "mallory's own again", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			}
 			if c.first {
 				squat()
@@ -54,23 +55,23 @@ func TestIDsOfOthersMail(t *testing.T) {
 				squat()
 			}
 			real := "m.origin = 'alpha' AND d.mailbox = 'reviewer'"
-			same(t, "alpha's message", int(queryValue[int64](beta, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
-			same(t, "mallory's", int(queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
-			same(t, "quarantine", beta.count("quarantine"), 0)
+			testkit.Equal(t, "alpha's message", int(queryValue[int64](beta, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
+			testkit.Equal(t, "mallory's", int(queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
+			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
 
 			// Each message can be read and acked by the ID that the inbox shows, while
 			// receipts use the sender's ID.
-			inbox := must(beta.Inbox(context.Background(), "reviewer", "", false, 10))
-			same(t, "inbox", len(inbox), 1+c.kept)
+			inbox := testkit.Must(beta.Inbox(context.Background(), "reviewer", "", false, 10))
+			testkit.Equal(t, "inbox", len(inbox), 1+c.kept)
 			for _, m := range inbox {
-				full := must(beta.Read(context.Background(), "reviewer", m.ID))
-				same(t, "from and body", full.From == "builder@alpha", full.Body == "the body of real")
-				must(beta.Ack(context.Background(), "reviewer", m.ID, "", ""))
+				full := testkit.Must(beta.Read(context.Background(), "reviewer", m.ID))
+				testkit.Equal(t, "from and body", full.From == "builder@alpha", full.Body == "the body of real")
+				testkit.Must(beta.Ack(context.Background(), "reviewer", m.ID, "", ""))
 				if full.From == "builder@alpha" {
 					response, err := beta.Send(context.Background(), Draft{From: "reviewer", To: []string{"builder@alpha"}, Subject: "re", Body: "the body of re", ReplyTo: m.ID})
-					noError(t, err)
-					same(t, "thread of the reply", must(beta.SentMail(context.Background(), response.ID)).Thread, s.ID)
-					same(t, "ReplyTo of the reply", must(beta.SentMail(context.Background(), response.ID)).ReplyTo, s.ID)
+					testkit.NoError(t, err)
+					testkit.Equal(t, "thread of the reply", testkit.Must(beta.SentMail(context.Background(), response.ID)).Thread, s.ID)
+					testkit.Equal(t, "ReplyTo of the reply", testkit.Must(beta.SentMail(context.Background(), response.ID)).ReplyTo, s.ID)
 				}
 			}
 			for range 4 {
@@ -78,19 +79,19 @@ func TestIDsOfOthersMail(t *testing.T) {
 				beta.tick()
 				alpha.tick()
 			}
-			same(t, "alpha sees", queryValue[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
-			same(t, "alerts", len(alpha.alerts("builder")), 0)
+			testkit.Equal(t, "alpha sees", queryValue[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
+			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 
 			// After pruning, each sender's message is still recognised as a duplicate.
 			w.advance(10 * 24 * time.Hour)
 			beta.sql("DELETE FROM outbox") // the replies are irrelevant here
-			same(t, "pruned", must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
-			same(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
+			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
+			testkit.Equal(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
-			resealed := must(wire.Seal(must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))
-			noError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
+			resealed := testkit.Must(wire.Seal(testkit.Must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))
+			testkit.NoError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)
-				same(t, "alpha's after that", result, "duplicate")
+				testkit.Equal(t, "alpha's after that", result, "duplicate")
 				return err
 			}))
 		})
@@ -103,14 +104,14 @@ func TestOwnIDComesBack(t *testing.T) {
 	alpha := w.host("alpha")
 	mallory := w.rogue("mallory", alpha)
 	s, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory", "builder@alpha"}, Subject: "real", Body: "the body of real"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	alpha.tick()
 	e := mallory.Draft(wireHost(alpha), "echo", "echo")
 	e.ID, e.To = s.ID, []string{"builder@alpha"}
-	same(t, "result", mallory.sendEnvelopes(alpha, must(wire.Seal(e, wireHost(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
-	inbox := must(alpha.Inbox(context.Background(), "builder", "", true, 10))
-	same(t, "both are there", len(inbox), 2)
-	same(t, "its own is as it was", must(alpha.SentMail(context.Background(), s.ID)).Subject, "real")
-	same(t, "the local copy", must(alpha.Read(context.Background(), "builder", s.ID)).Subject, "real")
-	same(t, "confirmed by it", mallory.sendReceipts(alpha, receiptOf(mallory.Key, s.ID, "reviewer@mallory", "read", 9))[0], "accepted")
+	testkit.Equal(t, "result", mallory.sendEnvelopes(alpha, testkit.Must(wire.Seal(e, wireHost(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
+	inbox := testkit.Must(alpha.Inbox(context.Background(), "builder", "", true, 10))
+	testkit.Equal(t, "both are there", len(inbox), 2)
+	testkit.Equal(t, "its own is as it was", testkit.Must(alpha.SentMail(context.Background(), s.ID)).Subject, "real")
+	testkit.Equal(t, "the local copy", testkit.Must(alpha.Read(context.Background(), "builder", s.ID)).Subject, "real")
+	testkit.Equal(t, "confirmed by it", mallory.sendReceipts(alpha, receiptOf(mallory.Key, s.ID, "reviewer@mallory", "read", 9))[0], "accepted")
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -19,7 +20,7 @@ import (
 func threeWaiting(w *world) (alpha, beta *testHost, msgs []string) {
 	w.t.Helper()
 	alpha, beta, msgs = twoOverRelay(w, "one", "two", "three")
-	same(w.t, "accepted", alpha.relayPassOnly().Accepted, 3)
+	testkit.Equal(w.t, "accepted", alpha.relayPassOnly().Accepted, 3)
 	return alpha, beta, msgs
 }
 
@@ -61,15 +62,15 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 			relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) { c.editPage(lie) }))
 			for range 3 {
 				r := beta.tick().Relay
-				same(t, "state", r.State, hostdb.RelayBadResponse)
-				same(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
+				testkit.Equal(t, "state", r.State, hostdb.RelayBadResponse)
+				testkit.Equal(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
 				w.advance(time.Minute)
 			}
-			same(t, "position", beta.relayRow().Position, int64(0))
-			same(t, "acks", relay.count(callAck), 0)
-			same(t, "quarantine", beta.count("quarantine"), 0)
-			same(t, "inbox", beta.inbox(), 0)
-			same(t, "still at the relay", w.relay.queued(beta), 3)
+			testkit.Equal(t, "position", beta.relayRow().Position, int64(0))
+			testkit.Equal(t, "acks", relay.count(callAck), 0)
+			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
+			testkit.Equal(t, "inbox", beta.inbox(), 0)
+			testkit.Equal(t, "still at the relay", w.relay.queued(beta), 3)
 			wantNotLost(alpha, beta, msgs...)
 			relay.clearHooks()
 			wantArriveOnce(alpha, beta, msgs...)
@@ -121,7 +122,7 @@ func TestMisleadingPages(t *testing.T) {
 			}
 			relay.clearHooks()
 			wantArriveOnce(alpha, beta, msgs...)
-			same(t, "quarantine", beta.count("quarantine"), 0)
+			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
 			relay.sawNoBody()
 		})
 	}
@@ -204,10 +205,10 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 				wantNotLost(beta, alpha, reply)
 				w.advance(time.Minute)
 			}
-			same(t, "inbox meanwhile", beta.inbox(), 3)
+			testkit.Equal(t, "inbox meanwhile", beta.inbox(), 3)
 			relay.clearHooks()
 			settle(alpha, beta)
-			same(t, "back", alpha.copiesOf(reply), 1)
+			testkit.Equal(t, "back", alpha.copiesOf(reply), 1)
 			wantArriveOnce(alpha, beta, msgs...)
 			relay.sawNoBody()
 		})
@@ -248,15 +249,15 @@ func TestMoreForEver(t *testing.T) {
 			p.Head, p.More = p.Last+1000, true
 		})
 	}))
-	same(t, "received", beta.tick().Relay.Received, 3)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 3)
 	for range 3 {
 		before := relay.count(callPull)
 		r := beta.tick()
-		same(t, "pages in a tick", relay.count(callPull)-before, maxPages)
-		same(t, "received again", r.Relay.Received, 0)
-		same(t, "counts as progress", r.madeProgress() && r.Relay.ReceiptsSent == 0, false)
+		testkit.Equal(t, "pages in a tick", relay.count(callPull)-before, maxPages)
+		testkit.Equal(t, "received again", r.Relay.Received, 0)
+		testkit.Equal(t, "counts as progress", r.madeProgress() && r.Relay.ReceiptsSent == 0, false)
 	}
-	same(t, "inbox", beta.inbox(), 3)
+	testkit.Equal(t, "inbox", beta.inbox(), 3)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, msgs...)
 	relay.sawNoBody()
@@ -288,31 +289,31 @@ func TestQuarantineFlood(t *testing.T) {
 			})
 		}
 	})
-	same(t, "quarantined in a tick", beta.tick().Relay.Quarantined, maxQuarantine)
+	testkit.Equal(t, "quarantined in a tick", beta.tick().Relay.Quarantined, maxQuarantine)
 	position := beta.relayRow().Position
 	for range 3 {
 		before := relay.count(callPull)
 		r := beta.tick().Relay
-		same(t, "state", r.State, hostdb.RelayQuarantineFull)
-		same(t, "quarantined", r.Quarantined, 0)
-		same(t, "pulls", relay.count(callPull)-before, 0)
+		testkit.Equal(t, "state", r.State, hostdb.RelayQuarantineFull)
+		testkit.Equal(t, "quarantined", r.Quarantined, 0)
+		testkit.Equal(t, "pulls", relay.count(callPull)-before, 0)
 	}
-	same(t, "position", beta.relayRow().Position, position)
-	same(t, "kept", beta.count("quarantine"), maxQuarantine)
+	testkit.Equal(t, "position", beta.relayRow().Position, position)
+	testkit.Equal(t, "kept", beta.count("quarantine"), maxQuarantine)
 	reply := beta.send(alpha, "sending goes on")
 	beta.lanFailedTwice()
-	same(t, "accepted while it is full", beta.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "accepted while it is full", beta.tick().Relay.Accepted, 1)
 
 	relay.clearHooks()
-	same(t, "state", beta.tick().Relay.State, hostdb.RelayQuarantineFull)
+	testkit.Equal(t, "state", beta.tick().Relay.State, hostdb.RelayQuarantineFull)
 	first := queryValue[int64](beta, "SELECT min(id) FROM quarantine")
-	noError(t, beta.DiscardQuarantined(context.Background(), first))
-	same(t, "audited", beta.auditCount("quarantine.discarded"), 1)
+	testkit.NoError(t, beta.DiscardQuarantined(context.Background(), first))
+	testkit.Equal(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	settle(alpha, beta)
-	same(t, "back", alpha.copiesOf(reply), 1)
+	testkit.Equal(t, "back", alpha.copiesOf(reply), 1)
 	wantArriveOnce(alpha, beta, msgs...)
-	same(t, "state", beta.relayRow().State, hostdb.RelayOK)
-	same(t, "the rest is kept", beta.count("quarantine"), maxQuarantine-1)
+	testkit.Equal(t, "state", beta.relayRow().State, hostdb.RelayOK)
+	testkit.Equal(t, "the rest is kept", beta.count("quarantine"), maxQuarantine-1)
 	relay.sawNoBody()
 }
 
@@ -321,7 +322,7 @@ func TestQuarantineFlood(t *testing.T) {
 func TestMalformedItems(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "one", "two")
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 2)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 2)
 	relay := w.newProxy()
 
 	at := func(h *testHost) *wiretest.Host {
@@ -344,8 +345,8 @@ func TestMalformedItems(t *testing.T) {
 	add("rejected:host not paired", "envelope")(mallory.Envelope(b, "hello", "hello"))
 	add("rejected:host not paired", "envelope")(draft(func(e *wire.Envelope) { e.From = "builder@mallory" }))
 	add("rejected:sender host mismatch", "envelope")(mallory.Seal(a.Draft(b, "forged", "forged"), b))
-	add("rejected:sender host mismatch", "envelope")("x", must(wire.Seal(a.Draft(b, "forged", "forged"), b.Enc.Public(), mallory.Key, "mallory")))
-	add("rejected:bad signature", "envelope")("x", must(wire.Seal(a.Draft(b, "forged", "forged"), b.Enc.Public(), mallory.Key, "alpha")))
+	add("rejected:sender host mismatch", "envelope")("x", testkit.Must(wire.Seal(a.Draft(b, "forged", "forged"), b.Enc.Public(), mallory.Key, "mallory")))
+	add("rejected:bad signature", "envelope")("x", testkit.Must(wire.Seal(a.Draft(b, "forged", "forged"), b.Enc.Public(), mallory.Key, "alpha")))
 	add("rejected:bad sender address", "envelope")(draft(func(e *wire.Envelope) { e.From = "Ev\x1b[2Jil@alpha" }))
 	add("rejected:undecryptable body", "envelope")(a.Seal(a.Draft(b, "for another", "for another"), mallory))
 	add("rejected:envelope body is not sealed", "envelope")(a.PlainEnvelope(b, "open", "open"))
@@ -381,25 +382,25 @@ func TestMalformedItems(t *testing.T) {
 		})
 	}))
 	r := beta.tick().Relay
-	same(t, "state", r.State, hostdb.RelayOK)
-	same(t, "received", r.Received, 2)
-	same(t, "quarantined", r.Quarantined, len(items)+1)
-	same(t, "inbox", beta.inbox(), 2)
-	list := must(beta.Quarantine(context.Background(), 0, 100))
+	testkit.Equal(t, "state", r.State, hostdb.RelayOK)
+	testkit.Equal(t, "received", r.Received, 2)
+	testkit.Equal(t, "quarantined", r.Quarantined, len(items)+1)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
+	list := testkit.Must(beta.Quarantine(context.Background(), 0, 100))
 	for i, it := range items {
-		hasPart(t, fmt.Sprintf("item %d", i), list[i].Reason, it.reason)
-		same(t, fmt.Sprintf("item %d: bytes kept", i), list[i].Bytes, int64(len(it.raw)))
-		if result := must(beta.RetryQuarantined(context.Background(), list[i].ID)); !strings.HasPrefix(result, "rejected:") {
+		testkit.Contains(t, fmt.Sprintf("item %d", i), list[i].Reason, it.reason)
+		testkit.Equal(t, fmt.Sprintf("item %d: bytes kept", i), list[i].Bytes, int64(len(it.raw)))
+		if result := testkit.Must(beta.RetryQuarantined(context.Background(), list[i].ID)); !strings.HasPrefix(result, "rejected:") {
 			t.Errorf("item %d: got %q when it was tried again; want it refused", i, result)
 		}
 	}
-	same(t, "no base64", list[len(items)].Reason, "rejected:unreadable item")
-	must(beta.RetryQuarantined(context.Background(), list[len(items)].ID))
-	same(t, "still there", beta.count("quarantine"), len(items)+1)
+	testkit.Equal(t, "no base64", list[len(items)].Reason, "rejected:unreadable item")
+	testkit.Must(beta.RetryQuarantined(context.Background(), list[len(items)].ID))
+	testkit.Equal(t, "still there", beta.count("quarantine"), len(items)+1)
 
 	relay.clearHooks() // the real head is below the position, so the host pulls from the start
 	wantArriveOnce(alpha, beta, msgs...)
-	same(t, "quarantine", beta.count("quarantine"), len(items)+1)
+	testkit.Equal(t, "quarantine", beta.count("quarantine"), len(items)+1)
 	relay.sawNoBody()
 }
 
@@ -434,11 +435,11 @@ func TestLargePages(t *testing.T) {
 	}
 	page(500)
 	r := beta.tick().Relay
-	same(t, "500 items of 350 KiB: state", r.State, hostdb.RelayBadResponse)
-	same(t, "500 items of 350 KiB: taken", r.Received+r.Quarantined, 0)
+	testkit.Equal(t, "500 items of 350 KiB: state", r.State, hostdb.RelayBadResponse)
+	testkit.Equal(t, "500 items of 350 KiB: taken", r.Received+r.Quarantined, 0)
 	page(10)
 	r = beta.tick().Relay
-	same(t, "10 items of 350 KiB: quarantined", r.Quarantined, 10)
+	testkit.Equal(t, "10 items of 350 KiB: quarantined", r.Quarantined, 10)
 	w.relay.intercept(nil)
 	wantArriveOnce(alpha, beta, msgs...)
 }

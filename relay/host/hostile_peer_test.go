@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -52,7 +53,7 @@ func (w *world) rogue(name string, victims ...*testHost) *rogue {
 	w.t.Cleanup(srv.Close)
 	r.addr = srv.Listener.Addr().String()
 	for _, h := range victims {
-		noError(w.t, h.db.Write(context.Background(), func(t *tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
+		testkit.NoError(w.t, h.db.Write(context.Background(), func(t *tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
 	}
 	return r
 }
@@ -115,7 +116,7 @@ func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []stri
 	c := lan.NewClient(r.w.clock)
 	defer c.Close()
 	got, err := c.Envelopes(context.Background(), lan.Caller{Host: r.Name, Key: r.Key}, to.addr, envelopes)
-	noError(r.w.t, err)
+	testkit.NoError(r.w.t, err)
 	for _, one := range got {
 		results = append(results, one.Result)
 	}
@@ -128,7 +129,7 @@ func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	c := lan.NewClient(r.w.clock)
 	defer c.Close()
 	got, err := c.Receipts(context.Background(), lan.Caller{Host: r.Name, Key: r.Key}, to.addr, receipts)
-	noError(r.w.t, err)
+	testkit.NoError(r.w.t, err)
 	return got
 }
 
@@ -217,28 +218,28 @@ func TestBadResponsesFromPeers(t *testing.T) {
 			mallory.respondWith("/v2/envelopes", c.answer(mallory))
 			subject := strings.Repeat("s", 200)
 			sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@aaa-mallory"}, Subject: subject, Body: "the body of evil"})
-			noError(t, err)
+			testkit.NoError(t, err)
 			good := alpha.send(beta, "good")
 			alpha.tick()
-			same(t, "the other host's mail in the same tick", beta.copiesOf(good), 1)
-			same(t, "rows left", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
-			same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
+			testkit.Equal(t, "the other host's mail in the same tick", beta.copiesOf(good), 1)
+			testkit.Equal(t, "rows left", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
+			testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
 			alerts := alpha.alerts("builder")
-			same(t, "alerts", len(alerts), c.want.alert)
+			testkit.Equal(t, "alerts", len(alerts), c.want.alert)
 			for _, a := range alerts {
-				hasPart(t, "alert", a, "Undelivered to aaa-mallory")
-				same(t, "printable", display.Line(a), a)
+				testkit.Contains(t, "alert", a, "Undelivered to aaa-mallory")
+				testkit.Equal(t, "printable", display.Line(a), a)
 			}
 			if c.want.row == 1 {
 				if text := alpha.rowError(sent.ID); text == "" || text != display.Line(text) || len(text) > 1000 {
 					t.Errorf("got %q as the row's error; want a short printable reason", text)
 				}
 				due := queryValue[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.now.Load()
-				same(t, "waits", due, int64(5000))
+				testkit.Equal(t, "waits", due, int64(5000))
 				mallory.respondWith("", nil)
 				w.advance(time.Minute)
 				alpha.tick()
-				same(t, "route after an honest response", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+				testkit.Equal(t, "route after an honest response", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 			}
 			mallory.sawNoBody()
 		})
@@ -252,15 +253,15 @@ func TestPeerThatAcceptsAndForgets(t *testing.T) {
 	alpha := w.host("alpha")
 	mallory := w.rogue("mallory", alpha)
 	sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: "hello", Body: "the body of hello"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	for range 5 {
 		alpha.tick()
 		w.advance(30 * 24 * time.Hour)
 	}
-	m := must(alpha.SentMail(context.Background(), sent.ID))
-	same(t, "route", m.Routes[0].State, "handed-over")
-	same(t, "confirmations", len(m.Confirmations), 0)
-	same(t, "outbox", alpha.outbox(), 0)
+	m := testkit.Must(alpha.SentMail(context.Background(), sent.ID))
+	testkit.Equal(t, "route", m.Routes[0].State, "handed-over")
+	testkit.Equal(t, "confirmations", len(m.Confirmations), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	mallory.sawNoBody()
 }
 
@@ -298,19 +299,19 @@ func TestSealingKeysOfOthers(t *testing.T) {
 			mallory := w.rogue("mallory", alpha)
 			mallory.respondWith("/v1/enc-key", func(out http.ResponseWriter, _ *http.Request) { writeJSON(out, response(mallory)) })
 			_, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: "hello", Body: "the body of hello"})
-			noError(t, err)
+			testkit.NoError(t, err)
 			r := alpha.tick()
-			same(t, "sent", r.LAN.Sent, 0)
-			same(t, "failed", r.LAN.Failed, 1)
-			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
+			testkit.Equal(t, "sent", r.LAN.Sent, 0)
+			testkit.Equal(t, "failed", r.LAN.Failed, 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
 			if strings.Contains(mallory.seen.String(), "/v2/envelopes") {
 				t.Error("mail was sent without a sealing key of the host")
 			}
 			mallory.sawNoBody()
 			mallory.respondWith("", nil)
 			w.advance(time.Minute)
-			same(t, "sent with its own key", alpha.tick().LAN.Sent, 1)
+			testkit.Equal(t, "sent with its own key", alpha.tick().LAN.Sent, 1)
 			mallory.sawNoBody()
 		})
 	}
@@ -324,13 +325,13 @@ func TestReceiptsOfPeers(t *testing.T) {
 	stranger := wiretest.NewHost("stranger")
 	toBeta := alpha.send(beta, "for beta") // stays queued because beta is unreachable
 	sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: "hello", Body: "the body of hello"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	alpha.tick()
-	got := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hi", Body: "local"}))
+	got := testkit.Must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hi", Body: "local"}))
 	var changed map[string]any
 	_ = json.Unmarshal(receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 5), &changed)
 	changed["rec"].(map[string]any)["state"] = "acked"
-	altered := must(json.Marshal(changed))
+	altered := testkit.Must(json.Marshal(changed))
 
 	for _, c := range []struct {
 		what    string
@@ -354,17 +355,17 @@ func TestReceiptsOfPeers(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", c.what, result, c.want)
 		}
 	}
-	same(t, "confirmations", alpha.count("confirmations"), 0)
-	same(t, "beta's mail", alpha.outbox(), 1)
-	same(t, "mallory's mail", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
-	same(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
-	same(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
-	noError(t, beta.db.Write(context.Background(), func(t *tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
-	noError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+	testkit.Equal(t, "confirmations", alpha.count("confirmations"), 0)
+	testkit.Equal(t, "beta's mail", alpha.outbox(), 1)
+	testkit.Equal(t, "mallory's mail", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+	testkit.Equal(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
+	testkit.Equal(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
+	testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
+	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *tx) error {
 		return t.Exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
 	}))
 	settle(alpha, beta)
-	same(t, "beta has its mail", beta.copiesOf(toBeta), 1)
+	testkit.Equal(t, "beta has its mail", beta.copiesOf(toBeta), 1)
 }
 
 // An envelope that the peer cannot prove to be its own is rejected and leaves no trace. Odd
@@ -379,7 +380,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 	draft := func(edit func(e *wire.Envelope)) []byte {
 		e := mallory.Draft(a, "crafted", "crafted")
 		edit(&e)
-		return must(wire.Seal(e, a.Enc.Public(), mallory.Key, mallory.Name))
+		return testkit.Must(wire.Seal(e, a.Enc.Public(), mallory.Key, mallory.Name))
 	}
 	// retold returns an envelope whose JSON was changed after signing.
 	tampered := func(from, to string) []byte {
@@ -397,8 +398,8 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		{"a third host's, well signed by it", betas, "rejected:sender host mismatch"},
 		{"as a third host's, signed by itself", draft(func(e *wire.Envelope) { e.From = "builder@beta" }), "rejected:sender host mismatch"},
 		{"as this host's own", draft(func(e *wire.Envelope) { e.From = "owner@alpha" }), "rejected:sender host mismatch"},
-		{"sig of a third host", must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), mallory.Key, "beta")), "rejected:sender host mismatch"},
-		{"signed by another key", must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), b.Key, mallory.Name)), "rejected:bad signature"},
+		{"sig of a third host", testkit.Must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), mallory.Key, "beta")), "rejected:sender host mismatch"},
+		{"signed by another key", testkit.Must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), b.Key, mallory.Name)), "rejected:bad signature"},
 		{"changed after signing", tampered(`"subject":"crafted"`, `"subject":"changed"`), "rejected:bad signature"},
 		{"a sender of controls", draft(func(e *wire.Envelope) { e.From = "Ev\x1b[2Jil@mallory" }), "rejected:bad sender address"},
 		{"a sender of capitals", draft(func(e *wire.Envelope) { e.From = "OWNER@mallory" }), "rejected:bad sender address"},
@@ -414,25 +415,25 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		}
 	}
 	for _, table := range []string{"messages", "deliveries", "receipts_out", "pruned_ids"} {
-		same(t, "left in "+table, alpha.count(table), 0)
+		testkit.Equal(t, "left in "+table, alpha.count(table), 0)
 	}
-	same(t, "mailboxes", alpha.count("mailboxes"), 1)
+	testkit.Equal(t, "mailboxes", alpha.count("mailboxes"), 1)
 
 	// Invalid recipient names, such as those with control characters, get no mail and no mailbox.
 	odd := draft(func(e *wire.Envelope) {
 		e.To = []string{"\x1b[2J@alpha", "A B@alpha", "..@alpha", "reviewer@alpha", "x@nowhere"}
 		e.Thread = "\x1b[2J"
 	})
-	same(t, "odd recipients", mallory.sendEnvelopes(alpha, odd)[0], "accepted")
-	same(t, "mailboxes", alpha.count("mailboxes"), 2)
-	same(t, "in reviewer", alpha.inbox(), 1)
+	testkit.Equal(t, "odd recipients", mallory.sendEnvelopes(alpha, odd)[0], "accepted")
+	testkit.Equal(t, "mailboxes", alpha.count("mailboxes"), 2)
+	testkit.Equal(t, "in reviewer", alpha.inbox(), 1)
 
 	// Send the same envelope again, first from its sender and then from another host.
-	same(t, "again", mallory.sendEnvelopes(alpha, odd)[0], "duplicate")
+	testkit.Equal(t, "again", mallory.sendEnvelopes(alpha, odd)[0], "duplicate")
 	other := w.rogue("oscar", alpha)
-	same(t, "brought by another", other.sendEnvelopes(alpha, odd)[0], "rejected:sender host mismatch")
-	same(t, "in reviewer", alpha.inbox(), 1)
-	same(t, "messages", alpha.count("messages"), 1)
+	testkit.Equal(t, "brought by another", other.sendEnvelopes(alpha, odd)[0], "rejected:sender host mismatch")
+	testkit.Equal(t, "in reviewer", alpha.inbox(), 1)
+	testkit.Equal(t, "messages", alpha.count("messages"), 1)
 }
 
 // Requests within the protocol's limits are accepted, and larger ones are rejected
@@ -456,14 +457,14 @@ func TestLargeRequestsFromAPeer(t *testing.T) {
 			accepted++
 		}
 	}
-	same(t, "200 small ones", accepted, 200)
+	testkit.Equal(t, "200 small ones", accepted, 200)
 	large := raw(1, 100<<10)
 	for len(large) < 200 {
 		large = append(large, large[0])
 	}
 	for what, list := range map[string][][]byte{"201 envelopes": raw(201, 10), "200 of 100 KB": large} {
 		body := []byte(`{"envelopes":[` + strings.Join(texts(list), ",") + `]}`)
-		in := must(http.NewRequest("POST", "http://"+alpha.addr+"/v2/envelopes", strings.NewReader(string(body))))
+		in := testkit.Must(http.NewRequest("POST", "http://"+alpha.addr+"/v2/envelopes", strings.NewReader(string(body))))
 		ts, sig := wire.SignLANHop(mallory.Key, "POST", "/v2/envelopes", body, w.clock())
 		in.Header.Set(wire.HeaderHost, mallory.Name)
 		in.Header.Set(wire.HeaderTS, ts)
@@ -475,20 +476,20 @@ func TestLargeRequestsFromAPeer(t *testing.T) {
 				t.Errorf("%s: got %d; want a refusal", what, res.StatusCode)
 			}
 		}
-		same(t, what+": messages", alpha.count("messages"), 200)
+		testkit.Equal(t, what+": messages", alpha.count("messages"), 200)
 	}
 	// An honest host splits its mail over several requests.
 	var msgs []string
 	for i := range 16 { // more than fits in one request
 		s, err := beta.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: fmt.Sprint("large ", i), Body: "the body of " + strings.Repeat("x", 100<<10)})
-		noError(t, err)
+		testkit.NoError(t, err)
 		msgs = append(msgs, s.ID)
 	}
-	same(t, "sent in a tick", beta.tick().LAN.Sent, 16)
+	testkit.Equal(t, "sent in a tick", beta.tick().LAN.Sent, 16)
 	for _, m := range msgs {
-		same(t, m, alpha.copiesOf(m), 1)
+		testkit.Equal(t, m, alpha.copiesOf(m), 1)
 	}
-	same(t, "outbox", beta.outbox(), 0)
+	testkit.Equal(t, "outbox", beta.outbox(), 0)
 }
 
 func texts(list [][]byte) (s []string) {
@@ -518,7 +519,7 @@ func TestPeersThatHang(t *testing.T) {
 		names = append(names, "reviewer@"+r.Name)
 	}
 	sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: names, Subject: "hello", Body: "the body of hello"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	good := alpha.send(zeta, "good")
 	var ended sync.WaitGroup
 	ended.Go(func() { alpha.tick() })
@@ -527,12 +528,12 @@ func TestPeersThatHang(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("the other host's mail waits for the ones that hang")
 	}
-	same(t, "the other host's mail", zeta.copiesOf(good), 1)
-	same(t, "hosts that hang still do", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
+	testkit.Equal(t, "the other host's mail", zeta.copiesOf(good), 1)
+	testkit.Equal(t, "hosts that hang still do", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
 	close(over)
 	ended.Wait()
-	same(t, "rows that wait", alpha.outbox(), len(names))
-	same(t, "attempts", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
+	testkit.Equal(t, "rows that wait", alpha.outbox(), len(names))
+	testkit.Equal(t, "attempts", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
 }
 
 // If a peer responds slowly, the host leaves its remaining mail for the next tick without
@@ -549,14 +550,14 @@ func TestSlowPeer(t *testing.T) {
 	})
 	for i := range 12 {
 		_, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: fmt.Sprint(i), Body: "the body of " + strings.Repeat("x", 200<<10)})
-		noError(t, err)
+		testkit.NoError(t, err)
 	}
 	sent := alpha.tick().LAN.Sent
-	same(t, "calls in a tick", calls, 2)
-	same(t, "rows left", alpha.outbox(), 12-sent)
-	same(t, "attempts", queryValue[int64](alpha, "SELECT sum(attempts) FROM outbox"), int64(0))
+	testkit.Equal(t, "calls in a tick", calls, 2)
+	testkit.Equal(t, "rows left", alpha.outbox(), 12-sent)
+	testkit.Equal(t, "attempts", queryValue[int64](alpha, "SELECT sum(attempts) FROM outbox"), int64(0))
 	for range 5 {
 		sent += alpha.tick().LAN.Sent
 	}
-	same(t, "sent in the end", sent, 12)
+	testkit.Equal(t, "sent in the end", sent, 12)
 }

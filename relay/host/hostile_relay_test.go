@@ -10,11 +10,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestInvalidAccepts(t *testing.T) {
-	stranger := must(wire.GenerateKey())
+	stranger := testkit.Must(wire.GenerateKey())
 	results := func(edit func(r map[string]any)) func(w *world, c *proxiedCall) {
 		return func(_ *world, c *proxiedCall) {
 			c.editJSON(func(m map[string]any) {
@@ -69,16 +70,16 @@ func TestInvalidAccepts(t *testing.T) {
 			relay.setHooks(nil, tamperOn(callPush, func(c *proxiedCall) { l.lie(w, c) }))
 
 			r := alpha.tick()
-			same(t, "accepted", r.Relay.Accepted, 0)
-			same(t, "failed", r.Relay.Failed, 1)
+			testkit.Equal(t, "accepted", r.Relay.Accepted, 0)
+			testkit.Equal(t, "failed", r.Relay.Failed, 1)
 			if l.bad {
-				same(t, "state", r.Relay.State, hostdb.RelayBadResponse)
+				testkit.Equal(t, "state", r.Relay.State, hostdb.RelayBadResponse)
 			} else {
-				same(t, "state", r.Relay.State, hostdb.RelayOK)
-				same(t, "audited", alpha.auditCount("relay.bad_accept"), 1)
+				testkit.Equal(t, "state", r.Relay.State, hostdb.RelayOK)
+				testkit.Equal(t, "audited", alpha.auditCount("relay.bad_accept"), 1)
 			}
-			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "held by the relay, as far as alpha knows", alpha.count("relay_sent"), 0)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "held by the relay, as far as alpha knows", alpha.count("relay_sent"), 0)
 			if text := alpha.rowError(msgs[0]); text == "" || text != display.Line(text) {
 				t.Errorf("got %q as the row's error; want a printable reason", text)
 			}
@@ -127,19 +128,19 @@ func TestTimesOfAccepts(t *testing.T) {
 				}
 			})
 			start := w.clock()
-			same(t, "accepted", alpha.tick().Relay.Accepted, 1)
+			testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 1)
 			left := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent")).Sub(start)
 			if left < c.least || left > c.most {
 				t.Errorf("got a deadline in %s; want %s to %s", left, c.least, c.most)
 			}
 			w.advance(left)
-			same(t, "unconfirmed at the deadline", alpha.tick().Unconfirmed, 0)
+			testkit.Equal(t, "unconfirmed at the deadline", alpha.tick().Unconfirmed, 0)
 			w.advance(time.Millisecond)
-			same(t, "unconfirmed after it", alpha.tick().Unconfirmed, 1)
-			same(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
-			same(t, "alerts", len(alpha.alerts("builder")), 1)
-			same(t, "outbox", alpha.outbox(), 0)
-			same(t, "arrived", beta.copiesOf(msgs[0]), 0)
+			testkit.Equal(t, "unconfirmed after it", alpha.tick().Unconfirmed, 1)
+			testkit.Equal(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
+			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 0)
+			testkit.Equal(t, "arrived", beta.copiesOf(msgs[0]), 0)
 			relay.sawNoBody()
 		})
 	}
@@ -181,7 +182,7 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 		w.advance(time.Minute)
 		wantNotLost(alpha, beta, msgs...)
 	}
-	same(t, "rows", alpha.outbox()+int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
+	testkit.Equal(t, "rows", alpha.outbox()+int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
 	if alpha.auditCount("relay.epoch_changed") == 0 {
 		t.Error("no epoch change was noted")
 	}
@@ -215,16 +216,16 @@ func TestRelayThatStartsOverForEver(t *testing.T) {
 			t.Fatalf("after %d days the sender knows nothing; state %q", days, alpha.sentState(msgs[0]))
 		}
 	}
-	same(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
-	same(t, "alerts", len(alpha.alerts("builder")), 1)
-	same(t, "arrived", beta.copiesOf(msgs[0]), 0)
+	testkit.Equal(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
+	testkit.Equal(t, "arrived", beta.copiesOf(msgs[0]), 0)
 }
 
 func TestRelayWithAnotherKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
 	relay := w.newProxy()
-	other := must(wire.GenerateKey())
+	other := testkit.Must(wire.GenerateKey())
 	relay.setHooks(nil, func(c *proxiedCall) {
 		switch c.call {
 		case callInfo:
@@ -235,16 +236,16 @@ func TestRelayWithAnotherKey(t *testing.T) {
 	})
 	before := relay.count("")
 	for range 3 {
-		same(t, "state", alpha.tick().Relay.State, hostdb.RelayMismatch)
+		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayMismatch)
 		w.advance(time.Hour)
 	}
-	same(t, "calls", relay.count("")-before, 3)
-	same(t, "audited once", alpha.auditCount("relay.key_changed"), 1)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "sealed for it", alpha.count("wires"), 0)
+	testkit.Equal(t, "calls", relay.count("")-before, 3)
+	testkit.Equal(t, "audited once", alpha.auditCount("relay.key_changed"), 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "sealed for it", alpha.count("wires"), 0)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, msgs...)
-	same(t, "state", alpha.relayRow().State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.relayRow().State, hostdb.RelayOK)
 	relay.sawNoBody()
 }
 
@@ -253,7 +254,7 @@ func TestRelayWithAnotherKey(t *testing.T) {
 func TestReplayedSealingKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, _ := twoOverRelay(w)
-	lost := must(wire.GenerateEncKey())
+	lost := testkit.Must(wire.GenerateEncKey())
 	old, sig := wire.MakeEncAd(beta.self.Keyring().Key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
 	first := alpha.sendByRelay(beta, "first") // fetches the newer advertisement
 
@@ -264,15 +265,15 @@ func TestReplayedSealingKey(t *testing.T) {
 	second := alpha.send(beta, "second")
 	alpha.lanFailedTwice()
 	r := alpha.tick()
-	same(t, "accepted", r.Relay.Accepted, 0)
-	same(t, "failed", r.Relay.Failed, 1)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "sealed", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
-	same(t, "audited", alpha.auditCount("enc_ad.refused"), 1)
-	hasPart(t, "refused because", queryValue[string](alpha, "SELECT ad_refused FROM peers"), adReplay)
+	testkit.Equal(t, "accepted", r.Relay.Accepted, 0)
+	testkit.Equal(t, "failed", r.Relay.Failed, 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "sealed", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
+	testkit.Equal(t, "audited", alpha.auditCount("enc_ad.refused"), 1)
+	testkit.Contains(t, "refused because", queryValue[string](alpha, "SELECT ad_refused FROM peers"), adReplay)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, first, second)
-	same(t, "refusal kept", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
+	testkit.Equal(t, "refusal kept", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
 	relay.sawNoBody()
 }
 
@@ -353,8 +354,8 @@ func TestItemLimitOfOne(t *testing.T) {
 	relay.setHooks(nil, tamperOn(callInfo, func(c *proxiedCall) {
 		c.editJSON(func(m map[string]any) { m["limits"].(map[string]any)["max_item_bytes"] = 1 })
 	}))
-	same(t, "failed", alpha.relayPassOnly().Failed, 1)
-	hasPart(t, "the row", alpha.rowError(msgs[0]), "over the relay's limit")
+	testkit.Equal(t, "failed", alpha.relayPassOnly().Failed, 1)
+	testkit.Contains(t, "the row", alpha.rowError(msgs[0]), "over the relay's limit")
 	wantNotLost(alpha, beta, msgs...)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, msgs...)
@@ -377,7 +378,7 @@ func TestSenderListNeverTaken(t *testing.T) {
 			return true
 		}, nil)
 		for range 40 { // at 10 s per retry, this would exceed 5 minutes
-			same(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
+			testkit.Equal(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
 		}
 		if ahead := beta.relayRow().SendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {
 			t.Errorf("after 40 responses with status %d, lists are dated %d ms ahead; want less than 5 minutes", status, ahead)

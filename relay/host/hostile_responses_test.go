@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // everyCall lists the requests that a host makes to a relay.
@@ -80,13 +81,13 @@ func TestMalformedResponses(t *testing.T) {
 				}
 				w.advance(61 * time.Minute)
 				wantNotLost(alpha, beta, msgs...)
-				same(t, call+": LAN mail meanwhile", near.copiesOf(nearby[i]), 1)
+				testkit.Equal(t, call+": LAN mail meanwhile", near.copiesOf(nearby[i]), 1)
 			}
-			same(t, "followed a redirect", relay.count("GET /elsewhere")+relay.count("POST /elsewhere"), 0)
+			testkit.Equal(t, "followed a redirect", relay.count("GET /elsewhere")+relay.count("POST /elsewhere"), 0)
 			relay.clearHooks()
 			settle(alpha, beta, near)
 			wantArriveOnce(alpha, beta, msgs...)
-			same(t, "quarantine", beta.count("quarantine")+alpha.count("quarantine"), 0)
+			testkit.Equal(t, "quarantine", beta.count("quarantine")+alpha.count("quarantine"), 0)
 			relay.sawNoBody()
 		})
 	}
@@ -109,7 +110,7 @@ func TestHugePage(t *testing.T) {
 		wrote <- n
 	})
 	r := beta.tick().Relay
-	same(t, "state", r.State, hostdb.RelayBadResponse)
+	testkit.Equal(t, "state", r.State, hostdb.RelayBadResponse)
 	if n := <-wrote; n > 36<<20 {
 		t.Errorf("%d bytes of a page were read; want it given up at the bound", n)
 	}
@@ -199,13 +200,13 @@ func TestSlowRelay(t *testing.T) {
 	if calls := relay.count("") - before; calls > 6 {
 		t.Errorf("got %d slow calls in a tick; want it to leave the rest for the next one", calls)
 	}
-	same(t, "near", near.copiesOf(local), 1)
+	testkit.Equal(t, "near", near.copiesOf(local), 1)
 	for i, h := range far {
 		wantNotLost(alpha, h, msgs[i])
 	}
 	relay.clearHooks()
 	settle(append(far, alpha, near)...)
 	for i, h := range far {
-		same(t, h.Name(), h.copiesOf(msgs[i]), 1)
+		testkit.Equal(t, h.Name(), h.copiesOf(msgs[i]), 1)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -147,7 +148,7 @@ func (c *proxiedCall) editJSON(edit func(m map[string]any)) {
 		return
 	}
 	edit(m)
-	c.response = must(json.Marshal(m))
+	c.response = testkit.Must(json.Marshal(m))
 }
 
 // servedPage is the relay's response to a pull.
@@ -174,7 +175,7 @@ func (c *proxiedCall) editPage(edit func(p *servedPage)) {
 		return
 	}
 	edit(&p)
-	c.response = must(json.Marshal(p))
+	c.response = testkit.Must(json.Marshal(p))
 }
 
 // editAccepts edits the accepts of a push and signs them again with key.
@@ -187,7 +188,7 @@ func (c *proxiedCall) editAccepts(key wire.PrivateKey, edit func(a *wire.Accept)
 				continue
 			}
 			var a wire.Accept
-			if json.Unmarshal(must(json.Marshal(r["accept"])), &a) != nil {
+			if json.Unmarshal(testkit.Must(json.Marshal(r["accept"])), &a) != nil {
 				continue
 			}
 			edit(&a)
@@ -302,12 +303,12 @@ func wantArriveOnce(from, to *testHost, msgs ...string) {
 	from.w.t.Helper()
 	settle(from, to)
 	for _, msg := range msgs {
-		same(from.w.t, msg+": copies", to.copiesOf(msg), 1)
-		same(from.w.t, msg+": confirmed", queryValue[string](from, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+		testkit.Equal(from.w.t, msg+": copies", to.copiesOf(msg), 1)
+		testkit.Equal(from.w.t, msg+": confirmed", queryValue[string](from, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
 	}
-	same(from.w.t, "messages at "+to.Name(), to.inbox(), len(msgs))
-	same(from.w.t, "alerts at "+from.Name(), len(from.alerts("builder")), 0)
-	same(from.w.t, "bytes kept for the relay", from.count("wires"), 0)
+	testkit.Equal(from.w.t, "messages at "+to.Name(), to.inbox(), len(msgs))
+	testkit.Equal(from.w.t, "alerts at "+from.Name(), len(from.alerts("builder")), 0)
+	testkit.Equal(from.w.t, "bytes kept for the relay", from.count("wires"), 0)
 }
 
 // twoOverRelay returns two hosts that can reach each other only through the relay. For each

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,13 +18,13 @@ import (
 func cutEnvelope(from, to *testHost) (id string, doc []byte) {
 	key := from.self.Keyring().Key
 	id = wire.NewID(from.now())
-	doc = must(wire.Seal(wire.Envelope{
+	doc = testkit.Must(wire.Seal(wire.Envelope{
 		ID: id, TS: wire.FormatTime(from.now()), From: "builder@" + from.Name(), To: []string{"reviewer@" + to.Name()},
 		Thread: id, Kind: "message", Subject: "done (high)", Refs: []string{"(low)"}, Body: "text",
 	}, to.self.Keyring().Enc.Public(), key, from.Name()))
-	stale := must(wire.ParseEnvelope(doc)).Sig.Value
+	stale := testkit.Must(wire.ParseEnvelope(doc)).Sig.Value
 	doc = []byte(strings.NewReplacer("(high)", `\ud83d`, "(low)", `\ude00`).Replace(string(doc)))
-	return id, bytes.Replace(doc, []byte(stale), []byte(key.Sign(must(wire.SignedPayload(doc)))), 1)
+	return id, bytes.Replace(doc, []byte(stale), []byte(key.Sign(testkit.Must(wire.SignedPayload(doc)))), 1)
 }
 
 // cutReceipt returns a receipt whose note contains a lone surrogate.
@@ -31,7 +32,7 @@ func cutReceipt(from *testHost, msg string) (id string, doc []byte) {
 	rec := fmt.Appendf(nil, `{"at":%q,"msg":%q,"note":"ok \ud83d","recipient":"builder@%s","seq":1,"state":"acked","type":"receipt","v":1}`,
 		wire.FormatTime(from.now()), msg, from.Name())
 	doc = fmt.Appendf(nil, `{"rec":%s,"sig":%q}`, rec, from.self.Keyring().Key.Sign(rec))
-	return must(wire.CheckReceipt(doc)).ID(), doc
+	return testkit.Must(wire.CheckReceipt(doc)).ID(), doc
 }
 
 // pushAmongMalformed sends doc in one batch with malformed documents and checks
@@ -43,7 +44,7 @@ func pushAmongMalformed(t *testing.T, from, to *testHost, kind, id string, doc [
 		[]byte(strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000)),
 	}
 	batch := append(malformed, doc)
-	client := must(relayclient.New(from.w.relay.url, relayclient.Options{Now: from.now}))
+	client := testkit.Must(relayclient.New(from.w.relay.url, relayclient.Options{Now: from.now}))
 	var results []string
 	switch path.Base(t.Name()) {
 	case "v1": // a v1 push stops at the first envelope that is rejected
@@ -59,7 +60,7 @@ func pushAmongMalformed(t *testing.T, from, to *testHost, kind, id string, doc [
 		for _, d := range batch {
 			items = append(items, relayclient.Item{Kind: kind, ID: id, Target: to.Key(), Wire: d})
 		}
-		for _, r := range must(client.Push(t.Context(), from.relayCaller(), items)) {
+		for _, r := range testkit.Must(client.Push(t.Context(), from.relayCaller(), items)) {
 			results = append(results, r.Status)
 		}
 	case "lan":
@@ -69,24 +70,24 @@ func pushAmongMalformed(t *testing.T, from, to *testHost, kind, id string, doc [
 		t.Fatalf("got %q; want %d results", results, len(batch))
 	}
 	for i := range malformed {
-		hasPart(t, "malformed document", results[i], "rejected:")
+		testkit.Contains(t, "malformed document", results[i], "rejected:")
 	}
-	hasPart(t, "valid document", results[len(malformed)], "accepted")
+	testkit.Contains(t, "valid document", results[len(malformed)], "accepted")
 }
 
 // postRawBatch makes the LAN request itself, because lan.Client sends only strict JSON.
 func postRawBatch(t *testing.T, from, to *testHost, kind string, batch [][]byte) (results []string) {
 	route := map[string]string{wire.KindEnvelope: "/v2/envelopes", wire.KindReceipt: "/v1/receipts"}[kind]
 	body := fmt.Appendf(nil, `{"%ss":[%s]}`, kind, bytes.Join(batch, []byte(",")))
-	req := must(http.NewRequestWithContext(t.Context(), "POST", to.lanSrv.URL+route, bytes.NewReader(body)))
+	req := testkit.Must(http.NewRequestWithContext(t.Context(), "POST", to.lanSrv.URL+route, bytes.NewReader(body)))
 	ts, sig := wire.SignLANHop(from.self.Keyring().Key, "POST", route, body, from.now())
 	req.Header.Set(wire.HeaderHost, from.Name())
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)
-	resp := must(to.lanSrv.Client().Do(req))
+	resp := testkit.Must(to.lanSrv.Client().Do(req))
 	defer resp.Body.Close()
 	var response struct{ Results []json.RawMessage }
-	noError(t, json.NewDecoder(resp.Body).Decode(&response))
+	testkit.NoError(t, json.NewDecoder(resp.Body).Decode(&response))
 	for _, r := range response.Results {
 		results = append(results, string(r))
 	}
@@ -99,24 +100,24 @@ func TestLoneSurrogatesCrossEveryTransport(t *testing.T) {
 		pushAmongMalformed(t, alpha, beta, wire.KindEnvelope, id, doc)
 		beta.tick()
 		m, err := beta.Read(t.Context(), "reviewer", id)
-		noError(t, err)
-		same(t, "subject", m.Subject, "done \ufffd")
-		same(t, "ref", m.Refs[0], "\ufffd")
-		same(t, "subject in the inbox", must(beta.Inbox(t.Context(), "reviewer", "", true, 1))[0].Subject, m.Subject)
+		testkit.NoError(t, err)
+		testkit.Equal(t, "subject", m.Subject, "done \ufffd")
+		testkit.Equal(t, "ref", m.Refs[0], "\ufffd")
+		testkit.Equal(t, "subject in the inbox", testkit.Must(beta.Inbox(t.Context(), "reviewer", "", true, 1))[0].Subject, m.Subject)
 		stored := queryValue[[]byte](beta, "SELECT envelope FROM messages WHERE id = ?", id)
-		hasPart(t, "stored envelope", string(stored), `"done \ud83d"`)
-		noError(t, wire.VerifyEnvelope(stored, alpha.Key()))
+		testkit.Contains(t, "stored envelope", string(stored), `"done \ud83d"`)
+		testkit.NoError(t, wire.VerifyEnvelope(stored, alpha.Key()))
 
-		reply := must(beta.Send(t.Context(), Draft{To: []string{m.From}, ReplyTo: id, Subject: "Re: " + m.Subject}))
-		same(t, "thread of the reply", must(beta.SentMail(t.Context(), reply.ID)).Thread, id)
+		reply := testkit.Must(beta.Send(t.Context(), Draft{To: []string{m.From}, ReplyTo: id, Subject: "Re: " + m.Subject}))
+		testkit.Equal(t, "thread of the reply", testkit.Must(beta.SentMail(t.Context(), reply.ID)).Thread, id)
 		if path.Base(t.Name()) == "v1" {
 			return // v1 has no receipts
 		}
 		id, doc = cutReceipt(alpha, reply.ID)
 		pushAmongMalformed(t, alpha, beta, wire.KindReceipt, id, doc)
 		beta.tick()
-		same(t, "stored receipt", queryValue[string](beta, "SELECT receipt FROM confirmations"), string(doc))
-		same(t, "note", must(beta.SentMail(t.Context(), reply.ID)).Confirmations[0].Note, "ok \ufffd")
+		testkit.Equal(t, "stored receipt", queryValue[string](beta, "SELECT receipt FROM confirmations"), string(doc))
+		testkit.Equal(t, "note", testkit.Must(beta.SentMail(t.Context(), reply.ID)).Confirmations[0].Note, "ok \ufffd")
 	})
 }
 
@@ -125,13 +126,13 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	id, doc := cutEnvelope(alpha, beta)
 	item := relayclient.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
-	noError(t, beta.db.Write(t.Context(), func(t *tx) error {
+	testkit.NoError(t, beta.db.Write(t.Context(), func(t *tx) error {
 		return beta.receiveItem(t, &session{url: w.relay.url}, item, &RelayReport{})
 	}))
-	q := must(beta.Quarantined(t.Context(), 1))
-	same(t, "reason", q.Reason, resultNotPaired)
-	same(t, "wire", string(q.Wire), string(doc))
+	q := testkit.Must(beta.Quarantined(t.Context(), 1))
+	testkit.Equal(t, "reason", q.Reason, resultNotPaired)
+	testkit.Equal(t, "wire", string(q.Wire), string(doc))
 	pair(alpha, beta, false)
 	beta.tick()
-	same(t, "body after release", beta.body(id), "text")
+	testkit.Equal(t, "body after release", beta.body(id), "text")
 }

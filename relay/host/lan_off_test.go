@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Mail goes to the relay once the peer's address is known to be unreachable. With the LAN
@@ -17,28 +18,28 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 
 	msg := alpha.send(beta, "hello")
 	r := alpha.tick()
-	same(t, "accepted", r.Relay.Accepted, 1)
-	same(t, "over the LAN", r.LAN, LANReport{})
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "accepted", r.Relay.Accepted, 1)
+	testkit.Equal(t, "over the LAN", r.LAN, LANReport{})
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
 
-	same(t, "received", beta.tick().Relay.Received, 1)
-	same(t, "receipts of what came over the relay", beta.tick().Relay.ReceiptsSent, 1)
-	same(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
-	same(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "receipts of what came over the relay", beta.tick().Relay.ReceiptsSent, 1)
+	testkit.Equal(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 
 	// Receipts for mail that arrived before the LAN was switched off also use the relay.
 	alpha.lan.off.Store(false)
 	msg = alpha.send(beta, "over the LAN")
 	beta.lan.off.Store(false)
-	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 	beta.SwitchLANOff()
 	alpha.SwitchLANOff()
 	r = beta.tick()
-	same(t, "receipts given to the relay", r.Relay.ReceiptsSent, 1)
-	same(t, "receipts over the LAN", r.Receipts, ReceiptReport{})
-	same(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
-	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
+	testkit.Equal(t, "receipts given to the relay", r.Relay.ReceiptsSent, 1)
+	testkit.Equal(t, "receipts over the LAN", r.Receipts, ReceiptReport{})
+	testkit.Equal(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
+	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
 }
 
 // With the LAN off, a failed push is retried after the usual backoff.
@@ -50,9 +51,9 @@ func TestLANOffKeepsTheBackoff(t *testing.T) {
 
 	w.relay.stop()
 	alpha.send(beta, "hello")
-	same(t, "failed attempts", alpha.tick().LAN.Failed, 1)
+	testkit.Equal(t, "failed attempts", alpha.tick().LAN.Failed, 1)
 	w.relay.start()
-	same(t, "accepted before its time", alpha.tick().Relay.Accepted, 0)
+	testkit.Equal(t, "accepted before its time", alpha.tick().Relay.Accepted, 0)
 	w.advance(hostdb.FirstBackoff)
-	same(t, "accepted at its time", alpha.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "accepted at its time", alpha.tick().Relay.Accepted, 1)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,12 +34,12 @@ func TestLargestBodyArrivesWithDefaultLimits(t *testing.T) {
 	eachTransport(t, func(t *testing.T, alpha, beta *testHost) {
 		for _, unit := range []string{"x", "\x00\x01\x1b\n", `"\`, "é€\u2028", "😀"} {
 			body := strings.Repeat(unit, wire.MaxPlainBody/len(unit))
-			same(t, "body size", len(body), wire.MaxPlainBody)
+			testkit.Equal(t, "body size", len(body), wire.MaxPlainBody)
 			sent, err := alpha.Send(t.Context(), Draft{
 				To: []string{"reviewer@beta"}, Subject: strings.Repeat("€", 200), Body: body,
 				Refs: slices.Repeat([]string{strings.Repeat("r", 2048)}, 100),
 			})
-			noError(t, err)
+			testkit.NoError(t, err)
 			alpha.lanFailedTwice()
 			alpha.tick()
 			beta.tick()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A 0.5.x host delivers only addresses that have its name exactly.
@@ -15,12 +16,12 @@ func TestAddressesUseThePeersSpelling(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	to := []string{"reviewer@BETA", "tester", "tester@Beta"}
 	sent := alpha.sendBytes(1, to...)
-	e := must(storedEnvelope(queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", sent.ID)))
-	same(t, "to", strings.Join(e.To, " "), "reviewer@beta tester tester@beta")
-	same(t, "the draft", to[0], "reviewer@BETA")
+	e := testkit.Must(storedEnvelope(queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", sent.ID)))
+	testkit.Equal(t, "to", strings.Join(e.To, " "), "reviewer@beta tester tester@beta")
+	testkit.Equal(t, "the draft", to[0], "reviewer@BETA")
 	alpha.lanFailedTwice()
 	runRounds(alpha, beta)
-	same(t, "route", alpha.firstRoute(sent.ID).State, "confirmed")
+	testkit.Equal(t, "route", alpha.firstRoute(sent.ID).State, "confirmed")
 }
 
 // Behind a proxy that replaces User-Agent, the relay treats this host as a 0.5.x host and
@@ -44,7 +45,7 @@ func TestRestoreWhenMistakenForALegacyHost(t *testing.T) {
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, msg)
 			for _, h := range []*testHost{alpha, beta} {
-				same(t, "enrolments", h.auditCount("relay.enrolled"), 1+lost)
+				testkit.Equal(t, "enrolments", h.auditCount("relay.enrolled"), 1+lost)
 				h.wantHealthy()
 			}
 		})
@@ -57,11 +58,11 @@ func TestChangeOfCaseReachesTheRelay(t *testing.T) {
 	w := newWorld(t)
 	h := w.host("Studio")
 	h.tick()
-	noError(t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: "studio"}))
+	testkit.NoError(t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: "studio"}))
 	h.reopen()
 	runRounds(h)
-	client := must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock}))
-	info := must(client.Info(t.Context(), &relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
-	same(t, "name at the relay", info.You.Host, "studio")
-	same(t, "enrolments", h.auditCount("relay.enrolled"), 2)
+	client := testkit.Must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock}))
+	info := testkit.Must(client.Info(t.Context(), &relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
+	testkit.Equal(t, "name at the relay", info.You.Host, "studio")
+	testkit.Equal(t, "enrolments", h.auditCount("relay.enrolled"), 2)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,14 +28,14 @@ const (
 func (h *testHost) link() wire.Link {
 	h.w.t.Helper()
 	l, err := h.NewPairLink(h.w.t.Context(), LinkOptions{Life: LinkLife})
-	noError(h.w.t, err)
-	return must(wire.ParseLink(must(l.Text())))
+	testkit.NoError(h.w.t, err)
+	return testkit.Must(wire.ParseLink(testkit.Must(l.Text())))
 }
 
 func (h *testHost) useLink(l wire.Link) (confirmed bool) {
 	h.w.t.Helper()
 	confirmed, err := h.JoinLink(h.w.t.Context(), l)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return confirmed
 }
 
@@ -49,7 +50,7 @@ func (h *testHost) wantJoinError(l wire.Link, want error, text string) {
 func (h *testHost) wantPeers(peers ...*testHost) {
 	h.w.t.Helper()
 	var got, want []string
-	for _, p := range must(h.Peers(h.w.t.Context())) {
+	for _, p := range testkit.Must(h.Peers(h.w.t.Context())) {
 		got = append(got, p.Name+" "+p.Fingerprint)
 	}
 	for _, p := range peers {
@@ -69,7 +70,7 @@ func wantMailBothWays(a, b *testHost) {
 }
 
 func (r *testRelay) slotRows() []string {
-	return must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) ([]string, error) {
+	return testkit.Must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) ([]string, error) {
 		return v.(store.StateLister).StateNames("pairing ", "pairing ", 1000)
 	}))
 }
@@ -83,21 +84,21 @@ func TestLinkPairsHostsThatTakeTurns(t *testing.T) {
 	work.tick()
 	link := home.link()
 	w.advance(time.Hour)
-	same(t, "confirmed", work.useLink(link), false)
+	testkit.Equal(t, "confirmed", work.useLink(link), false)
 	hasCheck(t, work.doctor(), LevelWarn, "pairing", "home has not confirmed")
 	early := work.send(home, "early")
 	work.tick()
-	same(t, "items in the queue of the inviting host", w.relay.queued(home), 0)
+	testkit.Equal(t, "items in the queue of the inviting host", w.relay.queued(home), 0)
 
 	w.advance(20 * time.Hour)
 	home.tick()
 	home.wantPeers(third, work)
 	back := home.send(work, "back")
-	same(t, "accepted while the joining host is offline", home.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "accepted while the joining host is offline", home.tick().Relay.Accepted, 1)
 
 	w.advance(30 * time.Hour) // the link has expired, but its reply is still there
 	runRounds(work, home)
-	same(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
+	testkit.Equal(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
 	wantConfirmedOnce(work, home, early)
 	wantConfirmedOnce(home, work, back)
 }
@@ -109,12 +110,12 @@ func TestMailThatOvertakesThePairingArrives(t *testing.T) {
 	early := work.send(home, "early")
 	work.tick()
 	w.relay.on("POST", "/v2/relay/pairing/offers", requestLost)
-	same(t, "quarantined", home.tick().Relay.Quarantined, 1)
+	testkit.Equal(t, "quarantined", home.tick().Relay.Quarantined, 1)
 	hasCheck(t, home.doctor(), LevelWarn, "pairing", "delayed")
 	w.relay.intercept(nil)
 	runRounds(home, work)
 	wantConfirmedOnce(work, home, early)
-	same(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
+	testkit.Equal(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
 }
 
 func TestLinkWorksOnce(t *testing.T) {
@@ -125,7 +126,7 @@ func TestLinkWorksOnce(t *testing.T) {
 	late.wantJoinError(link, ErrLinkRefused, "another host has used")
 	home.tick()
 	late.wantJoinError(link, ErrLinkRefused, "another host has used")
-	same(t, "confirmed when repeated", work.useLink(link), true)
+	testkit.Equal(t, "confirmed when repeated", work.useLink(link), true)
 	home.wantJoinError(link, ErrLinkRefused, "on the other machine")
 	home.wantPeers(work)
 	work.wantPeers(home)
@@ -137,7 +138,7 @@ func TestRefusalEndsThePairingAndReturnsMail(t *testing.T) {
 		"had expired": func(home *testHost) { home.w.advance(LinkLife + time.Second) },
 		"cancelled": func(home *testHost) {
 			links, _, err := home.CancelPairing(home.w.t.Context())
-			same(home.w.t, "links", must(links, err), 1)
+			testkit.Equal(home.w.t, "links", testkit.Must(links, err), 1)
 		},
 		"already has a peer": func(home *testHost) { home.pin(home.w.host("WORK"), deadAddr) },
 	} {
@@ -148,13 +149,13 @@ func TestRefusalEndsThePairingAndReturnsMail(t *testing.T) {
 			spoil(home)
 			before := home.count("peers")
 			home.tick()
-			same(t, "peers of the inviting host", home.count("peers"), before)
+			testkit.Equal(t, "peers of the inviting host", home.count("peers"), before)
 			msg := work.send(home, "early")
 			work.tick()
 			work.wantPeers()
-			hasPart(t, "alert", work.alertText("owner"), text)
-			same(t, "logged refusals", work.auditCount("peer.refused"), 1)
-			same(t, "route", work.firstRoute(msg).State, "undelivered")
+			testkit.Contains(t, "alert", work.alertText("owner"), text)
+			testkit.Equal(t, "logged refusals", work.auditCount("peer.refused"), 1)
+			testkit.Equal(t, "route", work.firstRoute(msg).State, "undelivered")
 		})
 	}
 }
@@ -163,17 +164,17 @@ func TestLinkAndItsTokenEndTogether(t *testing.T) {
 	w := newWorld(t)
 	home, work, near := w.host("home"), w.host("work"), w.host("near")
 	both := func() (string, wire.Link) {
-		token := must(home.NewPairToken(t.Context(), TokenLife))
-		return token, must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Token: token}))
+		token := testkit.Must(home.NewPairToken(t.Context(), TokenLife))
+		return token, testkit.Must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Token: token}))
 	}
 	token, link := both()
 	work.useLink(link)
 	home.tick()
 	_, err := near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr)
-	same(t, "error", err, ErrPairRefused)
+	testkit.Equal(t, "error", err, ErrPairRefused)
 
 	token, link = both()
-	must(near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr))
+	testkit.Must(near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr))
 	home.tick()
 	w.host("late").wantJoinError(link, ErrLinkRefused, "cancelled")
 	home.wantPeers(near, work)
@@ -191,7 +192,7 @@ func TestLinkAdmitsNobodyToAPrivateRelay(t *testing.T) {
 	w.relay.approve(work)
 	work.useLink(link)
 
-	invited := must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: wire.Link{Invite: new(w.relay.invite())}}))
+	invited := testkit.Must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: wire.Link{Invite: new(w.relay.invite())}}))
 	guest.useLink(invited)
 	w.host("late").wantJoinError(invited, ErrNotEnrolled, "spent")
 	home.tick()
@@ -214,9 +215,9 @@ func TestRevokedHostCompletesNoPairing(t *testing.T) {
 			w := newWorld(t)
 			home, work, thief := w.host("home"), w.host("work"), w.host("thief")
 			rotateAndLockOut := func(h *testHost) {
-				must(h.RotateKey(t.Context()))
+				testkit.Must(h.RotateKey(t.Context()))
 				h.tick()
-				noError(t, lockOut(w.relay.relay, h.Key()))
+				testkit.NoError(t, lockOut(w.relay.relay, h.Key()))
 			}
 			link := home.link()
 			thief.useLink(link)
@@ -235,11 +236,11 @@ func TestLateRefusalKeepsAPairingMadeAnotherWay(t *testing.T) {
 	for name, pairAgain := range map[string]func(home, work *testHost){
 		"token of the inviting host": func(home, work *testHost) {
 			ctx := home.w.t.Context()
-			must(work.JoinPeer(ctx, home.startLANServer(), must(home.NewPairToken(ctx, TokenLife)), work.addr))
+			testkit.Must(work.JoinPeer(ctx, home.startLANServer(), testkit.Must(home.NewPairToken(ctx, TokenLife)), work.addr))
 		},
 		"token of the joining host": func(home, work *testHost) {
 			ctx := home.w.t.Context()
-			must(home.JoinPeer(ctx, work.startLANServer(), must(work.NewPairToken(ctx, TokenLife)), home.addr))
+			testkit.Must(home.JoinPeer(ctx, work.startLANServer(), testkit.Must(work.NewPairToken(ctx, TokenLife)), home.addr))
 		},
 		"link of the joining host": func(home, work *testHost) {
 			home.w.relay.on("POST", "/v2/relay/pairing/requests", requestLost)
@@ -272,10 +273,10 @@ func TestLinkReplacesNoV1RelayInUse(t *testing.T) {
 	w.relay.onlyV1()
 	work.opts.RelayURL = ""
 	work.reopen()
-	must(work.SetRelay(t.Context(), w.relay.url, ""))
-	same(t, "state", work.tick().Relay.State, "ok-v1")
+	testkit.Must(work.SetRelay(t.Context(), w.relay.url, ""))
+	testkit.Equal(t, "state", work.tick().Relay.State, "ok-v1")
 	work.wantJoinError(link, ErrOtherRelay, "relay unset")
-	same(t, "relay", work.RelayURL(), w.relay.url)
+	testkit.Equal(t, "relay", work.RelayURL(), w.relay.url)
 }
 
 func TestLinkReplacesNoTrustedRelay(t *testing.T) {
@@ -290,15 +291,15 @@ func TestLinkReplacesNoTrustedRelay(t *testing.T) {
 
 	_, err := work.JoinLink(t.Context(), wrongKey)
 	_, mismatch := errors.AsType[*KeyMismatchError](err)
-	same(t, "key mismatch", mismatch, true)
+	testkit.Equal(t, "key mismatch", mismatch, true)
 	work.wantJoinError(elsewhere, ErrRelayUnusable, deadAddr) // a relay that was never reached may be replaced
 	work.useLink(link)
 	work.wantJoinError(wrongKey, ErrOtherRelay, "trusts only")
 	work.wantJoinError(elsewhere, ErrOtherRelay, "relay unset")
 	work.useLink(alias)
-	same(t, "relay", work.RelayURL(), w.relay.url)
+	testkit.Equal(t, "relay", work.RelayURL(), w.relay.url)
 	_, err = home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: elsewhere})
-	same(t, "an invite for another relay is refused", errors.Is(err, ErrOtherRelay), true)
+	testkit.Equal(t, "an invite for another relay is refused", errors.Is(err, ErrOtherRelay), true)
 }
 
 func TestRelayWithoutPairingIsExplained(t *testing.T) {
@@ -312,36 +313,36 @@ func TestRelayWithoutPairingIsExplained(t *testing.T) {
 	})
 	work.wantJoinError(link, errOldRelay, "upgrade")
 	_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
-	same(t, "error", err, errOldRelay)
-	same(t, "state", home.tick().Relay.State, "ok")
+	testkit.Equal(t, "error", err, errOldRelay)
+	testkit.Equal(t, "state", home.tick().Relay.State, "ok")
 }
 
 func TestSlotsAreBoundedAndExpire(t *testing.T) {
 	w := newWorld(t)
 	home := w.host("home")
-	s := must(home.relay.connectNow(t.Context()))
+	s := testkit.Must(home.relay.connectNow(t.Context()))
 	var offers []wire.PairSlot
 	for i := range wire.MaxPairSlots * 2 {
 		offers = append(offers, wire.PairSlot{ID: wire.LinkKey{Key: [32]byte{byte(i)}}.SlotID(), Expires: 1 << 50})
 	}
 	for _, bad := range [][]wire.PairSlot{offers, {{ID: "short"}}, {{ID: offers[0].ID, Reply: wire.PairReply{Result: strings.Repeat("x", 5000)}}}} {
 		_, err := s.client.OfferPairings(t.Context(), s.relayCaller(), bad)
-		same(t, "status", statusOf(err), http.StatusBadRequest)
+		testkit.Equal(t, "status", statusOf(err), http.StatusBadRequest)
 	}
 	for batch := range slices.Chunk(offers, wire.MaxPairSlots-10) {
-		same(t, "slots returned", len(must(s.client.OfferPairings(t.Context(), s.relayCaller(), batch))), len(batch))
+		testkit.Equal(t, "slots returned", len(testkit.Must(s.client.OfferPairings(t.Context(), s.relayCaller(), batch))), len(batch))
 	}
 	row := w.relay.slotRows()[0]
-	stored := must(storeio.View(t.Context(), w.relay.store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
-	same(t, "slots stored", len(stored), wire.MaxPairSlots)
+	stored := testkit.Must(storeio.View(t.Context(), w.relay.store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
+	testkit.Equal(t, "slots stored", len(stored), wire.MaxPairSlots)
 
 	sweepAfter := func(d time.Duration) int {
 		w.advance(d)
-		must(w.relay.relay.Sweep(t.Context()))
+		testkit.Must(w.relay.relay.Sweep(t.Context()))
 		return len(w.relay.slotRows())
 	}
-	same(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotRetention), 1)
-	same(t, "rows after the limit", sweepAfter(wire.MaxAhead), 0)
+	testkit.Equal(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotRetention), 1)
+	testkit.Equal(t, "rows after the limit", sweepAfter(wire.MaxAhead), 0)
 }
 
 func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
@@ -353,13 +354,13 @@ func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
 			home.link()
 		}
 		_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
-		same(t, "error", err, ErrTooManyLinks)
+		testkit.Equal(t, "error", err, ErrTooManyLinks)
 		w.advance(LinkLife + time.Second)
 	}
 	proxy := w.newProxy()
 	runRounds(home)
-	same(t, "publications without an open link", proxy.count(callOffers), 1)
-	same(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
+	testkit.Equal(t, "publications without an open link", proxy.count(callOffers), 1)
+	testkit.Equal(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
 }
 
 func TestHostileRelayCannotSubstituteAKey(t *testing.T) {
@@ -391,12 +392,12 @@ func TestHostileRelayCannotSubstituteAKey(t *testing.T) {
 	}
 	w.advance(LinkLife + wire.PairSlotRetention + time.Second)
 	work.tick()
-	hasPart(t, "alert", work.alertText("owner"), "no reply")
+	testkit.Contains(t, "alert", work.alertText("owner"), "no reply")
 	wantMailBothWays(home, work)
 
 	key := home.pairingKey(link.Host.Token())
-	for _, secret := range []string{link.Host.Token(), string(must(hex.DecodeString(link.Host.Token()))), string(key[:]), hex.EncodeToString(key[:])} {
-		same(t, "the relay saw the secret", containsPlaintext(proxy.seen.Bytes(), secret), false)
+	for _, secret := range []string{link.Host.Token(), string(testkit.Must(hex.DecodeString(link.Host.Token()))), string(key[:]), hex.EncodeToString(key[:])} {
+		testkit.Equal(t, "the relay saw the secret", containsPlaintext(proxy.seen.Bytes(), secret), false)
 	}
 }
 
@@ -416,14 +417,14 @@ func TestHostileRelayCannotReplayAJoinOrReuseALink(t *testing.T) {
 			for _, q := range requests {
 				slots = append(slots, wire.PairSlot{ID: key.SlotID(), Request: q}, wire.PairSlot{ID: home.pairLinkOf(unused.Host).SlotID(), Request: q})
 			}
-			c.response = must(wire.Marshal(map[string][]wire.PairSlot{"slots": slots}))
+			c.response = testkit.Must(wire.Marshal(map[string][]wire.PairSlot{"slots": slots}))
 		}
 	})
 	work.useLink(link)
 	second.useLink(link)
 	home.tick()
 	home.wantPeers(work)
-	must(home.RemovePeer(t.Context(), "work"))
+	testkit.Must(home.RemovePeer(t.Context(), "work"))
 	home.reopen()
 	runRounds(home)
 	home.wantPeers()
@@ -431,7 +432,7 @@ func TestHostileRelayCannotReplayAJoinOrReuseALink(t *testing.T) {
 	proxy.clearHooks()
 	runRounds(home, second)
 	second.wantPeers()
-	hasPart(t, "alert", second.alertText("owner"), "another host has used")
+	testkit.Contains(t, "alert", second.alertText("owner"), "another host has used")
 }
 
 // Whatever happens between creating a link and the reply, the hosts end up paired with each
@@ -448,7 +449,7 @@ func TestPairingSurvivesGeneratedFaults(t *testing.T) {
 				h := []*testHost{home, work}[random.IntN(2)]
 				switch random.IntN(9) {
 				case 0:
-					must(h.RotateKey(t.Context()))
+					testkit.Must(h.RotateKey(t.Context()))
 				case 1:
 					w.relay.wipe()
 				case 2:
@@ -475,7 +476,7 @@ func TestPairingSurvivesGeneratedFaults(t *testing.T) {
 			home.wantPeers(work)
 			work.wantPeers(home)
 			wantMailBothWays(home, work)
-			same(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
+			testkit.Equal(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
 			w.host("late").wantJoinError(link, ErrLinkRefused, "another host has used")
 		})
 	}

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // rotateAndConfirm does what the rotate-key command does.
 func (h *testHost) rotateAndConfirm() (warning string, err error) {
-	must(h.RotateKey(h.w.t.Context()))
+	testkit.Must(h.RotateKey(h.w.t.Context()))
 	return h.ConfirmRotation(h.w.t.Context())
 }
 
@@ -35,11 +36,11 @@ func (h *testHost) wantFailedRotation() {
 
 func (h *testHost) wantIdentityKept() {
 	h.w.t.Helper()
-	same(h.w.t, "failed identity checks", len(checksOf(h.doctor(), LevelFail, "identity")), 0)
+	testkit.Equal(h.w.t, "failed identity checks", len(checksOf(h.doctor(), LevelFail, "identity")), 0)
 }
 
 func (r *testRelay) revokeKey(key wire.PublicKey) {
-	must(r.relay.RevokeHost(r.w.t.Context(), key, approver))
+	testkit.Must(r.relay.RevokeHost(r.w.t.Context(), key, approver))
 }
 
 // imitateRelease removes from the relay's responses what an earlier release did not send.
@@ -106,10 +107,10 @@ func TestLostKeyFailsDoctor(t *testing.T) {
 					hasCheck(t, own.doctor(), LevelFail, "identity", tt.problem)
 				}
 				if release == "current" {
-					same(t, "alerts", len(own.alerts("owner")), 1)
+					testkit.Equal(t, "alerts", len(own.alerts("owner")), 1)
 				}
 
-				noError(t, own.ClearClone(t.Context()))
+				testkit.NoError(t, own.ClearClone(t.Context()))
 				w.relay.newEpoch() // the host sends its rotations again
 				own.runOnce()
 				own.wantRotation()
@@ -124,13 +125,13 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		"never enrolled": func(*world, *testHost) {},
 		"response lost": func(w *world, h *testHost) {
 			h.runOnce()
-			must(h.RotateKey(w.t.Context()))
-			must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
+			testkit.Must(h.RotateKey(w.t.Context()))
+			testkit.Must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
 		},
 		"response to the last rotation lost": func(w *world, h *testHost) {
 			h.runOnce()
-			must(h.RotateKey(w.t.Context()))
-			must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
+			testkit.Must(h.RotateKey(w.t.Context()))
+			testkit.Must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
 			h.runOnce()
 		},
 		"new epoch": func(w *world, h *testHost) {
@@ -145,7 +146,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		},
 		"forgotten": func(w *world, h *testHost) {
 			h.runOnce()
-			must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{h.Key()}, time.Time{}, approver))
+			testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{h.Key()}, time.Time{}, approver))
 		},
 	} {
 		for _, release := range relayReleases {
@@ -160,7 +161,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 				h.wantRotation()
 				h.runOnce()
 				h.wantHealthy()
-				same(t, "alerts", len(h.alerts("owner")), 0)
+				testkit.Equal(t, "alerts", len(h.alerts("owner")), 0)
 			})
 		}
 	}
@@ -205,7 +206,7 @@ func TestDaemonFindsALostKeyLater(t *testing.T) {
 				own.runOnce()
 				other := own.clone()
 				w.relay.stop()
-				hasPart(t, "warning", must(own.rotateAndConfirm()), "has not accepted the new key yet")
+				testkit.Contains(t, "warning", testkit.Must(own.rotateAndConfirm()), "has not accepted the new key yet")
 				w.relay.start()
 				change(w, other)
 				own.runOnce()
@@ -246,8 +247,8 @@ func TestRestoringTheNewestKeysEndsTheLoss(t *testing.T) {
 			}
 			hasCheck(t, own.doctor(), LevelFail, "identity", "restore its keys.json")
 
-			keys := must(os.ReadFile(filepath.Join(other.opts.Home, hostdir.KeysFile)))
-			noError(t, os.WriteFile(filepath.Join(own.opts.Home, hostdir.KeysFile), keys, 0o600))
+			keys := testkit.Must(os.ReadFile(filepath.Join(other.opts.Home, hostdir.KeysFile)))
+			testkit.NoError(t, os.WriteFile(filepath.Join(own.opts.Home, hostdir.KeysFile), keys, 0o600))
 			w.advance(time.Minute) // the backoff after the refusal
 			own.runOnce()
 			there, back := peer.send(own, "there"), own.send(peer, "back")
@@ -255,7 +256,7 @@ func TestRestoringTheNewestKeysEndsTheLoss(t *testing.T) {
 			wantConfirmedOnce(peer, own, there)
 			wantConfirmedOnce(own, peer, back)
 			own.wantHealthy()
-			same(t, "rotations", own.count("rotations"), 1)
+			testkit.Equal(t, "rotations", own.count("rotations"), 1)
 		})
 	}
 }
@@ -279,16 +280,16 @@ func TestOwnRotationDuringAPassIsNoLoss(t *testing.T) {
 	daemon.runOnce()
 	command := &testHost{w: w, opts: daemon.opts}
 	command.open()
-	defer func() { noError(t, command.Close()) }()
+	defer func() { testkit.NoError(t, command.Close()) }()
 	w.relay.on(http.MethodGet, strings.TrimPrefix(callInfo, "GET "), func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		w.relay.intercept(nil)
 		command.wantRotation()
 		relay.ServeHTTP(out, in)
 	})
 	daemon.tick()
-	same(t, "state at the next tick", daemon.tick().Relay.State, "ok")
+	testkit.Equal(t, "state at the next tick", daemon.tick().Relay.State, "ok")
 	daemon.wantIdentityKept()
-	same(t, "alerts", len(daemon.alerts("owner")), 0)
+	testkit.Equal(t, "alerts", len(daemon.alerts("owner")), 0)
 }
 
 func TestProxy404DoesNotEndARotation(t *testing.T) {
@@ -297,9 +298,9 @@ func TestProxy404DoesNotEndARotation(t *testing.T) {
 	h.runOnce()
 	old := h.Key()
 	w.relay.on(http.MethodPost, "/v2/relay/rotate", refusing(http.StatusNotFound, "no such application"))
-	hasPart(t, "warning", must(h.rotateAndConfirm()), "404")
+	testkit.Contains(t, "warning", testkit.Must(h.rotateAndConfirm()), "404")
 	w.relay.intercept(nil)
 	h.runOnce()
-	same(t, "the old key is live", w.relay.live(old), false)
+	testkit.Equal(t, "the old key is live", w.relay.live(old), false)
 	h.wantHealthy()
 }

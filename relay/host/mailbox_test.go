@@ -4,14 +4,16 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestNewMailboxIsFlaggedUntilUsed(t *testing.T) {
 	for name, use := range map[string]func(h *testHost, id string){
-		"read":  func(h *testHost, id string) { must(h.Read(h.w.t.Context(), "reviewer", id)) },
-		"added": func(h *testHost, _ string) { noError(h.w.t, h.AddMailbox(h.w.t.Context(), "reviewer", nil)) },
+		"read":  func(h *testHost, id string) { testkit.Must(h.Read(h.w.t.Context(), "reviewer", id)) },
+		"added": func(h *testHost, _ string) { testkit.NoError(h.w.t, h.AddMailbox(h.w.t.Context(), "reviewer", nil)) },
 		"sender": func(h *testHost, _ string) {
-			must(h.Send(h.w.t.Context(), Draft{From: "reviewer", To: []string{"owner"}, Subject: "s"}))
+			testkit.Must(h.Send(h.w.t.Context(), Draft{From: "reviewer", To: []string{"owner"}, Subject: "s"}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -19,17 +21,17 @@ func TestNewMailboxIsFlaggedUntilUsed(t *testing.T) {
 			deliver := func(to string) (id string, flagged bool) {
 				id = alpha.sendBytes(1, to).ID
 				runRounds(alpha, beta)
-				return id, must(alpha.SentMail(t.Context(), id)).Confirmations[0].NewMailbox
+				return id, testkit.Must(alpha.SentMail(t.Context(), id)).Confirmations[0].NewMailbox
 			}
 			_, flagged := deliver("owner@beta")
-			same(t, "mail for owner flagged", flagged, false)
+			testkit.Equal(t, "mail for owner flagged", flagged, false)
 			id, flagged := deliver("reviewer@beta")
-			same(t, "second message for a new mailbox flagged", flagged, true)
+			testkit.Equal(t, "second message for a new mailbox flagged", flagged, true)
 			hasCheck(t, beta.doctor(), LevelWarn, "mailboxes", "reviewer")
 
 			use(beta, id)
 			_, flagged = deliver("reviewer@beta")
-			same(t, "flagged after use", flagged, false)
+			testkit.Equal(t, "flagged after use", flagged, false)
 			noCheck(t, beta.doctor(), LevelWarn, "mailboxes")
 		})
 	}
@@ -55,27 +57,27 @@ func TestRemoveMailboxLosesNoOpenMail(t *testing.T) {
 			t.Errorf("%s to %q: got %v; want %v", c.name, c.moveTo, err, c.want)
 		}
 	}
-	same(t, "host.db after the refusals", dumpDatabase(beta), before)
+	testkit.Equal(t, "host.db after the refusals", dumpDatabase(beta), before)
 
-	same(t, "moved", must(beta.RemoveMailbox(ctx, "reviwer", "reviewer")), 2)
-	inbox := must(beta.Inbox(ctx, "reviewer", "", false, 10))
-	same(t, "after the first message", inbox[1].ID+" "+inbox[2].ID, both+" "+only)
+	testkit.Equal(t, "moved", testkit.Must(beta.RemoveMailbox(ctx, "reviwer", "reviewer")), 2)
+	inbox := testkit.Must(beta.Inbox(ctx, "reviewer", "", false, 10))
+	testkit.Equal(t, "after the first message", inbox[1].ID+" "+inbox[2].ID, both+" "+only)
 	for _, m := range inbox {
-		must(beta.Ack(ctx, "reviewer", m.ID, "", ""))
+		testkit.Must(beta.Ack(ctx, "reviewer", m.ID, "", ""))
 	}
-	same(t, "acked messages removed", must(beta.RemoveMailbox(ctx, "reviewer", "")), 3)
-	same(t, "mailboxes", len(must(beta.Mailboxes(ctx))), 1)
+	testkit.Equal(t, "acked messages removed", testkit.Must(beta.RemoveMailbox(ctx, "reviewer", "")), 3)
+	testkit.Equal(t, "mailboxes", len(testkit.Must(beta.Mailboxes(ctx))), 1)
 	noCheck(t, beta.doctor(), LevelWarn, "mailboxes")
 	runRounds(beta, alpha)
-	c := must(alpha.SentMail(ctx, only)).Confirmations[0]
-	same(t, "receipt for moved mail", c.Recipient+" "+c.State, "reviewer@beta acked")
+	c := testkit.Must(alpha.SentMail(ctx, only)).Confirmations[0]
+	testkit.Equal(t, "receipt for moved mail", c.Recipient+" "+c.State, "reviewer@beta acked")
 
 	// A resent message is still a duplicate, and does not bring the mailbox back.
 	alpha.sql("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, 'beta', ?2, ?2)", only, alpha.now().UnixMilli())
 	alpha.sql("UPDATE peers SET addr = ?, lan_failures = 0, lan_bad = 0", beta.addr)
 	alpha.lan.off.Store(false)
-	same(t, "resent", must(alpha.Once(ctx)).LAN.Sent, 1)
-	same(t, "mailboxes after a duplicate", len(must(beta.Mailboxes(ctx))), 1)
+	testkit.Equal(t, "resent", testkit.Must(alpha.Once(ctx)).LAN.Sent, 1)
+	testkit.Equal(t, "mailboxes after a duplicate", len(testkit.Must(beta.Mailboxes(ctx))), 1)
 }
 
 // An agent that reads with a cursor must see moved mail, and other mailboxes must not see it again.
@@ -83,23 +85,23 @@ func TestMovedMailFollowsEveryEarlierMessage(t *testing.T) {
 	h, ctx := newWorld(t).host("alpha"), t.Context()
 	listAfter := func(mailbox, id string) string {
 		var subjects []string
-		for page := must(h.Inbox(ctx, mailbox, id, false, 1)); len(page) > 0 && len(subjects) < 10; {
+		for page := testkit.Must(h.Inbox(ctx, mailbox, id, false, 1)); len(page) > 0 && len(subjects) < 10; {
 			subjects = append(subjects, page[0].Subject)
-			page = must(h.Inbox(ctx, mailbox, page[0].ID, false, 1))
+			page = testkit.Must(h.Inbox(ctx, mailbox, page[0].ID, false, 1))
 		}
 		return strings.Join(subjects, " ")
 	}
 	send := func(subject string, to ...string) string {
-		return must(h.Send(ctx, Draft{From: "builder", To: to, Subject: subject})).ID
+		return testkit.Must(h.Send(ctx, Draft{From: "builder", To: to, Subject: subject})).ID
 	}
 	for _, name := range []string{"reviwer", "reviewer"} {
-		noError(t, h.AddMailbox(ctx, name, nil))
+		testkit.NoError(t, h.AddMailbox(ctx, name, nil))
 	}
 	first := send("first", "reviwer", "owner")
 	send("second", "reviwer")
 	seen := send("seen", "reviewer", "owner")
-	must(h.RemoveMailbox(ctx, "reviwer", "reviewer"))
+	testkit.Must(h.RemoveMailbox(ctx, "reviwer", "reviewer"))
 	send("later", "reviewer")
-	same(t, "reviewer's mail", listAfter("reviewer", seen), "first second later")
-	same(t, "owner's mail", listAfter("owner", first), "seen")
+	testkit.Equal(t, "reviewer's mail", listAfter("reviewer", seen), "first second later")
+	testkit.Equal(t, "owner's mail", listAfter("owner", first), "seen")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The released migrations, and the application ID that marks a host.db.
@@ -23,23 +24,23 @@ var (
 // downgrade rebuilds host.db from the first version scripts, with the rows it has.
 func (h *testHost) downgrade(version int) {
 	t, path := h.w.t, filepath.Join(h.opts.Home, hostdb.FileName)
-	noError(t, h.Close())
-	noError(t, os.Rename(path, path+".new"))
-	noError(t, os.WriteFile(path, nil, 0o600))
-	old := must(sql.Open("sqlite", path))
+	testkit.NoError(t, h.Close())
+	testkit.NoError(t, os.Rename(path, path+".new"))
+	testkit.NoError(t, os.WriteFile(path, nil, 0o600))
+	old := testkit.Must(sql.Open("sqlite", path))
 	old.SetMaxOpenConns(1)
-	for _, script := range must(migration.Load(schemaFiles))[:version] {
-		must(old.Exec(script))
+	for _, script := range testkit.Must(migration.Load(schemaFiles))[:version] {
+		testkit.Must(old.Exec(script))
 	}
 	var copyRows string
-	noError(t, old.QueryRow(`SELECT group_concat(format('INSERT INTO main.%s (%s) SELECT %s FROM new.%s', name, cols, cols, name), ';') FROM (
+	testkit.NoError(t, old.QueryRow(`SELECT group_concat(format('INSERT INTO main.%s (%s) SELECT %s FROM new.%s', name, cols, cols, name), ';') FROM (
 		SELECT s.name, (SELECT group_concat(name) FROM pragma_table_info(s.name)) AS cols FROM sqlite_schema s
 		WHERE type = 'table' AND s.name NOT LIKE 'sqlite%')`).Scan(&copyRows))
-	must(old.Exec("ATTACH ? AS new", path+".new"))
-	must(old.Exec(fmt.Sprintf("%s; PRAGMA application_id = %d; PRAGMA user_version = %d", copyRows, hostSchema.ID, version)))
-	noError(t, old.Close())
+	testkit.Must(old.Exec("ATTACH ? AS new", path+".new"))
+	testkit.Must(old.Exec(fmt.Sprintf("%s; PRAGMA application_id = %d; PRAGMA user_version = %d", copyRows, hostSchema.ID, version)))
+	testkit.NoError(t, old.Close())
 	h.wantHealthy() // doctor reads it without migrating
-	h.Host = must(Open(t.Context(), h.opts))
+	h.Host = testkit.Must(Open(t.Context(), h.opts))
 }
 
 func TestMigrationFromSchema1(t *testing.T) {
@@ -47,10 +48,10 @@ func TestMigrationFromSchema1(t *testing.T) {
 	alpha := w.member("alpha")
 	alpha.tick()
 	alpha.downgrade(1)
-	same(t, "pinned", alpha.relayRow().Key, w.relay.key.Public())
-	same(t, "ends", alpha.sessionRow().Ends, 0)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
-	same(t, "ends", alpha.sessionRow().Ends, t0.Add(10*time.Minute).UnixMilli())
+	testkit.Equal(t, "pinned", alpha.relayRow().Key, w.relay.key.Public())
+	testkit.Equal(t, "ends", alpha.sessionRow().Ends, 0)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "ends", alpha.sessionRow().Ends, t0.Add(10*time.Minute).UnixMilli())
 }
 
 func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
@@ -58,24 +59,24 @@ func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	pruned := alpha.sendByRelay(beta, "pruned")
 	beta.receiveSilently()
-	must(beta.Ack(t.Context(), "reviewer", pruned, "", ""))
+	testkit.Must(beta.Ack(t.Context(), "reviewer", pruned, "", ""))
 	w.advance(time.Second)
-	same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
+	testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
 	beta.sql("DELETE FROM receipts_out")
 	accepted, queued := alpha.sendByRelay(beta, "accepted"), alpha.send(beta, "queued")
 	alpha.downgrade(2)
 	beta.downgrade(2)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, accepted, queued)
-	same(t, "copies of the pruned message", beta.copiesOf(pruned), 0)
-	same(t, "its state", alpha.routeState(pruned), "confirmed")
+	testkit.Equal(t, "copies of the pruned message", beta.copiesOf(pruned), 0)
+	testkit.Equal(t, "its state", alpha.routeState(pruned), "confirmed")
 }
 
 func TestNegativeSchemaVersionIsRefused(t *testing.T) {
 	home := t.TempDir()
-	d := must(hostdb.Open(t.Context(), home, true, time.Now))
-	must(d.File.Exec("PRAGMA user_version = -1"))
-	noError(t, d.Close())
+	d := testkit.Must(hostdb.Open(t.Context(), home, true, time.Now))
+	testkit.Must(d.File.Exec("PRAGMA user_version = -1"))
+	testkit.NoError(t, d.Close())
 	if _, err := hostdb.Open(t.Context(), home, false, time.Now); !errors.Is(err, ErrForeignDB) {
 		t.Errorf("got %v; want %v", err, ErrForeignDB)
 	}
@@ -86,29 +87,29 @@ func TestMigrationSavesACopy(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	queued := alpha.send(beta, "queued")
 	path := filepath.Join(alpha.opts.Home, "before-upgrade-schema2-host.db")
-	noError(t, os.WriteFile(path+".partial", []byte("torn by a crash"), 0o600))
+	testkit.NoError(t, os.WriteFile(path+".partial", []byte("torn by a crash"), 0o600))
 	alpha.downgrade(2)
 	alpha.wantHealthy()
-	same(t, "files", len(must(filepath.Glob(path+"*"))), 1)
-	same(t, "mode", must(os.Stat(path)).Mode().Perm(), 0o600)
-	saved := must(sql.Open("sqlite", path))
+	testkit.Equal(t, "files", len(testkit.Must(filepath.Glob(path+"*"))), 1)
+	testkit.Equal(t, "mode", testkit.Must(os.Stat(path)).Mode().Perm(), 0o600)
+	saved := testkit.Must(sql.Open("sqlite", path))
 	defer saved.Close()
 	var version, messages int
-	noError(t, saved.QueryRow("SELECT user_version, (SELECT count(*) FROM messages WHERE id = ?) FROM pragma_user_version", queued).Scan(&version, &messages))
-	same(t, "schema of the copy", version, 2)
-	same(t, "messages in the copy", messages, 1)
+	testkit.NoError(t, saved.QueryRow("SELECT user_version, (SELECT count(*) FROM messages WHERE id = ?) FROM pragma_user_version", queued).Scan(&version, &messages))
+	testkit.Equal(t, "schema of the copy", version, 2)
+	testkit.Equal(t, "messages in the copy", messages, 1)
 }
 
 func TestNoMigrationWithoutACopy(t *testing.T) {
 	home := t.TempDir()
 	path := filepath.Join(home, hostdb.FileName)
-	noError(t, os.WriteFile(path, nil, 0o600))
-	old := must(sql.Open("sqlite", path))
+	testkit.NoError(t, os.WriteFile(path, nil, 0o600))
+	old := testkit.Must(sql.Open("sqlite", path))
 	defer old.Close()
-	must(old.Exec(must(migration.Load(schemaFiles))[0] + hostSchema.Stamp(1)))
-	noError(t, os.MkdirAll(filepath.Join(home, "before-upgrade-schema1-host.db", "in the way"), 0o700))
+	testkit.Must(old.Exec(testkit.Must(migration.Load(schemaFiles))[0] + hostSchema.Stamp(1)))
+	testkit.NoError(t, os.MkdirAll(filepath.Join(home, "before-upgrade-schema1-host.db", "in the way"), 0o700))
 	if _, err := hostdb.Open(t.Context(), home, false, time.Now); err == nil {
 		t.Error("got no error; want one about the copy")
 	}
-	same(t, "schema", must(hostSchema.Version(t.Context(), old.QueryRowContext)), 1)
+	testkit.Equal(t, "schema", testkit.Must(hostSchema.Version(t.Context(), old.QueryRowContext)), 1)
 }

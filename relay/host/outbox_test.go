@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,18 +19,18 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	alpha, beta := w.pairedHosts(false) // beta is neither on the LAN nor enrolled at the relay
 	msg := alpha.send(beta, "hello")
 	alpha.tickHourlyFor(72 * time.Hour)
-	same(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
-	same(t, "at 72 h: outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
+	testkit.Equal(t, "at 72 h: outbox", alpha.outbox(), 1)
 	w.advance(time.Millisecond)
-	same(t, "after it: given up", alpha.tick().GivenUp, 1)
-	same(t, "after it: outbox", alpha.outbox(), 0)
-	same(t, "after it: route", must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "undelivered")
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: hello")
-	hasPart(t, "alert", alpha.alertText("builder"), "72 hours")
+	testkit.Equal(t, "after it: given up", alpha.tick().GivenUp, 1)
+	testkit.Equal(t, "after it: outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "after it: route", testkit.Must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "undelivered")
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: hello")
+	testkit.Contains(t, "alert", alpha.alertText("builder"), "72 hours")
 
 	w.advance(day)
-	same(t, "later: given up", alpha.tick().GivenUp, 0)
-	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
+	testkit.Equal(t, "later: given up", alpha.tick().GivenUp, 0)
+	testkit.Equal(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
 
 // The backoff doubles from 5 s up to an hour. A tick that fails over both the relay and the
@@ -42,12 +43,12 @@ func TestBackoffTable(t *testing.T) {
 	for i, wait := range want {
 		alpha.tick()
 		name := fmt.Sprintf("attempt %d", i+1)
-		same(t, name+": attempts", queryValue[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
-		same(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.now.Load(), (wait * time.Second).Milliseconds())
+		testkit.Equal(t, name+": attempts", queryValue[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
+		testkit.Equal(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.now.Load(), (wait * time.Second).Milliseconds())
 
 		w.advance(wait*time.Second - time.Millisecond)
 		r := alpha.tick()
-		same(t, name+": tried too early", r.LAN.Failed+r.Relay.Failed, 0)
+		testkit.Equal(t, name+": tried too early", r.LAN.Failed+r.Relay.Failed, 0)
 		w.advance(time.Millisecond)
 	}
 }
@@ -70,11 +71,11 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 			}
 
 			r := alpha.tick()
-			same(t, "sent in the first tick", r.LAN.Sent+r.Relay.Accepted, 1)
-			same(t, "waits for beta", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
-			same(t, "waits for the dead host", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
+			testkit.Equal(t, "sent in the first tick", r.LAN.Sent+r.Relay.Accepted, 1)
+			testkit.Equal(t, "waits for beta", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
+			testkit.Equal(t, "waits for the dead host", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
 			beta.tick()
-			same(t, "inbox", beta.inbox(), 1)
+			testkit.Equal(t, "inbox", beta.inbox(), 1)
 
 			// A backlog of receipts for the dead host causes no delay either.
 			alpha.sql(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at)
@@ -82,14 +83,14 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 			alpha.sql("UPDATE receipts_out SET queued_at = ?1, next_at = ?1", w.now.Load())
 			beta.send(alpha, "back")
 			if overLAN {
-				same(t, "sent back", beta.tick().LAN.Sent, 1)
+				testkit.Equal(t, "sent back", beta.tick().LAN.Sent, 1)
 			} else {
 				beta.lanFailedTwice()
-				same(t, "sent back", beta.tick().Relay.Accepted, 1)
+				testkit.Equal(t, "sent back", beta.tick().Relay.Accepted, 1)
 				alpha.tick()
 			}
 			r = alpha.tick()
-			same(t, "receipts for beta in the first tick", r.Receipts.Sent+r.Relay.ReceiptsSent, 1)
+			testkit.Equal(t, "receipts for beta in the first tick", r.Receipts.Sent+r.Relay.ReceiptsSent, 1)
 		})
 	}
 }
@@ -114,7 +115,7 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	local := func(subject string) string {
-		return must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: subject})).ID
+		return testkit.Must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: subject})).ID
 	}
 
 	settled := alpha.sendByRelay(beta, "settled")
@@ -127,33 +128,33 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	queued := alpha.send(beta, "queued")
 	open := local("open")
 	done := local("done")
-	must(alpha.Ack(ctx, "reviewer", done, "", ""))
-	half := must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha", "tester@alpha"}, Subject: "half"})).ID
-	must(alpha.Ack(ctx, "reviewer", half, "", ""))
+	testkit.Must(alpha.Ack(ctx, "reviewer", done, "", ""))
+	half := testkit.Must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha", "tester@alpha"}, Subject: "half"})).ID
+	testkit.Must(alpha.Ack(ctx, "reviewer", half, "", ""))
 	edge := w.clock()
 	w.advance(time.Millisecond)
 	young := local("young")
-	must(alpha.Ack(ctx, "reviewer", young, "", ""))
+	testkit.Must(alpha.Ack(ctx, "reviewer", young, "", ""))
 
 	w.now.Store(edge.Add(day).UnixMilli())
 	p := alpha.prune(day)
-	same(t, "at its age: removed", p.Removed, 0)
+	testkit.Equal(t, "at its age: removed", p.Removed, 0)
 	w.advance(time.Millisecond)
 	p = alpha.prune(day)
-	same(t, "removed", p.Removed, 2)
-	same(t, "kept, outbox", p.Kept.Outbox, 3)
-	same(t, "kept, open", p.Kept.Open, 2)
+	testkit.Equal(t, "removed", p.Removed, 2)
+	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 3)
+	testkit.Equal(t, "kept, open", p.Kept.Open, 2)
 	for _, c := range []struct {
 		id   string
 		kept int64
 	}{{settled, 0}, {done, 0}, {accepted, 1}, {repushed, 1}, {queued, 1}, {open, 1}, {half, 1}, {young, 1}} {
-		same(t, "message "+c.id, queryValue[int64](alpha, "SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
+		testkit.Equal(t, "message "+c.id, queryValue[int64](alpha, "SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
 	}
-	same(t, "what hung on them", queryValue[int64](alpha, "SELECT count(*) FROM routes WHERE msg = ?1", settled)+
+	testkit.Equal(t, "what hung on them", queryValue[int64](alpha, "SELECT count(*) FROM routes WHERE msg = ?1", settled)+
 		queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE msg = ?1", settled)+
 		queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?1", settled), 0)
-	same(t, "tombstones, for receipts that come late", alpha.count("pruned_ids"), 2)
-	same(t, "a second time", alpha.prune(day).Removed, 0)
+	testkit.Equal(t, "tombstones, for receipts that come late", alpha.count("pruned_ids"), 2)
+	testkit.Equal(t, "a second time", alpha.prune(day).Removed, 0)
 }
 
 func TestPrunedIDsDoNotExpire(t *testing.T) {
@@ -162,28 +163,28 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	raw := queryValue[[]byte](alpha, "SELECT wire FROM wires")
 	beta.tick()
-	must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
+	testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 	w.advance(time.Millisecond)
-	same(t, "pruned", beta.prune(0).Removed, 1)
+	testkit.Equal(t, "pruned", beta.prune(0).Removed, 1)
 	pruned := w.clock()
 
 	again := func() (result string) {
-		noError(t, beta.db.Write(context.Background(), func(t *tx) (err error) {
+		testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) (err error) {
 			_, result, err = beta.receiveEnvelope(t, raw, "alpha", false)
 			return err
 		}))
 		return result
 	}
-	same(t, "at once", again(), resultDuplicate)
-	same(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "at once", again(), resultDuplicate)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
 	w.now.Store(pruned.Add(21 * day).UnixMilli())
 	beta.tick()
-	same(t, "at 21 days", again(), resultDuplicate)
+	testkit.Equal(t, "at 21 days", again(), resultDuplicate)
 	w.advance(time.Millisecond)
 	beta.tick()
-	same(t, "after 21 days: tombstones", beta.count("pruned_ids"), 1)
-	same(t, "after 21 days", again(), resultDuplicate)
-	same(t, "inbox after 21 days", beta.inbox(), 0)
+	testkit.Equal(t, "after 21 days: tombstones", beta.count("pruned_ids"), 1)
+	testkit.Equal(t, "after 21 days", again(), resultDuplicate)
+	testkit.Equal(t, "inbox after 21 days", beta.inbox(), 0)
 }
 
 // A message is sealed once. A retry pushes the same bytes, even if the peer's encryption
@@ -197,13 +198,13 @@ func TestRetryPushesTheSameBytes(t *testing.T) {
 	alpha.relayPassOnly()
 	hash := queryValue[string](alpha, "SELECT hash FROM wires")
 
-	other := must(wire.GenerateEncKey()).Public()
+	other := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.reopen()
 	w.relay.intercept(nil)
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
-	same(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 }
 
 // Mail for an unreachable address goes to the relay at once. When the LAN is back, new mail
@@ -213,23 +214,23 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.send(beta, "one")
 	r := alpha.tick() // tries the LAN first
-	same(t, "one, first tick", r.Relay.Accepted, 0)
+	testkit.Equal(t, "one, first tick", r.Relay.Accepted, 0)
 	w.advance(5 * time.Second)
-	same(t, "one, after the LAN attempt failed", alpha.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "one, after the LAN attempt failed", alpha.tick().Relay.Accepted, 1)
 	two := alpha.send(beta, "two")
-	same(t, "two, to an unreachable address", alpha.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "two, to an unreachable address", alpha.tick().Relay.Accepted, 1)
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	noError(t, alpha.lan.probePeers(context.Background()))
+	testkit.NoError(t, alpha.lan.probePeers(context.Background()))
 	three := alpha.send(beta, "three")
 	r = alpha.tick()
-	same(t, "three: accepted by the relay", r.Relay.Accepted, 0)
-	same(t, "three: sent over the LAN", r.LAN.Sent, 1)
-	same(t, "three: at the relay", alpha.sentState(three), "")
-	same(t, "two: at the relay", alpha.sentState(two), "relay-accepted")
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "relay holds", w.relay.queued(beta), 2)
-	same(t, "received", beta.tick().Relay.Received, 2)
+	testkit.Equal(t, "three: accepted by the relay", r.Relay.Accepted, 0)
+	testkit.Equal(t, "three: sent over the LAN", r.LAN.Sent, 1)
+	testkit.Equal(t, "three: at the relay", alpha.sentState(three), "")
+	testkit.Equal(t, "two: at the relay", alpha.sentState(two), "relay-accepted")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 2)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 2)
 }
 
 // An unreadable stored message does not block other mail, and is eventually reported as
@@ -247,17 +248,17 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	alpha.sql("UPDATE messages SET envelope = x'00' WHERE id IN (?, ?)", bad, bad2)
 	alpha.sql("UPDATE outbox SET attempts = 2 WHERE fold = 'beta'")
 	r := alpha.tick()
-	same(t, "accepted by the relay", r.Relay.Accepted, 1)
-	same(t, "sent over the LAN", r.LAN.Sent, 1)
-	same(t, "good", alpha.sentState(good), "relay-accepted")
-	same(t, "outbox", alpha.outbox(), 2)
+	testkit.Equal(t, "accepted by the relay", r.Relay.Accepted, 1)
+	testkit.Equal(t, "sent over the LAN", r.LAN.Sent, 1)
+	testkit.Equal(t, "good", alpha.sentState(good), "relay-accepted")
+	testkit.Equal(t, "outbox", alpha.outbox(), 2)
 	list, err := alpha.SentMails(context.Background(), 10)
-	noError(t, err)
-	same(t, "listed", len(list), 4)
+	testkit.NoError(t, err)
+	testkit.Equal(t, "listed", len(list), 4)
 	alpha.tickHourlyFor(hostdb.OutboxLife + time.Second)
-	must(alpha.Once(t.Context()))
-	same(t, "outbox in the end", alpha.outbox(), 0)
-	same(t, "alerts", len(alpha.alerts("builder")), 2)
+	testkit.Must(alpha.Once(t.Context()))
+	testkit.Equal(t, "outbox in the end", alpha.outbox(), 0)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 2)
 }
 
 // If a receipt arrives while a message is being sealed, the sealed bytes must not be
@@ -268,13 +269,13 @@ func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("GET", "/v2/relay/enc-key", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		noError(t, alpha.db.Write(context.Background(), func(tx *tx) error {
+		testkit.NoError(t, alpha.db.Write(context.Background(), func(tx *tx) error {
 			return hostdb.EndRoute(tx, msg, "beta", "settled", "confirmed")
 		}))
 		relay.ServeHTTP(out, in)
 	})
 	alpha.relayPassOnly()
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "route", must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "confirmed")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "route", testkit.Must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "confirmed")
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,7 +32,7 @@ func (h *testHost) startLANServer() string {
 func (h *testHost) token(life time.Duration) string {
 	h.w.t.Helper()
 	token, err := h.NewPairToken(h.w.t.Context(), life)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return token
 }
 
@@ -44,17 +45,10 @@ func (h *testHost) join(addr, token string) error {
 // peersOf returns the names of h's peers, separated by spaces.
 func peersOf(h *testHost) string {
 	var names []string
-	for _, p := range must(h.Peers(h.w.t.Context())) {
+	for _, p := range testkit.Must(h.Peers(h.w.t.Context())) {
 		names = append(names, p.Name)
 	}
 	return strings.Join(names, " ")
-}
-
-func isError(t *testing.T, what string, got, want error) {
-	t.Helper()
-	if !errors.Is(got, want) {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
 }
 
 // A token pairs both hosts and works only once. Its case, dashes and surrounding spaces are
@@ -64,22 +58,22 @@ func TestPairing(t *testing.T) {
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	at := alpha.startLANServer()
 	token := alpha.token(TokenLife)
-	noError(t, beta.join(at, " "+strings.ToLower(strings.ReplaceAll(token, "-", ""))+" "))
-	same(t, "alpha's peers", peersOf(alpha), "beta")
-	same(t, "beta's peers", peersOf(beta), "alpha")
-	same(t, "beta's key at alpha", must(alpha.Peers(t.Context()))[0].Key, beta.Key())
-	same(t, "alpha's key at beta", must(beta.Peers(t.Context()))[0].Key, alpha.Key())
-	same(t, "beta's address at alpha", must(alpha.Peers(t.Context()))[0].Addr, beta.addr)
+	testkit.NoError(t, beta.join(at, " "+strings.ToLower(strings.ReplaceAll(token, "-", ""))+" "))
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "beta")
+	testkit.Equal(t, "beta's peers", peersOf(beta), "alpha")
+	testkit.Equal(t, "beta's key at alpha", testkit.Must(alpha.Peers(t.Context()))[0].Key, beta.Key())
+	testkit.Equal(t, "alpha's key at beta", testkit.Must(beta.Peers(t.Context()))[0].Key, alpha.Key())
+	testkit.Equal(t, "beta's address at alpha", testkit.Must(alpha.Peers(t.Context()))[0].Addr, beta.addr)
 
-	isError(t, "the token used twice", gamma.join(at, token), ErrPairRefused)
-	same(t, "alpha's peers", peersOf(alpha), "beta")
-	same(t, "gamma's peers", peersOf(gamma), "")
+	testkit.ErrorIs(t, "the token used twice", gamma.join(at, token), ErrPairRefused)
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "beta")
+	testkit.Equal(t, "gamma's peers", peersOf(gamma), "")
 	for _, way := range [][2]*testHost{{alpha, beta}, {beta, alpha}} {
 		way[0].send(way[1], "hello")
-		same(t, "sent", way[0].tick().LAN.Sent, 1)
-		same(t, "inbox", way[1].inbox(), 1)
+		testkit.Equal(t, "sent", way[0].tick().LAN.Sent, 1)
+		testkit.Equal(t, "inbox", way[1].inbox(), 1)
 	}
-	same(t, "tokens kept", alpha.count("pair_tokens"), 0)
+	testkit.Equal(t, "tokens kept", alpha.count("pair_tokens"), 0)
 }
 
 func TestPairingTokenExpires(t *testing.T) {
@@ -88,18 +82,18 @@ func TestPairingTokenExpires(t *testing.T) {
 	at := alpha.startLANServer()
 	for _, life := range []time.Duration{0, -time.Minute, MaxTokenLife + time.Millisecond} {
 		_, err := alpha.NewPairToken(t.Context(), life)
-		isError(t, life.String(), err, ErrBadTokenLife)
+		testkit.ErrorIs(t, life.String(), err, ErrBadTokenLife)
 	}
 	token := alpha.token(TokenLife)
 	w.advance(TokenLife)
-	isError(t, "ten minutes later", beta.join(at, token), ErrPairRefused)
+	testkit.ErrorIs(t, "ten minutes later", beta.join(at, token), ErrPairRefused)
 
 	token = alpha.token(TokenLife)
 	w.advance(-2 * MaxTokenLife)
-	isError(t, "with the clock set back by hours", beta.join(at, token), ErrPairRefused)
+	testkit.ErrorIs(t, "with the clock set back by hours", beta.join(at, token), ErrPairRefused)
 	token = alpha.token(TokenLife)
 	w.advance(TokenLife - time.Millisecond)
-	noError(t, beta.join(at, token))
+	testkit.NoError(t, beta.join(at, token))
 }
 
 // Five wrong guesses invalidate a token, but four do not.
@@ -111,20 +105,20 @@ func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	guess := func(n int) {
 		for range n {
 			_, err := alpha.Join(ctx, lan.Join{Host: "mallory", HostKey: w.relay.key.Public(), Transcript: []byte("{}"), MAC: "guess"})
-			isError(t, "a guess", err, lan.ErrRefused)
+			testkit.ErrorIs(t, "a guess", err, lan.ErrRefused)
 		}
 	}
 	token := alpha.token(TokenLife)
 	guess(4)
-	noError(t, beta.join(at, token))
-	must(alpha.RemovePeer(ctx, "beta"))
+	testkit.NoError(t, beta.join(at, token))
+	testkit.Must(alpha.RemovePeer(ctx, "beta"))
 	beta.sql("DELETE FROM peers")
 
 	token = alpha.token(TokenLife)
 	guess(5)
-	isError(t, "after five", beta.join(at, token), ErrPairRefused)
-	same(t, "alpha's peers", peersOf(alpha), "")
-	same(t, "beta's peers", peersOf(beta), "")
+	testkit.ErrorIs(t, "after five", beta.join(at, token), ErrPairRefused)
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "")
+	testkit.Equal(t, "beta's peers", peersOf(beta), "")
 }
 
 // A name or key can belong to only one peer. Pairing again with the same name and key
@@ -134,30 +128,30 @@ func TestPairingConflicts(t *testing.T) {
 	ctx := t.Context()
 	alpha, beta, other := w.host("alpha"), w.host("beta"), w.host("Beta")
 	at := alpha.startLANServer()
-	noError(t, beta.join(at, alpha.token(TokenLife)))
+	testkit.NoError(t, beta.join(at, alpha.token(TokenLife)))
 
 	token := alpha.token(TokenLife)
 	err := other.join(at, token)
-	isError(t, "the name with another key", err, ErrTaken)
-	hasPart(t, "what to do", err.Error(), "agentmbx peers remove Beta")
-	same(t, "the other's peers", peersOf(other), "")
-	same(t, "beta's key at alpha", must(alpha.Peers(ctx))[0].Key, beta.Key())
+	testkit.ErrorIs(t, "the name with another key", err, ErrTaken)
+	testkit.Contains(t, "what to do", err.Error(), "agentmbx peers remove Beta")
+	testkit.Equal(t, "the other's peers", peersOf(other), "")
+	testkit.Equal(t, "beta's key at alpha", testkit.Must(alpha.Peers(ctx))[0].Key, beta.Key())
 
 	// The refusal did not consume the token.
 	alpha.sql("UPDATE peers SET addr = ?, lan_failures = 7", deadAddr)
-	noError(t, beta.join(at, token))
-	same(t, "the same again: address", must(alpha.Peers(ctx))[0].Addr, beta.addr)
-	same(t, "the same again: reachable", must(alpha.Peers(ctx))[0].Reachable, true)
-	same(t, "paired", alpha.auditCount("peer.paired"), 1)
+	testkit.NoError(t, beta.join(at, token))
+	testkit.Equal(t, "the same again: address", testkit.Must(alpha.Peers(ctx))[0].Addr, beta.addr)
+	testkit.Equal(t, "the same again: reachable", testkit.Must(alpha.Peers(ctx))[0].Reachable, true)
+	testkit.Equal(t, "paired", alpha.auditCount("peer.paired"), 1)
 
 	// The same key under another name.
 	token = alpha.token(TokenLife)
-	noError(t, hostdir.WriteConfig(beta.opts.Home, hostdir.Config{V: 1, Host: "renamed"}))
+	testkit.NoError(t, hostdir.WriteConfig(beta.opts.Home, hostdir.Config{V: 1, Host: "renamed"}))
 	beta.reopen()
-	isError(t, "the key under another name", beta.join(at, token), ErrTaken)
-	same(t, "alpha's peers", peersOf(alpha), "beta")
+	testkit.ErrorIs(t, "the key under another name", beta.join(at, token), ErrTaken)
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "beta")
 
-	isError(t, "itself", alpha.join(at, token), ErrTaken)
+	testkit.ErrorIs(t, "itself", alpha.join(at, token), ErrTaken)
 }
 
 // A joining host detects a name conflict of its own before the other host has stored the pairing.
@@ -167,15 +161,15 @@ func TestPairingConflictOfTheJoiner(t *testing.T) {
 	beta.pin(w.host("alpha"), deadAddr)
 	at := alpha.startLANServer()
 	token := alpha.token(TokenLife)
-	isError(t, "join", beta.join(at, token), ErrTaken)
-	same(t, "alpha's peers", peersOf(alpha), "")
-	must(beta.RemovePeer(t.Context(), "alpha"))
-	noError(t, beta.join(at, token))
+	testkit.ErrorIs(t, "join", beta.join(at, token), ErrTaken)
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "")
+	testkit.Must(beta.RemovePeer(t.Context(), "alpha"))
+	testkit.NoError(t, beta.join(at, token))
 }
 
 // A man in the middle cannot make either host pair with its key.
 func TestPairingThroughAnInterceptor(t *testing.T) {
-	mallorys := must(wire.GenerateKey()).Public().String()
+	mallorys := testkit.Must(wire.GenerateKey()).Public().String()
 	for _, tc := range []struct {
 		name, path   string
 		change       func(body map[string]any)
@@ -192,7 +186,7 @@ func TestPairingThroughAnInterceptor(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
-			proxy := httputil.NewSingleHostReverseProxy(must(url.Parse("http://" + alpha.startLANServer())))
+			proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse("http://" + alpha.startLANServer())))
 			proxy.ModifyResponse = func(res *http.Response) error {
 				if res.Request.URL.Path != tc.path || tc.request || res.StatusCode != http.StatusOK {
 					return nil
@@ -214,10 +208,10 @@ func TestPairingThroughAnInterceptor(t *testing.T) {
 			if err == nil {
 				t.Error("got no error; want it refused")
 			}
-			same(t, "alpha refuses", errors.Is(err, ErrPairRefused), tc.alphaRefuses)
-			same(t, "beta's peers", peersOf(beta), "")
+			testkit.Equal(t, "alpha refuses", errors.Is(err, ErrPairRefused), tc.alphaRefuses)
+			testkit.Equal(t, "beta's peers", peersOf(beta), "")
 			if tc.alphaRefuses {
-				same(t, "alpha's peers", peersOf(alpha), "")
+				testkit.Equal(t, "alpha's peers", peersOf(alpha), "")
 			}
 		})
 	}
@@ -232,7 +226,7 @@ func changed(t *testing.T, body io.ReadCloser, change func(map[string]any)) io.R
 	}
 	body.Close()
 	change(b)
-	return io.NopCloser(strings.NewReader(string(must(json.Marshal(b)))))
+	return io.NopCloser(strings.NewReader(string(testkit.Must(json.Marshal(b)))))
 }
 
 // Removing a peer notifies it. Both hosts forget each other and report waiting mail as
@@ -246,24 +240,24 @@ func TestUnpairing(t *testing.T) {
 	alpha.send(beta, "two")
 	beta.send(alpha, "three")
 	n, err := alpha.RemovePeer(ctx, "BETA")
-	noError(t, err)
-	same(t, "undelivered", n, 1)
-	same(t, "alpha's peers", peersOf(alpha), "")
-	same(t, "beta's peers", peersOf(beta), "")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "undelivered", n, 1)
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "")
+	testkit.Equal(t, "beta's peers", peersOf(beta), "")
 	sameList(t, "alpha's alerts", alpha.alerts("builder"), "Undelivered to beta: two")
 	sameList(t, "beta's alerts", beta.alerts("builder"), "Undelivered to alpha: three")
-	same(t, "beta's receipts", beta.count("receipts_out"), 0)
-	same(t, "outboxes", alpha.outbox()+beta.outbox(), 0)
-	same(t, "beta's record of it", beta.auditCount("peer.unpaired"), 1)
+	testkit.Equal(t, "beta's receipts", beta.count("receipts_out"), 0)
+	testkit.Equal(t, "outboxes", alpha.outbox()+beta.outbox(), 0)
+	testkit.Equal(t, "beta's record of it", beta.auditCount("peer.unpaired"), 1)
 	_, err = alpha.RemovePeer(ctx, "beta")
-	isError(t, "again", err, ErrNoPeer)
+	testkit.ErrorIs(t, "again", err, ErrNoPeer)
 	_, err = beta.Send(ctx, Draft{To: []string{"builder@alpha"}, Subject: "too late"})
-	isError(t, "mail for it", err, ErrNoPeer)
+	testkit.ErrorIs(t, "mail for it", err, ErrNoPeer)
 
 	// They can pair again.
-	noError(t, beta.join(alpha.startLANServer(), alpha.token(TokenLife)))
+	testkit.NoError(t, beta.join(alpha.startLANServer(), alpha.token(TokenLife)))
 	beta.send(alpha, "hello again")
-	same(t, "sent", beta.tick().LAN.Sent, 1)
+	testkit.Equal(t, "sent", beta.tick().LAN.Sent, 1)
 }
 
 // An unreachable peer is removed anyway, and its next request fails.
@@ -271,15 +265,15 @@ func TestUnpairingOutOfReach(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
 	beta.lanUp.Store(false)
-	must(alpha.RemovePeer(t.Context(), "beta"))
-	same(t, "alpha's peers", peersOf(alpha), "")
-	same(t, "beta's peers", peersOf(beta), "alpha")
+	testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
+	testkit.Equal(t, "alpha's peers", peersOf(alpha), "")
+	testkit.Equal(t, "beta's peers", peersOf(beta), "alpha")
 	beta.send(alpha, "hello")
 	r := beta.tick().LAN
-	same(t, "sent", r.Sent, 0)
-	same(t, "failed", r.Failed, 1)
-	same(t, "alpha's inbox", alpha.inbox(), 0)
-	same(t, "alpha's peers afterwards", peersOf(alpha), "")
+	testkit.Equal(t, "sent", r.Sent, 0)
+	testkit.Equal(t, "failed", r.Failed, 1)
+	testkit.Equal(t, "alpha's inbox", alpha.inbox(), 0)
+	testkit.Equal(t, "alpha's peers afterwards", peersOf(alpha), "")
 }
 
 // A request's source address is not signed. It therefore replaces the stored address only
@@ -292,22 +286,22 @@ func TestAddressOfAPeer(t *testing.T) {
 	addr := func() string { return queryValue[string](alpha, "SELECT addr FROM peers") }
 	w.advance(time.Second)
 	alpha.Seen(ctx, who, "192.0.2.9:1", w.clock())
-	same(t, "while the known one works", addr(), beta.addr)
+	testkit.Equal(t, "while the known one works", addr(), beta.addr)
 
 	alpha.sql("UPDATE peers SET addr = ?", deadAddr)
 	alpha.Seen(ctx, who, beta.addr, w.clock()) // a replay from another address
 	alpha.send(beta, "one")
 	alpha.tick()
-	same(t, "after a failure: the one that was seen", addr(), "192.0.2.9:1")
+	testkit.Equal(t, "after a failure: the one that was seen", addr(), "192.0.2.9:1")
 
 	alpha.sql("UPDATE peers SET addr = ?, lan_bad = 1", deadAddr)
 	alpha.Seen(ctx, who, beta.addr, w.clock())
-	same(t, "a replay", addr(), deadAddr)
+	testkit.Equal(t, "a replay", addr(), deadAddr)
 	w.advance(time.Second)
 	alpha.Seen(ctx, who, beta.addr, w.clock())
-	same(t, "a newer call, while the known one fails", addr(), beta.addr)
+	testkit.Equal(t, "a newer call, while the known one fails", addr(), beta.addr)
 	w.advance(time.Minute)
-	same(t, "sent", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 
 // A mailbox that was created only by incoming mail does not match bare names. Otherwise a
@@ -316,21 +310,21 @@ func TestPeersMakeNoMailboxesForBareNames(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
 	ctx := context.Background()
-	noError(t, beta.AddMailbox(ctx, "builder", nil))
+	testkit.NoError(t, beta.AddMailbox(ctx, "builder", nil))
 	if _, err := beta.Send(ctx, Draft{To: []string{"builder@alpha", "helper@alpha"}, Subject: "hello"}); err != nil {
 		t.Fatal(err)
 	}
-	same(t, "delivered", beta.tick().LAN.Sent, 1)
+	testkit.Equal(t, "delivered", beta.tick().LAN.Sent, 1)
 	for _, to := range []string{"builder", "*", "role:builder"} {
 		sent, err := alpha.Send(ctx, Draft{From: "reviewer", To: []string{to}, Subject: "for whoever builds"})
-		noError(t, err)
-		same(t, to+": hosts", fmt.Sprint(sent.Hosts), "[beta]")
+		testkit.NoError(t, err)
+		testkit.Equal(t, to+": hosts", fmt.Sprint(sent.Hosts), "[beta]")
 		if slices.Contains(sent.Local, "builder") {
 			t.Errorf("%s: got it delivered here; want it at beta only", to)
 		}
 	}
-	noError(t, alpha.AddMailbox(ctx, "builder", nil))
+	testkit.NoError(t, alpha.AddMailbox(ctx, "builder", nil))
 	sent, err := alpha.Send(ctx, Draft{From: "reviewer", To: []string{"builder"}, Subject: "for ours"})
-	noError(t, err)
-	same(t, "made here: local", fmt.Sprint(sent.Local), "[builder]")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "made here: local", fmt.Sprint(sent.Local), "[builder]")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
@@ -18,16 +19,16 @@ func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
 			msg := alpha.send(beta, "do this once")
 			restore := alpha.snapshot()
 			runRounds(alpha, beta)
-			must(beta.Ack(t.Context(), "reviewer", msg, "", ""))
-			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
+			testkit.Must(beta.Ack(t.Context(), "reviewer", msg, "", ""))
+			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
 			beta.tick()
 			w.advance(days * 24 * time.Hour)
 			beta.tick()
 			w.relay.wipe()
 			restore()
 			runRounds(beta, alpha)
-			same(t, "copies", beta.copiesOf(msg), 0)
-			same(t, "state", alpha.routeState(msg), "confirmed")
+			testkit.Equal(t, "copies", beta.copiesOf(msg), 0)
+			testkit.Equal(t, "state", alpha.routeState(msg), "confirmed")
 		})
 	}
 }
@@ -36,21 +37,21 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	daemon := must(Open(t.Context(), alpha.opts))
+	daemon := testkit.Must(Open(t.Context(), alpha.opts))
 	defer daemon.Close()
 	for _, n := range []int{10, 50} { // a full vacuum, then several incremental steps
 		for range n {
-			must(alpha.Ack(t.Context(), "owner", alpha.sendBytes(200_000, "owner").ID, "", ""))
+			testkit.Must(alpha.Ack(t.Context(), "owner", alpha.sendBytes(200_000, "owner").ID, "", ""))
 		}
 		w.advance(time.Second)
-		must(alpha.Prune(t.Context(), 0))
+		testkit.Must(alpha.Prune(t.Context(), 0))
 		var size int64
-		for _, path := range must(filepath.Glob(filepath.Join(alpha.opts.Home, hostdb.FileName+"*"))) {
-			size += must(os.Stat(path)).Size()
+		for _, path := range testkit.Must(filepath.Glob(filepath.Join(alpha.opts.Home, hostdb.FileName+"*"))) {
+			size += testkit.Must(os.Stat(path)).Size()
 		}
 		if size > 400_000 {
 			t.Errorf("got %d bytes after pruning %d messages; want under 400000", size, n)
 		}
-		must(daemon.Tick(t.Context()))
+		testkit.Must(daemon.Tick(t.Context()))
 	}
 }

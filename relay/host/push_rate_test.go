@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A relay accepts 120 pushes a minute from each host. Under a steady stream of mail, the
@@ -39,13 +40,13 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 		<-pace.C
 	}
 	stop()
-	noError(t, <-ended)
+	testkit.NoError(t, <-ended)
 	took := time.Since(began)
 
 	if n := alpha.outbox(); n > 0 {
 		t.Errorf("left in the outbox: got %d, %q; want 0", n, queryValue[string](alpha, "SELECT max(error) FROM outbox"))
 	}
-	same(t, "accepted", int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent")), sent)
+	testkit.Equal(t, "accepted", int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent")), sent)
 	if got, limit := pushes.Load(), int64(took/(500*time.Millisecond))+1; got > limit || got == 0 {
 		t.Errorf("got %d pushes in %s; want at most %d, as 120 a minute allow", got, took, limit)
 	}
@@ -82,8 +83,8 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	}()
 	select {
 	case r := <-ticked:
-		same(t, "accepted", r.Relay.Accepted, 1)
-		same(t, "state", r.Relay.State, hostdb.RelayOK)
+		testkit.Equal(t, "accepted", r.Relay.Accepted, 1)
+		testkit.Equal(t, "state", r.Relay.State, hostdb.RelayOK)
 	case <-time.After(15 * time.Second):
 		t.Error("the tick waits for the long poll")
 	}

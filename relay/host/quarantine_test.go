@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,40 +18,40 @@ func mailFromUnpairedHost(t *testing.T, w *world) (beta, gamma *testHost, msg st
 	gamma.pin(beta, deadAddr)
 	beta.relayPassOnly()
 	msg = gamma.sendByRelay(beta, "hello")
-	same(t, "quarantined", beta.relayPassOnly().Quarantined, 1)
-	same(t, "reason", beta.quarantineReason(), resultNotPaired)
-	same(t, "still wanted by the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "quarantined", beta.relayPassOnly().Quarantined, 1)
+	testkit.Equal(t, "reason", beta.quarantineReason(), resultNotPaired)
+	testkit.Equal(t, "still wanted by the relay", w.relay.queued(beta), 0)
 	return beta, gamma, msg
 }
 
 func TestQuarantineIsRetriedOncePaired(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma, msg := mailFromUnpairedHost(t, w)
-	same(t, "retried before", beta.tick().Retried, 0)
+	testkit.Equal(t, "retried before", beta.tick().Retried, 0)
 	beta.pin(gamma, deadAddr)
-	same(t, "retried", beta.tick().Retried, 1)
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "body", beta.body(msg), "the body of hello")
-	same(t, "in quarantine", beta.count("quarantine"), 0)
-	same(t, "released", beta.auditCount("quarantine.released"), 1)
-	same(t, "retried again", beta.tick().Retried, 0)
+	testkit.Equal(t, "retried", beta.tick().Retried, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "body", beta.body(msg), "the body of hello")
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
+	testkit.Equal(t, "released", beta.auditCount("quarantine.released"), 1)
+	testkit.Equal(t, "retried again", beta.tick().Retried, 0)
 	for range 2 {
 		beta.relayPassOnly()
 		gamma.relayPassOnly()
 	}
-	same(t, "settled", gamma.sentState(msg), "settled")
+	testkit.Equal(t, "settled", gamma.sentState(msg), "settled")
 }
 
 func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma, _ := mailFromUnpairedHost(t, w)
-	noError(t, beta.db.Write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
+	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
 	for range 3 {
-		same(t, "retried", beta.tick().Retried, 0)
+		testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	}
-	same(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
-	same(t, "reason", beta.quarantineReason(), resultNotPaired)
-	same(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	testkit.Equal(t, "reason", beta.quarantineReason(), resultNotPaired)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }
 
 func TestQuarantineIsNotRetriedForAnotherKey(t *testing.T) {
@@ -58,9 +59,9 @@ func TestQuarantineIsNotRetriedForAnotherKey(t *testing.T) {
 	beta, _, _ := mailFromUnpairedHost(t, w)
 	beta.pin(w.host("gamma"), deadAddr) // same name, different key
 	for range 3 {
-		same(t, "retried", beta.tick().Retried, 0)
+		testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	}
-	same(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	testkit.Equal(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
 }
 
 // If a retry fails for a new reason, the item is not retried again.
@@ -70,17 +71,17 @@ func TestARetryThatFailsIsTheLast(t *testing.T) {
 	beta.relayPassOnly()
 	gamma.pin(beta, deadAddr)
 	// Seal the message for a key that beta never had.
-	enc := must(wire.GenerateEncKey()).Public()
+	enc := testkit.Must(wire.GenerateEncKey()).Public()
 	gamma.sql("UPDATE peers SET enc_key = ?", enc[:])
 	gamma.sendByRelay(beta, "for somebody else")
 	beta.relayPassOnly()
 	beta.pin(gamma, deadAddr)
-	same(t, "retried", beta.tick().Retried, 0)
-	same(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
+	testkit.Equal(t, "retried", beta.tick().Retried, 0)
+	testkit.Equal(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
 	at := queryValue[int64](beta, "SELECT retried_at FROM quarantine")
 	w.advance(time.Second)
 	beta.tick()
-	same(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
+	testkit.Equal(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
 }
 
 // Each tick retries at most 100 quarantined items, and the next tick continues with the rest.
@@ -95,9 +96,9 @@ func TestRetriesAreBounded(t *testing.T) {
 	}
 	for _, want := range []int64{100, 150, 150} {
 		beta.tick()
-		same(t, "tried", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
+		testkit.Equal(t, "tried", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
 	}
-	same(t, "kept", beta.count("quarantine"), 150)
+	testkit.Equal(t, "kept", beta.count("quarantine"), 150)
 }
 
 // The operator can inspect, retry and discard quarantined items.
@@ -105,31 +106,31 @@ func TestQuarantineByHand(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	beta, gamma, msg := mailFromUnpairedHost(t, w)
-	list := must(beta.Quarantine(ctx, 0, 10))
-	q := must(beta.Quarantined(ctx, list[0].ID))
-	same(t, "item", q.ItemID, msg)
-	same(t, "sender", q.Sender, gamma.Key().String())
-	same(t, "claims", q.Claims, "gamma")
-	same(t, "beta can open it", beta.opens(q.Wire), true)
-	same(t, "bytes", q.Bytes, int64(len(q.Wire)))
+	list := testkit.Must(beta.Quarantine(ctx, 0, 10))
+	q := testkit.Must(beta.Quarantined(ctx, list[0].ID))
+	testkit.Equal(t, "item", q.ItemID, msg)
+	testkit.Equal(t, "sender", q.Sender, gamma.Key().String())
+	testkit.Equal(t, "claims", q.Claims, "gamma")
+	testkit.Equal(t, "beta can open it", beta.opens(q.Wire), true)
+	testkit.Equal(t, "bytes", q.Bytes, int64(len(q.Wire)))
 
-	same(t, "tried again", must(beta.RetryQuarantined(ctx, q.ID)), resultNotPaired)
-	same(t, "kept", beta.count("quarantine"), 1)
+	testkit.Equal(t, "tried again", testkit.Must(beta.RetryQuarantined(ctx, q.ID)), resultNotPaired)
+	testkit.Equal(t, "kept", beta.count("quarantine"), 1)
 	beta.pin(gamma, deadAddr)
-	same(t, "tried once paired", must(beta.RetryQuarantined(ctx, q.ID)), "accepted")
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "tried once paired", testkit.Must(beta.RetryQuarantined(ctx, q.ID)), "accepted")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 	if _, err := beta.RetryQuarantined(ctx, q.ID); !errors.Is(err, ErrNotQuarantined) {
 		t.Errorf("once more: got %v; want ErrNotQuarantined", err)
 	}
 
-	enc := must(wire.GenerateEncKey()).Public()
+	enc := testkit.Must(wire.GenerateEncKey()).Public()
 	gamma.sql("UPDATE peers SET enc_key = ?", enc[:])
 	gamma.sendByRelay(beta, "junk")
 	beta.relayPassOnly()
-	list = must(beta.Quarantine(ctx, q.ID, 10))
-	noError(t, beta.DiscardQuarantined(ctx, list[0].ID))
-	same(t, "in quarantine", beta.count("quarantine"), 0)
-	same(t, "audited", beta.auditCount("quarantine.discarded"), 1)
+	list = testkit.Must(beta.Quarantine(ctx, q.ID, 10))
+	testkit.NoError(t, beta.DiscardQuarantined(ctx, list[0].ID))
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
+	testkit.Equal(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	if err := beta.DiscardQuarantined(ctx, list[0].ID); !errors.Is(err, ErrNotQuarantined) {
 		t.Errorf("discard again: got %v; want ErrNotQuarantined", err)
 	}
@@ -139,10 +140,10 @@ func TestFailedRetryKeepsDoctorUnhealthy(t *testing.T) {
 	w := newWorld(t)
 	w.hideFeatures()
 	alpha, beta := relayOnlyPair(w)
-	must(alpha.RotateKey(t.Context()))
+	testkit.Must(alpha.RotateKey(t.Context()))
 	alpha.send(beta, "signed by the new key")
 	runRounds(alpha, beta)
-	held := must(beta.Quarantine(t.Context(), 0, 10))
-	same(t, "retry", must(beta.RetryQuarantined(t.Context(), held[0].ID)), resultBadSignature)
+	held := testkit.Must(beta.Quarantine(t.Context(), 0, 10))
+	testkit.Equal(t, "retry", testkit.Must(beta.RetryQuarantined(t.Context(), held[0].ID)), resultBadSignature)
 	hasCheck(t, beta.doctor(), LevelFail, "receiving", "unknown key")
 }

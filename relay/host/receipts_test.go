@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -20,7 +21,7 @@ import (
 func (h *testHost) confirmation(msg, recipient string) (c Confirmation) {
 	h.w.t.Helper()
 	m, err := h.SentMail(context.Background(), msg)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	for _, c := range m.Confirmations {
 		if c.Recipient == recipient {
 			return c
@@ -37,7 +38,7 @@ func (h *testHost) routeState(msg string) string {
 // pendingReceipts returns the states of the unsent receipts, in order.
 func (h *testHost) pendingReceipts() (states []string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
 		return t.Each("SELECT wire FROM receipts_out ORDER BY seq", nil, func(scan func(...any) error) error {
 			var b []byte
 			err := scan(&b)
@@ -55,7 +56,7 @@ func (h *testHost) pendingReceipts() (states []string) {
 // oldPeer makes h respond to path with 404, like a version that lacks the endpoint.
 func (h *testHost) oldPeer(path string) {
 	h.w.t.Helper()
-	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse("http://" + h.addr)))
+	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse("http://" + h.addr)))
 	front := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		if in.URL.Path == path {
 			http.NotFound(out, in)
@@ -74,47 +75,47 @@ func TestReceiptsComeBack(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 
 	s, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "look", Body: "at this", Kind: "task"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	r := alpha.tick()
-	same(t, "sent", r.LAN.Sent, 1)
-	same(t, "failed", r.LAN.Failed, 0)
+	testkit.Equal(t, "sent", r.LAN.Sent, 1)
+	testkit.Equal(t, "failed", r.LAN.Failed, 0)
 	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
-	same(t, "alpha shows", alpha.routeState(s.ID), "handed-over")
+	testkit.Equal(t, "alpha shows", alpha.routeState(s.ID), "handed-over")
 
 	rr := beta.tick().Receipts
-	same(t, "sent", rr.Sent, 1)
-	same(t, "deferred", rr.Deferred, 0)
-	same(t, "alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
-	same(t, "route", alpha.routeState(s.ID), "confirmed")
+	testkit.Equal(t, "sent", rr.Sent, 1)
+	testkit.Equal(t, "deferred", rr.Deferred, 0)
+	testkit.Equal(t, "alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
+	testkit.Equal(t, "route", alpha.routeState(s.ID), "confirmed")
 
 	w.advance(time.Minute)
 	m, err := beta.Read(ctx, "reviewer", s.ID)
-	noError(t, err)
-	same(t, "body", m.Body, "at this")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "body", m.Body, "at this")
 	_, err = beta.Ack(ctx, "reviewer", s.ID, "fine", "merged it")
-	noError(t, err)
+	testkit.NoError(t, err)
 	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "read", "acked")
-	same(t, "sent", beta.tick().Receipts.Sent, 2)
+	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 2)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
-	same(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
+	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
 	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
 	if signed, err := wire.CheckReceipt(kept); err != nil || !signed.SignedBy(beta.Key()) || signed.Did != "merged it" {
 		t.Errorf("kept: got %s, %v; want the record that beta signed", kept, err)
 	}
 
-	noError(t, beta.AddMailbox(ctx, "helper", nil))
+	testkit.NoError(t, beta.AddMailbox(ctx, "helper", nil))
 	local, err := beta.Send(ctx, Draft{From: "reviewer", To: []string{"helper"}, Subject: "local"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	_, err = beta.Ack(ctx, "helper", local.ID, "", "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	sameList(t, "beta's pending receipts for local mail", beta.pendingReceipts())
 
 	bare, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"helper"}, Subject: "whoever"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	alpha.tick()
-	same(t, "before it reports", alpha.confirmation(bare.ID, "helper@beta").State, "")
+	testkit.Equal(t, "before it reports", alpha.confirmation(bare.ID, "helper@beta").State, "")
 	beta.tick()
-	same(t, "once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
+	testkit.Equal(t, "once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
 }
 
 func sameList(t *testing.T, what string, got []string, want ...string) {
@@ -124,7 +125,7 @@ func sameList(t *testing.T, what string, got []string, want ...string) {
 		return
 	}
 	for i := range got {
-		same(t, what, got[i], want[i])
+		testkit.Equal(t, what, got[i], want[i])
 	}
 }
 
@@ -167,19 +168,19 @@ func TestReceiptVerification(t *testing.T) {
 		{"a message received here", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = mine })},
 	} {
 		results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, [][]byte{tc.raw})
-		noError(t, err)
+		testkit.NoError(t, err)
 		sameList(t, tc.name, results, tc.want)
 	}
 	c := alpha.confirmation(msg, "reviewer@beta")
-	same(t, "in the end", c.State+" "+c.Note, "acked done")
+	testkit.Equal(t, "in the end", c.State+" "+c.Note, "acked done")
 
 	// Over a relay, the receipt itself names the confirming host. The message never went to
 	// gamma, so gamma cannot confirm it.
-	noError(t, alpha.db.Write(ctx, func(tx *tx) error {
+	testkit.NoError(t, alpha.db.Write(ctx, func(tx *tx) error {
 		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{
 			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock(), Seq: 1,
 		}), "")
-		same(t, "of a host it never went to", got, "rejected:unknown message")
+		testkit.Equal(t, "of a host it never went to", got, "rejected:unknown message")
 		return err
 	}))
 }
@@ -190,26 +191,26 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 	alpha.oldPeer("/v1/receipts")
 	pair(alpha, beta, true)
 	msg := alpha.send(beta, "hello")
-	same(t, "mail", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "mail", alpha.tick().LAN.Sent, 1)
 
 	r := beta.tick().Receipts
-	same(t, "sent", r.Sent, 0)
-	same(t, "deferred", r.Deferred, 1)
-	hasPart(t, "note", queryValue[string](beta, "SELECT error FROM receipts_out"), "older peer")
+	testkit.Equal(t, "sent", r.Sent, 0)
+	testkit.Equal(t, "deferred", r.Deferred, 1)
+	testkit.Contains(t, "note", queryValue[string](beta, "SELECT error FROM receipts_out"), "older peer")
 	wait := time.Duration(queryValue[int64](beta, "SELECT next_at FROM receipts_out")-w.now.Load()) * time.Millisecond
 	if wait < 55*time.Minute || wait > 65*time.Minute {
 		t.Errorf("next try: got in %s; want in about an hour", wait)
 	}
 	w.advance(time.Minute)
 	r = beta.tick().Receipts
-	same(t, "after 60 s: sent", r.Sent, 0)
-	same(t, "after 60 s: deferred", r.Deferred, 0)
+	testkit.Equal(t, "after 60 s: sent", r.Sent, 0)
+	testkit.Equal(t, "after 60 s: deferred", r.Deferred, 0)
 	beta.Host.opts.RelayURL = "" // a relay would take the receipt
 	beta.tickHourlyFor(73 * time.Hour)
 	beta.tick()
 	sameList(t, "after 73 h", beta.pendingReceipts())
-	same(t, "audited", beta.auditCount("receipt.expired"), 1)
-	same(t, "alpha shows", alpha.routeState(msg), "handed-over")
+	testkit.Equal(t, "audited", beta.auditCount("receipt.expired"), 1)
+	testkit.Equal(t, "alpha shows", alpha.routeState(msg), "handed-over")
 }
 
 // A message's state only advances, and may skip steps. Each state that it reaches produces
@@ -223,10 +224,10 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	beta.tick()
 	step := func(what string, do func() error, owes []string, shows string) {
 		t.Helper()
-		noError(t, do())
+		testkit.NoError(t, do())
 		sameList(t, what+": pending receipts", beta.pendingReceipts(), owes...)
 		beta.tick()
-		same(t, what+": alpha shows", alpha.confirmation(msg, "reviewer@beta").State, shows)
+		testkit.Equal(t, what+": alpha shows", alpha.confirmation(msg, "reviewer@beta").State, shows)
 	}
 	notify := func() error { return beta.Notify(ctx, "reviewer", msg) }
 	read := func() error { _, err := beta.Read(ctx, "reviewer", msg); return err }
@@ -238,8 +239,8 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	step("read after that", read, nil, "acked")
 	step("notified after that", notify, nil, "acked")
 	m, err := beta.Read(ctx, "reviewer", msg)
-	noError(t, err)
-	same(t, "beta's own state", m.State+" "+m.Note+" "+m.Did, "acked n d")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "beta's own state", m.State+" "+m.Note+" "+m.Did, "acked n d")
 }
 
 // If receipts arrive out of order, the highest state wins.
@@ -250,11 +251,11 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
 	_, err := beta.Read(ctx, "reviewer", msg)
-	noError(t, err)
+	testkit.NoError(t, err)
 	_, err = beta.Ack(ctx, "reviewer", msg, "", "done")
-	noError(t, err)
+	testkit.NoError(t, err)
 	var all [][]byte
-	noError(t, beta.db.Read(ctx, func(t *tx) error {
+	testkit.NoError(t, beta.db.Read(ctx, func(t *tx) error {
 		return t.Each("SELECT wire FROM receipts_out ORDER BY seq DESC", nil, func(scan func(...any) error) error {
 			var b []byte
 			err := scan(&b)
@@ -263,10 +264,10 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 		})
 	}))
 	results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, all)
-	noError(t, err)
+	testkit.NoError(t, err)
 	sameList(t, "results", results, "accepted", "stale", "stale")
-	same(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
-	same(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
+	testkit.Equal(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
+	testkit.Equal(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
 	sameList(t, "beta's pending receipts", beta.pendingReceipts())
 }
 
@@ -280,25 +281,25 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	beta.relayPassOnly()
 	pendingBytes := func() []byte {
 		t.Helper()
-		same(t, "pending receipts", beta.count("receipts_out"), 1)
+		testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 1)
 		return queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
 	}
 	first := pendingBytes()
-	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
+	testkit.Equal(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 
 	var second []byte
 	again := func(what string) {
 		t.Helper()
 		env := queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
-		noError(t, beta.db.Write(ctx, func(tx *tx) error {
+		testkit.NoError(t, beta.db.Write(ctx, func(tx *tx) error {
 			_, result, err := beta.receiveEnvelope(tx, env, "", true)
-			same(t, what, result, "duplicate")
+			testkit.Equal(t, what, result, "duplicate")
 			return err
 		}))
 		if second == nil {
 			second = pendingBytes()
-			a, b := must(wire.CheckReceipt(first)), must(wire.CheckReceipt(second))
-			same(t, "the same fact under a higher number", b.Seq > a.Seq && b.At.Equal(a.At) && b.State == a.State, true)
+			a, b := testkit.Must(wire.CheckReceipt(first)), testkit.Must(wire.CheckReceipt(second))
+			testkit.Equal(t, "the same fact under a higher number", b.Seq > a.Seq && b.At.Equal(a.At) && b.State == a.State, true)
 		}
 		if got := pendingBytes(); !bytes.Equal(got, second) {
 			t.Errorf("%s: got %s; want %s", what, got, second)
@@ -306,26 +307,26 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	}
 	w.advance(time.Hour)
 	again("an hour later")
-	must(beta.RotateKey(ctx))
+	testkit.Must(beta.RotateKey(ctx))
 	w.advance(time.Hour)
 	again("after its own rotation")
-	same(t, "the relay takes it", beta.relayPassOnly().ReceiptsSent, 1)
+	testkit.Equal(t, "the relay takes it", beta.relayPassOnly().ReceiptsSent, 1)
 	r := alpha.relayPassOnly()
-	same(t, "applied", r.Receipts, 2)
-	same(t, "in quarantine", r.Quarantined, 0)
-	same(t, "settled", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "applied", r.Receipts, 2)
+	testkit.Equal(t, "in quarantine", r.Quarantined, 0)
+	testkit.Equal(t, "settled", alpha.sentState(msg), "settled")
 
 	// The bytes also stay the same over the LAN, for a peer that has applied the rotation.
-	noError(t, rotateAt(alpha, beta))
+	testkit.NoError(t, rotateAt(alpha, beta))
 	alpha.sql("UPDATE peers SET lan_failures = 0, addr = ?", beta.addr)
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
-	noError(t, beta.db.Write(ctx, func(tx *tx) error { return hostdb.RequeueReceipts(tx, "true") }))
+	testkit.NoError(t, beta.db.Write(ctx, func(tx *tx) error { return hostdb.RequeueReceipts(tx, "true") }))
 	beta.sql("UPDATE receipts_out SET relay = 0")
 	if got := pendingBytes(); !bytes.Equal(got, second) {
 		t.Errorf("for the LAN: got %s; want %s", got, second)
 	}
-	same(t, "sent over the LAN", beta.tick().Receipts.Sent, 1)
-	same(t, "refused", beta.auditCount("receipt.rejected"), 0)
+	testkit.Equal(t, "sent over the LAN", beta.tick().Receipts.Sent, 1)
+	testkit.Equal(t, "refused", beta.auditCount("receipt.rejected"), 0)
 }
 
 // When the relay delivers a message a second time, the recipient queues its receipts again.
@@ -337,12 +338,12 @@ func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	w.relay.wipe()
 	beta.relayPassOnly()
 	alpha.relayPassOnly()
-	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
-	same(t, "a duplicate at beta", beta.relayPassOnly().Duplicates, 1)
+	testkit.Equal(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "a duplicate at beta", beta.relayPassOnly().Duplicates, 1)
 	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
-	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
+	testkit.Equal(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 	alpha.relayPassOnly()
-	same(t, "settled", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "settled", alpha.sentState(msg), "settled")
 }
 
 // A recipient may read mail long after its sender has pruned it. The late receipt is normal
@@ -356,19 +357,19 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	beta.tick()
 	beta.tick()
 	alpha.tick()
-	same(t, "state before", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "state before", alpha.sentState(msg), "settled")
 	w.advance(8 * 24 * time.Hour)
 	pruned, err := alpha.Prune(t.Context(), 7*24*time.Hour)
-	noError(t, err)
-	same(t, "removed", pruned.Removed, 1)
+	testkit.NoError(t, err)
+	testkit.Equal(t, "removed", pruned.Removed, 1)
 
 	_, err = beta.Read(t.Context(), "reviewer", msg)
-	noError(t, err)
+	testkit.NoError(t, err)
 	for range 4 { // the LAN is tried twice first
 		w.advance(time.Minute)
 		beta.tick()
 	}
 	r := alpha.tick()
-	same(t, "receipts that arrived", r.Relay.Duplicates, 1)
-	same(t, "quarantined", r.Relay.Quarantined, 0)
+	testkit.Equal(t, "receipts that arrived", r.Relay.Duplicates, 1)
+	testkit.Equal(t, "quarantined", r.Relay.Quarantined, 0)
 }

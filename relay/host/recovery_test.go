@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,51 +19,51 @@ func TestExpiryNotices(t *testing.T) {
 
 	// A notice from the relay's own sweep.
 	w.advance(14*day + time.Second)
-	same(t, "notices of the sweep", must(w.relay.relay.Sweep(context.Background())).Notices, 1)
-	same(t, "notices taken", alpha.tick().Relay.Notices, 1)
-	same(t, "state", alpha.sentState(m1), "expired")
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1")
-	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "quarantine", alpha.count("quarantine"), 0)
-	same(t, "route", must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
-	same(t, "received later", beta.tick().Relay.Received, 0)
+	testkit.Equal(t, "notices of the sweep", testkit.Must(w.relay.relay.Sweep(context.Background())).Notices, 1)
+	testkit.Equal(t, "notices taken", alpha.tick().Relay.Notices, 1)
+	testkit.Equal(t, "state", alpha.sentState(m1), "expired")
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1")
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "quarantine", alpha.count("quarantine"), 0)
+	testkit.Equal(t, "route", testkit.Must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
+	testkit.Equal(t, "received later", beta.tick().Relay.Received, 0)
 	w.advance(3 * day) // past the deadline
-	same(t, "unconfirmed later", alpha.tick().Unconfirmed, 0)
-	same(t, "inbox later", beta.inbox(), 0)
+	testkit.Equal(t, "unconfirmed later", alpha.tick().Unconfirmed, 0)
+	testkit.Equal(t, "inbox later", beta.inbox(), 0)
 
 	// A notice for mail that is already confirmed.
 	m2 := alpha.sendByRelay(beta, "m2")
 	beta.tick()
 	beta.tick()
 	alpha.tick()
-	same(t, "state before", alpha.sentState(m2), "settled")
+	testkit.Equal(t, "state before", alpha.sentState(m2), "settled")
 	w.relay.plantNotice(w.relay.key, alpha, m2, beta.Key())
-	same(t, "notices taken", alpha.tick().Relay.Notices, 1)
-	same(t, "state", alpha.sentState(m2), "settled")
-	same(t, "alerts", len(alpha.alerts("builder")), 1)
-	same(t, "quarantine", alpha.count("quarantine"), 0)
+	testkit.Equal(t, "notices taken", alpha.tick().Relay.Notices, 1)
+	testkit.Equal(t, "state", alpha.sentState(m2), "settled")
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
+	testkit.Equal(t, "quarantine", alpha.count("quarantine"), 0)
 
 	// A notice signed with another key.
 	m3 := alpha.sendByRelay(beta, "m3")
-	w.relay.plantNotice(must(wire.GenerateKey()), alpha, m3, beta.Key())
-	same(t, "quarantined", alpha.tick().Relay.Quarantined, 1)
-	same(t, "reason", alpha.quarantineReason(), "rejected:bad expiry notice")
-	same(t, "state", alpha.sentState(m3), "relay-accepted")
-	same(t, "bytes kept", alpha.count("wires"), 1)
-	same(t, "alerts", len(alpha.alerts("builder")), 1)
+	w.relay.plantNotice(testkit.Must(wire.GenerateKey()), alpha, m3, beta.Key())
+	testkit.Equal(t, "quarantined", alpha.tick().Relay.Quarantined, 1)
+	testkit.Equal(t, "reason", alpha.quarantineReason(), "rejected:bad expiry notice")
+	testkit.Equal(t, "state", alpha.sentState(m3), "relay-accepted")
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 1)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
 
 	// A notice for mail that is waiting to be pushed again.
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.newEpoch()
 	alpha.tick()
 	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
-	same(t, "state before", alpha.sentState(m4), "repush")
-	same(t, "outbox before", alpha.outbox(), 2)
+	testkit.Equal(t, "state before", alpha.sentState(m4), "repush")
+	testkit.Equal(t, "outbox before", alpha.outbox(), 2)
 	w.relay.plantNotice(w.relay.key, alpha, m4, beta.Key())
 	alpha.tick()
-	same(t, "state", alpha.sentState(m4), "expired")
-	same(t, "outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
+	testkit.Equal(t, "state", alpha.sentState(m4), "expired")
+	testkit.Equal(t, "outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
 }
 
 // An expiry notice affects only the row that matches both its message and its target.
@@ -73,20 +74,20 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 	pair(alpha, gamma, false)
 	beta.tick()
 	gamma.tick()
-	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@gamma"}, Subject: "both"}))
+	s := testkit.Must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@gamma"}, Subject: "both"}))
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 2)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 2)
 
-	w.relay.plantNotice(w.relay.key, alpha, s.ID, must(wire.GenerateKey()).Public())
-	same(t, "for an unknown key: notices", alpha.relayPassOnly().Notices, 1)
-	same(t, "for an unknown key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
+	w.relay.plantNotice(w.relay.key, alpha, s.ID, testkit.Must(wire.GenerateKey()).Public())
+	testkit.Equal(t, "for an unknown key: notices", alpha.relayPassOnly().Notices, 1)
+	testkit.Equal(t, "for an unknown key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
 
 	w.relay.plantNotice(w.relay.key, alpha, s.ID, gamma.Key())
-	same(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
-	same(t, "for gamma: state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
-	same(t, "for gamma: beta's state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to gamma: both")
-	same(t, "beta received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
+	testkit.Equal(t, "for gamma: state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
+	testkit.Equal(t, "for gamma: beta's state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to gamma: both")
+	testkit.Equal(t, "beta received", beta.tick().Relay.Received, 1)
 }
 
 func TestRepushRules(t *testing.T) {
@@ -97,8 +98,8 @@ func TestRepushRules(t *testing.T) {
 	// Prune keeps mail that the relay holds, however old it is.
 	alpha.sql("UPDATE messages SET at = ?", w.clock().Add(-30*day).UnixMilli())
 	p := alpha.prune(7 * day)
-	same(t, "removed", p.Removed, 0)
-	same(t, "kept, outbox", p.Kept.Outbox, 1)
+	testkit.Equal(t, "removed", p.Removed, 0)
+	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 1)
 
 	// The LAN and the relay are both down for four days. The 72-hour limit does not apply to
 	// mail that a relay once accepted.
@@ -110,14 +111,14 @@ func TestRepushRules(t *testing.T) {
 	alpha.tick() // fails and postpones the row
 	alpha.sql("UPDATE outbox SET queued_at = ?", w.clock().Add(-4*day).UnixMilli())
 	r := alpha.tick()
-	same(t, "sent", r.LAN.Sent, 0)
-	same(t, "failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
-	same(t, "alerts", len(alpha.alerts("builder")), 0)
+	testkit.Equal(t, "sent", r.LAN.Sent, 0)
+	testkit.Equal(t, "failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 	p = alpha.prune(day)
-	same(t, "pruned", p.Removed, 0)
-	same(t, "kept, outbox", p.Kept.Outbox, 1)
+	testkit.Equal(t, "pruned", p.Removed, 0)
+	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 1)
 
 	// The deadline set when the relay accepted the mail still applies.
 	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
@@ -126,17 +127,17 @@ func TestRepushRules(t *testing.T) {
 	}
 	alpha.tickHourlyFor(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
 	r = alpha.tick()
-	same(t, "before: unconfirmed", r.Unconfirmed, 0)
-	same(t, "before: outbox", alpha.outbox(), 1)
-	same(t, "before: alerts", len(alpha.alerts("builder")), 0)
+	testkit.Equal(t, "before: unconfirmed", r.Unconfirmed, 0)
+	testkit.Equal(t, "before: outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "before: alerts", len(alpha.alerts("builder")), 0)
 	w.now.Store(deadline + 1)
-	same(t, "after: unconfirmed", alpha.tick().Unconfirmed, 1)
-	same(t, "after: state", alpha.sentState(msg), "unconfirmed")
-	same(t, "after: outbox", alpha.outbox(), 0)
-	same(t, "after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
+	testkit.Equal(t, "after: unconfirmed", alpha.tick().Unconfirmed, 1)
+	testkit.Equal(t, "after: state", alpha.sentState(msg), "unconfirmed")
+	testkit.Equal(t, "after: outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
 
 	// The host has given up, so the message can be pruned.
-	same(t, "pruned later", alpha.prune(day).Removed, 1)
+	testkit.Equal(t, "pruned later", alpha.prune(day).Removed, 1)
 }
 
 func TestRepushConfirmedByAReceipt(t *testing.T) {
@@ -146,15 +147,15 @@ func TestRepushConfirmedByAReceipt(t *testing.T) {
 	beta.relayPassOnly() // queues a receipt
 	w.relay.newEpoch()
 	alpha.relayPassOnly()
-	same(t, "state before", alpha.sentState(msg), "repush")
+	testkit.Equal(t, "state before", alpha.sentState(msg), "repush")
 	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
 
-	same(t, "receipts sent", beta.relayPassOnly().ReceiptsSent, 1)
-	same(t, "receipts applied", alpha.relayPassOnly().Receipts, 1)
-	same(t, "state", alpha.sentState(msg), "settled")
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "unconfirmed", alpha.tick().Unconfirmed, 0)
+	testkit.Equal(t, "receipts sent", beta.relayPassOnly().ReceiptsSent, 1)
+	testkit.Equal(t, "receipts applied", alpha.relayPassOnly().Receipts, 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "unconfirmed", alpha.tick().Unconfirmed, 0)
 }
 
 func TestPrunedMailComesOnceMore(t *testing.T) {
@@ -163,23 +164,23 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	b := w.relay.backup("")
 
-	same(t, "received", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
 	beta.relayPassOnly() // sends its receipt
-	must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
+	testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 	w.advance(time.Second)
-	same(t, "pruned", beta.prune(0).Removed, 1)
+	testkit.Equal(t, "pruned", beta.prune(0).Removed, 1)
 	pruned := w.clock()
 
 	w.relay.stop()
 	w.relay.restoreFile(b.File)
 	w.relay.start()
-	same(t, "relay holds it again", w.relay.queued(beta), 1)
+	testkit.Equal(t, "relay holds it again", w.relay.queued(beta), 1)
 	r := beta.tick()
-	same(t, "stored", r.Relay.Received, 0)
-	same(t, "duplicates", r.Relay.Duplicates, 1)
-	same(t, "messages", queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin <> ''"), 0)
-	same(t, "inbox", beta.inbox(), 0)
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "stored", r.Relay.Received, 0)
+	testkit.Equal(t, "duplicates", r.Relay.Duplicates, 1)
+	testkit.Equal(t, "messages", queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin <> ''"), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 
 	for _, c := range []struct {
 		name string
@@ -192,7 +193,7 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 	} {
 		w.now.Store(pruned.Add(c.age).UnixMilli())
 		beta.tick()
-		same(t, c.name+": tombstones", beta.count("pruned_ids"), c.kept)
+		testkit.Equal(t, c.name+": tombstones", beta.count("pruned_ids"), c.kept)
 	}
 }
 
@@ -207,26 +208,26 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	alpha.relayPassOnly()
 	w.relay.stop()
 	beta.lanUp.Store(true)
-	same(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
+	testkit.Equal(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
 
-	other := must(wire.GenerateEncKey()).Public()
+	other := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock().Add(time.Hour).UnixMilli(), right)
-	same(t, "rejected", alpha.tick().LAN.Rejected, 1)
-	same(t, "state", alpha.sentState(wrong), "rejected")
-	same(t, "outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
-	hasPart(t, "alert", alpha.alertText("builder"), "undecryptable body")
-	same(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "rejected", alpha.tick().LAN.Rejected, 1)
+	testkit.Equal(t, "state", alpha.sentState(wrong), "rejected")
+	testkit.Equal(t, "outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
+	testkit.Contains(t, "alert", alpha.alertText("builder"), "undecryptable body")
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
 
-	noError(t, alpha.RefreshEncKey(context.Background(), "beta"))
+	testkit.NoError(t, alpha.RefreshEncKey(context.Background(), "beta"))
 	w.advance(time.Hour)
-	same(t, "sent", alpha.tick().LAN.Sent, 1)
-	same(t, "state", alpha.sentState(right), "settled")
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "alerts", len(alpha.alerts("builder")), 1)
+	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "state", alpha.sentState(right), "settled")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
 
 	var warned []string
 	for _, c := range Doctor(context.Background(), alpha.opts).Checks {
@@ -234,6 +235,6 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 			warned = append(warned, c.Fix)
 		}
 	}
-	same(t, "warnings about it", len(warned), 1)
-	same(t, "each with a fix", strings.Join(warned, "") != "", true)
+	testkit.Equal(t, "warnings about it", len(warned), 1)
+	testkit.Equal(t, "each with a fix", strings.Join(warned, "") != "", true)
 }

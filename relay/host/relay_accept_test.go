@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // A row leaves the outbox only if the pinned relay signs an accept for exactly these bytes,
 // this target and this sender.
 func TestAcceptMustBeAboutThisItem(t *testing.T) {
-	stranger := must(wire.GenerateKey())
+	stranger := testkit.Must(wire.GenerateKey())
 	sign := func(r *pushResult, key wire.PrivateKey, a wire.Accept) { r.Accept, r.Sig = wire.SignAccept(key, a) }
 	for _, c := range []struct {
 		name string
@@ -59,18 +60,18 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 
 			w.relay.on("POST", itemsPath, alteringResult(func(r *pushResult, a wire.Accept) { c.lie(w, r, a) }))
 			r := alpha.relayPassOnly()
-			same(t, "accepted", r.Accepted, 0)
-			same(t, "failed", r.Failed, 1)
-			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "relay_sent", alpha.count("relay_sent"), 0)
-			same(t, "bytes kept", alpha.count("wires"), 1)
-			same(t, "audit", alpha.auditCount("relay.bad_accept"), 1)
-			same(t, "a reason", alpha.rowError(msg) != "", true)
+			testkit.Equal(t, "accepted", r.Accepted, 0)
+			testkit.Equal(t, "failed", r.Failed, 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "relay_sent", alpha.count("relay_sent"), 0)
+			testkit.Equal(t, "bytes kept", alpha.count("wires"), 1)
+			testkit.Equal(t, "audit", alpha.auditCount("relay.bad_accept"), 1)
+			testkit.Equal(t, "a reason", alpha.rowError(msg) != "", true)
 
 			w.relay.intercept(nil)
-			same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
-			same(t, "honest: outbox", alpha.outbox(), 0)
-			same(t, "honest: received", beta.tick().Relay.Received, 1)
+			testkit.Equal(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
+			testkit.Equal(t, "honest: outbox", alpha.outbox(), 0)
+			testkit.Equal(t, "honest: received", beta.tick().Relay.Received, 1)
 		})
 	}
 }
@@ -85,10 +86,10 @@ func TestPushResponseWithoutResults(t *testing.T) {
 			alpha.lanFailedTwice()
 			w.relay.on("POST", itemsPath, refusing(200, body))
 			r := alpha.relayPassOnly()
-			same(t, "accepted", r.Accepted, 0)
-			same(t, "failed", r.Failed, 1)
-			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "relay_sent", alpha.count("relay_sent"), 0)
+			testkit.Equal(t, "accepted", r.Accepted, 0)
+			testkit.Equal(t, "failed", r.Failed, 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "relay_sent", alpha.count("relay_sent"), 0)
 		})
 	}
 }
@@ -102,29 +103,29 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	alpha.lanFailedTwice()
 	var old []byte
 	w.relay.on("POST", itemsPath, altering(func(body []byte) []byte { old = body; return body }))
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 
 	w.relay.wipe()
 	w.relay.on("POST", itemsPath, func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		refusing(200, string(old))(out, in, relay)
 	})
 	alpha.relayPassOnly()
-	same(t, "state in the new epoch", alpha.sentState(msg), "repush")
+	testkit.Equal(t, "state in the new epoch", alpha.sentState(msg), "repush")
 	alpha.relayPassOnly() // gets the replayed accept
 	w.relay.intercept(nil)
 	beta.tick()
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 
 	alpha.relayPassOnly()
-	same(t, "state after the replay", alpha.sentState(msg), "repush")
-	same(t, "outbox after the replay", alpha.outbox(), 1)
-	same(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
-	same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
+	testkit.Equal(t, "state after the replay", alpha.sentState(msg), "repush")
+	testkit.Equal(t, "outbox after the replay", alpha.outbox(), 1)
+	testkit.Equal(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
 	beta.tick()
 	beta.tick()
 	alpha.tick()
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 }
 
 // The host clamps the acceptance time and retention that the relay reports.
@@ -154,11 +155,11 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 			info := altering(func(body []byte) []byte {
 				var d map[string]json.RawMessage
 				var limits map[string]json.RawMessage
-				noError(t, json.Unmarshal(body, &d))
-				noError(t, json.Unmarshal(d["limits"], &limits))
+				testkit.NoError(t, json.Unmarshal(body, &d))
+				testkit.NoError(t, json.Unmarshal(d["limits"], &limits))
 				limits["retention_days"] = json.RawMessage(c.retention)
-				d["limits"] = must(json.Marshal(limits))
-				return must(json.Marshal(d))
+				d["limits"] = testkit.Must(json.Marshal(limits))
+				return testkit.Must(json.Marshal(d))
 			})
 			w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 				switch {
@@ -170,9 +171,9 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 					relay.ServeHTTP(out, in)
 				}
 			})
-			same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-			same(t, "accepted at", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
-			same(t, "deadline", queryValue[int64](alpha, "SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
+			testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+			testkit.Equal(t, "accepted at", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
+			testkit.Equal(t, "deadline", queryValue[int64](alpha, "SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
 		})
 	}
 }
@@ -192,25 +193,25 @@ func TestReceiptOvertakesThePushResponse(t *testing.T) {
 			return
 		}
 		altering(func(body []byte) []byte {
-			same(t, "received", beta.relayPassOnly().Received, 1)
+			testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
 			receipt := queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
 			results, err := beta.lan.client.Receipts(in.Context(), beta.lan.signingCaller(), alpha.addr, [][]byte{receipt})
-			noError(t, err)
-			same(t, "receipt", results[0], resultAccepted)
+			testkit.NoError(t, err)
+			testkit.Equal(t, "receipt", results[0], resultAccepted)
 			return body
 		})(out, in, relay)
 	})
 	alpha.relayPassOnly()
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "open at the relay", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
-	same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
-	same(t, "the relay's copy", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "open at the relay", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
+	testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+	testkit.Equal(t, "the relay's copy", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
 
 	w.relay.intercept(nil)
 	w.advance(16 * day)
 	r := alpha.tick()
-	same(t, "unconfirmed", r.Unconfirmed+r.GivenUp, 0)
-	same(t, "alerts", len(alpha.alerts("builder")), 0)
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "unconfirmed", r.Unconfirmed+r.GivenUp, 0)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }

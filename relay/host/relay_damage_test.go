@@ -5,6 +5,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
@@ -15,17 +16,17 @@ func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
 	lost := a.sendByRelay(b, "damaged")
 	next := a.sendByRelay(b, "intact")
 	var first store.Item
-	noError(t, w.relay.store.View(t.Context(), func(r store.Reader) error {
+	testkit.NoError(t, w.relay.store.View(t.Context(), func(r store.Reader) error {
 		return r.Page(b.Key(), 0, 1, func(it store.Item) bool { first = it; return false })
 	}))
 	testdb.FlipBit(t, w.relay.store, first.Wire)
 
 	got := b.relayPassOnly()
-	same(t, "received", got.Received, 1)
-	same(t, "quarantined by the host", got.Quarantined, 0)
+	testkit.Equal(t, "received", got.Received, 1)
+	testkit.Equal(t, "quarantined by the host", got.Quarantined, 0)
 	b.relayPassOnly() // sends the receipt
-	same(t, "notices", a.relayPassOnly().Notices, 1)
-	same(t, "the damaged message", a.sentState(lost), "expired")
-	same(t, "the next message", a.sentState(next), "settled")
-	same(t, "messages about undelivered mail", len(a.alerts("builder")), 1)
+	testkit.Equal(t, "notices", a.relayPassOnly().Notices, 1)
+	testkit.Equal(t, "the damaged message", a.sentState(lost), "expired")
+	testkit.Equal(t, "the next message", a.sentState(next), "settled")
+	testkit.Equal(t, "messages about undelivered mail", len(a.alerts("builder")), 1)
 }

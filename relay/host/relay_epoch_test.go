@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -35,14 +36,14 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			alpha, beta := w.enrolledPair()
 			alpha.tick()
 			m1 := alpha.sendByRelay(beta, "m1") // delivered, not confirmed
-			same(t, "m1 received", beta.relayPassOnly().Received, 1)
+			testkit.Equal(t, "m1 received", beta.relayPassOnly().Received, 1)
 			hold := func(h *testHost, until int64) { h.sql("UPDATE receipts_out SET next_at = ?", until) }
 			hold(beta, w.clock().Add(time.Minute).UnixMilli())
 			beta.sendByRelay(alpha, "b1")
 			if c.lostAck {
 				w.relay.on("POST", ackPath, requestLost)
 			}
-			same(t, "b1 received", alpha.relayPassOnly().Received, 1)
+			testkit.Equal(t, "b1 received", alpha.relayPassOnly().Received, 1)
 			hold(alpha, w.clock().Add(time.Minute).UnixMilli())
 			w.relay.intercept(nil)
 			beta.sendByRelay(alpha, "b2")
@@ -62,19 +63,19 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			})
 			r := alpha.relayPassOnly()
 			w.relay.intercept(nil)
-			same(t, "m2 accepted", r.Accepted, 1)
-			same(t, "m1 state", alpha.sentState(m1), "repush")
-			same(t, "m1 row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
-			same(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.now.Load(), m1), 1)
+			testkit.Equal(t, "m2 accepted", r.Accepted, 1)
+			testkit.Equal(t, "m1 state", alpha.sentState(m1), "repush")
+			testkit.Equal(t, "m1 row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
+			testkit.Equal(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.now.Load(), m1), 1)
 			changed, rewound := 1, 0
 			if c.rewind {
 				changed, rewound = 0, 1
 			} else {
-				same(t, "position", alpha.relayRow().Position, 0)
+				testkit.Equal(t, "position", alpha.relayRow().Position, 0)
 			}
-			same(t, "epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
-			same(t, "rewinds", alpha.auditCount("relay.rewind"), rewound)
-			same(t, "another epoch", alpha.relayRow().Epoch != epoch, !c.rewind)
+			testkit.Equal(t, "epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
+			testkit.Equal(t, "rewinds", alpha.auditCount("relay.rewind"), rewound)
+			testkit.Equal(t, "another epoch", alpha.relayRow().Epoch != epoch, !c.rewind)
 
 			hold(alpha, w.now.Load())
 			hold(beta, w.now.Load())
@@ -82,14 +83,14 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 				alpha.tick()
 				beta.tick()
 			}
-			same(t, "alpha's inbox", alpha.inbox(), 2)
-			same(t, "beta's inbox", beta.inbox(), 2)
-			same(t, "alpha's position", alpha.relayRow().Position >= 2, true)
-			same(t, "settled", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
-			same(t, "outbox", alpha.outbox(), 0)
-			same(t, "relay holds", w.relay.queued(alpha)+w.relay.queued(beta), 0)
-			same(t, "later epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
-			same(t, "later rewinds", alpha.auditCount("relay.rewind"), rewound)
+			testkit.Equal(t, "alpha's inbox", alpha.inbox(), 2)
+			testkit.Equal(t, "beta's inbox", beta.inbox(), 2)
+			testkit.Equal(t, "alpha's position", alpha.relayRow().Position >= 2, true)
+			testkit.Equal(t, "settled", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
+			testkit.Equal(t, "outbox", alpha.outbox(), 0)
+			testkit.Equal(t, "relay holds", w.relay.queued(alpha)+w.relay.queued(beta), 0)
+			testkit.Equal(t, "later epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
+			testkit.Equal(t, "later rewinds", alpha.auditCount("relay.rewind"), rewound)
 		})
 	}
 }
@@ -108,18 +109,18 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
-	same(t, "received before", beta.relayPassOnly().Received, 2)
-	same(t, "position before", beta.relayRow().Position, 2)
+	testkit.Equal(t, "received before", beta.relayPassOnly().Received, 2)
+	testkit.Equal(t, "position before", beta.relayRow().Position, 2)
 	alpha.sendByRelay(beta, "three")
 
-	must(beta.RotateKey(context.Background()))
+	testkit.Must(beta.RotateKey(context.Background()))
 	r := beta.relayPassOnly()
-	same(t, "received after", r.Received, 1)
-	same(t, "position after", beta.relayRow().Position, 1)
-	same(t, "audit", beta.auditCount("relay.rotated"), 1)
-	same(t, "taken for a rewind", beta.auditCount("relay.rewind")+beta.auditCount("relay.epoch_changed"), 0)
-	same(t, "inbox", beta.inbox(), 3)
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "received after", r.Received, 1)
+	testkit.Equal(t, "position after", beta.relayRow().Position, 1)
+	testkit.Equal(t, "audit", beta.auditCount("relay.rotated"), 1)
+	testkit.Equal(t, "taken for a rewind", beta.auditCount("relay.rewind")+beta.auditCount("relay.epoch_changed"), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 3)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 }
 
 // A sequence number can be reused after a rotation or a rewind. The quarantine must keep
@@ -127,17 +128,17 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
-	wrong := must(wire.GenerateEncKey()).Public()
+	wrong := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "one")
-	same(t, "quarantined before", beta.relayPassOnly().Quarantined, 1)
+	testkit.Equal(t, "quarantined before", beta.relayPassOnly().Quarantined, 1)
 	alpha.sendByRelay(beta, "two")
 
-	must(beta.RotateKey(context.Background()))
-	same(t, "quarantined after", beta.relayPassOnly().Quarantined, 1)
-	list := must(beta.Quarantine(context.Background(), 0, 10))
-	same(t, "in quarantine", len(list), 2)
-	same(t, "at the same place", list[0].Seq == list[len(list)-1].Seq, true)
+	testkit.Must(beta.RotateKey(context.Background()))
+	testkit.Equal(t, "quarantined after", beta.relayPassOnly().Quarantined, 1)
+	list := testkit.Must(beta.Quarantine(context.Background(), 0, 10))
+	testkit.Equal(t, "in quarantine", len(list), 2)
+	testkit.Equal(t, "at the same place", list[0].Seq == list[len(list)-1].Seq, true)
 
 }
 
@@ -145,7 +146,7 @@ func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
-	wrong := must(wire.GenerateEncKey()).Public()
+	wrong := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "one")
 	w.relay.on("POST", ackPath, requestLost)
@@ -153,7 +154,7 @@ func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 		beta.relayPassOnly()
 		beta.sql("UPDATE relays SET position = 0, acked = 0")
 	}
-	same(t, "in quarantine", beta.count("quarantine"), 1)
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 1)
 }
 
 // The host still pulls when the relay refuses pushes, for example because of a full disk or
@@ -171,15 +172,15 @@ func TestPullContinuesWhenPushesAreRefused(t *testing.T) {
 
 			w.relay.on("POST", itemsPath, refusing(status, `{"error":"the relay's disk is full; try again later","code":"STORE_FULL"}`))
 			r := alpha.relayPassOnly()
-			same(t, "accepted", r.Accepted, 0)
-			same(t, "failed", r.Failed, 1)
-			same(t, "state", r.State, hostdb.RelayUnavailable)
-			same(t, "received", r.Received, 1)
-			same(t, "relay holds", w.relay.queued(alpha), 0)
-			same(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "accepted", r.Accepted, 0)
+			testkit.Equal(t, "failed", r.Failed, 1)
+			testkit.Equal(t, "state", r.State, hostdb.RelayUnavailable)
+			testkit.Equal(t, "received", r.Received, 1)
+			testkit.Equal(t, "relay holds", w.relay.queued(alpha), 0)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
 
 			w.relay.intercept(nil)
-			same(t, "accepted later", alpha.relayPassOnly().Accepted, 1)
+			testkit.Equal(t, "accepted later", alpha.relayPassOnly().Accepted, 1)
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,13 +28,13 @@ func newApprovalWorld(t *testing.T) *world {
 }
 
 func (r *testRelay) approve(h *testHost) {
-	must(r.relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
+	testkit.Must(r.relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
 }
 
 func (r *testRelay) invite() wire.Invite {
 	_, token, err := r.relay.CreateInvite(r.w.t.Context(), 1, time.Hour, approver)
-	noError(r.w.t, err)
-	return must(wire.ParseInvite(token))
+	testkit.NoError(r.w.t, err)
+	return testkit.Must(wire.ParseInvite(token))
 }
 
 func (h *testHost) hasInvite() bool {
@@ -45,20 +46,20 @@ func TestHostWaitsForApproval(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	for range 5 { // the delay does not grow
-		same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
+		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 		w.advance(approvalRetry)
 	}
 	fp := alpha.Key().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
-	same(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin hosts approve "+fp), true)
+	testkit.Equal(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin hosts approve "+fp), true)
 	w.relay.approve(alpha)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 
-	same(t, "state", beta.tick().Relay.State, hostdb.RelayPending)
+	testkit.Equal(t, "state", beta.tick().Relay.State, hostdb.RelayPending)
 	w.relay.approve(beta)
-	same(t, "state before the next retry", beta.tick().Relay.State, hostdb.RelayPending)
+	testkit.Equal(t, "state before the next retry", beta.tick().Relay.State, hostdb.RelayPending)
 	beta.reopen()
-	same(t, "state in a new process", beta.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state in a new process", beta.tick().Relay.State, hostdb.RelayOK)
 }
 
 // A host that uses only the v1 routes gets in after approval, too.
@@ -72,10 +73,10 @@ func TestV1HostWaitsForApproval(t *testing.T) {
 		next.ServeHTTP(out, in)
 	})
 	alpha := w.host("alpha")
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 	w.relay.approve(alpha)
 	w.advance(approvalRetry)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayV1)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayV1)
 }
 
 func TestRateLimitedHostStillWaits(t *testing.T) {
@@ -86,7 +87,7 @@ func TestRateLimitedHostStillWaits(t *testing.T) {
 	limits.EnrolPerMinute = 1
 	w.relay.relay.SetLimits(limits)
 	w.advance(approvalRetry)
-	same(t, "rate limited", strings.Contains(alpha.tick().Relay.Detail, "429"), true)
+	testkit.Equal(t, "rate limited", strings.Contains(alpha.tick().Relay.Detail, "429"), true)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval")
 }
 
@@ -94,11 +95,11 @@ func TestUseInvite(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, beta, invite := w.host("alpha"), w.host("beta"), w.relay.invite()
 	alpha.tick() // already waiting
-	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url, invite)), true)
-	same(t, "invite kept", alpha.hasInvite(), false)
+	testkit.Equal(t, "enrolled", testkit.Must(alpha.UseInvite(t.Context(), w.relay.url, invite)), true)
+	testkit.Equal(t, "invite kept", alpha.hasInvite(), false)
 
 	_, err := beta.UseInvite(t.Context(), w.relay.url, invite)
-	same(t, "refused", errors.Is(err, ErrNotEnrolled), true)
+	testkit.Equal(t, "refused", errors.Is(err, ErrNotEnrolled), true)
 	hasCheck(t, beta.doctor(), LevelWarn, "relay", "waiting for approval", "the invite is spent")
 }
 
@@ -106,7 +107,7 @@ func TestInviteSurvivesAnOutageAndALostResponse(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, invite := w.host("alpha"), w.relay.invite()
 	w.relay.stop()
-	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url, invite)), false)
+	testkit.Equal(t, "enrolled", testkit.Must(alpha.UseInvite(t.Context(), w.relay.url, invite)), false)
 	w.relay.start()
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
 		if in.URL.Path == "/v1/relay/enrol" {
@@ -115,21 +116,21 @@ func TestInviteSurvivesAnOutageAndALostResponse(t *testing.T) {
 		next.ServeHTTP(out, in)
 	})
 	alpha.reopen()
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayBadResponse)
-	same(t, "invite kept", alpha.hasInvite(), true)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
-	same(t, "invite kept", alpha.hasInvite(), false)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayBadResponse)
+	testkit.Equal(t, "invite kept", alpha.hasInvite(), true)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "invite kept", alpha.hasInvite(), false)
 }
 
 func TestInviteIsSentToItsRelayOnly(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, invite := w.host("alpha"), w.relay.invite()
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
-		body := string(must(io.ReadAll(in.Body)))
-		same(t, "token in a request", strings.Contains(body, invite.Token()), false)
+		body := string(testkit.Must(io.ReadAll(in.Body)))
+		testkit.Equal(t, "token in a request", strings.Contains(body, invite.Token()), false)
 		in.Body = io.NopCloser(strings.NewReader(body))
 		next.ServeHTTP(out, in)
 	})
-	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url+"/other", invite)), false)
-	same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
+	testkit.Equal(t, "enrolled", testkit.Must(alpha.UseInvite(t.Context(), w.relay.url+"/other", invite)), false)
+	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 }

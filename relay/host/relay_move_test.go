@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -35,28 +36,28 @@ func (w *world) serve(h http.Handler) string {
 
 func (r *testRelay) announce(url string) *relay.Move {
 	m, _, err := r.relay.SetMove(r.w.t.Context(), url, relay.Deed{Actor: "ann"})
-	noError(r.w.t, err)
+	testkit.NoError(r.w.t, err)
 	return m
 }
 
 func (r *testRelay) hasMoved(m *relay.Move, h *testHost) bool {
-	return must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
+	return testkit.Must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
 }
 
 // serveAnnouncement replaces the announcement in the info at the relay's first URL.
 func (r *testRelay) serveAnnouncement(signed []byte) {
 	r.on("GET", "/v2/relay/info", altering(func(body []byte) []byte {
 		var info map[string]json.RawMessage
-		noError(r.w.t, json.Unmarshal(body, &info))
+		testkit.NoError(r.w.t, json.Unmarshal(body, &info))
 		info["move"] = signed
-		return must(json.Marshal(info))
+		return testkit.Must(json.Marshal(info))
 	}))
 }
 
 // useConfig makes the hosts take their relay from config.json, and switches their LAN off.
 func useConfig(hosts ...*testHost) {
 	for _, h := range hosts {
-		noError(h.w.t, h.self.SetRelay(h.opts.RelayURL))
+		testkit.NoError(h.w.t, h.self.SetRelay(h.opts.RelayURL))
 		h.opts.RelayURL = ""
 		h.reopen()
 		h.SwitchLANOff()
@@ -72,11 +73,11 @@ func movablePair(w *world) (alpha, beta *testHost) {
 // wantQuietMove checks that h uses url, and did not treat it as another relay.
 func (h *testHost) wantQuietMove(url string) {
 	h.w.t.Helper()
-	same(h.w.t, "URL", h.RelayURL(), url)
-	same(h.w.t, "moves", h.auditCount("relay.moved"), 1)
-	same(h.w.t, "pins", h.auditCount("relay.pinned"), 1)
+	testkit.Equal(h.w.t, "URL", h.RelayURL(), url)
+	testkit.Equal(h.w.t, "moves", h.auditCount("relay.moved"), 1)
+	testkit.Equal(h.w.t, "pins", h.auditCount("relay.pinned"), 1)
 	for _, event := range []string{"relay.changed", "relay.rewind", "relay.epoch_changed", "host.restored"} {
-		same(h.w.t, event, h.auditCount(event), 0)
+		testkit.Equal(h.w.t, event, h.auditCount(event), 0)
 	}
 	noCheck(h.w.t, h.doctor(), LevelWarn, "relay-move")
 	h.wantHealthy()
@@ -85,7 +86,7 @@ func (h *testHost) wantQuietMove(url string) {
 func TestHostsFollowAMove(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := movablePair(w)
-	must(alpha.RotateKey(t.Context()))
+	testkit.Must(alpha.RotateKey(t.Context()))
 	w.relay.plant(alpha, wire.KindEnvelope, "junk", beta.Key(), []byte("{}"))
 	runRounds(alpha, beta)
 	accepted := alpha.sendByRelay(beta, "at the relay")
@@ -96,26 +97,26 @@ func TestHostsFollowAMove(t *testing.T) {
 	alpha.tick()
 	queued := alpha.send(beta, "in the outbox")
 	r := alpha.tick().Relay
-	same(t, "pushed", r.Accepted, 1)
-	same(t, "pulled again", r.Duplicates+r.Quarantined, 0)
-	same(t, "position", alpha.relayRow().Position, before.Position)
+	testkit.Equal(t, "pushed", r.Accepted, 1)
+	testkit.Equal(t, "pulled again", r.Duplicates+r.Quarantined, 0)
+	testkit.Equal(t, "position", alpha.relayRow().Position, before.Position)
 	for _, table := range []string{"relay_sent", "quarantine", "rotations"} {
-		same(t, table, queryValue[string](alpha, "SELECT group_concat(DISTINCT relay) FROM "+table), url)
+		testkit.Equal(t, table, queryValue[string](alpha, "SELECT group_concat(DISTINCT relay) FROM "+table), url)
 	}
-	same(t, "the old URL's pin", must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, before.URL)).Key, before.Key)
+	testkit.Equal(t, "the old URL's pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, before.URL)).Key, before.Key)
 	w.relay.stop()
 	w.relay.start()
-	same(t, "alpha is listed as moved", w.relay.hasMoved(m, alpha), true)
-	same(t, "beta is listed as moved", w.relay.hasMoved(m, beta), false)
+	testkit.Equal(t, "alpha is listed as moved", w.relay.hasMoved(m, alpha), true)
+	testkit.Equal(t, "beta is listed as moved", w.relay.hasMoved(m, beta), false)
 
 	beta.tick()
 	w.relay.intercept(requestLost)
-	must(alpha.RotateKey(t.Context()))
+	testkit.Must(alpha.RotateKey(t.Context()))
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, accepted, queued)
 	for _, h := range []*testHost{alpha, beta} {
 		h.wantQuietMove(url)
-		same(t, h.Name()+" is listed as moved", w.relay.hasMoved(m, h), true)
+		testkit.Equal(t, h.Name()+" is listed as moved", w.relay.hasMoved(m, h), true)
 	}
 }
 
@@ -129,7 +130,7 @@ func TestDaemonsFollowAMove(t *testing.T) {
 	w.relay.announce(url)
 	during := alpha.send(beta, "during")
 	beta.requestTick()
-	waitUntil(t, "both have moved", func() bool { return alpha.auditCount("relay.moved")+beta.auditCount("relay.moved") == 2 })
+	testkit.WaitUntil(t, "both have moved", func() bool { return alpha.auditCount("relay.moved")+beta.auditCount("relay.moved") == 2 })
 	w.relay.intercept(requestLost)
 	after := alpha.send(beta, "after")
 	alpha.waitConfirmed(during)
@@ -145,7 +146,7 @@ func TestMoveToARestoredStoreResendsMail(t *testing.T) {
 	w.relay.announce(url)
 	restore := w.relay.snapshot()
 	msg := alpha.sendByRelay(beta, "hello")
-	same(t, "URL", alpha.RelayURL(), url)
+	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 	restore()
 	w.relay.newEpoch()
 	runRounds(alpha, beta)
@@ -157,8 +158,10 @@ func TestMoveRequiresAFreshProof(t *testing.T) {
 		"a copy of the public key": func(w *world, _ wire.Move) []byte {
 			return []byte(`{"v":2,"relay_pubkey":"` + w.relay.key.Public().String() + `"}`)
 		},
-		"another key":      func(_ *world, m wire.Move) []byte { return m.Sign(must(wire.GenerateKey())) },
-		"a replayed proof": func(w *world, _ wire.Move) []byte { return must(w.relay.relay.ProveMove(w.t.Context(), "earlier")) },
+		"another key": func(_ *world, m wire.Move) []byte { return m.Sign(testkit.Must(wire.GenerateKey())) },
+		"a replayed proof": func(w *world, _ wire.Move) []byte {
+			return testkit.Must(w.relay.relay.ProveMove(w.t.Context(), "earlier"))
+		},
 		"the announcement": func(w *world, m wire.Move) []byte { return wire.Move{URL: m.URL, At: m.At}.Sign(w.relay.key) },
 		"another URL": func(w *world, m wire.Move) []byte {
 			m.URL += "/other"
@@ -176,17 +179,17 @@ func TestMoveRequiresAFreshProof(t *testing.T) {
 					return
 				}
 				requests.Add(1)
-				same(t, "path", in.URL.Path, "/v2/relay/move")
-				same(t, "identity", in.Header.Get(wire.HeaderSig)+in.Header.Get(wire.HeaderHost)+in.Header.Get(wire.HeaderKey), "")
+				testkit.Equal(t, "path", in.URL.Path, "/v2/relay/move")
+				testkit.Equal(t, "identity", in.Header.Get(wire.HeaderSig)+in.Header.Get(wire.HeaderHost)+in.Header.Get(wire.HeaderKey), "")
 				_, _ = out.Write(respond(w, wire.Move{URL: "http://" + in.Host, At: t0, Nonce: in.URL.Query().Get("nonce")}))
 			}))
 			w.relay.announce(url)
 			msg := alpha.sendByRelay(beta, "hello")
 			alpha.tick()
-			same(t, "requests within a minute", requests.Load(), 1)
+			testkit.Equal(t, "requests within a minute", requests.Load(), 1)
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, msg)
-			same(t, "URL", alpha.RelayURL(), w.relay.url)
+			testkit.Equal(t, "URL", alpha.RelayURL(), w.relay.url)
 			hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", url, "still uses "+w.relay.url)
 
 			fixed.Store(true)
@@ -201,7 +204,7 @@ func TestInvalidAnnouncementsAreIgnored(t *testing.T) {
 	alpha, beta := movablePair(w)
 	url := w.serve(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the host contacted the URL") }))
 	for _, signed := range [][]byte{
-		wire.Move{URL: url, At: t0}.Sign(must(wire.GenerateKey())),
+		wire.Move{URL: url, At: t0}.Sign(testkit.Must(wire.GenerateKey())),
 		wire.Move{URL: url + "/?q", At: t0}.Sign(w.relay.key),
 		wire.Move{At: t0}.Sign(w.relay.key),
 		[]byte(`[7]`),
@@ -232,17 +235,17 @@ func TestOldAnnouncementDoesNotMoveAHostBack(t *testing.T) {
 	}))
 	first = wire.Move{URL: url, At: w.relay.announce(url).Since}
 	runRounds(alpha)
-	same(t, "URL", alpha.RelayURL(), url)
+	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 	w.relay.announce("")
 	w.advance(-2 * time.Minute) // later announcements win even so
 	w.relay.announce(w.relay.url)
 	runRounds(alpha)
-	same(t, "URL after moving back", alpha.RelayURL(), w.relay.url)
+	testkit.Equal(t, "URL after moving back", alpha.RelayURL(), w.relay.url)
 
 	abandoned.Store(true)
 	w.relay.serveAnnouncement(first.Sign(w.relay.key))
 	runRounds(alpha)
-	same(t, "URL after the replay", alpha.RelayURL(), w.relay.url)
+	testkit.Equal(t, "URL after the replay", alpha.RelayURL(), w.relay.url)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "older")
 }
 
@@ -261,7 +264,7 @@ func TestAnnouncingAgainRenewsARestoredAnnouncement(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "older")
 	w.relay.announce(url)
 	runRounds(alpha)
-	same(t, "URL", alpha.RelayURL(), url)
+	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 }
 
 func TestNoMoveFromHTTPSToHTTP(t *testing.T) {
@@ -273,10 +276,10 @@ func TestNoMoveFromHTTPSToHTTP(t *testing.T) {
 	useConfig(alpha)
 	w.relay.announce(secure.URL)
 	runRounds(alpha)
-	same(t, "URL", alpha.RelayURL(), secure.URL)
+	testkit.Equal(t, "URL", alpha.RelayURL(), secure.URL)
 	w.relay.announce(w.relay.url)
 	runRounds(alpha)
-	same(t, "URL after an HTTP one is announced", alpha.RelayURL(), secure.URL)
+	testkit.Equal(t, "URL after an HTTP one is announced", alpha.RelayURL(), secure.URL)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "HTTPS to HTTP")
 }
 
@@ -287,7 +290,7 @@ func TestMoveWithAnOverriddenURL(t *testing.T) {
 	url := w.serve(w.relay)
 	w.relay.announce(url)
 	runRounds(alpha)
-	same(t, "config.json", alpha.self.Config().Relay, "")
+	testkit.Equal(t, "config.json", alpha.self.Config().Relay, "")
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "proved its key")
 	alpha.opts.RelayURL = url
 	alpha.reopen()
@@ -304,17 +307,17 @@ func TestInviteAndSignInFollowAMove(t *testing.T) {
 	url := w.serve(w.relay)
 	w.relay.announce(url)
 	w.relay.on("POST", "/v1/relay/enrol", requestLost)
-	noError(t, alpha.saveInvite(t.Context(), w.relay.url, w.relay.invite()))
+	testkit.NoError(t, alpha.saveInvite(t.Context(), w.relay.url, w.relay.invite()))
 	runRounds(alpha)
-	same(t, "state", alpha.relayRow().State, hostdb.RelayOK)
-	same(t, "the invite is kept", alpha.hasInvite(), false)
+	testkit.Equal(t, "state", alpha.relayRow().State, hostdb.RelayOK)
+	testkit.Equal(t, "the invite is kept", alpha.hasInvite(), false)
 
 	beta.tick()
 	signIn := account.Record{V: 1, Base: "http://" + deadAddr, HostID: "h", ClientID: "c", TokenEndpoint: "http://" + deadAddr + "/token"}
 	signIn.Resources.Relay = w.relay.url
-	noError(t, homefile.Write(filepath.Join(beta.opts.Home, account.File), must(json.Marshal(signIn))))
-	noError(t, beta.prepareTick(t.Context()))
-	same(t, "the sign-in's relay", must(beta.AccountRelay()), url)
+	testkit.NoError(t, homefile.Write(filepath.Join(beta.opts.Home, account.File), testkit.Must(json.Marshal(signIn))))
+	testkit.NoError(t, beta.prepareTick(t.Context()))
+	testkit.Equal(t, "the sign-in's relay", testkit.Must(beta.AccountRelay()), url)
 }
 
 func TestMailFlowsIfTheNewURLCannotBeSaved(t *testing.T) {
@@ -324,13 +327,13 @@ func TestMailFlowsIfTheNewURLCannotBeSaved(t *testing.T) {
 	config := filepath.Join(alpha.opts.Home, "config.json")
 	alpha.crashPoint = func(point string) {
 		if point == "move:proved" {
-			noError(t, os.Rename(config, config+".away"))
+			testkit.NoError(t, os.Rename(config, config+".away"))
 		}
 	}
 	alpha.send(beta, "hello")
-	same(t, "accepted", alpha.tick().Relay.Accepted, 1)
-	noError(t, os.Rename(config+".away", config))
-	same(t, "URL", alpha.RelayURL(), w.relay.url)
+	testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 1)
+	testkit.NoError(t, os.Rename(config+".away", config))
+	testkit.Equal(t, "URL", alpha.RelayURL(), w.relay.url)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "still uses")
 }
 
@@ -363,13 +366,13 @@ func TestRotationByACommandDuringAMove(t *testing.T) {
 	runRounds(alpha, beta)
 	w.relay.announce(w.serve(w.relay))
 	beta.tick()
-	must(beta.RotateKey(t.Context()))
-	must(beta.relay.connectNow(t.Context()))
+	testkit.Must(beta.RotateKey(t.Context()))
+	testkit.Must(beta.relay.connectNow(t.Context()))
 	w.advance(rotationLookupInterval)
 	first, second := alpha.send(beta, "first"), alpha.send(beta, "second")
-	same(t, "accepted", alpha.tick().Relay.Accepted, 2)
+	testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 2)
 	beta.tick()
-	same(t, "copies", beta.copiesOf(first)+beta.copiesOf(second), 2)
+	testkit.Equal(t, "copies", beta.copiesOf(first)+beta.copiesOf(second), 2)
 }
 
 func TestOnceCompletesAMove(t *testing.T) {
@@ -378,7 +381,7 @@ func TestOnceCompletesAMove(t *testing.T) {
 	url := w.serve(w.relay)
 	m := w.relay.announce(url)
 	alpha.runOnce()
-	same(t, "listed as moved", w.relay.hasMoved(m, alpha), true)
+	testkit.Equal(t, "listed as moved", w.relay.hasMoved(m, alpha), true)
 	alpha.wantQuietMove(url)
 }
 
@@ -398,14 +401,14 @@ func TestMoveKeepsAKeyThatTheOwnerConfirmed(t *testing.T) {
 			}))
 			w.relay.announce(url)
 			alpha.tick()
-			w.relay.key = must(wire.GenerateKey())
+			w.relay.key = testkit.Must(wire.GenerateKey())
 			w.relay.wipe()
 			down.Store(!reachable)
-			must(alpha.SetRelay(t.Context(), url, w.relay.key.Public().Fingerprint()))
+			testkit.Must(alpha.SetRelay(t.Context(), url, w.relay.key.Public().Fingerprint()))
 			down.Store(false)
 			alpha.opts.RelayURL = url
-			same(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
-			same(t, "pin", must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+			testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
+			testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
 		})
 	}
 }
@@ -414,8 +417,8 @@ func TestMailFlowsIfTheSignInCannotBeMoved(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := movablePair(w)
 	file := filepath.Join(alpha.opts.Home, account.File)
-	noError(t, homefile.Write(file, []byte("{}")))
-	noError(t, os.Chmod(file, 0o644))
+	testkit.NoError(t, homefile.Write(file, []byte("{}")))
+	testkit.NoError(t, os.Chmod(file, 0o644))
 	url := w.serve(w.relay)
 	w.relay.announce(url)
 	alpha.tick()
@@ -424,10 +427,10 @@ func TestMailFlowsIfTheSignInCannotBeMoved(t *testing.T) {
 	wantConfirmedOnce(alpha, beta, msg)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", account.File)
 
-	noError(t, os.Chmod(file, 0o600))
+	testkit.NoError(t, os.Chmod(file, 0o600))
 	w.advance(moveRetry)
 	runRounds(alpha)
-	same(t, "URL", alpha.RelayURL(), url)
+	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 }
 
 // The owner confirms a new key at the old URL after the proof. The former key may have been
@@ -438,10 +441,10 @@ func TestMoveDropsAKeyThatTheOwnerReplaced(t *testing.T) {
 	url := w.serve(w.relay)
 	w.relay.announce(url)
 	alpha.tick()
-	w.relay.key = must(wire.GenerateKey())
+	w.relay.key = testkit.Must(wire.GenerateKey())
 	w.relay.wipe()
-	must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.key.Public().Fingerprint()))
-	same(t, "pin", must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+	testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.key.Public().Fingerprint()))
+	testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
 	alpha.opts.RelayURL = url
-	same(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // relayOnlyPair returns two enrolled hosts that have only the relay between them and
@@ -29,7 +30,7 @@ func runRounds(hosts ...*testHost) {
 	for range 4 {
 		hosts[0].w.advance(20 * time.Second)
 		for _, h := range hosts {
-			must(h.Once(h.w.t.Context()))
+			testkit.Must(h.Once(h.w.t.Context()))
 		}
 	}
 }
@@ -53,12 +54,12 @@ func wantConfirmedOnce(from, to *testHost, msgs ...string) {
 }
 
 func (h *testHost) firstRoute(msg string) Route {
-	return must(h.SentMail(h.w.t.Context(), msg)).Routes[0]
+	return testkit.Must(h.SentMail(h.w.t.Context(), msg)).Routes[0]
 }
 
 func (h *testHost) sendBytes(n int, to ...string) Sent {
 	h.w.advance(time.Millisecond)
-	return must(h.Send(h.w.t.Context(), Draft{From: "builder", To: to, Subject: "s", Body: strings.Repeat("x", n)}))
+	return testkit.Must(h.Send(h.w.t.Context(), Draft{From: "builder", To: to, Subject: "s", Body: strings.Repeat("x", n)}))
 }
 
 func (h *testHost) wantHealthy() {
@@ -73,27 +74,27 @@ func (h *testHost) snapshot() (restore func()) {
 	path := filepath.Join(h.opts.Home, hostdb.FileName)
 	whileStopped := func(fn func()) {
 		port, off := h.lan.port.Load(), h.lan.off.Load()
-		noError(h.w.t, h.Close())
+		testkit.NoError(h.w.t, h.Close())
 		fn()
-		h.Host = must(Open(h.w.t.Context(), h.opts))
+		h.Host = testkit.Must(Open(h.w.t.Context(), h.opts))
 		h.lan.port.Store(port)
 		h.lan.off.Store(off)
 	}
 	var saved []byte
-	whileStopped(func() { saved = must(os.ReadFile(path)) })
-	return func() { whileStopped(func() { noError(h.w.t, os.WriteFile(path, saved, 0o600)) }) }
+	whileStopped(func() { saved = testkit.Must(os.ReadFile(path)) })
+	return func() { whileStopped(func() { testkit.NoError(h.w.t, os.WriteFile(path, saved, 0o600)) }) }
 }
 
 // snapshot copies the store's file and returns a function that starts the relay
 // on the copy, with its epoch unchanged.
 func (r *testRelay) snapshot() (restore func()) {
 	r.stop()
-	saved := must(os.ReadFile(filepath.Join(r.dir, sqlite.FileName)))
+	saved := testkit.Must(os.ReadFile(filepath.Join(r.dir, sqlite.FileName)))
 	r.start()
 	return func() {
 		r.stop()
 		r.dir = r.w.t.TempDir()
-		noError(r.w.t, os.WriteFile(filepath.Join(r.dir, sqlite.FileName), saved, 0o600))
+		testkit.NoError(r.w.t, os.WriteFile(filepath.Join(r.dir, sqlite.FileName), saved, 0o600))
 		r.start()
 	}
 }

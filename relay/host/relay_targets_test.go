@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A message for several recipients on one host is pushed as one item with one target, and
@@ -16,21 +17,21 @@ func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	to := []string{"reviewer@beta", "tester@beta", "reviewer@BETA", "reviewer@beta"}
-	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: to, Subject: "both"}))
-	same(t, "outbox", alpha.outbox(), 1)
+	s := testkit.Must(alpha.Send(context.Background(), Draft{From: "builder", To: to, Subject: "both"}))
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	alpha.lanFailedTwice()
 	pushed := w.relay.pushes()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "items", len(pushed()), 1)
-	same(t, "targets", strings.Join(pushed()[s.ID], " "), beta.Key().String())
-	same(t, "relay holds", w.relay.queued(beta), 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "items", len(pushed()), 1)
+	testkit.Equal(t, "targets", strings.Join(pushed()[s.ID], " "), beta.Key().String())
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 1)
 
-	same(t, "received", beta.tick().Relay.Received, 1)
-	same(t, "deliveries", queryValue[string](beta, "SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
-	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 2)
-	same(t, "receipts applied", alpha.tick().Relay.Receipts, 2)
-	same(t, "state", alpha.sentState(s.ID), "settled")
-	same(t, "confirmations", alpha.count("confirmations"), 2)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "deliveries", queryValue[string](beta, "SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
+	testkit.Equal(t, "receipts", beta.tick().Relay.ReceiptsSent, 2)
+	testkit.Equal(t, "receipts applied", alpha.tick().Relay.Receipts, 2)
+	testkit.Equal(t, "state", alpha.sentState(s.ID), "settled")
+	testkit.Equal(t, "confirmations", alpha.count("confirmations"), 2)
 }
 
 // However a message is addressed, the relay sees only host keys that the sender has pinned.
@@ -56,18 +57,18 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 			alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 			pair(alpha, beta, false)
 			pair(alpha, gamma, false)
-			noError(t, alpha.AddMailbox(ctx, "reviewer", nil))
-			noError(t, alpha.AddMailbox(ctx, "helper", []string{"checks", "builds"}))
-			noError(t, beta.AddMailbox(ctx, "reviewer", []string{"builds"}))
-			noError(t, beta.AddMailbox(ctx, "tester", []string{"checks"}))
-			noError(t, gamma.AddMailbox(ctx, "tester", nil))
+			testkit.NoError(t, alpha.AddMailbox(ctx, "reviewer", nil))
+			testkit.NoError(t, alpha.AddMailbox(ctx, "helper", []string{"checks", "builds"}))
+			testkit.NoError(t, beta.AddMailbox(ctx, "reviewer", []string{"builds"}))
+			testkit.NoError(t, beta.AddMailbox(ctx, "tester", []string{"checks"}))
+			testkit.NoError(t, gamma.AddMailbox(ctx, "tester", nil))
 			beta.tick()
 			gamma.tick()
 
-			s := must(alpha.Send(ctx, Draft{From: "builder", To: c.to, Subject: "hello"}))
+			s := testkit.Must(alpha.Send(ctx, Draft{From: "builder", To: c.to, Subject: "hello"}))
 			slices.Sort(s.Local)
-			same(t, "local", strings.Join(s.Local, " "), c.local)
-			same(t, "hosts", strings.Join(s.Hosts, " "), c.hosts)
+			testkit.Equal(t, "local", strings.Join(s.Local, " "), c.local)
+			testkit.Equal(t, "hosts", strings.Join(s.Hosts, " "), c.hosts)
 			alpha.lanFailedTwice()
 			pushed := w.relay.pushes()
 			alpha.relayPassOnly()
@@ -75,7 +76,7 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 			names := map[string]string{beta.Key().String(): "beta", gamma.Key().String(): "gamma"}
 			var targets []string
 			for id, keys := range pushed() {
-				same(t, "item", id, s.ID)
+				testkit.Equal(t, "item", id, s.ID)
 				for _, k := range keys {
 					if names[k] == "" {
 						t.Errorf("got a push for %s; want pinned keys only", k)
@@ -84,15 +85,15 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 				}
 			}
 			slices.Sort(targets)
-			same(t, "targets", strings.Join(targets, " "), c.hosts)
-			same(t, "outbox", alpha.outbox(), 0)
+			testkit.Equal(t, "targets", strings.Join(targets, " "), c.hosts)
+			testkit.Equal(t, "outbox", alpha.outbox(), 0)
 
 			beta.tick()
 			gamma.tick()
 			const boxes = "SELECT coalesce(group_concat(mailbox, ' '), '') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)"
-			same(t, "at beta", queryValue[string](beta, boxes, s.ID), c.beta)
-			same(t, "at gamma", queryValue[string](gamma, boxes, s.ID), c.gamma)
-			same(t, "in quarantine", beta.count("quarantine")+gamma.count("quarantine"), 0)
+			testkit.Equal(t, "at beta", queryValue[string](beta, boxes, s.ID), c.beta)
+			testkit.Equal(t, "at gamma", queryValue[string](gamma, boxes, s.ID), c.gamma)
+			testkit.Equal(t, "in quarantine", beta.count("quarantine")+gamma.count("quarantine"), 0)
 		})
 	}
 }
@@ -111,14 +112,14 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 
 	rotate(t, beta, alpha)
 	pushed := w.relay.pushes()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "targets", strings.Join(pushed()[msg], " "), beta.Key().String())
-	same(t, "sealed again", queryValue[string](alpha, "SELECT hash FROM relay_sent") != first, true)
-	same(t, "received", beta.tick().Relay.Received, 1)
-	same(t, "in quarantine", beta.count("quarantine"), 0)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "targets", strings.Join(pushed()[msg], " "), beta.Key().String())
+	testkit.Equal(t, "sealed again", queryValue[string](alpha, "SELECT hash FROM relay_sent") != first, true)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
 	beta.tick()
 	alpha.tick()
-	same(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 }
 
 // If the relay stored the item and only its response was lost, the item moves to the peer's
@@ -136,29 +137,29 @@ func TestPeerRotatesDuringAPush(t *testing.T) {
 
 	rotate(t, beta, alpha)
 	r := alpha.relayPassOnly()
-	same(t, "sealed again: accepted", r.Accepted, 0)
-	same(t, "sealed again: rejected", r.Rejected, 1)
-	hasPart(t, "sealed again: reason", alpha.rowError(msg), "conflict")
-	same(t, "original bytes: accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "original bytes: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
-	same(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "sealed again: accepted", r.Accepted, 0)
+	testkit.Equal(t, "sealed again: rejected", r.Rejected, 1)
+	testkit.Contains(t, "sealed again: reason", alpha.rowError(msg), "conflict")
+	testkit.Equal(t, "original bytes: accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "original bytes: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 
 	for range 3 {
 		beta.tick()
 		alpha.tick()
 	}
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "in quarantine", beta.count("quarantine"), 0)
-	same(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 }
 
 // rotate rotates h's keys and announces that to the relay and to peer.
 func rotate(t *testing.T, h, peer *testHost) {
 	t.Helper()
-	must(h.RotateKey(context.Background()))
+	testkit.Must(h.RotateKey(context.Background()))
 	h.tick()
-	results := must(peer.Rotate(context.Background(), h.self.Keyring().Rotations))
-	same(t, "rotation at the peer", strings.Join(results, " "), "rotated")
+	results := testkit.Must(peer.Rotate(context.Background(), h.self.Keyring().Rotations))
+	testkit.Equal(t, "rotation at the peer", strings.Join(results, " "), "rotated")
 }
 
 // Mail above the relay's size limit waits for the LAN. Its error keeps that reason even if
@@ -166,24 +167,24 @@ func rotate(t *testing.T, h, peer *testHost) {
 func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxItemBytes = 2000 })
 	alpha, beta := w.enrolledPair()
-	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "large", Body: strings.Repeat("x", 2000)}))
+	s := testkit.Must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "large", Body: strings.Repeat("x", 2000)}))
 	small := alpha.send(beta, "small")
 	alpha.lanFailedTwice()
 
 	pushed := w.relay.pushes()
 	r := alpha.tick()
-	same(t, "accepted", r.Relay.Accepted, 1)
-	same(t, "failed", r.Relay.Failed, 1)
-	same(t, "pushed", len(pushed()[s.ID])+10*len(pushed()[small]), 10)
-	same(t, "outbox", alpha.outbox(), 1)
-	reason := must(alpha.SentMail(context.Background(), s.ID)).Routes[0].Error
-	hasPart(t, "reason", reason, "over the relay's limit of 2000 bytes")
-	hasPart(t, "reason", reason, "cannot be reached on the LAN")
+	testkit.Equal(t, "accepted", r.Relay.Accepted, 1)
+	testkit.Equal(t, "failed", r.Relay.Failed, 1)
+	testkit.Equal(t, "pushed", len(pushed()[s.ID])+10*len(pushed()[small]), 10)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	reason := testkit.Must(alpha.SentMail(context.Background(), s.ID)).Routes[0].Error
+	testkit.Contains(t, "reason", reason, "over the relay's limit of 2000 bytes")
+	testkit.Contains(t, "reason", reason, "cannot be reached on the LAN")
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
 	w.advance(hostdb.MaxBackoff)
-	same(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 	beta.tick()
-	same(t, "inbox", beta.inbox(), 2)
-	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
 }

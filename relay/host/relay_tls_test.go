@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestTLSMistakesAreExplained(t *testing.T) {
@@ -24,8 +26,8 @@ func TestTLSMistakesAreExplained(t *testing.T) {
 		h := w.host("alpha")
 		h.opts.RelayURL = url
 		h.reopen()
-		set := must(h.SetRelay(t.Context(), url, ""))
-		same(t, url+": fix of relay set", strings.Contains(set.Fix, fix), true)
+		set := testkit.Must(h.SetRelay(t.Context(), url, ""))
+		testkit.Equal(t, url+": fix of relay set", strings.Contains(set.Fix, fix), true)
 		h.tick()
 		hasCheck(t, h.doctor(), LevelWarn, "relay", fix)
 	}
@@ -39,6 +41,6 @@ func TestRelayErrorTextGivesNoConnectionAdvice(t *testing.T) {
 			http.Error(w, `{"error":"`+text+`"}`, http.StatusBadRequest)
 		}))
 		defer server.Close()
-		same(t, text+": fix of relay set", must(w.host("alpha").SetRelay(t.Context(), server.URL, "")).Fix, "")
+		testkit.Equal(t, text+": fix of relay set", testkit.Must(w.host("alpha").SetRelay(t.Context(), server.URL, "")).Fix, "")
 	}
 }

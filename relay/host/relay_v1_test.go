@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +55,7 @@ func (c *callLog) count(prefix string) (n int) {
 // change writes directly to the relay's store.
 func (r *testRelay) change(fn func(t store.Tx) error) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.Update(context.Background(), fn))
+	testkit.NoError(r.w.t, r.store.Update(context.Background(), fn))
 }
 
 // opens reports whether a host can open a sealed envelope.
@@ -67,7 +68,7 @@ func (h *testHost) opens(sealedBytes []byte) bool {
 func (h *testHost) body(msg string) string {
 	h.w.t.Helper()
 	m, err := h.Read(context.Background(), "reviewer", msg)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return m.Body
 }
 
@@ -75,37 +76,37 @@ func TestMailOverAV1Relay(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
 	alpha, beta := w.pairedHosts(false)
-	same(t, "alpha's state", alpha.relayPassOnly().State, "ok-v1")
-	same(t, "beta's state", beta.relayPassOnly().State, "ok-v1")
+	testkit.Equal(t, "alpha's state", alpha.relayPassOnly().State, "ok-v1")
+	testkit.Equal(t, "beta's state", beta.relayPassOnly().State, "ok-v1")
 	for _, h := range []*testHost{alpha, beta} {
-		noError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
+		testkit.NoError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
 			k, err := v.EncKey(h.Key())
-			same(t, h.Name()+"'s published key", k.EncPub, h.self.Keyring().Enc.Public().String())
+			testkit.Equal(t, h.Name()+"'s published key", k.EncPub, h.self.Keyring().Enc.Public().String())
 			return err
 		}))
 	}
 
 	msg := alpha.send(beta, "hello")
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "a fresh row is for the LAN: accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "a fresh row is for the LAN: accepted", alpha.relayPassOnly().Accepted, 0)
 	alpha.lanFailedTwice()
 	r := alpha.relayPassOnly()
-	same(t, "pushed", r.Accepted, 1)
-	same(t, "failed", r.Failed, 0)
-	same(t, "outbox after", alpha.outbox(), 0)
+	testkit.Equal(t, "pushed", r.Accepted, 1)
+	testkit.Equal(t, "failed", r.Failed, 0)
+	testkit.Equal(t, "outbox after", alpha.outbox(), 0)
 
 	held := w.relay.queuedItems(beta)
 	if len(held) != 1 || strings.Contains(string(held[0].Wire), "the body of") || !beta.opens(held[0].Wire) || alpha.opens(held[0].Wire) {
 		t.Errorf("the relay holds %v; want one envelope that only beta opens", held)
 	}
-	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
-	same(t, "plaintext", beta.body(msg), "the body of hello")
+	testkit.Equal(t, "beta pulls", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "plaintext", beta.body(msg), "the body of hello")
 	for range 2 {
 		r := beta.relayPassOnly()
-		same(t, "beta pulls again", r.Received+r.Duplicates+r.Quarantined, 0)
+		testkit.Equal(t, "beta pulls again", r.Received+r.Duplicates+r.Quarantined, 0)
 	}
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "left at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "left at the relay", w.relay.queued(beta), 0)
 }
 
 func TestNoSealingKeyNoMail(t *testing.T) {
@@ -119,10 +120,10 @@ func TestNoSealingKeyNoMail(t *testing.T) {
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	r := alpha.relayPassOnly()
-	same(t, "pushed", r.Accepted, 0)
-	same(t, "failed", r.Failed, 1)
-	same(t, "at the relay", w.relay.queued(beta), 0)
-	same(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "pushed", r.Accepted, 0)
+	testkit.Equal(t, "failed", r.Failed, 1)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 }
 
 func TestASquatterOpensNothing(t *testing.T) {
@@ -143,7 +144,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 			alpha.relayPassOnly()
 			beta.relayPassOnly()
 			if !tc.lie { // a second host with this name makes the lookup ambiguous
-				same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok-v1")
+				testkit.Equal(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok-v1")
 			}
 			hers := mallory.self.Keyring().Enc.Public()
 			sig := beta.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", beta.self.Keyring().Enc.Public()))
@@ -169,9 +170,9 @@ func TestASquatterOpensNothing(t *testing.T) {
 			alpha.send(beta, "hello")
 			for range 3 {
 				alpha.lanFailedTwice()
-				same(t, "pushed", alpha.relayPassOnly().Accepted, 0)
+				testkit.Equal(t, "pushed", alpha.relayPassOnly().Accepted, 0)
 			}
-			same(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
 			for _, h := range []*testHost{beta, mallory} {
 				for _, held := range w.relay.queuedItems(h) {
 					if mallory.opens(held.Wire) {
@@ -188,12 +189,12 @@ func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 	w.relay.onlyV1()
 	alpha, beta := w.pairedHosts(false)
 	beta.relayPassOnly()
-	same(t, "pinned sealing keys", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	testkit.Equal(t, "pinned sealing keys", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
-	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
-	same(t, "plaintext", beta.body(msg), "the body of hello")
+	testkit.Equal(t, "pushed", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "beta pulls", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "plaintext", beta.body(msg), "the body of hello")
 }
 
 // If the response to a push is lost, the retry is sealed again but does not create a second
@@ -217,15 +218,15 @@ func TestV1ResponseLost(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.relayPassOnly().State, "unreachable")
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "state", alpha.relayPassOnly().State, "unreachable")
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 
 	w.relay.onlyV1()
-	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
-	same(t, "at the relay", w.relay.queued(beta), 1)
-	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "beta pulls", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }
 
 // Mail stays in the outbox unless the relay reports that it stored it, even after a 200.
@@ -261,13 +262,13 @@ func TestV1KeepsWhatWasNotStored(t *testing.T) {
 				}
 			})
 			r := alpha.relayPassOnly()
-			same(t, "pushed", r.Accepted, 0)
-			same(t, "failed", r.Failed, 1)
-			same(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "pushed", r.Accepted, 0)
+			testkit.Equal(t, "failed", r.Failed, 1)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
 			w.relay.onlyV1()
 			alpha.relayPassOnly() // after the 401 it enrols again
-			same(t, "outbox in the end", alpha.outbox(), 0)
-			same(t, "beta pulls", beta.relayPassOnly().Received, 1)
+			testkit.Equal(t, "outbox in the end", alpha.outbox(), 0)
+			testkit.Equal(t, "beta pulls", beta.relayPassOnly().Received, 1)
 		})
 	}
 }
@@ -286,16 +287,16 @@ func TestV1RelayStartedAgain(t *testing.T) {
 		t.Helper()
 		from.send(beta, subject)
 		from.lanFailedTwice()
-		same(t, subject+" is pushed", from.relayPassOnly().Accepted, 1)
+		testkit.Equal(t, subject+" is pushed", from.relayPassOnly().Accepted, 1)
 	}
 	deliver(gamma, "stranger 1") // seq 1, will be quarantined
 	deliver(alpha, "one")
 	r := beta.relayPassOnly()
-	same(t, "received", r.Received, 1)
-	same(t, "quarantined", r.Quarantined, 1)
+	testkit.Equal(t, "received", r.Received, 1)
+	testkit.Equal(t, "quarantined", r.Quarantined, 1)
 
 	w.relay.wipe()
-	same(t, "beta is not known", beta.relayPassOnly().State, "unavailable")
+	testkit.Equal(t, "beta is not known", beta.relayPassOnly().State, "unavailable")
 	// Beta enrols again but cannot pull yet. Meanwhile the queue grows to its previous length.
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if strings.HasPrefix(in.URL.Path, "/v2/") || in.Method == http.MethodGet && in.URL.Path == "/v1/relay/messages" {
@@ -313,10 +314,10 @@ func TestV1RelayStartedAgain(t *testing.T) {
 	deliver(gamma, "stranger 2") // seq 1 again
 	deliver(alpha, "two")
 	r = beta.relayPassOnly()
-	same(t, "received", r.Received, 1)
-	same(t, "quarantined", r.Quarantined, 1)
-	same(t, "inbox", beta.inbox(), 2)
-	same(t, "both messages stay in quarantine", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
+	testkit.Equal(t, "received", r.Received, 1)
+	testkit.Equal(t, "quarantined", r.Quarantined, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "both messages stay in quarantine", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
 }
 
 // Once a relay key is pinned or expected, the host never falls back to v1, whose responses
@@ -326,13 +327,13 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 		name  string
 		known func(t *testing.T, h *testHost)
 	}{
-		{"pinned", func(t *testing.T, h *testHost) { same(t, "state", h.relayPassOnly().State, "ok") }},
+		{"pinned", func(t *testing.T, h *testHost) { testkit.Equal(t, "state", h.relayPassOnly().State, "ok") }},
 		{"expected", func(t *testing.T, h *testHost) {
 			url := h.w.relay.url
 			h.w.relay.intercept(refusing(502, ""))
 			set, err := h.SetRelay(t.Context(), url, h.w.relay.key.Public().Fingerprint())
-			noError(t, err)
-			same(t, "pinned", set.Pinned, false)
+			testkit.NoError(t, err)
+			testkit.Equal(t, "pinned", set.Pinned, false)
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -344,11 +345,11 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 			alpha.lanFailedTwice()
 			calls := w.relay.onlyV1()
 			r := alpha.relayPassOnly()
-			same(t, "state", r.State, "unavailable")
-			same(t, "pushed", r.Accepted, 0)
-			same(t, "v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
-			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "at the relay", w.relay.queued(beta), 0)
+			testkit.Equal(t, "state", r.State, "unavailable")
+			testkit.Equal(t, "pushed", r.Accepted, 0)
+			testkit.Equal(t, "v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
+			testkit.Equal(t, "outbox", alpha.outbox(), 1)
+			testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
 		})
 	}
 }
@@ -369,8 +370,8 @@ func TestV1IsUsedAfterA404Only(t *testing.T) {
 			}
 			relay.ServeHTTP(out, in)
 		})
-		same(t, http.StatusText(status), alpha.relayPassOnly().State, "unavailable")
-		same(t, http.StatusText(status)+": v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
+		testkit.Equal(t, http.StatusText(status), alpha.relayPassOnly().State, "unavailable")
+		testkit.Equal(t, http.StatusText(status)+": v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
 	}
 }
 
@@ -384,18 +385,18 @@ func TestV1RelayBecomesV2(t *testing.T) {
 	beta.relayPassOnly()
 	alpha.send(beta, "before")
 	alpha.lanFailedTwice()
-	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "pushed", alpha.relayPassOnly().Accepted, 1)
 
 	w.relay.intercept(nil)
-	same(t, "beta's state", beta.relayPassOnly().State, "ok")
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "pin", beta.relayRow().PinSource, "first-use")
+	testkit.Equal(t, "beta's state", beta.relayPassOnly().State, "ok")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "pin", beta.relayRow().PinSource, "first-use")
 	alpha.send(beta, "after")
 	alpha.lanFailedTwice()
-	same(t, "pushed over v2", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "pushed over v2", alpha.relayPassOnly().Accepted, 1)
 	beta.relayPassOnly()
 	beta.relayPassOnly()
-	same(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
 }
 
 // The host also backs off from a v1 relay that enrols it and then refuses its requests.
@@ -415,7 +416,7 @@ func TestV1RefusedAfterEnrol(t *testing.T) {
 			relay.ServeHTTP(out, in)
 		}
 	})
-	same(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
+	testkit.Equal(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
 	alpha.relayPassOnly()
-	same(t, "enrolments tried", calls.count("POST /v1/relay/enrol"), 1)
+	testkit.Equal(t, "enrolments tried", calls.count("POST /v1/relay/enrol"), 1)
 }

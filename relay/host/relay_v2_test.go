@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,27 +18,27 @@ func TestMailOverTheRelayEndToEnd(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 
-	same(t, "a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
-	same(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
 
 	r := beta.tick()
-	same(t, "received", r.Relay.Received, 1)
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "queue after the ack", w.relay.queued(beta), 0)
+	testkit.Equal(t, "received", r.Relay.Received, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "queue after the ack", w.relay.queued(beta), 0)
 
-	same(t, "receipts over the relay", beta.tick().Relay.ReceiptsSent, 1)
+	testkit.Equal(t, "receipts over the relay", beta.tick().Relay.ReceiptsSent, 1)
 
 	r = alpha.tick()
-	same(t, "receipts applied", r.Relay.Receipts, 1)
-	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
-	same(t, "state", alpha.sentState(msg), "settled")
-	same(t, "unconfirmed", r.Unconfirmed, 0)
-	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	testkit.Equal(t, "receipts applied", r.Relay.Receipts, 1)
+	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "unconfirmed", r.Unconfirmed, 0)
+	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 }
 
 func TestPushResponseLostAfterTheCommit(t *testing.T) {
@@ -47,18 +48,18 @@ func TestPushResponseLostAfterTheCommit(t *testing.T) {
 	alpha.lanFailedTwice()
 
 	w.relay.on("POST", itemsPath, responseLost)
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "bytes stored", alpha.count("wires"), 1)
-	same(t, "relay holds", w.relay.queued(beta), 1)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "bytes stored", alpha.count("wires"), 1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 1)
 	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
 
 	w.relay.intercept(nil)
-	same(t, "retry accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
-	same(t, "outbox after the retry", alpha.outbox(), 0)
-	same(t, "relay holds after the retry", w.relay.queued(beta), 1)
-	same(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "retry accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
+	testkit.Equal(t, "outbox after the retry", alpha.outbox(), 0)
+	testkit.Equal(t, "relay holds after the retry", w.relay.queued(beta), 1)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 }
 
 func TestInvalidAcceptAndRefusal(t *testing.T) {
@@ -70,36 +71,36 @@ func TestInvalidAcceptAndRefusal(t *testing.T) {
 	w.relay.on("POST", itemsPath, alteringResult(func(r *pushResult, a wire.Accept) {
 		r.Accept = []byte(strings.ReplaceAll(string(r.Accept), a.Targets[0].WireHash, wire.HashHex([]byte("other bytes"))))
 	}))
-	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "relay_sent", alpha.count("relay_sent"), 0)
+	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "relay_sent", alpha.count("relay_sent"), 0)
 
 	w.relay.intercept(nil)
-	must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Deed{Actor: "test"}))
+	testkit.Must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Deed{Actor: "test"}))
 	r := alpha.relayPassOnly()
-	same(t, "accepted", r.Accepted, 0)
-	same(t, "rejected", r.Rejected, 1)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "audit", alpha.auditCount("relay.push_rejected"), 1)
-	hasPart(t, "reason", alpha.rowError(msg), "target not enrolled")
+	testkit.Equal(t, "accepted", r.Accepted, 0)
+	testkit.Equal(t, "rejected", r.Rejected, 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "audit", alpha.auditCount("relay.push_rejected"), 1)
+	testkit.Contains(t, "reason", alpha.rowError(msg), "target not enrolled")
 }
 
 func TestAnotherRelayKeyIsPinned(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
-	other := must(wire.GenerateKey()).Public()
+	other := testkit.Must(wire.GenerateKey()).Public()
 	alpha.sql("UPDATE relays SET key = ?", other[:])
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
 	for range 2 {
-		same(t, "state", alpha.relayPassOnly().State, hostdb.RelayMismatch)
-		same(t, "a session", alpha.relay.currentSession() != nil, false)
+		testkit.Equal(t, "state", alpha.relayPassOnly().State, hostdb.RelayMismatch)
+		testkit.Equal(t, "a session", alpha.relay.currentSession() != nil, false)
 	}
-	same(t, "audit, once", alpha.auditCount("relay.key_changed"), 1)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "audit, once", alpha.auditCount("relay.key_changed"), 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 }
 
 func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
@@ -118,8 +119,8 @@ func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
 		{"two attempts, due now", 2, 0, 1},
 	} {
 		alpha.sql("UPDATE outbox SET attempts = ?, next_at = ?", c.attempts, w.clock().Add(c.in).UnixMilli())
-		same(t, c.name+": pushed", alpha.relayPassOnly().Accepted, c.accepted)
-		same(t, c.name+": relay holds", w.relay.queued(beta), c.accepted)
+		testkit.Equal(t, c.name+": pushed", alpha.relayPassOnly().Accepted, c.accepted)
+		testkit.Equal(t, c.name+": relay holds", w.relay.queued(beta), c.accepted)
 	}
 }
 
@@ -127,58 +128,58 @@ func TestBadItemAndLostAck(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "good")
-	wrong := must(wire.GenerateEncKey()).Public()
+	wrong := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "sealed for another key")
 
 	w.relay.on("POST", ackPath, requestLost)
 	r := beta.relayPassOnly()
-	same(t, "accepted", r.Received, 1)
-	same(t, "quarantined", r.Quarantined, 1)
-	same(t, "quarantine", beta.count("quarantine"), 1)
-	same(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
-	same(t, "position", beta.relayRow().Position, 2)
-	same(t, "relay holds", w.relay.queued(beta), 2)
+	testkit.Equal(t, "accepted", r.Received, 1)
+	testkit.Equal(t, "quarantined", r.Quarantined, 1)
+	testkit.Equal(t, "quarantine", beta.count("quarantine"), 1)
+	testkit.Equal(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
+	testkit.Equal(t, "position", beta.relayRow().Position, 2)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 2)
 
 	w.relay.intercept(nil)
 	r = beta.relayPassOnly()
-	same(t, "relay holds", w.relay.queued(beta), 0)
-	same(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
-	same(t, "acked", beta.relayRow().Acked, 2)
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
+	testkit.Equal(t, "acked", beta.relayRow().Acked, 2)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }
 
 func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
-	same(t, "delivered", beta.receiveSilently().Received, 1)
-	same(t, "acked", w.relay.queued(beta), 0)
+	testkit.Equal(t, "delivered", beta.receiveSilently().Received, 1)
+	testkit.Equal(t, "acked", w.relay.queued(beta), 0)
 	hash := queryValue[string](alpha, "SELECT hash FROM wires")
 
 	w.relay.wipe()
-	same(t, "pushed in the pass that notices", alpha.relayPassOnly().Accepted, 0)
-	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
-	same(t, "state", alpha.sentState(msg), "repush")
+	testkit.Equal(t, "pushed in the pass that notices", alpha.relayPassOnly().Accepted, 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
+	testkit.Equal(t, "state", alpha.sentState(msg), "repush")
 
 	r := beta.tick() // enrols again
-	same(t, "received from the empty store", r.Relay.Received, 0)
-	same(t, "re-push accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "state", alpha.sentState(msg), "relay-accepted")
-	same(t, "same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	testkit.Equal(t, "received from the empty store", r.Relay.Received, 0)
+	testkit.Equal(t, "re-push accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
 
 	r = beta.tick()
-	same(t, "accepted", r.Relay.Received, 0)
-	same(t, "duplicates", r.Relay.Duplicates, 1)
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "audit at beta", beta.auditCount("relay.epoch_changed"), 1)
-	same(t, "audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
+	testkit.Equal(t, "accepted", r.Relay.Received, 0)
+	testkit.Equal(t, "duplicates", r.Relay.Duplicates, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "audit at beta", beta.auditCount("relay.epoch_changed"), 1)
+	testkit.Equal(t, "audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
 
 	// The duplicate made beta queue another receipt.
-	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 1)
+	testkit.Equal(t, "receipts", beta.tick().Relay.ReceiptsSent, 1)
 	alpha.tick()
-	same(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 }
 
 func TestPositionAboveTheHead(t *testing.T) {
@@ -186,16 +187,16 @@ func TestPositionAboveTheHead(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
-	same(t, "received", beta.relayPassOnly().Received, 2)
+	testkit.Equal(t, "received", beta.relayPassOnly().Received, 2)
 	head := beta.relayRow().Position
 	beta.sql("UPDATE relays SET position = ?", head+50)
 
 	alpha.sendByRelay(beta, "three")
-	same(t, "the new item", beta.relayPassOnly().Received, 1)
-	same(t, "messages", beta.inbox(), 3)
-	same(t, "rewinds", beta.auditCount("relay.rewind"), 1)
-	same(t, "position", beta.relayRow().Position, head+1)
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "the new item", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "messages", beta.inbox(), 3)
+	testkit.Equal(t, "rewinds", beta.auditCount("relay.rewind"), 1)
+	testkit.Equal(t, "position", beta.relayRow().Position, head+1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 }
 
 func TestDeadlineWithoutAnyNotice(t *testing.T) {
@@ -209,22 +210,22 @@ func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	}
 
 	w.now.Store(deadline.UnixMilli() - 1)
-	same(t, "1 ms before: unconfirmed", must(alpha.Once(t.Context())).Unconfirmed, 0)
-	same(t, "1 ms before: alerts", len(alpha.alerts("builder")), 0)
-	same(t, "1 ms before: state", alpha.sentState(msg), "relay-accepted")
+	testkit.Equal(t, "1 ms before: unconfirmed", testkit.Must(alpha.Once(t.Context())).Unconfirmed, 0)
+	testkit.Equal(t, "1 ms before: alerts", len(alpha.alerts("builder")), 0)
+	testkit.Equal(t, "1 ms before: state", alpha.sentState(msg), "relay-accepted")
 
 	w.now.Store(deadline.UnixMilli() + 1)
-	same(t, "1 ms after: unconfirmed", alpha.tick().Unconfirmed, 1)
-	same(t, "1 ms after: state", alpha.sentState(msg), "unconfirmed")
-	same(t, "1 ms after: bytes kept", alpha.count("wires"), 0)
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
-	hasPart(t, "alert", alpha.alertText("builder"), "older than 0.5.3")
+	testkit.Equal(t, "1 ms after: unconfirmed", alpha.tick().Unconfirmed, 1)
+	testkit.Equal(t, "1 ms after: state", alpha.sentState(msg), "unconfirmed")
+	testkit.Equal(t, "1 ms after: bytes kept", alpha.count("wires"), 0)
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
+	testkit.Contains(t, "alert", alpha.alertText("builder"), "older than 0.5.3")
 
 	for range 3 {
 		w.advance(day)
-		same(t, "later: unconfirmed", alpha.tick().Unconfirmed, 0)
+		testkit.Equal(t, "later: unconfirmed", alpha.tick().Unconfirmed, 0)
 	}
-	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
+	testkit.Equal(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
 
 // A peer that has confirmed mail before supports receipts. The alert about unconfirmed mail
@@ -239,9 +240,9 @@ func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 	alpha.sendByRelay(beta, "never fetched")
 
 	w.advance(15*24*time.Hour + time.Millisecond)
-	same(t, "unconfirmed", must(alpha.Once(t.Context())).Unconfirmed, 1)
-	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: never fetched")
-	hasPart(t, "alert", alpha.alertText("builder"), "may be lost")
+	testkit.Equal(t, "unconfirmed", testkit.Must(alpha.Once(t.Context())).Unconfirmed, 1)
+	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: never fetched")
+	testkit.Contains(t, "alert", alpha.alertText("builder"), "may be lost")
 	if text := alpha.alertText("builder"); strings.Contains(text, "0.5.3") {
 		t.Errorf("alert: got %q; want nothing about an older peer", text)
 	}
@@ -257,14 +258,14 @@ func TestRelayWithoutV2(t *testing.T) {
 	fresh := w.host("fresh")
 
 	w.relay.on("GET", infoPath, refusing(404, `{"error":"not found"}`))
-	same(t, "a pinned relay: state", alpha.relayPassOnly().State, hostdb.RelayUnavailable)
-	same(t, "a pinned relay: a session", alpha.relay.currentSession() != nil, false)
-	same(t, "a pinned relay: outbox", alpha.outbox(), 1)
-	same(t, "a pinned relay: holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "a pinned relay: state", alpha.relayPassOnly().State, hostdb.RelayUnavailable)
+	testkit.Equal(t, "a pinned relay: a session", alpha.relay.currentSession() != nil, false)
+	testkit.Equal(t, "a pinned relay: outbox", alpha.outbox(), 1)
+	testkit.Equal(t, "a pinned relay: holds", w.relay.queued(beta), 0)
 
-	same(t, "an unknown relay: state", fresh.relayPassOnly().State, hostdb.RelayV1)
-	same(t, "an unknown relay: v1", fresh.relay.currentSession().v1, true)
-	same(t, "an unknown relay: pinned", fresh.relayRow().Key.IsZero(), true)
+	testkit.Equal(t, "an unknown relay: state", fresh.relayPassOnly().State, hostdb.RelayV1)
+	testkit.Equal(t, "an unknown relay: v1", fresh.relay.currentSession().v1, true)
+	testkit.Equal(t, "an unknown relay: pinned", fresh.relayRow().Key.IsZero(), true)
 }
 
 func TestSenderList(t *testing.T) {
@@ -273,20 +274,20 @@ func TestSenderList(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	var list store.SenderList
-	noError(t, w.relay.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(t, w.relay.store.View(context.Background(), func(v store.Reader) (err error) {
 		list, err = v.SenderList(beta.Key())
 		return err
 	}))
-	same(t, "senders", len(list.Senders), 1)
-	same(t, "the sender", list.Senders[0], alpha.Key())
+	testkit.Equal(t, "senders", len(list.Senders), 1)
+	testkit.Equal(t, "the sender", list.Senders[0], alpha.Key())
 
 	gamma.pin(beta, deadAddr)
 	msg := gamma.send(beta, "from a stranger")
 	gamma.lanFailedTwice()
 	r := gamma.relayPassOnly()
-	same(t, "enrolled", r.State, hostdb.RelayOK)
-	same(t, "rejected", r.Rejected, 1)
-	hasPart(t, "reason", gamma.rowError(msg), "sender not accepted by target")
-	same(t, "outbox", gamma.outbox(), 1)
-	same(t, "relay holds", w.relay.queued(beta), 0)
+	testkit.Equal(t, "enrolled", r.State, hostdb.RelayOK)
+	testkit.Equal(t, "rejected", r.Rejected, 1)
+	testkit.Contains(t, "reason", gamma.rowError(msg), "sender not accepted by target")
+	testkit.Equal(t, "outbox", gamma.outbox(), 1)
+	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 }

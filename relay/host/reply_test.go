@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,32 +15,32 @@ func TestReplyKeepsTheThread(t *testing.T) {
 	ctx := t.Context()
 	id := alpha.send(beta, "Ready")
 	runRounds(alpha, beta)
-	answer := must(beta.Reply(ctx, "reviewer", id, Draft{Body: "merged", To: []string{"*"}, From: "other"})).ID
+	answer := testkit.Must(beta.Reply(ctx, "reviewer", id, Draft{Body: "merged", To: []string{"*"}, From: "other"})).ID
 	runRounds(beta, alpha)
-	same(t, "state of the original", must(alpha.SentMail(ctx, id)).Confirmations[0].State, StateRead)
-	m := must(alpha.Read(ctx, "builder", answer))
-	same(t, "reply", strings.Join([]string{m.From, m.To[0], m.Thread, m.ReplyTo, m.Kind, m.Subject, m.Body}, "|"),
+	testkit.Equal(t, "state of the original", testkit.Must(alpha.SentMail(ctx, id)).Confirmations[0].State, StateRead)
+	m := testkit.Must(alpha.Read(ctx, "builder", answer))
+	testkit.Equal(t, "reply", strings.Join([]string{m.From, m.To[0], m.Thread, m.ReplyTo, m.Kind, m.Subject, m.Body}, "|"),
 		"reviewer@beta|builder@alpha|"+id+"|"+id+"|reply|Re: Ready|merged")
 
-	thanks := must(alpha.Reply(ctx, "builder", answer, Draft{Body: "thanks"})).ID
+	thanks := testkit.Must(alpha.Reply(ctx, "builder", answer, Draft{Body: "thanks"})).ID
 	runRounds(alpha, beta)
-	m = must(beta.Read(ctx, "reviewer", thanks))
-	same(t, "second reply", m.Thread+"|"+m.ReplyTo+"|"+m.Subject, id+"|"+answer+"|Re: Ready")
+	m = testkit.Must(beta.Read(ctx, "reviewer", thanks))
+	testkit.Equal(t, "second reply", m.Thread+"|"+m.ReplyTo+"|"+m.Subject, id+"|"+answer+"|Re: Ready")
 
 	long := alpha.send(beta, strings.Repeat("😀", 100))
 	runRounds(alpha, beta)
-	cut := must(beta.SentMail(ctx, must(beta.Reply(ctx, "reviewer", long, Draft{})).ID))
-	same(t, "long subject", cut.Subject, "Re: "+strings.Repeat("😀", 98))
+	cut := testkit.Must(beta.SentMail(ctx, testkit.Must(beta.Reply(ctx, "reviewer", long, Draft{})).ID))
+	testkit.Equal(t, "long subject", cut.Subject, "Re: "+strings.Repeat("😀", 98))
 }
 
 func TestFailedReplyChangesNothing(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	ctx := t.Context()
-	id := must(beta.Inbox(ctx, "reviewer", "", false, 1))[0].ID
-	noError(t, beta.db.Write(ctx, func(t *tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
-	alert := must(beta.Inbox(ctx, "owner", "", false, 1))[0].ID
-	must(beta.RemovePeer(ctx, alpha.Name()))
+	id := testkit.Must(beta.Inbox(ctx, "reviewer", "", false, 1))[0].ID
+	testkit.NoError(t, beta.db.Write(ctx, func(t *tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
+	alert := testkit.Must(beta.Inbox(ctx, "owner", "", false, 1))[0].ID
+	testkit.Must(beta.RemovePeer(ctx, alpha.Name()))
 	before := dumpDatabase(beta)
 	for _, c := range []struct {
 		mailbox, id, body string
@@ -54,5 +55,5 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 			t.Errorf("got %v; want %v", err, c.want)
 		}
 	}
-	same(t, "host.db", dumpDatabase(beta), before)
+	testkit.Equal(t, "host.db", dumpDatabase(beta), before)
 }

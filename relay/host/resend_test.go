@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
@@ -34,7 +35,7 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 			msg := alpha.sendByRelay(beta, "lost")
 			restore()
 			runRounds(alpha, beta)
-			same(t, "copies before the sign", beta.copiesOf(msg), 0)
+			testkit.Equal(t, "copies before the sign", beta.copiesOf(msg), 0)
 			sign(w, alpha, beta)
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, msg)
@@ -49,8 +50,8 @@ func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
 	pushes := w.relay.pushes()
 	msg := alpha.sendByRelay(beta, "hello")
 	alpha.tickHourlyFor(4 * 24 * time.Hour)
-	same(t, "pushes, after waits of 1, 2, 4, 8, 16, 24 and 24 hours", len(pushes()[msg]), 8)
-	same(t, "copies at the relay", w.relay.queued(beta), 1)
+	testkit.Equal(t, "pushes, after waits of 1, 2, 4, 8, 16, 24 and 24 hours", len(pushes()[msg]), 8)
+	testkit.Equal(t, "copies at the relay", w.relay.queued(beta), 1)
 	alpha.wantHealthy()
 }
 
@@ -66,13 +67,13 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 			msg := alpha.send(beta, "task")
 			runRounds(alpha, beta)
 			restore := w.relay.snapshot()
-			must(beta.Ack(t.Context(), "reviewer", msg, "", "merged"))
+			testkit.Must(beta.Ack(t.Context(), "reviewer", msg, "", "merged"))
 			beta.tick()
-			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
+			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
 			restore()
 			sign(w, beta)
 			runRounds(alpha, beta)
-			same(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")
+			testkit.Equal(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")
 		})
 	}
 }
@@ -89,7 +90,7 @@ func TestRestoredSenderGetsItsConfirmation(t *testing.T) {
 			restore := alpha.snapshot()
 			runRounds(alpha, beta)
 			restore()
-			same(t, "restored state", alpha.routeState(msg), state)
+			testkit.Equal(t, "restored state", alpha.routeState(msg), state)
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, msg)
 		})
@@ -104,7 +105,7 @@ func TestConflictIsNotUndelivered(t *testing.T) {
 	alpha.tick()
 	restore()
 	alpha.tickHourlyFor(80 * time.Hour)
-	hasPart(t, "cause", alpha.firstRoute(msg).Error, "earlier copy")
+	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "earlier copy")
 	alpha.wantHealthy()
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
@@ -116,7 +117,7 @@ func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	restore := beta.snapshot()
 	msg := alpha.sendByRelay(beta, "hello")
-	same(t, "received", beta.tick().Relay.Received, 1)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 	restore()
 	w.advance(hostdb.FirstResend)
 	runRounds(alpha, beta)
@@ -130,7 +131,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	lose := func() string {
 		defer beta.snapshot()()
 		msg := alpha.send(beta, "hello")
-		same(t, "handed over", alpha.tick().LAN.Sent, 1)
+		testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 		return msg
 	}
 	msg := lose() // beta has never sent a receipt
@@ -141,7 +142,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	msg = lose()
 	beta.lanUp.Store(false)
 	alpha.tickHourlyFor(80 * time.Hour)
-	same(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
+	testkit.Equal(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
 	sameList(t, "alerts", alpha.alerts("builder"))
 	beta.lanUp.Store(true)
 	w.advance(hostdb.MaxResend)
@@ -155,14 +156,14 @@ func TestHandoverToAPeerThatNeverConfirmed(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	restore := beta.snapshot()
 	msg := alpha.send(beta, "hello")
-	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 	restore()
 	w.advance(hostdb.OutboxLife + time.Hour) // alpha sleeps through every resend
 	runRounds(alpha)
-	same(t, "copies", beta.copiesOf(msg), 1)
+	testkit.Equal(t, "copies", beta.copiesOf(msg), 1)
 
 	w.advance(hostdb.MaxResend) // beta never ticks, like a host without receipts
-	same(t, "further resends", must(alpha.Once(t.Context())).LAN.Sent+alpha.outbox(), 0)
+	testkit.Equal(t, "further resends", testkit.Must(alpha.Once(t.Context())).LAN.Sent+alpha.outbox(), 0)
 }
 
 func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
@@ -190,9 +191,9 @@ func TestExpiryOfASecondCopyIsNotUndelivered(t *testing.T) {
 	restore()
 	runRounds(alpha)
 	w.advance(16 * 24 * time.Hour)
-	same(t, "notices", must(w.relay.relay.Sweep(t.Context())).Notices, 1)
+	testkit.Equal(t, "notices", testkit.Must(w.relay.relay.Sweep(t.Context())).Notices, 1)
 	runRounds(alpha)
-	same(t, "state", alpha.routeState(msg), "unconfirmed")
+	testkit.Equal(t, "state", alpha.routeState(msg), "unconfirmed")
 }
 
 func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
@@ -200,21 +201,21 @@ func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
 	alpha := w.host("alpha")
 	alpha.sql(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
 		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, hostdb.MaxReplayed+10)
-	noError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
-	same(t, "queued", alpha.count("receipts_out"), hostdb.MaxReplayed+1)
-	same(t, "oldest for beta", queryValue[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	testkit.Equal(t, "queued", alpha.count("receipts_out"), hostdb.MaxReplayed+1)
+	testkit.Equal(t, "oldest for beta", queryValue[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
 }
 
 func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
-	noError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
 	w.advance(hostdb.FirstResend)
 	runRounds(alpha)
-	hasPart(t, "cause", alpha.firstRoute(msg).Error, "conflict")
+	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "conflict")
 	w.advance(22 * 24 * time.Hour)
 	runRounds(alpha)
-	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "state", alpha.routeState(msg), "handed-over")
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "state", alpha.routeState(msg), "handed-over")
 }

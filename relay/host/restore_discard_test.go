@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A restore must not deliver an item that the operator discarded after the backup, since
@@ -26,14 +27,14 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	w.advance(time.Minute)
 	refs := w.relay.waiting(beta)[1:]
 	by := relay.Deed{Actor: "ops", Reason: "a loop"}
-	must(w.relay.relay.Hold(context.Background(), refs, by))
-	if out := must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
+	testkit.Must(w.relay.relay.Hold(context.Background(), refs, by))
+	if out := testkit.Must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
 		t.Fatalf("discard: got %+v; want it done", out)
 	}
 	alpha.relayPassOnly() // receives the notice
-	must(beta.RotateKey(context.Background()))
+	testkit.Must(beta.RotateKey(context.Background()))
 	beta.openTestSession()
-	must(alpha.Rotate(context.Background(), beta.records()))
+	testkit.Must(alpha.Rotate(context.Background(), beta.records()))
 
 	w.relay.stop()
 	for range 2 { // the second restore replaces the result of the first
@@ -55,7 +56,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	if len(aside) != 1 || aside[0].Target != beta.Key() || aside[0].Actor != "ops" || aside[0].Reason != "discarded before the restore: a loop" {
 		t.Fatalf("got %+v held; want the discarded item, for beta's new key", aside)
 	}
-	same(t, "released again", must(w.relay.relay.Release(context.Background(), []relay.ItemRef{{Target: aside[0].Target, Seq: aside[0].Seq, ID: aside[0].ID}}, by))[0].Done, true)
+	testkit.Equal(t, "released again", testkit.Must(w.relay.relay.Release(context.Background(), []relay.ItemRef{{Target: aside[0].Target, Seq: aside[0].Seq, ID: aside[0].ID}}, by))[0].Done, true)
 	beta.tick()
 	beta.once(t, "released", "wanted", "unwanted")
 }
@@ -63,7 +64,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 // waiting returns references to the items queued for h, in order.
 func (r *testRelay) waiting(h *testHost) (refs []relay.ItemRef) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool {
 			refs = append(refs, relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID})
 			return true

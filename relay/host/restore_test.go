@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // folder returns the relay's backup folder.
@@ -28,9 +29,9 @@ func (r *testRelay) folder() *backup.Folder {
 // writes a log entry, as the backup job does.
 func (r *testRelay) backup(file string) backup.Receipt {
 	r.w.t.Helper()
-	receipt := must(r.folder().Create(context.Background(), r.store, file, nil))
-	line := must(json.Marshal(receipt))
-	noError(r.w.t, r.store.Update(context.Background(), func(tx store.Tx) error {
+	receipt := testkit.Must(r.folder().Create(context.Background(), r.store, file, nil))
+	line := testkit.Must(json.Marshal(receipt))
+	testkit.NoError(r.w.t, r.store.Update(context.Background(), func(tx store.Tx) error {
 		return tx.AppendLog(r.w.clock(), "backup", line)
 	}))
 	return receipt
@@ -39,19 +40,19 @@ func (r *testRelay) backup(file string) backup.Receipt {
 // restoreFile restores a backup. The relay must be stopped.
 func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
 	r.w.t.Helper()
-	lock := must(sqlite.AcquireLock(context.Background(), r.dir, 0, nil))
+	lock := testkit.Must(sqlite.AcquireLock(context.Background(), r.dir, 0, nil))
 	receipt, err := backup.Restore(context.Background(), backup.RestoreOptions{
 		File: file, StoreDir: r.dir, Key: r.key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock,
 	})
-	noError(r.w.t, err)
-	noError(r.w.t, lock.Release())
+	testkit.NoError(r.w.t, err)
+	testkit.NoError(r.w.t, lock.Release())
 	return receipt
 }
 
 // log returns the kinds of the relay's log entries, newest first.
 func (r *testRelay) log() (ops []string) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		lines, err := v.Log("", 0, 100)
 		ops = nil
 		for _, l := range lines {
@@ -74,7 +75,7 @@ func (r *testRelay) revoke(h *testHost) {
 // head returns the highest sequence number of h's queue.
 func (r *testRelay) head(h *testHost) (head int64) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
 		head, err = v.Head(h.Key())
 		return err
 	}))
@@ -85,7 +86,7 @@ func (r *testRelay) head(h *testHost) (head int64) {
 func (r *testRelay) adRecord(h *testHost) string {
 	r.w.t.Helper()
 	var ad store.EncAd
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
 		ad, err = v.EncAd(h.Key())
 		return err
 	}))
@@ -96,7 +97,7 @@ func (r *testRelay) adRecord(h *testHost) string {
 func (r *testRelay) holdLast(h *testHost) {
 	r.w.t.Helper()
 	var seq int64
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool { seq = it.Seq; return true })
 	}))
 	r.change(func(tx store.Tx) error { return tx.Hold(h.Key(), seq, r.w.clock(), "operator", "it looks odd") })
@@ -105,7 +106,7 @@ func (r *testRelay) holdLast(h *testHost) {
 // whileStopped returns the relay's held items.
 func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool { list = append(list, it); return true })
 	}))
 	return list
@@ -130,7 +131,7 @@ func (h *testHost) openTestSession() {
 func (h *testHost) messages() map[string]int {
 	h.w.t.Helper()
 	n := map[string]int{}
-	for _, m := range must(h.Inbox(context.Background(), "reviewer", "", true, 1000)) {
+	for _, m := range testkit.Must(h.Inbox(context.Background(), "reviewer", "", true, 1000)) {
 		if m.Kind != "alert" {
 			n[m.Subject]++
 		}
@@ -154,7 +155,7 @@ func (h *testHost) once(t *testing.T, what string, subjects ...string) {
 
 func sha256Of(t *testing.T, path string) string {
 	t.Helper()
-	sum := sha256.Sum256(must(os.ReadFile(path)))
+	sum := sha256.Sum256(testkit.Must(os.ReadFile(path)))
 	return hex.EncodeToString(sum[:])
 }
 
@@ -172,18 +173,18 @@ func TestRestoreDrill(t *testing.T) {
 	beta.tick()
 	beta.tick() // sends its receipt
 	alpha.tick()
-	same(t, "m1", alpha.sentState(m1), "settled")
+	testkit.Equal(t, "m1", alpha.sentState(m1), "settled")
 	m2 := alpha.sendByRelay(beta, "m2")
-	same(t, "m2 delivered", beta.receiveSilently().Received, 1)
+	testkit.Equal(t, "m2 delivered", beta.receiveSilently().Received, 1)
 	m3 := alpha.sendByRelay(beta, "m3")
 	file := filepath.Join(t.TempDir(), "backup.db")
 	b := w.relay.backup(file)
-	same(t, "hash", b.SHA256, sha256Of(t, file))
-	same(t, "epoch", b.Epoch, epoch)
-	same(t, "items", b.Items, 1)
-	same(t, "enrolments", b.Enrolments, 3)
-	hasPart(t, "restore command", b.Restore, "agentmbx relay restore")
-	hasPart(t, "restore command", b.Restore, file)
+	testkit.Equal(t, "hash", b.SHA256, sha256Of(t, file))
+	testkit.Equal(t, "epoch", b.Epoch, epoch)
+	testkit.Equal(t, "items", b.Items, 1)
+	testkit.Equal(t, "enrolments", b.Enrolments, 3)
+	testkit.Contains(t, "restore command", b.Restore, "agentmbx relay restore")
+	testkit.Contains(t, "restore command", b.Restore, file)
 	if _, err := w.relay.folder().Create(context.Background(), w.relay.store, file, nil); err == nil {
 		t.Error("a second backup to the same file: got nil; want a refusal")
 	}
@@ -191,7 +192,7 @@ func TestRestoreDrill(t *testing.T) {
 	// Make changes that the backup lacks.
 	w.advance(time.Minute)
 	m5 := alpha.sendByRelay(beta, "m5")
-	same(t, "m3 and m5 delivered", beta.receiveSilently().Received, 2)
+	testkit.Equal(t, "m3 and m5 delivered", beta.receiveSilently().Received, 2)
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.revoke(gamma)
 	pair(beta, delta, false)
@@ -215,27 +216,27 @@ func TestRestoreDrill(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("carried: got %+v; want %+v", got, want)
 	}
-	same(t, "rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
+	testkit.Equal(t, "rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
 
 	// The restarted relay enforces both.
 	w.relay.start()
-	same(t, "epoch", w.relay.epoch(), r.To)
-	same(t, "gamma", w.relay.live(gamma.Key()), false)
-	same(t, "gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
+	testkit.Equal(t, "epoch", w.relay.epoch(), r.To)
+	testkit.Equal(t, "gamma", w.relay.live(gamma.Key()), false)
+	testkit.Equal(t, "gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 	if _, named := w.relay.accepts(beta, delta); !named {
 		t.Error("delta is not in beta's list")
 	}
-	same(t, "queue of beta", w.relay.queued(beta), 1)
+	testkit.Equal(t, "queue of beta", w.relay.queued(beta), 1)
 
 	// Alpha pushes its unconfirmed mail again.
 	alpha.relayPassOnly() // notices the epoch
 	for _, m := range []string{m2, m3, m4, m5} {
-		same(t, "row", alpha.sentState(m), "repush")
+		testkit.Equal(t, "row", alpha.sentState(m), "repush")
 	}
-	same(t, "m1", alpha.sentState(m1), "settled")
+	testkit.Equal(t, "m1", alpha.sentState(m1), "settled")
 	push := alpha.relayPassOnly()
-	same(t, "accepted", push.Accepted, 4)
-	same(t, "rejected", push.Rejected, 0)
+	testkit.Equal(t, "accepted", push.Accepted, 4)
+	testkit.Equal(t, "rejected", push.Rejected, 0)
 	if now := w.relay.head(beta); now <= head {
 		t.Errorf("got a head of %d; want it above %d", now, head)
 	}
@@ -243,34 +244,34 @@ func TestRestoreDrill(t *testing.T) {
 	// Beta has each message exactly once.
 	beta.relayPassOnly()
 	beta.once(t, "after the restore", "m1", "m2", "m3", "m4", "m5")
-	same(t, "queue of beta", w.relay.queued(beta), 0)
+	testkit.Equal(t, "queue of beta", w.relay.queued(beta), 0)
 
 	// Beta's receipts settle the mail.
 	beta.tick()
 	alpha.tick()
 	for _, m := range []string{m3, m4, m5} {
-		same(t, "row", alpha.sentState(m), "settled")
+		testkit.Equal(t, "row", alpha.sentState(m), "settled")
 	}
-	same(t, "m2", alpha.sentState(m2), "settled")
+	testkit.Equal(t, "m2", alpha.sentState(m2), "settled")
 
 	// The log records both the backup and the restore.
-	same(t, "log", strings.Join(w.relay.log()[:2], " "), "restore backup")
+	testkit.Equal(t, "log", strings.Join(w.relay.log()[:2], " "), "restore backup")
 
 	// Undo the restore by restoring the rollback copy.
 	between := w.relay.epoch()
 	w.relay.stop()
 	rollback := w.relay.restoreFile(r.Rollback)
-	same(t, "from", rollback.From, between)
-	same(t, "revocations", rollback.Carried.Revocations, 0)
+	testkit.Equal(t, "from", rollback.From, between)
+	testkit.Equal(t, "revocations", rollback.Carried.Revocations, 0)
 	w.relay.start()
 	alpha.relayPassOnly()
 	alpha.send(beta, "m6")
 	alpha.lanFailedTwice()
-	same(t, "m6 accepted", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "m6 accepted", alpha.relayPassOnly().Accepted, 1)
 	beta.relayPassOnly()
 	beta.once(t, "after the rollback", "m1", "m2", "m3", "m4", "m5", "m6")
-	same(t, "gamma", w.relay.live(gamma.Key()), false)
-	same(t, "log", strings.Join(w.relay.log()[:3], " "), "restore restore backup")
+	testkit.Equal(t, "gamma", w.relay.live(gamma.Key()), false)
+	testkit.Equal(t, "log", strings.Join(w.relay.log()[:3], " "), "restore restore backup")
 }
 
 func TestRestoreAndEncAds(t *testing.T) {
@@ -280,7 +281,7 @@ func TestRestoreAndEncAds(t *testing.T) {
 	alpha.sendByRelay(beta, "m1")
 	b := w.relay.backup("")
 	alpha.sendByRelay(beta, "m2")
-	same(t, "delivered", beta.receiveSilently().Received, 2)
+	testkit.Equal(t, "delivered", beta.receiveSilently().Received, 2)
 	w.advance(time.Minute)
 	first := w.relay.adRecord(beta)
 	key := beta.Key()
@@ -294,19 +295,19 @@ func TestRestoreAndEncAds(t *testing.T) {
 
 	w.relay.stop()
 	r := w.relay.restoreFile(b.File)
-	same(t, "carried", r.Carried.EncAdRecords, 1)
+	testkit.Equal(t, "carried", r.Carried.EncAdRecords, 1)
 	w.relay.start()
-	same(t, "the restored relay's ad", w.relay.adRecord(beta), second)
+	testkit.Equal(t, "the restored relay's ad", w.relay.adRecord(beta), second)
 
 	alpha.relayPassOnly() // notices the epoch
 	push := alpha.relayPassOnly()
-	same(t, "accepted", push.Accepted, 3)
-	same(t, "rejected", push.Rejected, 0)
+	testkit.Equal(t, "accepted", push.Accepted, 3)
+	testkit.Equal(t, "rejected", push.Rejected, 0)
 	beta.relayPassOnly()
 	beta.once(t, "after the restore", "m1", "m2", "m3")
 	beta.tick()
 	alpha.tick()
-	same(t, "outbox", alpha.outbox(), 0)
+	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 }
 
 // A restore preserves revocations, key rotations and holds made after the backup, and every
@@ -330,14 +331,14 @@ func TestRecoveryStory(t *testing.T) {
 	w.advance(time.Minute)
 	w.relay.holdLast(beta)
 	alpha.sendByRelay(beta, "delivered after")
-	same(t, "received", beta.receiveSilently().Received, 2)
+	testkit.Equal(t, "received", beta.receiveSilently().Received, 2)
 	alpha.sendByRelay(beta, "queued after")
 	old := beta.Key()
-	must(beta.RotateKey(context.Background()))
+	testkit.Must(beta.RotateKey(context.Background()))
 	pair(beta, delta, false)
 	beta.openTestSession() // sends the new key and sender list to the relay
 	results, err := alpha.Rotate(context.Background(), beta.records())
-	noError(t, err)
+	testkit.NoError(t, err)
 	sameList(t, "the LAN record", results, "rotated")
 	first, key := w.relay.adRecord(beta), beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
@@ -351,14 +352,14 @@ func TestRecoveryStory(t *testing.T) {
 
 	wantState := func(when string) {
 		t.Helper()
-		same(t, when+": the old key", w.relay.live(old), false)
-		same(t, when+": the new key", w.relay.live(beta.Key()), true)
-		same(t, when+": gamma", w.relay.live(gamma.Key()), false)
-		same(t, when+": gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
+		testkit.Equal(t, when+": the old key", w.relay.live(old), false)
+		testkit.Equal(t, when+": the new key", w.relay.live(beta.Key()), true)
+		testkit.Equal(t, when+": gamma", w.relay.live(gamma.Key()), false)
+		testkit.Equal(t, when+": gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 		if _, named := w.relay.accepts(beta, delta); !named {
 			t.Errorf("%s: delta is not in beta's list", when)
 		}
-		same(t, when+": beta's ad", w.relay.adRecord(beta), second)
+		testkit.Equal(t, when+": beta's ad", w.relay.adRecord(beta), second)
 		aside := w.relay.whileStopped()
 		if len(aside) != 1 || aside[0].Target != beta.Key() || aside[0].Actor != "operator" {
 			t.Errorf("%s: got %v held; want the one item, for beta's new key", when, aside)
@@ -366,11 +367,11 @@ func TestRecoveryStory(t *testing.T) {
 	}
 	w.relay.stop()
 	r := w.relay.restoreFile(b.File)
-	same(t, "rotations", r.Carried.Rotations, 1)
-	same(t, "revocations", r.Carried.Revocations, 1)
-	same(t, "held", r.Carried.Held, 1)
-	same(t, "lists", r.Carried.SenderLists, 1)
-	same(t, "ads", r.Carried.EncAdRecords, 1)
+	testkit.Equal(t, "rotations", r.Carried.Rotations, 1)
+	testkit.Equal(t, "revocations", r.Carried.Revocations, 1)
+	testkit.Equal(t, "held", r.Carried.Held, 1)
+	testkit.Equal(t, "lists", r.Carried.SenderLists, 1)
+	testkit.Equal(t, "ads", r.Carried.EncAdRecords, 1)
 	w.relay.start()
 	wantState("restored")
 	for range 3 {
@@ -379,7 +380,7 @@ func TestRecoveryStory(t *testing.T) {
 	}
 	all := []string{"delivered before", "queued in the backup", "delivered after", "queued after"}
 	beta.once(t, "restored", all...)
-	same(t, "queue", w.relay.queued(beta), 1) // the held item counts against the quota
+	testkit.Equal(t, "queue", w.relay.queued(beta), 1) // the held item counts against the quota
 	wantState("at rest")
 
 	w.relay.stop()
@@ -404,21 +405,21 @@ func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	alpha.sendByRelay(beta, "before")
 	b := w.relay.backup("")
 	old := beta.Key()
-	must(beta.RotateKey(context.Background()))
-	must(beta.RotateKey(context.Background())) // a chain of two rotations
+	testkit.Must(beta.RotateKey(context.Background()))
+	testkit.Must(beta.RotateKey(context.Background())) // a chain of two rotations
 	beta.openTestSession()
-	same(t, "the old key", w.relay.live(old), false)
+	testkit.Equal(t, "the old key", w.relay.live(old), false)
 
 	w.relay.stop()
-	noError(t, os.Remove(filepath.Join(w.relay.dir, sqlite.FileName)))
+	testkit.NoError(t, os.Remove(filepath.Join(w.relay.dir, sqlite.FileName)))
 	w.relay.restoreFile(b.File)
 	w.relay.start()
-	same(t, "the old key in the restored store", w.relay.live(old), true)
+	testkit.Equal(t, "the old key in the restored store", w.relay.live(old), true)
 	beta.tick()
-	same(t, "the old key", w.relay.live(old), false)
-	same(t, "the new key", w.relay.live(beta.Key()), true)
+	testkit.Equal(t, "the old key", w.relay.live(old), false)
+	testkit.Equal(t, "the new key", w.relay.live(beta.Key()), true)
 	beta.tick()
 	beta.once(t, "after the restore", "before")
-	same(t, "queue", w.relay.queued(beta), 0)
-	same(t, "rotations refused", beta.auditCount("relay.rotation_refused"), 0)
+	testkit.Equal(t, "queue", w.relay.queued(beta), 0)
+	testkit.Equal(t, "rotations refused", beta.auditCount("relay.rotation_refused"), 0)
 }

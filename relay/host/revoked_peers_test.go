@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,7 +23,7 @@ func (h *testHost) lookUpPeers() {
 
 func (h *testHost) rotateTimes(n int) {
 	for range n {
-		must(h.RotateKey(h.w.t.Context()))
+		testkit.Must(h.RotateKey(h.w.t.Context()))
 	}
 }
 
@@ -30,9 +31,9 @@ func (h *testHost) rotateTimes(n int) {
 func (h *testHost) wantRevoked(want bool, alerts int) {
 	t := h.w.t
 	t.Helper()
-	same(t, "marked", must(h.Peers(t.Context()))[0].Revoked, want)
-	same(t, "alerts", strings.Count(strings.Join(h.alerts("owner"), "\n"), "Revoked at the relay: beta"), alerts)
-	same(t, "doctor fails", len(checksOf(h.doctor(), LevelFail, "revoked")) > 0, want)
+	testkit.Equal(t, "marked", testkit.Must(h.Peers(t.Context()))[0].Revoked, want)
+	testkit.Equal(t, "alerts", strings.Count(strings.Join(h.alerts("owner"), "\n"), "Revoked at the relay: beta"), alerts)
+	testkit.Equal(t, "doctor fails", len(checksOf(h.doctor(), LevelFail, "revoked")) > 0, want)
 }
 
 func TestPeerLearnsOfARevocation(t *testing.T) {
@@ -46,7 +47,7 @@ func TestPeerLearnsOfARevocation(t *testing.T) {
 		{"revoked, then rotated over the LAN", true, func(w *world, alpha, beta *testHost) {
 			w.relay.revoke(beta)
 			beta.rotateTimes(40)
-			noError(w.t, rotateAt(alpha, beta))
+			testkit.NoError(w.t, rotateAt(alpha, beta))
 			beta.tick() // enrols its new key
 		}},
 		{"revoked under a key that only a published rotation leads to", true, func(w *world, _, beta *testHost) {
@@ -59,16 +60,16 @@ func TestPeerLearnsOfARevocation(t *testing.T) {
 		{"rotated, then forgotten", false, func(w *world, _, beta *testHost) {
 			beta.rotateTimes(1)
 			beta.tick()
-			same(w.t, "forgotten", must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "test"}))[0].Done, true)
+			testkit.Equal(w.t, "forgotten", testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "test"}))[0].Done, true)
 		}},
 		{"blocked", false, func(w *world, _, beta *testHost) {
-			must(w.relay.relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Deed{Actor: "test", Reason: "flooding"}))
+			testkit.Must(w.relay.relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Deed{Actor: "test", Reason: "flooding"}))
 		}},
 		{"rotated at a TypeScript relay", false, func(w *world, alpha, beta *testHost) {
 			w.relay.revoke(beta)
-			noError(w.t, w.relay.store.Update(w.t.Context(), func(tx store.Tx) error { return tx.AppendLog(w.clock(), "import", []byte("{}")) }))
+			testkit.NoError(w.t, w.relay.store.Update(w.t.Context(), func(tx store.Tx) error { return tx.AppendLog(w.clock(), "import", []byte("{}")) }))
 			beta.rotateTimes(1)
-			noError(w.t, rotateAt(alpha, beta))
+			testkit.NoError(w.t, rotateAt(alpha, beta))
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -78,7 +79,7 @@ func TestPeerLearnsOfARevocation(t *testing.T) {
 			w.relay.on("POST", lookupPath, refusing(503, `{}`))
 			alpha.tick() // enrols without learning anything
 			w.relay.intercept(nil)
-			same(t, "doctor fails at once", len(checksOf(DoctorOnline(t.Context(), alpha.opts), LevelFail, "revoked")) > 0, c.revoked)
+			testkit.Equal(t, "doctor fails at once", len(checksOf(DoctorOnline(t.Context(), alpha.opts), LevelFail, "revoked")) > 0, c.revoked)
 			alpha.wantRevoked(false, 0)
 			for range 2 { // the second asks about the keys that the first retired
 				alpha.lookUpPeers()
@@ -97,20 +98,20 @@ func TestRevokedPeerStaysPairedAndMarked(t *testing.T) {
 	alpha.lookUpPeers()
 	hasCheck(t, alpha.doctor(), LevelFail, "revoked", "agentmbx peers remove beta")
 
-	sent := must(alpha.Send(t.Context(), Draft{To: []string{"owner@beta"}, Subject: "hello"}))
-	hasPart(t, "warning", strings.Join(sent.Warnings, "\n"), "agentmbx peers remove beta")
-	same(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
+	sent := testkit.Must(alpha.Send(t.Context(), Draft{To: []string{"owner@beta"}, Subject: "hello"}))
+	testkit.Contains(t, "warning", strings.Join(sent.Warnings, "\n"), "agentmbx peers remove beta")
+	testkit.Equal(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 
 	beta.rotateTimes(1)
-	noError(t, rotateAt(alpha, beta))
+	testkit.NoError(t, rotateAt(alpha, beta))
 	alpha.reopen()
 	alpha.lookUpPeers()
 	w.relay.wipe()
 	alpha.lookUpPeers()
 	alpha.wantRevoked(true, 1)
-	same(t, "log entries", alpha.auditCount("peer.revoked"), 1)
+	testkit.Equal(t, "log entries", alpha.auditCount("peer.revoked"), 1)
 
-	must(alpha.RemovePeer(t.Context(), "beta"))
+	testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
 	pair(alpha, w.host("beta"), true)
 	alpha.lookUpPeers()
 	alpha.wantRevoked(false, 1)
@@ -135,9 +136,9 @@ func TestRevocationOnALaterPage(t *testing.T) {
 	alpha.tick()
 	w.relay.revoke(beta)
 	beta.rotateTimes(1)
-	noError(t, rotateAt(alpha, beta))
+	testkit.NoError(t, rotateAt(alpha, beta))
 	for i := range 110 {
-		key := must(wire.GenerateKey()).Public()
+		key := testkit.Must(wire.GenerateKey()).Public()
 		alpha.sql("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, 1)", key[:], fmt.Sprint("a", i))
 	}
 	hasCheck(t, DoctorOnline(t.Context(), alpha.opts), LevelFail, "revoked", "beta")

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,6 +28,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -94,7 +94,7 @@ type testRelay struct {
 }
 
 func newTestRelay(w *world, l relay.Limits) *testRelay {
-	r := &testRelay{w: w, limits: l, key: must(wire.GenerateKey()), dir: w.t.TempDir()}
+	r := &testRelay{w: w, limits: l, key: testkit.Must(wire.GenerateKey()), dir: w.t.TempDir()}
 	front := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		r.mu.Lock()
 		handler, between := r.handler, r.between
@@ -129,14 +129,14 @@ func (r *testRelay) start() {
 	if r.seqFromClock {
 		seqNow = r.w.now.Load
 	}
-	r.store = must(testdb.Open(context.Background(), sqlite.Options{
+	r.store = testkit.Must(testdb.Open(context.Background(), sqlite.Options{
 		Dir: r.dir, Key: r.key.Public(), Now: r.w.clock, SeqNow: seqNow, Free: smallDisk,
 	}))
 	who := relay.EnrolmentAuthority(authority.HostKey{})
 	if r.authority != nil {
 		who = r.authority()
 	}
-	r.relay = must(relay.New(context.Background(), relay.Options{
+	r.relay = testkit.Must(relay.New(context.Background(), relay.Options{
 		Store: r.store, Key: r.key, Version: "test", Limits: r.limits, Authority: who, RequireApproval: r.approval, Now: r.w.clock,
 	}))
 	s := server.New(server.Options{Relay: r.relay})
@@ -175,7 +175,7 @@ func (r *testRelay) intercept(fn func(out http.ResponseWriter, in *http.Request,
 // queued counts the items in h's queue.
 func (r *testRelay) queued(h *testHost) (n int) {
 	r.w.t.Helper()
-	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		u, err := v.QueueUsage(h.Key())
 		n = int(u.Items)
 		return err
@@ -196,12 +196,12 @@ type testHost struct {
 
 // newDB is the host.db of a new home. Copying it is much quicker than calling Init.
 var newDB = sync.OnceValue(func() []byte {
-	dir := must(os.MkdirTemp("", "agentmbx-template-"))
+	dir := testkit.Must(os.MkdirTemp("", "agentmbx-template-"))
 	defer os.RemoveAll(dir)
 	if err := Init(context.Background(), Options{Home: dir}, "template"); err != nil {
 		panic(err)
 	}
-	return must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
+	return testkit.Must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
 })
 
 // host creates a host that uses the world's relay.
@@ -214,10 +214,10 @@ func (w *world) host(name string) *testHost {
 	if w.relay != nil {
 		h.opts.RelayURL = w.relay.url
 	}
-	noError(w.t, os.MkdirAll(h.opts.Home, 0o700))
-	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), newDB(), 0o600))
-	noError(w.t, must(hostdir.NewKeyring()).Write(filepath.Join(h.opts.Home, hostdir.KeysFile)))
-	noError(w.t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: name}))
+	testkit.NoError(w.t, os.MkdirAll(h.opts.Home, 0o700))
+	testkit.NoError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), newDB(), 0o600))
+	testkit.NoError(w.t, testkit.Must(hostdir.NewKeyring()).Write(filepath.Join(h.opts.Home, hostdir.KeysFile)))
+	testkit.NoError(w.t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: name}))
 	h.open()
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
@@ -231,15 +231,15 @@ func (w *world) host(name string) *testHost {
 	h.lan.port.Store(int64(h.lanSrv.Listener.Addr().(*net.TCPAddr).Port))
 	w.t.Cleanup(func() {
 		h.lanSrv.Close()
-		noError(w.t, h.db.Check(context.Background()))
-		noError(w.t, h.Close())
+		testkit.NoError(w.t, h.db.Check(context.Background()))
+		testkit.NoError(w.t, h.Close())
 	})
 	return h
 }
 
 // open opens the home. With -short, pairing tokens are hashed without scrypt.
 func (h *testHost) open() {
-	h.Host = must(Open(context.Background(), h.opts))
+	h.Host = testkit.Must(Open(context.Background(), h.opts))
 	if testing.Short() {
 		h.pairingKey = func(token string) [32]byte { return sha256.Sum256([]byte(token)) }
 	}
@@ -249,7 +249,7 @@ func (h *testHost) open() {
 func (h *testHost) reopen() {
 	h.w.t.Helper()
 	port := h.lan.port.Load()
-	noError(h.w.t, h.Close())
+	testkit.NoError(h.w.t, h.Close())
 	h.open()
 	h.lan.port.Store(port)
 }
@@ -287,7 +287,7 @@ func (w *world) enrolledPair() (alpha, beta *testHost) {
 func (h *testHost) sql(query string, args ...any) int64 {
 	h.w.t.Helper()
 	var n int64
-	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) (err error) {
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) (err error) {
 		n, err = t.ExecCount(query, args...)
 		return err
 	}))
@@ -298,7 +298,7 @@ func (h *testHost) sql(query string, args ...any) int64 {
 func queryValue[T any](h *testHost, query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
-	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
 		_, err := t.Get(query, args, &v)
 		return err
 	}))
@@ -309,7 +309,7 @@ func queryValue[T any](h *testHost, query string, args ...any) T {
 func (h *testHost) send(to *testHost, subject string) string {
 	h.w.t.Helper()
 	s, err := h.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: subject, Body: "the body of " + subject})
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return s.ID
 }
 
@@ -324,7 +324,7 @@ func (h *testHost) lanFailedTwice() {
 func (h *testHost) tick() Report {
 	h.w.t.Helper()
 	r, err := h.Tick(context.Background())
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return r
 }
 
@@ -333,7 +333,7 @@ func (h *testHost) relayPassOnly() RelayReport {
 	h.w.t.Helper()
 	var rows []outboxRow
 	var receipts []pendingReceipt
-	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) (err error) {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) (err error) {
 		if rows, _, err = dueMail(t); err != nil {
 			return err
 		}
@@ -341,7 +341,7 @@ func (h *testHost) relayPassOnly() RelayReport {
 		return err
 	}))
 	r, _, err := h.relay.runPass(context.Background(), rows, receipts, true)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return r
 }
 
@@ -361,7 +361,7 @@ func (h *testHost) sentState(msg string) string {
 func (h *testHost) alerts(mailbox string) (subjects []string) {
 	h.w.t.Helper()
 	msgs, err := h.Inbox(context.Background(), mailbox, "", true, 1000)
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	for _, m := range msgs {
 		if m.Kind == "alert" {
 			subjects = append(subjects, m.Subject)
@@ -379,50 +379,21 @@ func (h *testHost) auditCount(event string) int {
 func (h *testHost) relayRow() *hostdb.Relay {
 	h.w.t.Helper()
 	r, err := hostdb.Load(context.Background(), h.db, hostdb.LoadRelay, h.relayURL())
-	noError(h.w.t, err)
+	testkit.NoError(h.w.t, err)
 	return r
-}
-
-func same[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func noError(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("got %v; want no error", err)
-	}
-}
-
-// hasPart checks that got contains part.
-func hasPart(t testing.TB, what, got, part string) {
-	t.Helper()
-	if !strings.Contains(got, part) {
-		t.Errorf("%s: got %q; want %q in it", what, got, part)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 // sql stops the relay, runs statements on its store's file and starts it again.
 func (r *testRelay) sql(statements ...string) {
 	r.w.t.Helper()
 	r.stop()
-	file := must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)))
+	file := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)))
 	for _, s := range statements {
 		if _, err := file.Exec(s); err != nil {
 			r.w.t.Fatalf("%s: %v", s, err)
 		}
 	}
-	noError(r.w.t, file.Close())
+	testkit.NoError(r.w.t, file.Close())
 	r.start()
 }
 

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -30,7 +31,7 @@ func TestRestoreWithAGapInTheChain(t *testing.T) {
 			var former []wire.PublicKey
 			for i := range rotations {
 				former = append(former, beta.Key())
-				must(beta.RotateKey(t.Context()))
+				testkit.Must(beta.RotateKey(t.Context()))
 				if online>>i&1 == 1 {
 					beta.tick()
 				}
@@ -43,15 +44,15 @@ func TestRestoreWithAGapInTheChain(t *testing.T) {
 			wantWhole := func() {
 				t.Helper()
 				runRounds(beta)
-				same(t, "copies of the mail that waited at the relay", beta.copiesOf(waiting), 1)
+				testkit.Equal(t, "copies of the mail that waited at the relay", beta.copiesOf(waiting), 1)
 				for i, key := range former {
-					same(t, fmt.Sprint("former key ", i, " is live"), w.relay.live(key), false)
+					testkit.Equal(t, fmt.Sprint("former key ", i, " is live"), w.relay.live(key), false)
 				}
 				sent, reply := alpha.send(beta, "there"), beta.send(alpha, "back")
 				runRounds(alpha, beta)
 				wantConfirmedOnce(alpha, beta, waiting, sent)
 				wantConfirmedOnce(beta, alpha, reply)
-				same(t, "refused rotations", queryValue[int](beta, "SELECT count(*) FROM rotations WHERE refused <> ''"), 0)
+				testkit.Equal(t, "refused rotations", queryValue[int](beta, "SELECT count(*) FROM rotations WHERE refused <> ''"), 0)
 			}
 			wantWhole()
 			restore(withGap) // now the merge has the missing link

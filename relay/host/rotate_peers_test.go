@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -30,13 +31,13 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 			var fromBeta []string
 			for range c.rotations {
 				w.advance(2 * time.Hour)
-				must(beta.RotateKey(t.Context()))
+				testkit.Must(beta.RotateKey(t.Context()))
 				if len(fromBeta) < 3 { // signed by keys that alpha never pins
 					fromBeta = append(fromBeta, beta.send(alpha, "back"))
 				}
 				beta.tick()
 			}
-			must(alpha.RotateKey(t.Context()))
+			testkit.Must(alpha.RotateKey(t.Context()))
 			if c.wipe {
 				w.relay.wipe()
 			}
@@ -45,7 +46,7 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, sent)
 			wantConfirmedOnce(beta, alpha, fromBeta...)
-			same(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
+			testkit.Equal(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
 			alpha.wantHealthy()
 			beta.wantHealthy()
 		})
@@ -57,13 +58,13 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	var msgs []string
 	for range 2 {
-		must(beta.RotateKey(t.Context()))
+		testkit.Must(beta.RotateKey(t.Context()))
 		w.advance(time.Second)
 		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
 	}
 	alpha.relay.lookedUp = w.clock()
-	same(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
-	same(t, "released by the next tick", alpha.tick().Retried, 2)
+	testkit.Equal(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
+	testkit.Equal(t, "released by the next tick", alpha.tick().Retried, 2)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(beta, alpha, msgs...)
 	noCheck(t, beta.doctor(), LevelInfo, "rotation")
@@ -72,7 +73,7 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 func TestRelayCannotForgeARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
-	old, next := must(hostdir.NewKeyring()), must(hostdir.NewKeyring())
+	old, next := testkit.Must(hostdir.NewKeyring()), testkit.Must(hostdir.NewKeyring())
 	other := wire.MakeRotation(old.Key, next.Key, "beta", next.Enc.Public(), w.clock())
 	forged := bytes.ReplaceAll(other, []byte(old.Key.Public().String()), []byte(beta.Key().String()))
 	var requests atomic.Int64
@@ -86,8 +87,8 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 	})
 	w.advance(rotationLookupInterval)
 	alpha.tick()
-	same(t, "requests", requests.Load(), maxLookUps)
-	same(t, "pinned key", must(alpha.Peers(t.Context()))[0].Key, beta.Key())
+	testkit.Equal(t, "requests", requests.Load(), maxLookUps)
+	testkit.Equal(t, "pinned key", testkit.Must(alpha.Peers(t.Context()))[0].Key, beta.Key())
 }
 
 func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
@@ -98,19 +99,19 @@ func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 			w.relay = nil
 			alpha, beta := w.pairedHosts(true)
 			for range known {
-				must(beta.RotateKey(t.Context()))
+				testkit.Must(beta.RotateKey(t.Context()))
 			}
 			beta.tick()
 			restore := alpha.snapshot()
 			for range lan.MaxRotations + 5 {
-				must(beta.RotateKey(t.Context()))
+				testkit.Must(beta.RotateKey(t.Context()))
 			}
 			beta.tick()
 			restore()
 			sent := alpha.send(beta, "there") // beta has nothing of its own to send
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, sent)
-			same(t, "rotations pending", beta.count("rotation_peers"), 0)
+			testkit.Equal(t, "rotations pending", beta.count("rotation_peers"), 0)
 		})
 	}
 }
@@ -118,13 +119,13 @@ func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 func TestRotationLimitIsReportedAndPasses(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.RotationsPerDay = 2 })
 	alpha, beta := relayOnlyPair(w)
-	same(t, "first warning", must(alpha.RotateKey(t.Context())).Warning, "")
+	testkit.Equal(t, "first warning", testkit.Must(alpha.RotateKey(t.Context())).Warning, "")
 	for range 2 {
-		hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "the relay allows 2")
+		testkit.Contains(t, "warning", testkit.Must(alpha.RotateKey(t.Context())).Warning, "the relay allows 2")
 	}
 	msg := alpha.send(beta, "hello")
 	runRounds(alpha, beta)
-	hasPart(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
+	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
 	w.advance(24 * time.Hour)
 	runRounds(alpha, beta)
@@ -139,14 +140,14 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 			alpha := w.member("alpha")
 			alpha.tick()
 			old, restore := alpha.Key(), w.relay.snapshot()
-			must(alpha.RotateKey(t.Context()))
+			testkit.Must(alpha.RotateKey(t.Context()))
 			alpha.tick()
 			restore()
 			w.advance(away)
 			alpha.issueToken(nil)
 			runRounds(alpha.testHost)
-			same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
-			same(t, "the old key is live", w.relay.live(old), false)
+			testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+			testkit.Equal(t, "the old key is live", w.relay.live(old), false)
 		})
 	}
 }
@@ -155,7 +156,7 @@ func TestRotationAtAnOlderRelayIsReported(t *testing.T) {
 	w := newWorld(t)
 	older := w.hideFeatures()
 	alpha, beta := relayOnlyPair(w)
-	hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "too old")
+	testkit.Contains(t, "warning", testkit.Must(alpha.RotateKey(t.Context())).Warning, "too old")
 	msg := alpha.send(beta, "hello")
 	runRounds(alpha, beta)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "one LAN")
@@ -173,15 +174,15 @@ func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 	file, first := filepath.Join(t.TempDir(), "backup.db"), beta.Key()
 	w.relay.backup(file)
 	w.relay.wipe()
-	must(beta.RotateKey(t.Context()))
+	testkit.Must(beta.RotateKey(t.Context()))
 	for range 2 { // the relay records only the last of the three rotations
-		must(beta.RotateKey(t.Context()))
+		testkit.Must(beta.RotateKey(t.Context()))
 		beta.tick()
 	}
 	w.relay.stop()
 	w.relay.restoreFile(file)
 	w.relay.start()
-	same(t, "the first key is live", w.relay.live(first), false)
+	testkit.Equal(t, "the first key is live", w.relay.live(first), false)
 	sent, reply := alpha.send(beta, "there"), beta.send(alpha, "back")
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, sent)
@@ -196,7 +197,7 @@ func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
 	w.relay.backup(enrolled)
 	for i, file := range []string{empty, enrolled} { // rotate once before the first restore, twice before the second
 		for range i + 1 {
-			must(beta.RotateKey(t.Context()))
+			testkit.Must(beta.RotateKey(t.Context()))
 			beta.tick()
 		}
 		w.relay.stop()

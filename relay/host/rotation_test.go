@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +55,7 @@ func (h *testHost) crashAt(point string, fn func()) {
 		}
 		fn()
 	}()
-	same(h.w.t, "crashed at "+point, crashed, true)
+	testkit.Equal(h.w.t, "crashed at "+point, crashed, true)
 	h.reopen()
 }
 
@@ -66,22 +67,22 @@ func TestOwnRotationWithMailQueued(t *testing.T) {
 	old := alpha.Key()
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	must(alpha.RotateKey(ctx))
+	testkit.Must(alpha.RotateKey(ctx))
 
 	r := alpha.relayPassOnly()
-	same(t, "state", r.State, "ok")
-	same(t, "pushed", r.Accepted, 1)
-	same(t, "the old key is enrolled", w.relay.live(old), false)
-	same(t, "the new key is enrolled", w.relay.live(alpha.Key()), true)
-	same(t, "the new key's ad", w.relay.ad(alpha.Key(), "alpha"), alpha.encPub())
-	same(t, "the new key's v1 ad", w.relay.adV1(alpha.Key()), alpha.encPub())
-	same(t, "the old key's ad", w.relay.ad(old, "alpha")+w.relay.adV1(old), "")
+	testkit.Equal(t, "state", r.State, "ok")
+	testkit.Equal(t, "pushed", r.Accepted, 1)
+	testkit.Equal(t, "the old key is enrolled", w.relay.live(old), false)
+	testkit.Equal(t, "the new key is enrolled", w.relay.live(alpha.Key()), true)
+	testkit.Equal(t, "the new key's ad", w.relay.ad(alpha.Key(), "alpha"), alpha.encPub())
+	testkit.Equal(t, "the new key's v1 ad", w.relay.adV1(alpha.Key()), alpha.encPub())
+	testkit.Equal(t, "the old key's ad", w.relay.ad(old, "alpha")+w.relay.adV1(old), "")
 
 	results, err := beta.Rotate(ctx, alpha.records())
-	noError(t, err)
+	testkit.NoError(t, err)
 	sameList(t, "the LAN record", results, "rotated")
-	same(t, "received", beta.relayPassOnly().Received, 1)
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }
 
 // Mail signed with a new key may arrive before the rotation record. It waits in quarantine
@@ -93,18 +94,18 @@ func TestMailAheadOfTheRotation(t *testing.T) {
 	alpha.tick()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	must(alpha.RotateKey(ctx))
-	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
+	testkit.Must(alpha.RotateKey(ctx))
+	testkit.Equal(t, "pushed", alpha.relayPassOnly().Accepted, 1)
 
 	r := beta.relayPassOnly()
-	same(t, "received", r.Received, 0)
-	same(t, "quarantined", r.Quarantined, 1)
-	noError(t, rotateAt(beta, alpha))
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "in quarantine", beta.count("quarantine"), 0)
+	testkit.Equal(t, "received", r.Received, 0)
+	testkit.Equal(t, "quarantined", r.Quarantined, 1)
+	testkit.NoError(t, rotateAt(beta, alpha))
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
 	beta.relayPassOnly() // sends its receipt
 	alpha.relayPassOnly()
-	same(t, "settled", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "settled", alpha.sentState(msg), "settled")
 }
 
 // A rotation does not release forged mail from quarantine, even if the relay claims that
@@ -116,21 +117,21 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	mallory.pin(beta, deadAddr)
-	must(alpha.RotateKey(ctx))
+	testkit.Must(alpha.RotateKey(ctx))
 	for _, sender := range []wire.PublicKey{mallory.Key(), alpha.Key()} {
 		msg := mallory.send(beta, "as alpha")
 		var env wire.Envelope
-		noError(t, mallory.db.Read(ctx, func(t *tx) (err error) {
+		testkit.NoError(t, mallory.db.Read(ctx, func(t *tx) (err error) {
 			env, err = loadEnvelope(t, msg)
 			return err
 		}))
-		forged := must(wire.Seal(env, beta.self.Keyring().Enc.Public(), mallory.self.Keyring().Key, "alpha"))
+		forged := testkit.Must(wire.Seal(env, beta.self.Keyring().Enc.Public(), mallory.self.Keyring().Key, "alpha"))
 		w.relay.plant(beta, wire.KindEnvelope, msg, sender, forged)
 	}
-	same(t, "quarantined", beta.relayPassOnly().Quarantined, 2)
-	noError(t, rotateAt(beta, alpha))
-	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
-	same(t, "inbox", beta.inbox(), 0)
+	testkit.Equal(t, "quarantined", beta.relayPassOnly().Quarantined, 2)
+	testkit.NoError(t, rotateAt(beta, alpha))
+	testkit.Equal(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
+	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }
 
 // An interrupted rotation resumes with the same key and reaches the relay and the peers.
@@ -158,48 +159,48 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	if !overLAN {
 		alpha.lanFailedTwice()
 		beta.lanFailedTwice()
-		same(t, "beta pushes to the old key", beta.relayPassOnly().Accepted, 1)
+		testkit.Equal(t, "beta pushes to the old key", beta.relayPassOnly().Accepted, 1)
 	}
 
 	alpha.crashAt(point, func() { _, _ = alpha.RotateKey(ctx) })
 	next := alpha.Key()
 	staged := point == "rotate:staged"
 	if staged {
-		same(t, "the old key until the rename", next, old)
-		next = must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
+		testkit.Equal(t, "the old key until the rename", next, old)
+		next = testkit.Must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
 		r, err := alpha.RotateKey(ctx)
-		noError(t, err)
-		same(t, "rotated", r, Rotated{Fingerprint: next.Fingerprint(), Resumed: true, Peers: 1})
+		testkit.NoError(t, err)
+		testkit.Equal(t, "rotated", r, Rotated{Fingerprint: next.Fingerprint(), Resumed: true, Peers: 1})
 	}
-	same(t, "the new key", alpha.Key(), next)
-	same(t, "another than the old one", next != old, true)
-	same(t, "rotations", len(alpha.records()), 1)
+	testkit.Equal(t, "the new key", alpha.Key(), next)
+	testkit.Equal(t, "another than the old one", next != old, true)
+	testkit.Equal(t, "rotations", len(alpha.records()), 1)
 	if _, err := os.Stat(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s: got %v; want it gone", hostdir.NextKeysFile, err)
 	}
-	same(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
-	same(t, "audited", alpha.auditCount("keys.rotated"), 1)
+	testkit.Equal(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
+	testkit.Equal(t, "audited", alpha.auditCount("keys.rotated"), 1)
 
 	alpha.tick()
-	same(t, "the relay knows the new key", w.relay.live(next), true)
-	same(t, "and not the old one", w.relay.live(old), false)
+	testkit.Equal(t, "the relay knows the new key", w.relay.live(next), true)
+	testkit.Equal(t, "and not the old one", w.relay.live(old), false)
 	if overLAN {
-		same(t, "beta knows the new key", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
-		same(t, "peers left to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
+		testkit.Equal(t, "beta knows the new key", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+		testkit.Equal(t, "peers left to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
 	} else {
-		noError(t, rotateAt(beta, alpha))
+		testkit.NoError(t, rotateAt(beta, alpha))
 	}
 	for range 3 {
 		w.advance(2 * time.Hour)
 		beta.tick()
 		alpha.tick()
 	}
-	same(t, "beta's inbox", beta.inbox(), 1)
-	same(t, "alpha's inbox", alpha.inbox(), 1)
-	same(t, "alpha's mail", alpha.routeState(out), "confirmed")
-	same(t, "beta's mail", beta.routeState(in), "confirmed")
-	same(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
-	same(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
+	testkit.Equal(t, "beta's inbox", beta.inbox(), 1)
+	testkit.Equal(t, "alpha's inbox", alpha.inbox(), 1)
+	testkit.Equal(t, "alpha's mail", alpha.routeState(out), "confirmed")
+	testkit.Equal(t, "beta's mail", beta.routeState(in), "confirmed")
+	testkit.Equal(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
+	testkit.Equal(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
 }
 
 // RotateKey refuses a keys.next.json that does not follow from the current keys.
@@ -208,16 +209,16 @@ func TestStagedKeysOfAnotherRotation(t *testing.T) {
 	alpha := w.host("alpha")
 	before := alpha.Key()
 	path := filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)
-	noError(t, must(hostdir.NewKeyring()).Write(path))
+	testkit.NoError(t, testkit.Must(hostdir.NewKeyring()).Write(path))
 	_, err := alpha.RotateKey(t.Context())
 	if err == nil {
 		t.Fatal("got no error; want it refused")
 	}
-	hasPart(t, "what to do", err.Error(), "move keys.next.json away")
-	same(t, "the key", alpha.Key(), before)
-	noError(t, os.Remove(path))
+	testkit.Contains(t, "what to do", err.Error(), "move keys.next.json away")
+	testkit.Equal(t, "the key", alpha.Key(), before)
+	testkit.NoError(t, os.Remove(path))
 	_, err = alpha.RotateKey(t.Context())
-	noError(t, err)
+	testkit.NoError(t, err)
 }
 
 // Peers and relays that were offline receive every rotation in order, even if the clock
@@ -233,29 +234,29 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 	keys := []wire.PublicKey{alpha.Key()}
 	for _, ahead := range []time.Duration{0, 0, -time.Hour, 0, time.Millisecond, -time.Minute} {
 		alpha.ahead.Store(ahead.Milliseconds())
-		must(alpha.RotateKey(ctx))
+		testkit.Must(alpha.RotateKey(ctx))
 		alpha.tick()
 		keys = append(keys, alpha.Key())
 	}
 	alpha.ahead.Store(0)
-	same(t, "pending announcements", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
+	testkit.Equal(t, "pending announcements", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
 
 	w.relay.start()
 	beta.lanUp.Store(true)
 	w.advance(2 * time.Hour)
 	r := alpha.tick()
-	same(t, "state", r.Relay.State, "ok")
+	testkit.Equal(t, "state", r.Relay.State, "ok")
 	for i, key := range keys {
-		same(t, "enrolled", w.relay.live(key), i == len(keys)-1)
+		testkit.Equal(t, "enrolled", w.relay.live(key), i == len(keys)-1)
 	}
 	own := alpha.Key()
-	same(t, "beta's key of alpha", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
-	same(t, "keys retired at beta", beta.count("retired_keys"), 6)
-	same(t, "pending announcements", alpha.count("rotation_peers"), 0)
-	same(t, "refused", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
+	testkit.Equal(t, "beta's key of alpha", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
+	testkit.Equal(t, "keys retired at beta", beta.count("retired_keys"), 6)
+	testkit.Equal(t, "pending announcements", alpha.count("rotation_peers"), 0)
+	testkit.Equal(t, "refused", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
 	alpha.send(beta, "hello")
 	alpha.tick()
-	same(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }
 
 // A rotation record is accepted only if it names a peer, starts from that peer's paired
@@ -267,16 +268,16 @@ func TestPeerRotationVerification(t *testing.T) {
 	pair(alpha, beta, false)
 	pair(alpha, gamma, false)
 	k0 := beta.self.Keyring().Key
-	fresh := func() wire.PrivateKey { return must(wire.GenerateKey()) }
-	enc := must(wire.GenerateEncKey()).Public()
+	fresh := func() wire.PrivateKey { return testkit.Must(wire.GenerateKey()) }
+	enc := testkit.Must(wire.GenerateEncKey()).Public()
 	record := func(from, to wire.PrivateKey, host string) []byte {
 		return wire.MakeRotation(from, to, host, enc, w.clock())
 	}
 	k1, k2 := fresh(), fresh()
 	first, second := record(k0, k1, "beta"), record(k1, k2, "beta")
-	altered := bytes.Replace(first, []byte(enc.String()), []byte(must(wire.GenerateEncKey()).Public().String()), 1)
+	altered := bytes.Replace(first, []byte(enc.String()), []byte(testkit.Must(wire.GenerateEncKey()).Public().String()), 1)
 	var half map[string]json.RawMessage
-	noError(t, json.Unmarshal(first, &half))
+	testkit.NoError(t, json.Unmarshal(first, &half))
 	half["old_sig"] = half["new_sig"]
 	for _, tc := range []struct {
 		name, want string
@@ -288,7 +289,7 @@ func TestPeerRotationVerification(t *testing.T) {
 		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.self.Keyring().Key, "beta")},
 		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.self.Keyring().Key, "beta")},
 		{"altered", "rejected:bad signature", altered},
-		{"signed by the new key only", "rejected:bad signature", must(json.Marshal(half))},
+		{"signed by the new key only", "rejected:bad signature", testkit.Must(json.Marshal(half))},
 		{"not JSON", "rejected:malformed", []byte(`{"rec"`)},
 		{"good", "rotated", first},
 		{"replayed", "rotated", first},
@@ -298,12 +299,12 @@ func TestPeerRotationVerification(t *testing.T) {
 		{"the name in capitals, from a clock that is ahead", "rotated", wire.MakeRotation(k2, fresh(), "BETA", enc, w.clock().Add(time.Hour))},
 	} {
 		results, err := alpha.Rotate(ctx, [][]byte{tc.record})
-		noError(t, err)
+		testkit.NoError(t, err)
 		sameList(t, tc.name, results, tc.want)
 	}
-	same(t, "audited", alpha.auditCount("peer.rotated"), 3)
-	same(t, "retired", alpha.count("retired_keys"), 3)
-	same(t, "the sealing key", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
+	testkit.Equal(t, "audited", alpha.auditCount("peer.rotated"), 3)
+	testkit.Equal(t, "retired", alpha.count("retired_keys"), 3)
+	testkit.Equal(t, "the sealing key", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
 }
 
 // Mail in transit during a rotation still arrives, whether it was signed with the old key
@@ -319,22 +320,22 @@ func TestMailInFlightAtARotation(t *testing.T) {
 	w.relay.intercept(nil)
 	old := alpha.self.Keyring()
 
-	must(alpha.RotateKey(ctx))
-	noError(t, rotateAt(beta, alpha))
+	testkit.Must(alpha.RotateKey(ctx))
+	testkit.NoError(t, rotateAt(beta, alpha))
 	held := w.relay.queuedItems(beta)
 	if len(held) != 1 || wire.VerifyEnvelope(held[0].Wire, old.Key.Public()) != nil {
 		t.Errorf("the relay holds %v; want one signed with the old key", held)
 	}
-	same(t, "beta receives", beta.relayPassOnly().Received, 1)
-	same(t, "alpha receives", alpha.relayPassOnly().Received, 1)
-	same(t, "beta reads it", beta.body(signedBefore), "the body of signed with the old key")
-	same(t, "alpha reads it", alpha.body(sealedBefore), "the body of sealed for the old key")
+	testkit.Equal(t, "beta receives", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "alpha receives", alpha.relayPassOnly().Received, 1)
+	testkit.Equal(t, "beta reads it", beta.body(signedBefore), "the body of signed with the old key")
+	testkit.Equal(t, "alpha reads it", alpha.body(sealedBefore), "the body of sealed for the old key")
 	for range 2 {
 		alpha.relayPassOnly()
 		beta.relayPassOnly()
 	}
-	same(t, "settled", alpha.sentState(signedBefore), "settled")
-	same(t, "settled", beta.sentState(sealedBefore), "settled")
+	testkit.Equal(t, "settled", alpha.sentState(signedBefore), "settled")
+	testkit.Equal(t, "settled", beta.sentState(sealedBefore), "settled")
 }
 
 // The relay applies a rotation but the response is lost, so a retry gets a 404. The host
@@ -348,18 +349,18 @@ func TestRotationResponseLost(t *testing.T) {
 		beta.sendByRelay(alpha, subject)
 		alpha.relayPassOnly()
 	}
-	same(t, "position", alpha.relayRow().Position, 2)
+	testkit.Equal(t, "position", alpha.relayRow().Position, 2)
 	w.relay.on(http.MethodPost, "/v2/relay/rotate", responseLost)
-	must(alpha.RotateKey(t.Context()))
-	same(t, "state", alpha.relayPassOnly().State, "unreachable")
-	noError(t, rotateAt(beta, alpha))
+	testkit.Must(alpha.RotateKey(t.Context()))
+	testkit.Equal(t, "state", alpha.relayPassOnly().State, "unreachable")
+	testkit.NoError(t, rotateAt(beta, alpha))
 	w.relay.intercept(nil)
 	for _, subject := range []string{"three", "four"} { // seqs 1 and 2 of the new key
 		beta.sendByRelay(alpha, subject)
 	}
 	alpha.relayPassOnly()
-	same(t, "inbox", alpha.inbox(), 4)
-	same(t, "rotations not yet sent to the relay", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
+	testkit.Equal(t, "inbox", alpha.inbox(), 4)
+	testkit.Equal(t, "rotations not yet sent to the relay", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
 }
 
 // If the relay refuses a rotation, the host records the reason and keeps using the relay.
@@ -368,15 +369,15 @@ func TestRelayRefusesARotation(t *testing.T) {
 	alpha := w.host("alpha")
 	alpha.relayPassOnly()
 	w.relay.on(http.MethodPost, "/v2/relay/rotate", refusing(409, `{"error":"the new key is revoked here","code":"REVOKED"}`))
-	must(alpha.RotateKey(t.Context()))
+	testkit.Must(alpha.RotateKey(t.Context()))
 	for range 3 {
-		same(t, "state", alpha.relayPassOnly().State, "ok")
+		testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
 	}
-	same(t, "audited once", alpha.auditCount("relay.rotation_refused"), 1)
-	hasPart(t, "why", queryValue[string](alpha, "SELECT refused FROM rotations"), "revoked")
+	testkit.Equal(t, "audited once", alpha.auditCount("relay.rotation_refused"), 1)
+	testkit.Contains(t, "why", queryValue[string](alpha, "SELECT refused FROM rotations"), "revoked")
 	w.relay.intercept(nil)
-	same(t, "state", alpha.relayPassOnly().State, "ok")
-	same(t, "refused still", queryValue[string](alpha, "SELECT refused FROM rotations"), "")
+	testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
+	testkit.Equal(t, "refused still", queryValue[string](alpha, "SELECT refused FROM rotations"), "")
 }
 
 // After a peer rotates its keys, mail in the outbox is sealed again for the new key, and
@@ -395,20 +396,20 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	w.relay.intercept(nil)
 	sealed := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting)
 
-	must(beta.RotateKey(ctx))
+	testkit.Must(beta.RotateKey(ctx))
 	beta.relayPassOnly()
-	same(t, "to the old key", alpha.relayPassOnly().Rejected, 1)
-	same(t, "outbox", alpha.outbox(), 1)
-	noError(t, rotateAt(alpha, beta))
-	same(t, "to the new key", alpha.relayPassOnly().Accepted, 1)
+	testkit.Equal(t, "to the old key", alpha.relayPassOnly().Rejected, 1)
+	testkit.Equal(t, "outbox", alpha.outbox(), 1)
+	testkit.NoError(t, rotateAt(alpha, beta))
+	testkit.Equal(t, "to the new key", alpha.relayPassOnly().Accepted, 1)
 	if now := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting); now == sealed {
 		t.Errorf("wire hash: got %s; want another one than for the old key", now)
 	}
 	beta.relayPassOnly()
-	same(t, "inbox", beta.inbox(), 2)
+	testkit.Equal(t, "inbox", beta.inbox(), 2)
 	beta.relayPassOnly()
 	alpha.relayPassOnly()
-	same(t, "settled", alpha.sentState(held)+" "+alpha.sentState(waiting), "settled settled")
+	testkit.Equal(t, "settled", alpha.sentState(held)+" "+alpha.sentState(waiting), "settled settled")
 }
 
 // A running host picks up keys that another process has rotated.
@@ -417,16 +418,16 @@ func TestRotatedByAnotherProcess(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	beta.tick()
 	alpha.tick()
-	other := must(Open(t.Context(), alpha.opts))
-	must(other.RotateKey(t.Context()))
+	other := testkit.Must(Open(t.Context(), alpha.opts))
+	testkit.Must(other.RotateKey(t.Context()))
 	next := other.Key()
-	noError(t, other.Close())
+	testkit.NoError(t, other.Close())
 	alpha.tick()
-	same(t, "the key", alpha.Key(), next)
-	same(t, "the relay's", w.relay.live(next), true)
-	same(t, "beta's", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+	testkit.Equal(t, "the key", alpha.Key(), next)
+	testkit.Equal(t, "the relay's", w.relay.live(next), true)
+	testkit.Equal(t, "beta's", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
 	alpha.send(beta, "hello")
-	same(t, "sent", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 
 // A rotation is announced again to an unreachable peer, with the same backoff as mail.
@@ -436,21 +437,21 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	beta.lanUp.Store(false)
-	must(alpha.RotateKey(t.Context()))
+	testkit.Must(alpha.RotateKey(t.Context()))
 	wait := 5 * time.Second
 	for range 3 {
 		before := queryValue[int64](alpha, "SELECT attempts FROM rotation_peers")
 		alpha.tick()
-		same(t, "attempts", queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		testkit.Equal(t, "attempts", queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
 		w.advance(wait - time.Millisecond)
 		alpha.tick()
-		same(t, "attempts before "+wait.String(), queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		testkit.Equal(t, "attempts before "+wait.String(), queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
 		w.advance(time.Millisecond)
 		wait *= 2
 	}
 	beta.lanUp.Store(true)
 	alpha.tick()
-	same(t, "pending announcements", alpha.count("rotation_peers"), 0)
+	testkit.Equal(t, "pending announcements", alpha.count("rotation_peers"), 0)
 }
 
 // A relay that loses its store also loses the rotations, so it refuses a receipt signed
@@ -461,23 +462,23 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.tick()
-	same(t, "received", beta.relayPassOnly().Received, 1)
+	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
 	w.relay.wipe()
 	rotated, err := beta.RotateKey(t.Context())
-	noError(t, err)
-	same(t, "peers to notify", rotated.Peers, 1)
+	testkit.NoError(t, err)
+	testkit.Equal(t, "peers to notify", rotated.Peers, 1)
 	record := queryValue[[]byte](beta, "SELECT record FROM rotations")
 	results, err := alpha.Rotate(t.Context(), [][]byte{record})
-	noError(t, err)
-	same(t, "the record over the LAN", results[0], "rotated")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "the record over the LAN", results[0], "rotated")
 	for range 6 {
 		w.advance(time.Minute)
 		alpha.tick()
 		beta.tick()
 	}
-	same(t, "state", alpha.sentState(msg), "settled")
-	same(t, "inbox", beta.inbox(), 1)
-	same(t, "pending receipts", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
+	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
+	testkit.Equal(t, "pending receipts", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
 }
 
 // If a host pairs using a key that another process has just replaced, it announces the
@@ -487,12 +488,12 @@ func TestPairingDuringARotation(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	old := beta.Key()
 	_, err := beta.RotateKey(t.Context())
-	noError(t, err)
+	testkit.NoError(t, err)
 	pair(alpha, beta, true)
 	alpha.sql("UPDATE peers SET key = ?", old[:]) // as if beta's daemon had paired with the old key
 	w.advance(time.Second)
 	beta.tick()
-	same(t, "the key alpha knows", must(alpha.Peer(t.Context(), "beta")).Key, beta.Key())
+	testkit.Equal(t, "the key alpha knows", testkit.Must(alpha.Peer(t.Context(), "beta")).Key, beta.Key())
 }
 
 // If the relay always reports the encryption key as missing, the host republishes it only
@@ -509,24 +510,24 @@ func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 		rec := httptest.NewRecorder()
 		relay.ServeHTTP(rec, in)
 		var m map[string]any
-		noError(t, json.Unmarshal(rec.Body.Bytes(), &m))
+		testkit.NoError(t, json.Unmarshal(rec.Body.Bytes(), &m))
 		if you, ok := m["you"].(map[string]any); ok {
 			you["enc_ad"] = nil
 		}
-		noError(t, json.NewEncoder(out).Encode(m))
+		testkit.NoError(t, json.NewEncoder(out).Encode(m))
 	})
 	for range 31 {
 		w.advance(2 * time.Second)
 		alpha.tick()
 	}
-	same(t, "audit entries in a minute", alpha.auditCount("relay.enc_ad_missing"), 2)
+	testkit.Equal(t, "audit entries in a minute", alpha.auditCount("relay.enc_ad_missing"), 2)
 }
 
 // Concurrent rotations run one after another, so no announced key is lost.
 func TestRotationsDoNotFork(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
-	other := must(Open(context.Background(), alpha.opts)) // a second handle, like another process
+	other := testkit.Must(Open(context.Background(), alpha.opts)) // a second handle, like another process
 	defer other.Close()
 	done := make(chan error, 6)
 	for i := range 6 {
@@ -537,9 +538,9 @@ func TestRotationsDoNotFork(t *testing.T) {
 		}()
 	}
 	for range 6 {
-		noError(t, <-done)
+		testkit.NoError(t, <-done)
 	}
 	alpha.tick()
-	same(t, "rotations", len(alpha.self.Keyring().Rotations), 6)
-	same(t, "the key beta knows", must(beta.Peer(context.Background(), "alpha")).Key, alpha.Key())
+	testkit.Equal(t, "rotations", len(alpha.self.Keyring().Rotations), 6)
+	testkit.Equal(t, "the key beta knows", testkit.Must(beta.Peer(context.Background(), "alpha")).Key, alpha.Key())
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // simMail is what the simulation knows about a message.
@@ -34,7 +35,7 @@ func (m *simMail) String() string {
 // checkArrivals fails when a host stores a message that it has had before.
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
-		noError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
+		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
 			return t.Each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer'", nil, func(scan func(...any) error) error {
 				var id string
 				var n int64
@@ -55,7 +56,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 		s.t.Errorf("step %d: %s shows no cause for %d waiting messages", s.steps, h.Name(), n)
 	}
 	var states map[string]string
-	noError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
+	testkit.NoError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
 	for _, m := range s.mail {
 		state := states[m.id]
 		s.checkStaysStopped(m, state)
@@ -66,7 +67,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 			continue
 		}
 		m.state = state
-		route := must(h.SentMail(s.t.Context(), m.id)).Routes[0]
+		route := testkit.Must(h.SentMail(s.t.Context(), m.id)).Routes[0]
 		s.logf("    %s is %s %s", m.id, state, route.Error)
 		if route.Stopped != "" {
 			s.checkStopped(m, route.Stopped)
@@ -89,15 +90,15 @@ func (s *sim) checkVerdicts(h *simHost) {
 // checkNoClone fails if a host suspects a clone, since it has none. Only a restore of host.db
 // may cause the warning, and only a second one the failure. The owner then clears it.
 func (s *sim) checkNoClone(h *simHost) {
-	f := must(hostdb.ReadValue(s.t.Context(), h.db, hostdb.LoadFetched))
+	f := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, hostdb.LoadFetched))
 	if f.GapAt != 0 && h.restores == 0 || f.Cloned && h.restores < 2 {
 		s.t.Errorf("step %d: %s suspects a clone after %d restores: %+v", s.steps, h.Name(), h.restores, f)
 	}
-	if lost := must(hostdb.ReadValue(s.t.Context(), h.db, h.lostKeys)); len(lost) > 0 {
+	if lost := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, h.lostKeys)); len(lost) > 0 {
 		s.t.Errorf("step %d: %s believes that it has lost a key: %+v", s.steps, h.Name(), lost)
 	}
 	if f.Cloned {
-		noError(s.t, h.ClearClone(s.t.Context()))
+		testkit.NoError(s.t, h.ClearClone(s.t.Context()))
 	}
 }
 
@@ -139,7 +140,7 @@ func (s *sim) outcome(m *simMail) string {
 	case (m.erased || arrived && (m.receiptLost || !m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
 		return "too-old-for-redelivery"
 	}
-	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, must(m.from.SentMail(s.t.Context(), m.id)).Routes)
+	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, testkit.Must(m.from.SentMail(s.t.Context(), m.id)).Routes)
 	return "stuck"
 }
 
@@ -149,8 +150,8 @@ func (s *sim) checkHosts() {
 			s.t.Errorf("%s is unhealthy on a healed network:\n%s", h.Name(), d)
 		}
 		if s.announced && !h.overrides {
-			same(s.t, h.Name()+"'s relay after a move", h.RelayURL(), s.url)
+			testkit.Equal(s.t, h.Name()+"'s relay after a move", h.RelayURL(), s.url)
 		}
-		same(s.t, h.Name()+"'s mail in quarantine", queryValue[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
+		testkit.Equal(s.t, h.Name()+"'s mail in quarantine", queryValue[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
 	}
 }

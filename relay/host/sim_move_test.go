@@ -3,6 +3,8 @@ package host
 import (
 	"errors"
 	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 var simURLs = []string{"http://relay.test", "http://second.test", "http://third.test"}
@@ -16,7 +18,7 @@ func (h *simHost) setURL() {
 		h.reopen()
 		return
 	}
-	must(h.SetRelay(h.s.t.Context(), h.s.url, ""))
+	testkit.Must(h.SetRelay(h.s.t.Context(), h.s.url, ""))
 }
 
 // announceMove moves the relay to another URL, which may be an earlier one. If h is awake, it
@@ -30,19 +32,19 @@ func (s *sim) announceMove(h *simHost) {
 	if s.steps < h.asleep || !s.serves(h.RelayURL()) {
 		return
 	}
-	s.logf("  %s ticks once: %v", h.Name(), must(h.Tick(ctx)))
+	s.logf("  %s ticks once: %v", h.Name(), testkit.Must(h.Tick(ctx)))
 	s.checkArrivals()
 	s.checkVerdicts(h)
 	for range s.rand.IntN(4) {
 		switch what := pick(s, "rotates its key", "connects in a command", "continues"); what {
 		case "rotates its key":
 			s.logf("  %s %s", h.Name(), what)
-			must(h.RotateKey(ctx))
+			testkit.Must(h.RotateKey(ctx))
 		case "connects in a command":
 			_, err := h.relay.connectNow(ctx)
 			s.logf("  %s %s: %v", h.Name(), what, err)
 			if !errors.Is(err, ErrRelayUnusable) {
-				noError(s.t, err)
+				testkit.NoError(s.t, err)
 			}
 		default:
 			s.event(h)

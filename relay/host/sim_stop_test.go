@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (s *sim) discardMail(h *simHost) {
@@ -19,7 +20,7 @@ func (s *sim) discardMail(h *simHost) {
 }
 
 func (r *testRelay) loggedDiscard(idPrefix string) bool {
-	entries := must(storeio.View(context.Background(), r.store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
+	entries := testkit.Must(storeio.View(context.Background(), r.store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
 	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+idPrefix))
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestSimulation runs a real relay and three real hosts through random weeks of
@@ -31,9 +32,9 @@ func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		seeds = "1"
 	}
-	first, last := 1, must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), seeds)))
+	first, last := 1, testkit.Must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), seeds)))
 	if one := os.Getenv("MBX_SIM_SEED"); one != "" {
-		first = must(strconv.Atoi(one))
+		first = testkit.Must(strconv.Atoi(one))
 		last = first
 	}
 	var mu sync.Mutex
@@ -181,7 +182,7 @@ func (s *sim) round() {
 	if _, held := errors.AsType[*relay.HeldSweepError](err); held { // after long downtime; the operator confirms the clock
 		_, err = s.relay.relay.SweepConfirmed(s.t.Context())
 	}
-	noError(s.t, err)
+	testkit.NoError(s.t, err)
 	for _, i := range s.rand.Perm(len(s.hosts)) {
 		s.tick(s.hosts[i])
 	}
@@ -195,7 +196,7 @@ func (s *sim) tick(h *simHost) {
 	if !s.serves(h.RelayURL()) {
 		h.setURL()
 	}
-	r := must(h.Once(s.t.Context()))
+	r := testkit.Must(h.Once(s.t.Context()))
 	if r != (Report{Relay: RelayReport{State: hostdb.RelayOK}}) {
 		s.logf("  %s ticks: %v", h.Name(), r)
 	}
@@ -220,7 +221,7 @@ func (s *sim) event(h *simHost) {
 		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
 		{1, "joins the LAN", func() { h.lanUp.Store(s.steps >= h.asleep) }},
 		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
-		{4, "rotates its key", func() { must(h.RotateKey(ctx)) }},
+		{4, "rotates its key", func() { testkit.Must(h.RotateKey(ctx)) }},
 		{4, "copies host.db", h.save},
 		{1, "restores host.db", h.restore},
 		{3, "backs the relay up", s.saveRelay},
@@ -245,7 +246,7 @@ func (s *sim) send(from *simHost) {
 	for range pick(s, 1, 1, 1, 3) {
 		s.advance(time.Millisecond) // IDs then sort the same way in every run
 		m := &simMail{from: from, to: to, at: s.clock(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
-		m.id = must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
+		m.id = testkit.Must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
 		s.mail = append(s.mail, m)
 		s.logf("  %s", m)
 	}
@@ -253,12 +254,12 @@ func (s *sim) send(from *simHost) {
 
 func (s *sim) ackAndPrune(h *simHost) {
 	ctx := s.t.Context()
-	for _, m := range must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
-		must(h.Ack(ctx, "reviewer", m.ID, "", ""))
+	for _, m := range testkit.Must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
+		testkit.Must(h.Ack(ctx, "reviewer", m.ID, "", ""))
 	}
 	s.advance(time.Second)
 	s.checkVerdicts(h)
-	must(h.Prune(ctx, 0))
+	testkit.Must(h.Prune(ctx, 0))
 }
 
 func (h *simHost) save() { h.saved = &simCopy{h.snapshot(), maps.Clone(h.received), len(h.s.mail)} }

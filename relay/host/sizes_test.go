@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,10 +54,10 @@ func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
 			for _, n := range []int{9000, 9000, 9000, 9000, 10} {
 				others = append(others, alpha.sendBytes(n, "reviewer@beta").ID)
 			}
-			same(t, "accepted in the first tick", alpha.tick().Relay.Accepted, len(others))
+			testkit.Equal(t, "accepted in the first tick", alpha.tick().Relay.Accepted, len(others))
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, others...)
-			hasPart(t, "cause", alpha.firstRoute(big).Error, cause)
+			testkit.Contains(t, "cause", alpha.firstRoute(big).Error, cause)
 			hasCheck(t, alpha.doctor(), LevelFail, "sending", "1 message for beta", cause, "proxy")
 
 			w.relay.intercept(nil)
@@ -74,7 +75,7 @@ func TestLargestBodiesFitADefaultProxy(t *testing.T) {
 		t.Errorf("got a request of %d bytes; want at most 1 MiB", in.ContentLength)
 	}))
 	a, b := alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta"), alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta")
-	same(t, "warnings", len(a.Warnings), 0)
+	testkit.Equal(t, "warnings", len(a.Warnings), 0)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, a.ID, b.ID)
 }
@@ -87,7 +88,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 		alpha.sendBytes(9000, "reviewer@beta")
 	}
 	alpha.tick()
-	same(t, "received in the first tick", beta.tick().Relay.Received, 6)
+	testkit.Equal(t, "received in the first tick", beta.tick().Relay.Received, 6)
 
 	big := alpha.sendBytes(30_000, "reviewer@beta").ID
 	runRounds(alpha, beta)
@@ -96,7 +97,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
-	same(t, "page size an hour later", currentSize(must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
+	testkit.Equal(t, "page size an hour later", currentSize(testkit.Must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {
@@ -110,8 +111,8 @@ func TestProxyThatCutsLongPolls(t *testing.T) {
 	})
 	alpha.sendByRelay(beta, "hello")
 	var r RelayReport
-	must(beta.relay.currentSession().receiveMail(t.Context(), maxPollGap, &r))
-	same(t, "received", r.Received, 1)
+	testkit.Must(beta.relay.currentSession().receiveMail(t.Context(), maxPollGap, &r))
+	testkit.Equal(t, "received", r.Received, 1)
 }
 
 func TestSlowPassLeavesTheRestDue(t *testing.T) {
@@ -127,10 +128,10 @@ func TestSlowPassLeavesTheRestDue(t *testing.T) {
 	alpha.sendBytes(10, "reviewer@beta")
 	last := alpha.sendBytes(10, "reviewer@beta").ID
 	other := alpha.sendBytes(10, "reviewer@gamma").ID
-	same(t, "more to do", alpha.tick().More, true)
-	same(t, "mail for another peer", alpha.routeState(other), "relay-accepted")
-	same(t, "failed attempts", alpha.firstRoute(last).Attempts, 0)
-	same(t, "accepted in the next tick", alpha.tick().Relay.Accepted, 1)
+	testkit.Equal(t, "more to do", alpha.tick().More, true)
+	testkit.Equal(t, "mail for another peer", alpha.routeState(other), "relay-accepted")
+	testkit.Equal(t, "failed attempts", alpha.firstRoute(last).Attempts, 0)
+	testkit.Equal(t, "accepted in the next tick", alpha.tick().Relay.Accepted, 1)
 }
 
 func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
@@ -143,9 +144,9 @@ func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
 	}
 	runRounds(alpha, beta)
 	for msg, warning := range warned {
-		same(t, "warned", warning, beta.copiesOf(msg) == 0)
+		testkit.Equal(t, "warned", warning, beta.copiesOf(msg) == 0)
 	}
-	same(t, "some arrived", beta.inbox() > 1, true)
+	testkit.Equal(t, "some arrived", beta.inbox() > 1, true)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_LIMIT_MAX_ITEM_BYTES")
 }
 
@@ -155,7 +156,7 @@ func TestFailingPushDoesNotStopReceiving(t *testing.T) {
 	beta.sendByRelay(alpha, "for alpha")
 	alpha.send(beta, "for beta")
 	w.relay.on("POST", itemsPath, requestLost)
-	same(t, "received", alpha.tick().Relay.Received, 1)
+	testkit.Equal(t, "received", alpha.tick().Relay.Received, 1)
 }
 
 func TestSmallMailPassesUploadsThatHang(t *testing.T) {
@@ -171,7 +172,7 @@ func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 	small := alpha.sendBytes(3, "reviewer@beta").ID
 	alpha.tick()
 	alpha.tick()
-	same(t, "state", alpha.routeState(small), "relay-accepted")
+	testkit.Equal(t, "state", alpha.routeState(small), "relay-accepted")
 	w.advance(time.Minute)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "3 messages")
@@ -186,8 +187,8 @@ func TestPagesFromAnOlderRelayStartSmall(t *testing.T) {
 	}
 	alpha.tick()
 	before := older.count(callPull)
-	same(t, "received", beta.tick().Relay.Received, 12)
-	same(t, "pages of 2, 8 and 2", older.count(callPull)-before, 3)
+	testkit.Equal(t, "received", beta.tick().Relay.Received, 12)
+	testkit.Equal(t, "pages of 2, 8 and 2", older.count(callPull)-before, 3)
 }
 
 // The second body is the larger one as JSON, and the smaller one when sealed.
@@ -206,10 +207,10 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 			}))
 			tooLarge := alpha.sendBytes(29_000, "reviewer@beta").ID
 			w.advance(time.Millisecond)
-			fits := must(alpha.Send(t.Context(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "s", Body: strings.Repeat("\"a\":\"bc\",\n", 2200)})).ID
+			fits := testkit.Must(alpha.Send(t.Context(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "s", Body: strings.Repeat("\"a\":\"bc\",\n", 2200)})).ID
 			runRounds(alpha, beta)
-			same(t, "the message over the limit", beta.copiesOf(tooLarge), 0)
-			same(t, "the message under the limit", beta.copiesOf(fits), 1)
+			testkit.Equal(t, "the message over the limit", beta.copiesOf(tooLarge), 0)
+			testkit.Equal(t, "the message under the limit", beta.copiesOf(fits), 1)
 		})
 	}
 }
@@ -218,8 +219,8 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	w := newWorld(t)
 	alpha, _ := w.pairedHosts(true)
-	noError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
-		return recordLANFailure(tx, must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
+		return recordLANFailure(tx, testkit.Must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
-	same(t, "new messages offered to the relay", len(must(alpha.relay.selectItems(t.Context(), []outboxRow{{hostID: "beta"}}, nil))), 1)
+	testkit.Equal(t, "new messages offered to the relay", len(testkit.Must(alpha.relay.selectItems(t.Context(), []outboxRow{{hostID: "beta"}}, nil))), 1)
 }

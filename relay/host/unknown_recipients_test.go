@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestUnknownNamesAreReported(t *testing.T) {
@@ -27,17 +28,17 @@ func TestUnknownNamesAreReported(t *testing.T) {
 				alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 				pair(alpha, beta, overLAN)
 				pair(alpha, gamma, overLAN)
-				noError(t, beta.AddMailbox(t.Context(), "reviewer", []string{"qa"}))
-				noError(t, alpha.AddMailbox(t.Context(), "helper", []string{"local"}))
+				testkit.NoError(t, beta.AddMailbox(t.Context(), "reviewer", []string{"qa"}))
+				testkit.NoError(t, alpha.AddMailbox(t.Context(), "helper", []string{"local"}))
 				msg := alpha.sendBytes(1, strings.Fields(c.to)...).ID
 				for range 2 { // the second round must change nothing
 					runRounds(alpha, beta, gamma)
-					r := must(alpha.SentMail(t.Context(), msg)).Routes
-					same(t, "states", r[0].State+" "+r[1].State, c.states)
-					same(t, "alerts", strings.Join(alpha.alerts("builder"), "|"), c.alert)
+					r := testkit.Must(alpha.SentMail(t.Context(), msg)).Routes
+					testkit.Equal(t, "states", r[0].State+" "+r[1].State, c.states)
+					testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "|"), c.alert)
 					w.advance(16 * 24 * time.Hour)
 				}
-				same(t, "open checks", alpha.count("name_checks"), 0)
+				testkit.Equal(t, "open checks", alpha.count("name_checks"), 0)
 			})
 		}
 	}
@@ -51,9 +52,9 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	sameList(t, "early alerts", alpha.alerts("builder"))
 	w.advance(2 * hostdb.NameWait)
 	alpha.tick()
-	same(t, "state", alpha.routeState(msg), "unconfirmed")
+	testkit.Equal(t, "state", alpha.routeState(msg), "unconfirmed")
 	beta.tick()
-	same(t, "state after a late report", alpha.routeState(msg), "unconfirmed")
+	testkit.Equal(t, "state after a late report", alpha.routeState(msg), "unconfirmed")
 	sameList(t, "alerts", alpha.alerts("builder"), "Undelivered/unconfirmed to reveiwer: s")
 }
 
@@ -62,6 +63,6 @@ func TestOlderSenderGetsNoReport(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	alpha.sendBytes(1, "reveiwer")
 	alpha.sql(`UPDATE messages SET envelope = CAST(json_remove(CAST(envelope AS TEXT), '$.meta.report_unknown') AS BLOB)`)
-	same(t, "handed over", alpha.tick().LAN.Sent, 1)
-	same(t, "receipts", beta.count("receipts_out"), 0)
+	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
+	testkit.Equal(t, "receipts", beta.count("receipts_out"), 0)
 }

@@ -6,11 +6,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // docs/bench.md must mention every JSON field, verdict and fault.
 func TestDocumented(t *testing.T) {
-	page := string(must(os.ReadFile("../../docs/bench.md")))
+	page := string(testkit.Must(os.ReadFile("../../docs/bench.md")))
 	names := []string{VerdictOK, VerdictInterrupted, VerdictLimited, VerdictRefused, VerdictUnanswered, VerdictStopped, VerdictFaulty}
 	for name := range faultTexts {
 		names = append(names, name)

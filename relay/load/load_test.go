@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,12 +32,12 @@ func TestReport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, "verdict", p.Verdict, load.VerdictOK)
-	same(t, "totals", p.Totals, load.Totals{Pushed: items, Accepted: items, Pulled: items, Acked: items})
-	same(t, "pushes", seen.Load(), pushes)
-	same(t, "pushes measured", p.Latency.Push.Count, pushes)
-	same(t, "deliveries measured", [2]int64{p.Latency.Delivery.Count, p.Latency.EndToEnd.Count}, [2]int64{items, items})
-	same(t, "items measured", p.Measured.Items, items)
+	testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
+	testkit.Equal(t, "totals", p.Totals, load.Totals{Pushed: items, Accepted: items, Pulled: items, Acked: items})
+	testkit.Equal(t, "pushes", seen.Load(), pushes)
+	testkit.Equal(t, "pushes measured", p.Latency.Push.Count, pushes)
+	testkit.Equal(t, "deliveries measured", [2]int64{p.Latency.Delivery.Count, p.Latency.EndToEnd.Count}, [2]int64{items, items})
+	testkit.Equal(t, "items measured", p.Measured.Items, items)
 	for _, rate := range []struct {
 		what      string
 		got, want float64
@@ -53,7 +54,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("%s: got %+v; want each at least the one before", what, q)
 		}
 	}
-	same(t, "left", p.Left, load.Left{Hosts: 4, Prefix: "bench-" + p.Run + "-", Empty: true})
+	testkit.Equal(t, "left", p.Left, load.Left{Hosts: 4, Prefix: "bench-" + p.Run + "-", Empty: true})
 	if p.RefusedCalls == nil || p.RefusedItems == nil || p.Limited == nil || p.Faults == nil {
 		t.Errorf("got %+v; want empty lists, not null, in its JSON", p)
 	}
@@ -92,7 +93,7 @@ func TestRate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, "verdict", p.Verdict, load.VerdictOK)
+			testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
 			tt.check(t, p)
 		})
 	}
@@ -113,9 +114,9 @@ func TestInterrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := seen.Load()
-	same(t, "verdict", p.Verdict, load.VerdictInterrupted)
-	same(t, "totals", p.Totals, load.Totals{Pushed: n, Accepted: n, Pulled: n, Acked: n})
-	same(t, "queues empty", p.Left.Empty, true)
+	testkit.Equal(t, "verdict", p.Verdict, load.VerdictInterrupted)
+	testkit.Equal(t, "totals", p.Totals, load.Totals{Pushed: n, Accepted: n, Pulled: n, Acked: n})
+	testkit.Equal(t, "queues empty", p.Left.Empty, true)
 }
 
 func TestEnrolmentShowsEachCountOnce(t *testing.T) {
@@ -188,8 +189,8 @@ func TestRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, "verdict", p.Verdict, load.VerdictOK)
-	same(t, "items held, pulled, acked", [3]int64{p.Totals.Accepted + p.Totals.Duplicates, p.Totals.Pulled, p.Totals.Acked}, [3]int64{200, 200, 200})
+	testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
+	testkit.Equal(t, "items held, pulled, acked", [3]int64{p.Totals.Accepted + p.Totals.Duplicates, p.Totals.Pulled, p.Totals.Acked}, [3]int64{200, 200, 200})
 	if o := p.Outages; !restarted || o.Count < 1 || o.Seconds <= 0 || o.LongestS > o.Seconds || o.CallsLost < 1 || p.Totals.Retries < 1 {
 		t.Errorf("got %+v, %d retries; want an outage", o, p.Totals.Retries)
 	}
@@ -202,8 +203,8 @@ func TestLimited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, "verdict", p.Verdict, load.VerdictLimited)
-	same(t, "accepted, pulled, refused", [3]int64{p.Totals.Accepted, p.Totals.Pulled, p.RefusedItems["rate"]}, [3]int64{10, 10, 140})
+	testkit.Equal(t, "verdict", p.Verdict, load.VerdictLimited)
+	testkit.Equal(t, "accepted, pulled, refused", [3]int64{p.Totals.Accepted, p.Totals.Pulled, p.RefusedItems["rate"]}, [3]int64{10, 10, 140})
 	if len(p.Limited) != 1 || p.Limited[0] != (load.Limited{Limit: "pushes_per_minute", Count: 140, Variable: "MBX_RELAY_LIMIT_PUSHES_PER_MINUTE", Want: 150}) {
 		t.Errorf("got %+v; want the pushes a minute", p.Limited)
 	}
@@ -224,13 +225,13 @@ func TestSettings(t *testing.T) {
 		for _, f := range relay.LimitFields(&o.Limits) {
 			for _, s := range none.Settings {
 				if value, ok := strings.CutPrefix(s, "MBX_RELAY_LIMIT_"+strings.ToUpper(f.Name)+"="); ok {
-					*f.Value = must(strconv.ParseInt(value, 10, 64))
+					*f.Value = testkit.Must(strconv.ParseInt(value, 10, 64))
 					lifted += f.Name + " "
 				}
 			}
 		}
 	})
-	same(t, "limits lifted", lifted, "max_batch max_sender_items enrol_per_minute ")
+	testkit.Equal(t, "limits lifted", lifted, "max_batch max_sender_items enrol_per_minute ")
 	c.URL = r.url
 	p, err := load.Run(t.Context(), c)
 	if err != nil || p.Verdict != load.VerdictOK {

@@ -11,10 +11,11 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestProxyThatResendsRequests(t *testing.T) {
-	relay := httputil.NewSingleHostReverseProxy(must(url.Parse(newRig(t).url)))
+	relay := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(newRig(t).url)))
 	relay.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // the load cancels its polls
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if route := r.Method + " " + r.URL.Path; route == push || route == ack {
@@ -29,7 +30,7 @@ func TestProxyThatResendsRequests(t *testing.T) {
 	for allowed, want := range map[bool][]string{false: {load.FaultFalseDuplicate, load.FaultAck}, true: nil} {
 		c := small(proxy.URL, 6)
 		c.ProxyRetries = allowed
-		report := must(load.Run(t.Context(), c))
+		report := testkit.Must(load.Run(t.Context(), c))
 		var faults []string
 		for _, f := range report.Faults {
 			faults = append(faults, f.Name)

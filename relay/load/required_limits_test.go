@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // served returns the limits that a relay with default settings publishes.
@@ -28,7 +29,7 @@ func served() map[string]int64 {
 // unpublished limits, the settings are only reported.
 func TestRequiredLimits(t *testing.T) {
 	item := func(size int) int { // the sealed size of a body
-		r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: size, Items: 1, Batch: 1}))
+		r := testkit.Must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: size, Items: 1, Batch: 1}))
 		return r.mail.Size()
 	}
 	const enrol = " ENROL_PER_MINUTE=10000"
@@ -66,7 +67,7 @@ func TestRequiredLimits(t *testing.T) {
 			if tt.change != nil {
 				tt.change(&c)
 			}
-			r := must(newRun(t.Context(), c))
+			r := testkit.Must(newRun(t.Context(), c))
 			has := served()
 			maps.Copy(has, tt.served)
 			unpublished, err := r.fitToLimits(has)
@@ -86,7 +87,7 @@ func TestRequiredLimits(t *testing.T) {
 
 // No setting raises the size limit of a request.
 func TestRequestSizeLimit(t *testing.T) {
-	r := must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: 20_000, Items: 1000, Batch: 200}))
+	r := testkit.Must(newRun(t.Context(), Config{URL: DefaultURL, Senders: 1, Targets: 1, Size: 20_000, Items: 1000, Batch: 200}))
 	_, err := r.fitToLimits(served())
 	if err == nil {
 		t.Fatal("got no error; want one")
@@ -138,11 +139,4 @@ func TestRefusalsAreBounded(t *testing.T) {
 	if n := f.total(); n != 1000 || len(f.items) > 51 || f.items["other"] != 950 {
 		t.Errorf("got %d in %d names; want 1000 in 51", n, len(f.items))
 	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,7 +33,7 @@ func newRig(t *testing.T, change ...func(*relay.Options)) *rig {
 	t.Helper()
 	t.Parallel()
 	r := &rig{t: t, dir: t.TempDir(), addr: "127.0.0.1:0"}
-	r.options = relay.Options{Key: must(wire.GenerateKey()), Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}}
+	r.options = relay.Options{Key: testkit.Must(wire.GenerateKey()), Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}}
 	r.options.Limits.PushesPerMinute, r.options.Limits.EnrolPerMinute = 1_000_000, 1_000_000
 	for _, f := range change {
 		f(&r.options)
@@ -44,13 +45,13 @@ func newRig(t *testing.T, change ...func(*relay.Options)) *rig {
 
 // start serves the store. After a stop, it uses the same address again.
 func (r *rig) start() {
-	store := must(testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.options.Key.Public()}))
+	store := testkit.Must(testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.options.Key.Public()}))
 	o := r.options
 	o.Store = store
-	listener := must(net.Listen("tcp", r.addr))
+	listener := testkit.Must(net.Listen("tcp", r.addr))
 	r.addr = listener.Addr().String()
 	r.url = "http://" + r.addr
-	s := server.New(server.Options{Relay: must(relay.New(context.Background(), o))})
+	s := server.New(server.Options{Relay: testkit.Must(relay.New(context.Background(), o))})
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ctx, listener) }()
@@ -75,18 +76,4 @@ func shortPause(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-func same[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -82,7 +83,7 @@ func (l *tamperProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case x.raw != nil:
 		raw = x.raw
 	case published && x.doc != nil:
-		raw = must(json.Marshal(x.doc))
+		raw = testkit.Must(json.Marshal(x.doc))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(cmp.Or(x.length, len(raw))))
@@ -113,7 +114,7 @@ func result(f func(x *exchange, res map[string]any)) tamperFunc {
 func accept(f func(a *wire.Accept)) tamperFunc {
 	return result(func(x *exchange, res map[string]any) {
 		var a wire.Accept
-		if err := json.Unmarshal(must(json.Marshal(res["accept"])), &a); err != nil {
+		if err := json.Unmarshal(testkit.Must(json.Marshal(res["accept"])), &a); err != nil {
 			panic(err)
 		}
 		f(&a)

@@ -8,13 +8,14 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/load"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // The report names each kind of protocol violation.
 func TestProtocolViolations(t *testing.T) {
 	r := newRig(t)
-	stranger := must(wire.GenerateKey())
+	stranger := testkit.Must(wire.GenerateKey())
 	dropped := ""
 	tests := []struct {
 		name    string
@@ -50,7 +51,7 @@ func TestProtocolViolations(t *testing.T) {
 		{name: "refused and delivered", verdict: load.VerdictFaulty, fault: load.FaultRefused,
 			lie: once(result(func(_ *exchange, res map[string]any) { res["status"] = "rejected:conflict" })),
 			check: func(t *testing.T, p load.Report) {
-				same(t, "refused", p.RefusedItems["conflict"], 1)
+				testkit.Equal(t, "refused", p.RefusedItems["conflict"], 1)
 			}},
 		{name: "item dropped", quick: true, verdict: load.VerdictFaulty, fault: load.FaultLost, lie: page(func(_ *exchange, items []any) []any {
 			if dropped == "" {
@@ -64,12 +65,12 @@ func TestProtocolViolations(t *testing.T) {
 			}
 			return kept
 		}), check: func(t *testing.T, p load.Report) {
-			same(t, "lost", p.Totals.Lost, 1)
-			same(t, "pulled", p.Totals.Pulled, 11)
+			testkit.Equal(t, "lost", p.Totals.Lost, 1)
+			testkit.Equal(t, "pulled", p.Totals.Pulled, 11)
 		}},
 		{name: "item doubled", quick: true, verdict: load.VerdictFaulty, fault: load.FaultDuplicated,
 			lie:   once(page(func(_ *exchange, items []any) []any { return append(items, items[0]) })),
-			check: func(t *testing.T, p load.Report) { same(t, "duplicated", p.Totals.Duplicated, 1) }},
+			check: func(t *testing.T, p load.Report) { testkit.Equal(t, "duplicated", p.Totals.Duplicated, 1) }},
 		{name: "bytes changed", quick: true, verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "QUJD" }))},
 		{name: "no base64", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "!" }))},
 		{name: "another kind", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["kind"] = "receipt" }))},
@@ -86,12 +87,12 @@ func TestProtocolViolations(t *testing.T) {
 			return true
 		}},
 		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadResponse, lie: once(huge(push)),
-			check: func(t *testing.T, p load.Report) { same(t, "duplicates", p.Totals.Duplicates, 1) }},
+			check: func(t *testing.T, p load.Report) { testkit.Equal(t, "duplicates", p.Totals.Duplicates, 1) }},
 		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadResponse, line: "invalid responses", lie: huge(pull)},
 		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadResponse, lie: once(replaceResponse(push, 200, "<html>"))},
 		{name: "answer lost", quick: true, verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
-			same(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
-			same(t, "calls without an answer", p.Outages.CallsLost, 1)
+			testkit.Equal(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
+			testkit.Equal(t, "calls without an answer", p.Outages.CallsLost, 1)
 		}},
 		{name: "answer of an ack lost", verdict: load.VerdictOK, lie: once(cut(ack))},
 		{name: "page lost", verdict: load.VerdictOK, lie: once(func(x *exchange) bool {
@@ -99,8 +100,8 @@ func TestProtocolViolations(t *testing.T) {
 		})},
 		{name: "unknown outcome", verdict: load.VerdictOK, lie: once(replaceResponse(push, 503, `{"error":"x","code":"UNKNOWN_OUTCOME"}`)),
 			check: func(t *testing.T, p load.Report) {
-				same(t, "refused", p.RefusedCalls["503 UNKNOWN_OUTCOME"], 1)
-				same(t, "duplicates", p.Totals.Duplicates, 1)
+				testkit.Equal(t, "refused", p.RefusedCalls["503 UNKNOWN_OUTCOME"], 1)
+				testkit.Equal(t, "duplicates", p.Totals.Duplicates, 1)
 			}},
 		{name: "pushes never answered", verdict: load.VerdictStopped, line: "did not respond to a retried push", lie: cut(push),
 			change: func(c *load.Config) { c.GiveUp = moment }},
@@ -108,7 +109,7 @@ func TestProtocolViolations(t *testing.T) {
 			change: func(c *load.Config) { c.GiveUp = moment }},
 		{name: "busy", quick: true, verdict: load.VerdictLimited, lie: once(replaceResponse(push, 503, `{"error":"busy","code":"BUSY"}`)),
 			check: func(t *testing.T, p load.Report) {
-				same(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
+				testkit.Equal(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
 			}},
 		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(replaceResponse(push, 429, `slow down`))},
 		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: replaceResponse(push, 401, `{"error":"bad relay hop"}`)},

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestForgedSignatures(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gone := r.enrol("alpha"), r.enrol("beta"), r.enrol("gone")
-	must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Deed{Actor: "test"}))
 	body := encode(m{"items": []any{mail(alpha, beta)}})
 	const path = "/v2/relay/items"
 	before := r.snapshot(alpha, beta, gone)
@@ -78,10 +79,10 @@ func TestForgedSignatures(t *testing.T) {
 			t.Errorf("%s: got %d %s; want 401 bad relay hop", name, p.status, p.body)
 		}
 	}
-	checkEqual(t, "the store", r.snapshot(alpha, beta, gone), before)
+	testkit.Equal(t, "the store", r.snapshot(alpha, beta, gone), before)
 	q := r.request(alpha, "POST", path, body)
 	q.Header.Set(wire.HeaderHost, "whoever") // the key identifies the caller, not the name
-	checkEqual(t, "valid request", r.do(q).results()[0].Status, "accepted")
+	testkit.Equal(t, "valid request", r.do(q).results()[0].Status, "accepted")
 	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay is harmless
 }
 
@@ -92,8 +93,8 @@ func TestSignatureCoversTheTargetAsSent(t *testing.T) {
 		"/v2/relay/items?", "/v2/relay/items?after=0&&x=%7e~&epoch=", "/v2/relay/items?a=%2F/?b", "/v2/relay/items?after=%30", "/v2/relay/items?x='\"<>|{}^`;",
 	} {
 		c := r.dial()
-		must(io.WriteString(c, r.rawHead(alpha, "GET", target, nil, "Connection: close")))
-		response := string(must(io.ReadAll(c)))
+		testkit.Must(io.WriteString(c, r.rawHead(alpha, "GET", target, nil, "Connection: close")))
+		response := string(testkit.Must(io.ReadAll(c)))
 		if !strings.HasPrefix(response, "HTTP/1.1 200 OK\r\n") {
 			t.Errorf("%s: got %q; want 200", target, response)
 		}
@@ -129,7 +130,7 @@ func TestResponseHeadersAndLog(t *testing.T) {
 	for name, want := range map[string]string{
 		"Content-Type": "application/json", "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
 	} {
-		checkEqual(t, name, p.header.Get(name), want)
+		testkit.Equal(t, name, p.header.Get(name), want)
 	}
 	if p.header.Get("Date") == "" {
 		t.Error("there is no Date")

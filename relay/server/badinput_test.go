@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -32,7 +33,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))
 	rotation := wire.MakeRotation(alpha.Key, next.Key, "alpha", next.Enc.Public(), r.clock())
 	link := wire.MakeRotation(wiretest.NewHost("beta").Key, beta.Key, "beta", beta.Enc.Public(), r.clock())
-	tree := func(doc []byte) (v m) { must(0, json.Unmarshal(doc, &v)); return v }
+	tree := func(doc []byte) (v m) { testkit.Must(0, json.Unmarshal(doc, &v)); return v }
 	epoch := r.epoch()
 	return r, []*wiretest.Host{alpha, beta, next, newcomer}, []endpoint{
 		{"challenge", "/v1/relay/challenge", nil, func() m { return m{"host": "newcomer", "pubkey": newcomer.Pub().String()} },
@@ -47,7 +48,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 			[]string{"BAD_ROTATION"}, ""},
 		{"push", "/v2/relay/items", alpha, func() m {
 			var v m
-			must(0, json.Unmarshal(encode(m{"items": []any{mail(alpha, beta)}}), &v))
+			testkit.Must(0, json.Unmarshal(encode(m{"items": []any{mail(alpha, beta)}}), &v))
 			return v
 		}, []string{"BAD_BATCH"}, ""},
 		{"ack", "/v2/relay/ack", beta, func() m { return m{"epoch": epoch, "through": 1.0} },
@@ -248,7 +249,7 @@ func TestBadDocuments(t *testing.T) {
 			}
 		}
 	}
-	checkEqual(t, "the store", r.snapshot(hosts...), before)
+	testkit.Equal(t, "the store", r.snapshot(hosts...), before)
 	// Field names are case-sensitive, and unknown fields are ignored.
 	for _, e := range endpoints {
 		body := e.good()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -69,12 +70,12 @@ func TestRefusedWhileStreaming(t *testing.T) {
 		"info":         {r.rawHead(alpha, "GET", "/v2/relay/info", nil, "Content-Length: 9000000"), 200},
 	} {
 		c := r.dial()
-		must(io.WriteString(c, x.head))
+		testkit.Must(io.WriteString(c, x.head))
 		response := bufio.NewReader(c)
-		res := must(http.ReadResponse(response, nil)) // before any of the body was sent
-		checkEqual(t, name+": status", res.StatusCode, x.status)
-		checkEqual(t, name+": close", res.Close, true)
-		must(io.ReadAll(res.Body))
+		res := testkit.Must(http.ReadResponse(response, nil)) // before any of the body was sent
+		testkit.Equal(t, name+": status", res.StatusCode, x.status)
+		testkit.Equal(t, name+": close", res.Close, true)
+		testkit.Must(io.ReadAll(res.Body))
 		sent, err := io.Copy(c, io.LimitReader(zeros{}, 9000000))
 		if err != nil || sent != 9000000 {
 			t.Errorf("%s: sent %d bytes, then %v; want all of them read", name, sent, err)
@@ -94,8 +95,8 @@ func TestSlowClients(t *testing.T) {
 	alpha := r.enrol("alpha")
 	read := func(sent string) string {
 		c := r.dial()
-		must(io.WriteString(c, sent))
-		return string(must(io.ReadAll(c)))
+		testkit.Must(io.WriteString(c, sent))
+		return string(testkit.Must(io.ReadAll(c)))
 	}
 	if got := read("GET /healthz HTTP/1.1\r\nHost: "); got != "" {
 		t.Errorf("half a header: got %q; want the connection closed", got)
@@ -126,14 +127,14 @@ func TestBodyTimeEndsWithTheBody(t *testing.T) {
 	r := newRig(t, times(server.Timeouts{Body: 500 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	p := r.call(alpha, "GET", "/v2/relay/items?after=0&wait=1", "a body").page()
-	checkEqual(t, "items", len(p.Items), 0)
+	testkit.Equal(t, "items", len(p.Items), 0)
 }
 
 func TestHugeHeader(t *testing.T) {
 	r := newRig(t)
 	c := r.dial()
-	must(io.WriteString(c, r.rawHead(nil, "GET", "/healthz", nil, "X: "+strings.Repeat("x", 30<<10))))
-	got := string(must(io.ReadAll(c)))
+	testkit.Must(io.WriteString(c, r.rawHead(nil, "GET", "/healthz", nil, "X: "+strings.Repeat("x", 30<<10))))
+	got := string(testkit.Must(io.ReadAll(c)))
 	if !strings.HasPrefix(got, "HTTP/1.1 431 ") {
 		t.Errorf("got %q; want 431", got)
 	}
@@ -144,24 +145,24 @@ func TestBodiesShareABudget(t *testing.T) {
 	alpha := r.enrol("alpha")
 	body := padded(60 << 10)
 	slow := r.dial()
-	must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
+	testkit.Must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
 	response := bufio.NewReader(slow)
-	res := must(http.ReadResponse(response, nil)) // 100 Continue shows that its memory is reserved
-	checkEqual(t, "slow client's status", res.StatusCode, 100)
+	res := testkit.Must(http.ReadResponse(response, nil)) // 100 Continue shows that its memory is reserved
+	testkit.Equal(t, "slow client's status", res.StatusCode, 100)
 
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(503).wantBody(`{"error":"the relay is busy; try again","code":"BUSY"}`)
 	r.call(alpha, "POST", "/v2/relay/items", padded(100)).wantStatus(200)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 
-	must(slow.Write(body))
-	res = must(http.ReadResponse(response, nil))
-	checkEqual(t, "slow client's status", res.StatusCode, 200)
-	must(io.ReadAll(res.Body))
+	testkit.Must(slow.Write(body))
+	res = testkit.Must(http.ReadResponse(response, nil))
+	testkit.Equal(t, "slow client's status", res.StatusCode, 200)
+	testkit.Must(io.ReadAll(res.Body))
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(200)
 	slow.Close()
 	for range 5 { // each aborted request must release its memory
 		gone := r.dial()
-		must(io.WriteString(gone, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)))+"{"))
+		testkit.Must(io.WriteString(gone, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)))+"{"))
 		gone.Close()
 	}
 	r.eventually("disconnected clients release their memory", func() bool {
@@ -191,13 +192,13 @@ func TestClientThatNeverReads(t *testing.T) {
 	fill(r, alpha, beta, 5)
 	for _, target := range []string{"/v2/relay/items?after=0", "/v1/relay/messages?after=0"} {
 		c := r.dial()
-		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
-		must(io.WriteString(c, r.rawHead(beta, "GET", target, nil)))
+		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", target, nil)))
 		path, _, _ := strings.Cut(target, "?")
 		r.eventually("the handler has ended", func() bool {
 			return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": path})) == 1
 		})
-		res := must(http.ReadResponse(bufio.NewReader(c), nil))
+		res := testkit.Must(http.ReadResponse(bufio.NewReader(c), nil))
 		if _, err := io.ReadAll(res.Body); err == nil {
 			t.Errorf("%s: a truncated response was read without error", target)
 		}
@@ -218,8 +219,8 @@ func TestUnreadPullsAreBounded(t *testing.T) {
 	fill(r, alpha, gamma, 1)
 	for range 40 {
 		c := r.dial()
-		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
-		must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
+		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 	}
 	r.eventually("all but four were refused", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "status": "503"})) == 36

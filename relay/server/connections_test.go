@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -35,7 +36,7 @@ func (r *rig) rawReply(c *rawClient) (p *reply, closed bool) {
 	if err != nil {
 		r.t.Fatalf("%s got no response: %v", c.host.Name, err)
 	}
-	return &reply{r.t, c.host.Name, res.StatusCode, res.Header, must(io.ReadAll(res.Body))}, res.Close
+	return &reply{r.t, c.host.Name, res.StatusCode, res.Header, testkit.Must(io.ReadAll(res.Body))}, res.Close
 }
 
 // Far more hosts wait than the server has connections, so their polls must be parked. Each
@@ -55,12 +56,12 @@ func TestGeneratedParkedPolls(t *testing.T) {
 			clients := make([]*rawClient, 40)
 			for i := range clients {
 				c := &rawClient{host: r.enrol(fmt.Sprint("host-", i)), Conn: r.dial()}
-				must(0, c.SetDeadline(time.Now().Add(100*time.Second)))
+				testkit.Must(0, c.SetDeadline(time.Now().Add(100*time.Second)))
 				if secure {
 					c.Conn = tls.Client(c.Conn, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
 				}
 				version := []string{"HTTP/1.1", "HTTP/1.1", "HTTP/1.0", "HTTP/1.1\r\nConnection: close"}[random.IntN(4)]
-				must(io.WriteString(c, strings.Replace(r.rawHead(c.host, "GET", "/v2/relay/items?wait=120", nil), "HTTP/1.1", version, 1)))
+				testkit.Must(io.WriteString(c, strings.Replace(r.rawHead(c.host, "GET", "/v2/relay/items?wait=120", nil), "HTTP/1.1", version, 1)))
 				c.reader, c.closes, clients[i] = bufio.NewReader(c), version != "HTTP/1.1", c
 			}
 			for i, c := range clients[:30] {
@@ -71,7 +72,7 @@ func TestGeneratedParkedPolls(t *testing.T) {
 			r.stop()
 			for _, c := range clients[30:] {
 				p, _ := r.rawReply(c)
-				checkEqual(t, "items at a shutdown", len(p.page().Items), 0)
+				testkit.Equal(t, "items at a shutdown", len(p.page().Items), 0)
 			}
 			r.wantLongPolls(0)
 			r.eventually("each poll is logged once", func() bool {
@@ -90,23 +91,23 @@ func endParkedPoll(r *rig, how int, sender *wiretest.Host, c *rawClient) {
 	case 1:
 		fill(r, sender, c.host, 1)
 	case 2:
-		must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Deed{Actor: "test"}))
+		testkit.Must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Deed{Actor: "test"}))
 		status = 401
 	case 3: // pipelining
-		must(io.WriteString(c, next[:9]))
+		testkit.Must(io.WriteString(c, next[:9]))
 		next, items = next[9:], 0
 	case 4: // the client disconnects
 		return
 	}
 	p, closed := r.rawReply(c)
 	if p.wantStatus(status); status == 200 {
-		checkEqual(r.t, "items", len(p.page().Items), items)
+		testkit.Equal(r.t, "items", len(p.page().Items), items)
 	}
 	if c.closes && !closed {
 		r.t.Errorf("%s asked to close its connection, which stays open", c.host.Name)
 	}
 	if !closed {
-		must(io.WriteString(c, next))
+		testkit.Must(io.WriteString(c, next))
 		p, _ = r.rawReply(c)
 		p.wantStatus(401)
 	}
@@ -120,14 +121,14 @@ func TestPollAfterALargeTLSRequestEndsItsConnection(t *testing.T) {
 	alpha := r.enrol("alpha")
 	for size, closes := range map[int]bool{100: false, 50_000: true} {
 		r.call(alpha, "POST", "/v2/relay/items", padded(size)).wantStatus(200)
-		res := must(r.client.Do(r.request(alpha, "GET", "/v2/relay/items?wait=2", nil)))
-		must(io.ReadAll(res.Body))
-		checkEqual(t, fmt.Sprint("closed after a push of ", size), res.Close, closes)
+		res := testkit.Must(r.client.Do(r.request(alpha, "GET", "/v2/relay/items?wait=2", nil)))
+		testkit.Must(io.ReadAll(res.Body))
+		testkit.Equal(t, fmt.Sprint("closed after a push of ", size), res.Close, closes)
 	}
 }
 
 func withTLS(files certtest.Files) func(*setup) {
-	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))}}
+	config := &tls.Config{Certificates: []tls.Certificate{testkit.Must(tls.LoadX509KeyPair(files.Cert, files.Key))}}
 	return func(s *setup) { s.Listener = func(l net.Listener) net.Listener { return tls.NewListener(l, config) } }
 }
 
@@ -139,7 +140,7 @@ func TestStalledClientsMakeWayForOthers(t *testing.T) {
 			alpha := r.enrol("alpha")
 			fill(r, alpha, alpha, 4)
 			for range 3 {
-				must(io.WriteString(r.dial(), map[string]string{
+				testkit.Must(io.WriteString(r.dial(), map[string]string{
 					"header":   "GET /healthz HTTP/1.1\r\n",
 					"body":     r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100") + "{",
 					"response": r.rawHead(alpha, "GET", fullPage, nil),
@@ -154,8 +155,8 @@ func TestStalledClientsMakeWayForOthers(t *testing.T) {
 func TestHeaderOfManyLinesIsRefused(t *testing.T) {
 	r := newRig(t, times(server.Timeouts{Header: time.Hour}))
 	c := r.dial()
-	must(io.WriteString(c, "GET /healthz HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 500)))
-	checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 400)
+	testkit.Must(io.WriteString(c, "GET /healthz HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 500)))
+	testkit.Equal(t, "status", testkit.Must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 400)
 	r.call(r.enrol("alpha"), "POST", "/v2/relay/items", strings.Repeat("\n", 20_000)+`{"items":[]}`).wantStatus(200)
 }
 
@@ -167,7 +168,7 @@ func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
 	sender, target := r.enrol("sender"), r.enrol("target")
 	large := padded(1 << 20)
 	r.eventually("a large push is refused", func() bool {
-		must(io.WriteString(r.dial(), r.rawHead(sender, "POST", "/v2/relay/items", large, "Content-Length: 1048576")+string(large[:100<<10])))
+		testkit.Must(io.WriteString(r.dial(), r.rawHead(sender, "POST", "/v2/relay/items", large, "Content-Length: 1048576")+string(large[:100<<10])))
 		return r.call(sender, "POST", "/v2/relay/items", large).code() == "BUSY"
 	})
 	l := r.relay.Limits()
@@ -180,15 +181,15 @@ func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
 	for status, i := 200, 0; status == 200; i++ {
 		stalled, c := r.enrol(fmt.Sprint("stalled-", i)), r.dial()
 		fill(r, sender, stalled, 1)
-		must(io.WriteString(c, r.rawHead(stalled, "GET", fullPage, nil)))
-		if status = must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode; i > 10 {
+		testkit.Must(io.WriteString(c, r.rawHead(stalled, "GET", fullPage, nil)))
+		if status = testkit.Must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode; i > 10 {
 			t.Fatal("unread pages do not count against the budget")
 		}
 	}
 	for _, more := range []bool{true, false} { // pages are shorter, but skip nothing
 		page := r.call(target, "GET", fullPage, nil).page()
-		checkEqual(t, "items", len(page.Items), 1)
-		checkEqual(t, "more", page.More, more)
+		testkit.Equal(t, "items", len(page.Items), 1)
+		testkit.Equal(t, "more", page.More, more)
 		r.call(target, "POST", "/v2/relay/ack", m{"epoch": page.Epoch, "through": page.LastSeq}).wantStatus(200)
 	}
 }
@@ -203,13 +204,13 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, noRates, times(server.Timeouts{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
 			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
-			must(0, c.SetDeadline(time.Now().Add(time.Minute)))
-			must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
+			testkit.Must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+			testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
 			r.eventually("the upload has its memory", func() bool { return !r.server.CanUpload(size) })
 			r.eventually("another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })
 			p, closed := r.rawReply(&rawClient{host: alpha, reader: bufio.NewReader(c)})
-			checkEqual(t, "the stalled upload's code", p.code(), "BUSY")
-			checkEqual(t, "its connection is closed", closed, true)
+			testkit.Equal(t, "the stalled upload's code", p.code(), "BUSY")
+			testkit.Equal(t, "its connection is closed", closed, true)
 		})
 	}
 }
@@ -221,6 +222,6 @@ func TestFullListenerBecomesAProblem(t *testing.T) {
 		r.dial() // it stays silent, so the next client must wait for it to be closed
 		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 		reported := slices.ContainsFunc(r.relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" })
-		checkEqual(t, fmt.Sprintf("memory-short after %d s", 30*i), reported, i == 4)
+		testkit.Equal(t, fmt.Sprintf("memory-short after %d s", 30*i), reported, i == 4)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -125,11 +126,11 @@ func TestAuthorityOverHTTP(t *testing.T) {
 	}
 	alpha := wiretest.NewHost("alpha")
 	p := enrol(alpha, `7`).wantStatus(403, "DENIED")
-	checkEqual(t, "reason", len(p.error()), 200)
+	testkit.Equal(t, "reason", len(p.error()), 200)
 	enrol(alpha, `"throw"`).wantStatus(403, "DENIED")
 	enrol(alpha, `{"n":1.50, "x":[]}`).wantStatus(200)
-	checkEqual(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
+	testkit.Equal(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
 	enrol(wiretest.NewHost("Alpha"), `{"n":1.50, "x":[]}`).wantStatus(409, "NAME_TAKEN")
-	must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Deed{Actor: "test"}))
 	enrol(alpha, `7`).wantStatus(403, "REVOKED")
 }

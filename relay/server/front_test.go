@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // frontRig runs a Front on its own port, with no server behind it yet.
@@ -30,7 +31,7 @@ func newFront(t *testing.T, times server.Timeouts) *frontRig {
 func newFrontWith(t *testing.T, o server.FrontOptions) *frontRig {
 	t.Helper()
 	f := &frontRig{t: t, front: server.NewFront(o), served: make(chan error, 1)}
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	f.addr = l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	f.stop = stop
@@ -46,9 +47,9 @@ func newFrontWith(t *testing.T, o server.FrontOptions) *frontRig {
 
 func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int, h http.Header, text string) {
 	f.t.Helper()
-	resp := must(http.DefaultClient.Do(must(http.NewRequest(method, "http://"+f.addr+path, body))))
+	resp := testkit.Must(http.DefaultClient.Do(testkit.Must(http.NewRequest(method, "http://"+f.addr+path, body))))
 	defer resp.Body.Close()
-	return resp.StatusCode, resp.Header, string(must(io.ReadAll(resp.Body)))
+	return resp.StatusCode, resp.Header, string(testkit.Must(io.ReadAll(resp.Body)))
 }
 
 // Until it is opened, a Front passes /healthz, fails /readyz with the reason, and asks all
@@ -61,7 +62,7 @@ func TestFrontRespondsBeforeItOpens(t *testing.T) {
 		if why != "the relay is starting" {
 			f.front.SetReason(why)
 		}
-		quoted := string(must(json.Marshal(why)))
+		quoted := string(testkit.Must(json.Marshal(why)))
 		for _, tt := range []struct {
 			method, path, body string
 			status             int
@@ -126,7 +127,7 @@ func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
 		status, _, text := f.sendRequest("GET", "/readyz", nil)
 		return status == 503 && strings.Contains(text, "the replica is stopping")
 	})
-	resp := must(http.Get("http://" + f.addr + "/v2/relay/info"))
+	resp := testkit.Must(http.Get("http://" + f.addr + "/v2/relay/info"))
 	defer resp.Body.Close()
 	if resp.StatusCode != 200 || !resp.Close {
 		t.Errorf("got %d, close %t; want 200 on a connection that closes", resp.StatusCode, resp.Close)
@@ -146,9 +147,9 @@ func TestFrontIsBounded(t *testing.T) {
 			times.Header = 500 * time.Millisecond // long enough for a busy machine to read what was sent
 		}
 		f := newFront(t, times)
-		c := must(net.Dial("tcp", f.addr))
-		must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
-		must(io.WriteString(c, head))
+		c := testkit.Must(net.Dial("tcp", f.addr))
+		testkit.Must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
+		testkit.Must(io.WriteString(c, head))
 		text, err := io.ReadAll(c) // ends when the front closes it
 		if err != nil {
 			t.Errorf("%s: got %v; want the end of the connection", name, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,11 +42,11 @@ func (s *gatedStore) View(ctx context.Context, fn func(store.Reader) error) erro
 
 func TestReadyzOnSlowDatabase(t *testing.T) {
 	t.Parallel()
-	r := &rig{t: t, direct: true, key: must(wire.GenerateKey())}
+	r := &rig{t: t, direct: true, key: testkit.Must(wire.GenerateKey())}
 	st := &gatedStore{Store: pgtest.Open(t, postgres.Options{Key: r.key.Public()})}
 	var jobs gate
 	r.server = server.New(server.Options{
-		Relay:    must(relay.New(t.Context(), relay.Options{Store: st, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})),
+		Relay:    testkit.Must(relay.New(t.Context(), relay.Options{Store: st, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})),
 		Problems: func(context.Context) []string { jobs.pass(); return nil },
 		Times:    server.Timeouts{Ready: 100 * time.Millisecond},
 	})
@@ -71,7 +72,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		checkEqual(t, "reads in progress", c.slow.waiting.Load(), 1)
+		testkit.Equal(t, "reads in progress", c.slow.waiting.Load(), 1)
 		release()
 		r.eventually("readyz recovers", func() bool { return string(r.call(nil, "GET", "/readyz", nil).body) == `{"ok":true,"problems":[]}` })
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -43,7 +44,7 @@ func hosted(s *setup) { s.Authority = stubIssuer{} }
 func (r *rig) deny(token any) *reply { return r.call(nil, "POST", "/v2/relay/deny", m{"token": token}) }
 
 func denyList(id string, iat time.Time, entries ...relay.DenyEntry) string {
-	return string(must(json.Marshal(relay.DenyList{ID: id, IAT: iat, Expires: iat.Add(time.Hour), Deny: entries})))
+	return string(testkit.Must(json.Marshal(relay.DenyList{ID: id, IAT: iat, Expires: iat.Add(time.Hour), Deny: entries})))
 }
 
 func (r *rig) tryEnrolWith(h *wiretest.Host, proof any) *reply {
@@ -91,7 +92,7 @@ func TestHostsWithoutATokenLeaveTheEnrolmentLimit(t *testing.T) {
 		for _, h := range refused {
 			if p := r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()}); p.status == 200 {
 				p = r.call(nil, "POST", "/v1/relay/enrol", enrolBody(h, p.json()["challenge"].(string)))
-				checkEqual(t, "refused", p.status == 403 || p.status == 429, true)
+				testkit.Equal(t, "refused", p.status == 403 || p.status == 429, true)
 			}
 		}
 		if pass%10 == 9 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -20,7 +21,7 @@ type sample struct {
 	stores int          // most bytes that the request may add to the store, apart from 3 KiB for any request
 }
 
-func jsonTree(doc []byte) (v m) { must(0, json.Unmarshal(doc, &v)); return v }
+func jsonTree(doc []byte) (v m) { testkit.Must(0, json.Unmarshal(doc, &v)); return v }
 
 // descend returns the object at path, or an empty one. An array stands for its first element.
 func descend(v any, path ...string) m {
@@ -75,7 +76,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	r.call(h, "POST", "/v1/relay/enc-key", v1Key).wantStatus(200)
 	r.call(h, "POST", "/v2/relay/pairing/offers", offer).wantStatus(200)
 	_, _, err := r.relay.SetMove(r.t.Context(), "https://relay.example", relay.Deed{Actor: "test", Reason: "test"})
-	must(0, err)
+	testkit.Must(0, err)
 
 	get := func(query ...string) []sample { return []sample{{query: strings.Join(query, "&"), body: fixed(m{})}} }
 	return map[string][]sample{

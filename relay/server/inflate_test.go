@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -42,7 +43,7 @@ func appendTree(b []byte, v any) []byte {
 		}
 		return append(b, ']')
 	}
-	return append(b, must(json.Marshal(v))...)
+	return append(b, testkit.Must(json.Marshal(v))...)
 }
 
 // inflatedValues returns values of about n bytes. The first is a plain string.
@@ -75,16 +76,16 @@ func withUnknownFields(body m) m {
 // storedBytes returns a function that measures all values in the store except mail, which
 // has quotas.
 func (r *rig) storedBytes() func() int {
-	db := must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro"))
-	r.t.Cleanup(func() { must(0, db.Close()) })
+	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro"))
+	r.t.Cleanup(func() { testkit.Must(0, db.Close()) })
 	var sum string
-	must(0, db.QueryRow(`SELECT group_concat(format('(SELECT total(%s) FROM "%s")', sizes, name), '+') FROM (
+	testkit.Must(0, db.QueryRow(`SELECT group_concat(format('(SELECT total(%s) FROM "%s")', sizes, name), '+') FROM (
 		SELECT t.name, group_concat(format('ifnull(octet_length("%s"), 0)', c.name), '+') AS sizes
 		FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND c.name <> 'wire' GROUP BY t.name)`).Scan(&sum))
-	query := must(db.Prepare("SELECT CAST(" + sum + " AS INTEGER)"))
+	query := testkit.Must(db.Prepare("SELECT CAST(" + sum + " AS INTEGER)"))
 	return func() (n int) {
-		must(0, r.relay.Beat(r.t.Context())) // saves the rejections
-		must(0, query.QueryRow().Scan(&n))
+		testkit.Must(0, r.relay.Beat(r.t.Context())) // saves the rejections
+		testkit.Must(0, query.QueryRow().Scan(&n))
 		return n
 	}
 }

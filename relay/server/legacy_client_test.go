@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -47,7 +48,7 @@ func onEachStore(t *testing.T, change func(*relay.Options), test func(*testing.T
 func requireApproval(o *relay.Options) { o.RequireApproval = true }
 
 func newSite(t *testing.T, database string, change func(*relay.Options)) *site {
-	s := &site{rig: &rig{t: t, key: must(wire.GenerateKey()), dir: t.TempDir()}, database: database}
+	s := &site{rig: &rig{t: t, key: testkit.Must(wire.GenerateKey()), dir: t.TempDir()}, database: database}
 	s.now.Store(time.Now().UnixMilli())
 	s.options = relay.Options{Key: s.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: s.clock}
 	if change != nil {
@@ -69,7 +70,7 @@ func newSite(t *testing.T, database string, change func(*relay.Options)) *site {
 
 func (s *site) start() {
 	if s.database == "" {
-		s.stores = []store.Store{must(testdb.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock}))}
+		s.stores = []store.Store{testkit.Must(testdb.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock}))}
 	} else {
 		o := postgres.Options{URL: s.database, Key: s.key.Public()}
 		s.stores = []store.Store{pgtest.Open(s.t, o), pgtest.Open(s.t, o)}
@@ -78,7 +79,7 @@ func (s *site) start() {
 	var handlers []http.Handler
 	for _, st := range s.stores {
 		s.options.Store = st
-		s.relay = must(relay.New(context.Background(), s.options))
+		s.relay = testkit.Must(relay.New(context.Background(), s.options))
 		s.relays = append(s.relays, s.relay)
 		handlers = append(handlers, server.New(server.Options{Relay: s.relay}).Handler())
 	}
@@ -88,7 +89,7 @@ func (s *site) start() {
 func (s *site) shutDown() {
 	for _, st := range s.stores {
 		if err := st.Close(); !errors.Is(err, store.ErrClosed) { // pgtest may have closed it
-			must(0, err)
+			testkit.Must(0, err)
 		}
 	}
 }
@@ -107,27 +108,27 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 	if s.database == "" {
 		s.shutDown()
 		saved := s.t.TempDir()
-		must(0, os.CopyFS(saved, os.DirFS(s.dir)))
+		testkit.Must(0, os.CopyFS(saved, os.DirFS(s.dir)))
 		s.start()
 		return func() {
 			s.shutDown()
 			s.dir = saved
 			s.start()
-			must(s.relay.RotateEpoch(ctx, "test", "restore"))
+			testkit.Must(s.relay.RotateEpoch(ctx, "test", "restore"))
 		}
 	}
 	var list store.SenderList
 	var state []byte
-	must(0, s.stores[0].View(ctx, func(v store.Reader) error {
-		list, state = must(v.SenderList(h.Pub())), must(v.State(h.stateRow()))
+	testkit.Must(0, s.stores[0].View(ctx, func(v store.Reader) error {
+		list, state = testkit.Must(v.SenderList(h.Pub())), testkit.Must(v.State(h.stateRow()))
 		return nil
 	}))
 	return func() {
-		must(0, s.stores[0].Update(ctx, func(tx store.Tx) error {
-			must(0, tx.PutSenderList(list))
+		testkit.Must(0, s.stores[0].Update(ctx, func(tx store.Tx) error {
+			testkit.Must(0, tx.PutSenderList(list))
 			return tx.SetState(h.stateRow(), state)
 		}))
-		must(s.relay.RotateEpoch(ctx, "test", "restore"))
+		testkit.Must(s.relay.RotateEpoch(ctx, "test", "restore"))
 	}
 }
 
@@ -183,7 +184,7 @@ func (s *site) pairedHosts() (a, b *legacyHost) {
 	a, b = s.newHost("alpha"), s.newHost("beta")
 	a.peers, b.peers = []wire.PublicKey{b.Pub()}, []wire.PublicKey{a.Pub()}
 	if s.options.RequireApproval {
-		must(s.relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, byOperator))
+		testkit.Must(s.relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, byOperator))
 	}
 	s.run(1, a, b)
 	return a, b

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -33,7 +34,7 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 	onEachStore(t, requireApproval, func(t *testing.T, s *site) {
 		removed, h := s.pairedHosts()
 		added, stranger := s.newHost("gamma"), s.newHost("stranger")
-		must(s.relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, byOperator))
+		testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, byOperator))
 		s.run(1, added)
 		restore := s.backUp(h)
 		h.peers = []wire.PublicKey{added.Pub()}
@@ -42,18 +43,18 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 
 		s.advance(5 * time.Minute) // h is offline
 		s.restart()
-		checkEqual(t, "a new peer, before the host is back", s.pushStatus(added, h), notAccepted)
+		testkit.Equal(t, "a new peer, before the host is back", s.pushStatus(added, h), notAccepted)
 		s.run(1, h, stranger)
-		checkEqual(t, "a new peer", s.pushStatus(added, h), "accepted")
-		checkEqual(t, "a removed peer", s.pushStatus(removed, h), notAccepted)
+		testkit.Equal(t, "a new peer", s.pushStatus(added, h), "accepted")
+		testkit.Equal(t, "a removed peer", s.pushStatus(removed, h), notAccepted)
 
 		s.restart()
 		s.run(5, h, stranger)
-		checkEqual(t, "enrolments", h.enrolments, 2)
-		checkEqual(t, "mails received", len(h.received), 1)
-		checkEqual(t, "enrolments of a stranger", stranger.enrolments, 0)
+		testkit.Equal(t, "enrolments", h.enrolments, 2)
+		testkit.Equal(t, "mails received", len(h.received), 1)
+		testkit.Equal(t, "enrolments of a stranger", stranger.enrolments, 0)
 
-		must(s.relay.RevokeHost(t.Context(), removed.Pub(), byOperator))
+		testkit.Must(s.relay.RevokeHost(t.Context(), removed.Pub(), byOperator))
 		s.run(1, removed)
 		removed.tryEnrol("").wantStatus(403, "REVOKED")
 	})
@@ -62,19 +63,19 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 func TestRequestsForASenderListBackOff(t *testing.T) {
 	onEachStore(t, nil, func(t *testing.T, s *site) {
 		a, h := s.pairedHosts()
-		must(s.relay.RotateEpoch(t.Context(), "test", "failover"))
+		testkit.Must(s.relay.RotateEpoch(t.Context(), "test", "failover"))
 		h.losesResponses = true
 		s.pushStatus(a, h)
 		s.run(30, h)
-		checkEqual(t, "enrolments in a minute without a list", h.enrolments-1, 6)
-		checkEqual(t, "mails received meanwhile", len(h.received), 1)
+		testkit.Equal(t, "enrolments in a minute without a list", h.enrolments-1, 6)
+		testkit.Equal(t, "mails received meanwhile", len(h.received), 1)
 
 		h.losesResponses = false
 		for range 3 {
 			s.advance(time.Hour)
 			s.run(1, h)
 		}
-		checkEqual(t, "enrolments once it can publish", h.enrolments-1, 7)
+		testkit.Equal(t, "enrolments once it can publish", h.enrolments-1, 7)
 	})
 }
 
@@ -84,18 +85,18 @@ func TestOnlyAStaleListHidesYou(t *testing.T) {
 	ours.userAgent = "agentmbx"
 	listless := s.newHost("listless")
 	listless.tryEnrol("").wantStatus(200)
-	must(s.relay.RotateEpoch(t.Context(), "test", "restore"))
-	checkEqual(t, "our own host has you", ours.info().You != nil, true)
-	checkEqual(t, "a host without a list has you", listless.info().You != nil, true)
+	testkit.Must(s.relay.RotateEpoch(t.Context(), "test", "restore"))
+	testkit.Equal(t, "our own host has you", ours.info().You != nil, true)
+	testkit.Equal(t, "a host without a list has you", listless.info().You != nil, true)
 
 	s.run(1, h)
 	old := *h
 	h.Host = wiretest.NewHost(h.Name)
 	s.call(nil, "POST", "/v2/relay/rotate", fmt.Sprintf(`{"rotation":%s}`, wire.MakeRotation(old.Key, h.Key, h.Name, h.Enc.Public(), s.clock()))).wantStatus(200)
-	checkEqual(t, "a rotated host has you", h.info().You != nil, true)
-	checkEqual(t, "state of the old key", s.hasState(&old), false)
-	must(s.relay.ForgetHosts(t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, byOperator))
-	checkEqual(t, "state of a forgotten host", s.hasState(h), false)
+	testkit.Equal(t, "a rotated host has you", h.info().You != nil, true)
+	testkit.Equal(t, "state of the old key", s.hasState(&old), false)
+	testkit.Must(s.relay.ForgetHosts(t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, byOperator))
+	testkit.Equal(t, "state of a forgotten host", s.hasState(h), false)
 }
 
 func TestLegacyBacklogGetsThrough(t *testing.T) {
@@ -109,9 +110,9 @@ func TestLegacyBacklogGetsThrough(t *testing.T) {
 			s.run(1, a, b)
 			if rounds == 0 {
 				a.userAgent = "agentmbx"
-				checkEqual(t, "max_batch of our own host", a.info().Limits.MaxBatch, 200)
+				testkit.Equal(t, "max_batch of our own host", a.info().Limits.MaxBatch, 200)
 				a.userAgent = "node"
-				checkEqual(t, "max_batch of another host", b.info().Limits.MaxBatch, 200)
+				testkit.Equal(t, "max_batch of another host", b.info().Limits.MaxBatch, 200)
 			}
 			a.send(b, 1, 10) // new mail passes while the backlog waits for its retry
 			mails++
@@ -121,12 +122,12 @@ func TestLegacyBacklogGetsThrough(t *testing.T) {
 		if len(b.received) != mails {
 			t.Fatalf("%d of %d mails arrived in %d rounds, with %d responses 413", len(b.received), mails, rounds, a.tooLarge)
 		}
-		got := must(s.relay.Rejections(t.Context()))
+		got := testkit.Must(s.relay.Rejections(t.Context()))
 		if len(got) != 1 || got[0].Sender != a.Pub() || got[0].Count != int64(a.tooLarge) || !strings.Contains(got[0].Reason, "413") {
 			t.Errorf("rejections: got %+v; want the %d oversized pushes", got, a.tooLarge)
 		}
 		s.advance(time.Hour)
-		checkEqual(t, "max_batch two hours later", a.info().Limits.MaxBatch, 200)
+		testkit.Equal(t, "max_batch two hours later", a.info().Limits.MaxBatch, 200)
 	})
 }
 
@@ -134,9 +135,9 @@ func TestLegacyBacklogGetsThrough(t *testing.T) {
 // and waits for the response.
 func (s *site) announcePush(h *legacyHost, length int) {
 	c := s.dial()
-	must(io.WriteString(c, s.rawHead(h.Host, "POST", "/v2/relay/items", nil, fmt.Sprint("Content-Length: ", length))))
-	must(0, c.(*net.TCPConn).CloseWrite())
-	must(c.Read(make([]byte, 1)))
+	testkit.Must(io.WriteString(c, s.rawHead(h.Host, "POST", "/v2/relay/items", nil, fmt.Sprint("Content-Length: ", length))))
+	testkit.Must(0, c.(*net.TCPConn).CloseWrite())
+	testkit.Must(c.Read(make([]byte, 1)))
 }
 
 func TestSmallBatchRecovers(t *testing.T) {
@@ -144,21 +145,21 @@ func TestSmallBatchRecovers(t *testing.T) {
 		a, b := s.pairedHosts()
 		stranger := s.newHost("stranger")
 		s.announcePush(stranger, 9<<20)
-		checkEqual(t, "state of a key that is not enrolled", s.hasState(stranger), false)
-		checkEqual(t, "its rejections", len(must(s.relay.Rejections(t.Context()))), 0)
+		testkit.Equal(t, "state of a key that is not enrolled", s.hasState(stranger), false)
+		testkit.Equal(t, "its rejections", len(testkit.Must(s.relay.Rejections(t.Context()))), 0)
 		s.announcePush(a, 1000)
-		checkEqual(t, "max_batch after a small push was cut off", a.info().Limits.MaxBatch, 200)
+		testkit.Equal(t, "max_batch after a small push was cut off", a.info().Limits.MaxBatch, 200)
 		s.announcePush(b, 4<<20)
-		checkEqual(t, "max_batch after a large push was cut off", b.info().Limits.MaxBatch, 5)
+		testkit.Equal(t, "max_batch after a large push was cut off", b.info().Limits.MaxBatch, 5)
 
 		s.announcePush(a, 9<<20)
 		s.restart()
 		for _, want := range []int{5, 20, 80} {
-			checkEqual(t, "max_batch", a.info().Limits.MaxBatch, want)
+			testkit.Equal(t, "max_batch", a.info().Limits.MaxBatch, want)
 			a.send(b, want, 10)
 			s.run(1, a)
 		}
-		checkEqual(t, "max_batch after three full pushes", a.info().Limits.MaxBatch, 200)
+		testkit.Equal(t, "max_batch after three full pushes", a.info().Limits.MaxBatch, 200)
 	})
 }
 
@@ -172,9 +173,9 @@ func TestLegacyHostOnASlowLine(t *testing.T) {
 	if size := len(b.call("GET", "/v1/relay/messages", nil).wantStatus(200).body); size > 1<<20 {
 		t.Errorf("a v1 page has %d bytes; want at most 1 MiB", size)
 	}
-	checkEqual(t, "items with max_bytes", len(b.call("GET", "/v2/relay/items?max_bytes=8388608", nil).page().Items), 10)
+	testkit.Equal(t, "items with max_bytes", len(b.call("GET", "/v2/relay/items?max_bytes=8388608", nil).page().Items), 10)
 	s.run(1, b)
-	checkEqual(t, "mails received", len(b.received), 10)
+	testkit.Equal(t, "mails received", len(b.received), 10)
 }
 
 func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
@@ -184,22 +185,22 @@ func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
 		for i := range 6 { // more than the limit admits in a minute
 			waiting = append(waiting, s.newHost(fmt.Sprint("waiting-", i)))
 		}
-		must(s.relay.Reject(t.Context(), []wire.PublicKey{waiting[0].Pub()}, byOperator))
+		testkit.Must(s.relay.Reject(t.Context(), []wire.PublicKey{waiting[0].Pub()}, byOperator))
 		s.run(5, waiting...)
 		approved := s.newHost("approved")
-		must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, byOperator))
+		testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, byOperator))
 		s.run(1, approved, waiting[1])
-		checkEqual(t, "enrolments of a host approved in advance", approved.enrolments, 1)
-		checkEqual(t, "enrolments of a host approved while it retried", waiting[1].enrolments, 1)
+		testkit.Equal(t, "enrolments of a host approved in advance", approved.enrolments, 1)
+		testkit.Equal(t, "enrolments of a host approved while it retried", waiting[1].enrolments, 1)
 
 		for range 2 {
 			s.advance(time.Minute)
 			s.run(5, waiting...)
 		}
 		_, invite, err := s.relay.CreateInvite(t.Context(), 1, time.Hour, byOperator)
-		must(0, err)
+		testkit.Must(0, err)
 		s.newHost("invited").tryEnrol(invite).wantStatus(200)
-		checkEqual(t, "enrolments of a waiting host", waiting[5].enrolments, 0)
+		testkit.Equal(t, "enrolments of a waiting host", waiting[5].enrolments, 0)
 	})
 }
 
@@ -220,14 +221,14 @@ func TestEnrolmentLimitsBoundOneAddress(t *testing.T) {
 		s.advance(time.Minute)
 	}
 	approved := s.newHost("approved")
-	must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, byOperator))
-	checkEqual(t, "served for new keys", served(3, s.newHost("aa"), s.newHost("bb"), s.newHost("cc")), 2)
-	checkEqual(t, "served for one pending key", served(5, pending[0]), 2)
-	checkEqual(t, "served for the other pending keys", served(28, pending[1:]...), 18)
-	checkEqual(t, "served for an approved key", served(5, approved), 2)
+	testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, byOperator))
+	testkit.Equal(t, "served for new keys", served(3, s.newHost("aa"), s.newHost("bb"), s.newHost("cc")), 2)
+	testkit.Equal(t, "served for one pending key", served(5, pending[0]), 2)
+	testkit.Equal(t, "served for the other pending keys", served(28, pending[1:]...), 18)
+	testkit.Equal(t, "served for an approved key", served(5, approved), 2)
 	s.advance(time.Minute)
 	served(200, pending[0])
-	checkEqual(t, "served for an approved key during a flood", served(1, approved), 0)
+	testkit.Equal(t, "served for an approved key during a flood", served(1, approved), 0)
 }
 
 func TestNamesKeepTheirCase(t *testing.T) {
@@ -236,11 +237,11 @@ func TestNamesKeepTheirCase(t *testing.T) {
 	for i, name := range []string{"Beta", "beta"} {
 		h.Name = name
 		s.run(3, h)
-		checkEqual(t, "enrolments", h.enrolments, 2+i)
+		testkit.Equal(t, "enrolments", h.enrolments, 2+i)
 		ad, sig := wire.MakeEncAd(h.Key, name, h.Enc.Public(), s.clock(), s.clock().Add(time.Hour))
 		h.call("POST", "/v2/relay/enc-key", fmt.Sprintf(`{"ad":%s,"sig":%q}`, ad, sig)).wantStatus(200)
 		got := a.call("GET", "/v2/relay/enc-key?host=BETA", nil).wantStatus(200).json()
-		checkEqual(t, "host", got["host"], any(name))
-		checkEqual(t, "host in the advertisement", got["ad"].(m)["host"], any(name))
+		testkit.Equal(t, "host", got["host"], any(name))
+		testkit.Equal(t, "host in the advertisement", got["ad"].(m)["host"], any(name))
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,14 +15,14 @@ func TestMoveAndHostsThatDoNotStateTheirURL(t *testing.T) {
 	onEachStore(t, nil, func(t *testing.T, s *site) {
 		a, h := s.pairedHosts()
 		m, _, err := s.relay.SetMove(t.Context(), "https://new.example", byOperator)
-		checkEqual(t, "error", err, nil)
+		testkit.Equal(t, "error", err, nil)
 		moved := func() bool {
-			return must(storeio.View(t.Context(), s.stores[len(s.stores)-1], func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Pub()) }))
+			return testkit.Must(storeio.View(t.Context(), s.stores[len(s.stores)-1], func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Pub()) }))
 		}
 		s.pushStatus(a, h)
 		s.run(1, h)
-		checkEqual(t, "mails received", len(h.received), 1)
-		checkEqual(t, "moved", moved(), false)
+		testkit.Equal(t, "mails received", len(h.received), 1)
+		testkit.Equal(t, "moved", moved(), false)
 
 		for _, c := range []struct {
 			proto, stated string
@@ -32,10 +33,10 @@ func TestMoveAndHostsThatDoNotStateTheirURL(t *testing.T) {
 			q.Header.Set("X-Forwarded-Proto", c.proto)
 			q.Header.Set(wire.HeaderURL, c.stated)
 			s.do(q).wantStatus(200)
-			checkEqual(t, "moved with "+c.proto+" "+c.stated, moved(), c.want)
+			testkit.Equal(t, "moved with "+c.proto+" "+c.stated, moved(), c.want)
 		}
 		s.restart()
-		checkEqual(t, "moved after a restart", moved(), true)
+		testkit.Equal(t, "moved after a restart", moved(), true)
 	})
 }
 
@@ -43,10 +44,10 @@ func TestMoveProof(t *testing.T) {
 	onEachStore(t, nil, func(t *testing.T, s *site) {
 		s.call(nil, "GET", "/v2/relay/move?nonce=n", nil).wantStatus(404, "NO_MOVE")
 		m, _, err := s.relays[0].SetMove(t.Context(), "https://new.example", byOperator)
-		checkEqual(t, "error", err, nil)
-		proof := must(wire.ParseMove(s.call(nil, "GET", "/v2/relay/move?nonce=n%22", nil).wantStatus(200).body, s.key.Public(), `n"`))
-		checkEqual(t, "URL", proof.URL, m.URL)
-		checkEqual(t, "time", proof.At.Equal(m.Since), true)
+		testkit.Equal(t, "error", err, nil)
+		proof := testkit.Must(wire.ParseMove(s.call(nil, "GET", "/v2/relay/move?nonce=n%22", nil).wantStatus(200).body, s.key.Public(), `n"`))
+		testkit.Equal(t, "URL", proof.URL, m.URL)
+		testkit.Equal(t, "time", proof.At.Equal(m.Since), true)
 		for _, query := range []string{"", "nonce=", "nonce=%ff", "nonce=a&nonce=b", "nonce=" + strings.Repeat("n", 65)} {
 			s.call(nil, "GET", "/v2/relay/move?"+query, nil).wantStatus(400)
 		}

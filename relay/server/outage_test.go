@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -24,9 +25,9 @@ func TestDatabaseOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{t: t, logs: &logLines{}, direct: true, key: must(wire.GenerateKey())}
+	r := &rig{t: t, logs: &logLines{}, direct: true, key: testkit.Must(wire.GenerateKey())}
 	r.now.Store(time.Now().UnixMilli())
-	r.relay = must(relay.New(t.Context(), relay.Options{
+	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
 		Store: pgtest.Open(t, postgres.Options{URL: url, Key: r.key.Public()}),
 		Key:   r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock,
 	}))
@@ -41,8 +42,8 @@ func TestDatabaseOutage(t *testing.T) {
 	retryable := func(from *wiretest.Host, method, target string, body any) {
 		t.Helper()
 		p := r.call(from, method, target, body).wantStatus(503, "STORE_UNAVAILABLE")
-		checkEqual(t, p.what+": Retry-After", p.header.Get("Retry-After"), "2")
-		checkEqual(t, p.what+" names the database", strings.Contains(string(p.body), name), false)
+		testkit.Equal(t, p.what+": Retry-After", p.header.Get("Retry-After"), "2")
+		testkit.Equal(t, p.what+" names the database", strings.Contains(string(p.body), name), false)
 	}
 	writesFail := func() {
 		t.Helper()
@@ -52,7 +53,7 @@ func TestDatabaseOutage(t *testing.T) {
 		retryable(alpha, "POST", "/v2/relay/items", m{"items": []m{mail(alpha, beta)}})
 		retryable(beta, "POST", "/v1/relay/ack", m{"cursor": 0})
 		ready(503)
-		checkEqual(t, "readyz gives a reason", strings.Contains(string(r.call(nil, "GET", "/readyz", nil).body), "database"), true)
+		testkit.Equal(t, "readyz gives a reason", strings.Contains(string(r.call(nil, "GET", "/readyz", nil).body), "database"), true)
 		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	}
 
@@ -63,9 +64,9 @@ func TestDatabaseOutage(t *testing.T) {
 	for _, target := range []string{"/v2/relay/info", "/v2/relay/items?after=0&wait=5", "/v1/relay/messages?after=0", "/v2/relay/enc-key?host=beta"} {
 		retryable(alpha, "GET", target, nil)
 	}
-	checkEqual(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
+	testkit.Equal(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
 	r.now.Add(3 * relay.BeatEvery.Milliseconds())
-	checkEqual(t, "the heartbeat fails", r.relay.Beat(t.Context()) != nil, true)
+	testkit.Equal(t, "the heartbeat fails", r.relay.Beat(t.Context()) != nil, true)
 	database.Resume(t)
 	ready(200) // without another heartbeat
 	r.mustPush(alpha, mail(alpha, beta))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -34,8 +35,8 @@ func TestLongPollIsWokenByAPush(t *testing.T) {
 	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // capped at the maximum wait
 	r.wantLongPolls(1)
 	r.mustPush(alpha, mail(alpha, beta))
-	checkEqual(t, "items", len((<-done).page().Items), 1)
-	checkEqual(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
+	testkit.Equal(t, "items", len((<-done).page().Items), 1)
+	testkit.Equal(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
 	r.wantLongPolls(0)
 }
 
@@ -44,14 +45,14 @@ func TestLongPollsOfAKeyAreBounded(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	one, two := r.poll(beta, wait25), r.poll(beta, wait25)
 	r.wantLongPolls(2)
-	checkEqual(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
+	testkit.Equal(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
 	other := r.poll(alpha, wait25)
 	r.wantLongPolls(3)
 	r.mustPush(alpha, mail(alpha, beta))
-	checkEqual(t, "one", len((<-one).page().Items), 1)
-	checkEqual(t, "two", len((<-two).page().Items), 1)
+	testkit.Equal(t, "one", len((<-one).page().Items), 1)
+	testkit.Equal(t, "two", len((<-two).page().Items), 1)
 	r.mustPush(beta, mail(beta, alpha))
-	checkEqual(t, "the other", len((<-other).page().Items), 1)
+	testkit.Equal(t, "the other", len((<-other).page().Items), 1)
 }
 
 func TestLongPollsEndAtAStop(t *testing.T) {
@@ -61,7 +62,7 @@ func TestLongPollsEndAtAStop(t *testing.T) {
 	r.wantLongPolls(1)
 	start := time.Now()
 	r.stop()
-	checkEqual(t, "items", len((<-done).page().Items), 0)
+	testkit.Equal(t, "items", len((<-done).page().Items), 0)
 	err := <-r.served
 	r.served <- err // r.close reads it again
 	if took := time.Since(start); err != nil || took > 4*time.Second {
@@ -95,7 +96,7 @@ func TestRevokedWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
 	r.wantLongPolls(1)
-	must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Deed{Actor: "test"}))
 	(<-done).wantStatus(401)
 }
 
@@ -115,7 +116,7 @@ func TestEpochChangesWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25+"&epoch="+r.epoch())
 	r.wantLongPolls(1)
-	epoch := must(r.relay.RotateEpoch(t.Context(), "test", "test"))
+	epoch := testkit.Must(r.relay.RotateEpoch(t.Context(), "test", "test"))
 	(<-done).wantStatus(409).wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 }
 
@@ -131,8 +132,8 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 		}
 	})
 	page := r.call(r.enrol("beta"), "GET", "/v2/relay/items?after=0&wait=1", nil).wantStatus(200).page()
-	checkEqual(t, "items", len(page.Items), 0)
-	checkEqual(t, "time waited", <-waited, 0)
+	testkit.Equal(t, "items", len(page.Items), 0)
+	testkit.Equal(t, "time waited", <-waited, 0)
 }
 
 // A poll starts while memory is free and wakes with a page that no longer fits.
@@ -148,9 +149,9 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 	r.wantLongPolls(1)
 	for range 4 { // all the pages that one host may hold
 		c := r.dial()
-		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
-		must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
-		checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
+		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
+		testkit.Equal(t, "status", testkit.Must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
 		defer c.Close()
 	}
 	r.mustPush(alpha, mail(alpha, beta))

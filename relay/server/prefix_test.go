@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestPathPrefix(t *testing.T) {
@@ -20,7 +21,7 @@ func TestPathPrefix(t *testing.T) {
 			}
 			w := httptest.NewRecorder()
 			server.NewFront(server.FrontOptions{PathPrefix: prefix}).ServeHTTP(w, httptest.NewRequest("GET", prefix+"/healthz", nil))
-			checkEqual(t, "health while starting", w.Code, 200)
+			testkit.Equal(t, "health while starting", w.Code, 200)
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -63,7 +64,7 @@ func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
 	list, _ := wire.MakeSenderList(h.Key, senders, t0)
 	newer, _ := wire.MakeSenderList(h.Key, senders, t0.Add(time.Second))
 	const size = 4 << 20
-	must(0, r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Must(0, r.store.Update(t.Context(), func(tx store.Tx) error {
 		ad, list := padRecord(ad, size), padRecord(list, size)
 		return cmp.Or(tx.PutEncAd(h.Pub(), store.EncAd{Record: ad, Sig: h.Key.Sign(ad), At: t0}),
 			tx.PutSenderList(store.SenderList{Target: h.Pub(), Senders: senders, IAT: t0, Record: list, Sig: h.Key.Sign(list)}))
@@ -72,7 +73,7 @@ func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
 		r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200)
 		r.call(h, "GET", "/v2/relay/enc-key?host=alpha", nil).wantStatus(404)
 		r.mustPush(h, mail(h, h))
-		checkEqual(t, "targets of an unlisted sender", len(r.push(stranger, mail(stranger, h))[0].Targets), 0)
+		testkit.Equal(t, "targets of an unlisted sender", len(r.push(stranger, mail(stranger, h))[0].Targets), 0)
 		r.publishRecord(h, "/v2/relay/senders", "list", list).wantStatus(409, "NOT_NEWER")
 		r.publishRecord(h, "/v2/relay/senders", "list", newer).wantStatus(200)
 		r.publishRecord(h, "/v2/relay/enc-key", "ad", ad).wantStatus(200)
@@ -86,15 +87,15 @@ func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
 func TestLookupPagesOversizedRotations(t *testing.T) {
 	r := newRig(t)
 	h, first := r.enrol("alpha"), r.enrol("beta").Pub()
-	must(0, r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Must(0, r.store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i, old := byte(1), first; i < 10 && err == nil; i, old = i+1, (wire.PublicKey{i}) {
 			_, err = tx.Rotate(store.Rotation{Old: old, New: wire.PublicKey{i}, Name: "beta", Record: padRecord([]byte(`{"v":1}`), 32<<10), At: t0})
 		}
 		return err
 	}))
 	page := r.call(h, "POST", "/v2/relay/rotations/lookup", m{"keys": []any{first}}).wantAtMost(100 << 10).json()
-	checkEqual(t, "records", len(page["rotations"].([]any)), 2)
-	checkEqual(t, "more", page["more"], true)
+	testkit.Equal(t, "records", len(page["rotations"].([]any)), 2)
+	testkit.Equal(t, "more", page["more"], true)
 }
 
 func TestBatchOfEmptyTargetsIsCheap(t *testing.T) {

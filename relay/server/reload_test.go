@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (r *rig) setLimits(change func(*relay.Limits)) {
@@ -19,17 +20,17 @@ func TestSetLimits(t *testing.T) {
 	push(mail(a, b), mail(a, b)).wantStatus(200)
 
 	r.setLimits(func(l *relay.Limits) { l.PushesPerMinute, l.EnrolPerMinute = 1, 1 })
-	checkEqual(t, "the earlier push still counts", push(mail(a, b)).results()[0].Status, "rejected:rate")
+	testkit.Equal(t, "the earlier push still counts", push(mail(a, b)).results()[0].Status, "rejected:rate")
 	r.call(nil, "POST", "/v1/relay/challenge", m{}).wantStatus(429)
 
 	r.setLimits(func(l *relay.Limits) { l.MaxBatch, l.MaxPull, l.MaxQueueItems = 1, 1, 1 })
 	push(mail(a, b), mail(a, b)).wantStatus(400, "BAD_BATCH")
 	push(mail(a, b)).wantStatus(200)
-	checkEqual(t, "page", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 1)
-	checkEqual(t, "info", r.call(nil, "GET", "/v2/relay/info", nil).json()["limits"].(map[string]any)["max_batch"], any(1.0))
+	testkit.Equal(t, "page", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 1)
+	testkit.Equal(t, "info", r.call(nil, "GET", "/v2/relay/info", nil).json()["limits"].(map[string]any)["max_batch"], any(1.0))
 
 	r.setLimits(func(*relay.Limits) {})
-	checkEqual(t, "items queued before the quota was lowered", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 2)
+	testkit.Equal(t, "items queued before the quota was lowered", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 2)
 }
 
 func TestSetLimitsKeepsWaitingPolls(t *testing.T) {
@@ -45,6 +46,6 @@ func TestSetLimitsKeepsWaitingPolls(t *testing.T) {
 	r.setLimits(func(l *relay.Limits) { l.Polls = 1 })
 	r.mustPush(a, mail(a, b))
 	for range 2 {
-		checkEqual(t, "items", len((<-replies).page().Items), 1)
+		testkit.Equal(t, "items", len((<-replies).page().Items), 1)
 	}
 }

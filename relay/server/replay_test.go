@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,14 +30,14 @@ func TestReplayedRequests(t *testing.T) {
 	push := call("POST", "/v2/relay/items", m{"items": []any{mail(alpha, beta), mail(alpha, beta)}})
 	first := push().results()
 	later := call("POST", "/v2/relay/items", m{"items": []any{mail(alpha, beta)}})
-	checkEqual(t, "a push", later().results()[0].Status, "accepted")
+	testkit.Equal(t, "a push", later().results()[0].Status, "accepted")
 
 	before := r.snapshot(alpha, beta)
 	for i, res := range push().results() {
-		checkEqual(t, "a replayed push", res.Status, "duplicate")
-		checkEqual(t, "seq of the duplicate", res.Targets[0]["seq"], first[i].Targets[0]["seq"])
+		testkit.Equal(t, "a replayed push", res.Status, "duplicate")
+		testkit.Equal(t, "seq of the duplicate", res.Targets[0]["seq"], first[i].Targets[0]["seq"])
 	}
-	checkEqual(t, "the store", r.snapshot(alpha, beta), before)
+	testkit.Equal(t, "the store", r.snapshot(alpha, beta), before)
 
 	page := r.call(beta, "GET", "/v2/relay/items?after=0", nil).page()
 	ack := call("POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[0].Seq})
@@ -44,8 +45,8 @@ func TestReplayedRequests(t *testing.T) {
 	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[1].Seq}).wantStatus(200)
 	before = r.snapshot(alpha, beta)
 	ack().wantStatus(200) // older than the latest ack
-	checkEqual(t, "replayed push of an acked item", push().results()[0].Status, "duplicate")
-	checkEqual(t, "the store", r.snapshot(alpha, beta), before)
+	testkit.Equal(t, "replayed push of an acked item", push().results()[0].Status, "duplicate")
+	testkit.Equal(t, "the store", r.snapshot(alpha, beta), before)
 
 	list := func(keys ...wire.PublicKey) func() *reply {
 		l, sig := wire.MakeSenderList(alpha.Key, keys, r.clock())
@@ -57,7 +58,7 @@ func TestReplayedRequests(t *testing.T) {
 	list(beta.Pub())().wantStatus(200)
 	before = r.snapshot(alpha, beta)
 	wide().wantStatus(409, "NOT_NEWER")
-	checkEqual(t, "the sender list", r.snapshot(alpha, beta), before)
+	testkit.Equal(t, "the sender list", r.snapshot(alpha, beta), before)
 
 	r.now.Add((5*time.Minute + time.Second).Milliseconds())
 	push().wantStatus(401).wantBody(`{"error":"bad relay hop"}`)

@@ -24,6 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -87,14 +88,14 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 	for _, f := range change {
 		f(&s)
 	}
-	r.key, r.dir = must(wire.GenerateKey()), t.TempDir()
+	r.key, r.dir = testkit.Must(wire.GenerateKey()), t.TempDir()
 	r.reopen()
-	r.relay = must(relay.New(context.Background(), relay.Options{
+	r.relay = testkit.Must(relay.New(context.Background(), relay.Options{
 		Store: r.store, Key: r.key, Version: "test", Limits: s.Limits, Authority: s.Authority, Observers: s.Observers, Now: r.clock, ChallengeLife: s.Life,
 	}))
 	s.Server.Relay = r.relay
 	r.server = server.New(s.Server)
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	r.addr = l.Addr().String()
 	r.url = "http://" + r.addr
 	if s.Listener != nil {
@@ -109,7 +110,7 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 }
 
 func (r *rig) reopen() {
-	r.store = must(testdb.Open(context.Background(), sqlite.Options{
+	r.store = testkit.Must(testdb.Open(context.Background(), sqlite.Options{
 		Dir: r.dir, Key: r.key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
 	}))
 }
@@ -145,7 +146,7 @@ type reply struct {
 func (r *rig) request(from *wiretest.Host, method, target string, body any) *http.Request {
 	r.t.Helper()
 	b := encode(body)
-	q := must(http.NewRequest(method, r.url+target, bytes.NewReader(b)))
+	q := testkit.Must(http.NewRequest(method, r.url+target, bytes.NewReader(b)))
 	if len(b) == 0 {
 		q.Body = http.NoBody
 	}
@@ -166,7 +167,7 @@ func encode(body any) []byte {
 	case string:
 		return []byte(b)
 	}
-	return must(json.Marshal(body))
+	return testkit.Must(json.Marshal(body))
 }
 
 func signedPath(target string) string {
@@ -387,7 +388,7 @@ func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 func (r *rig) wantLongPolls(polls int) {
 	r.t.Helper()
 	r.eventually(fmt.Sprintf("%d long polls wait", polls), func() bool {
-		return must(r.relay.Status(context.Background())).LongPolls == polls
+		return testkit.Must(r.relay.Status(context.Background())).LongPolls == polls
 	})
 }
 
@@ -449,9 +450,9 @@ func (l *logLines) text() string {
 // dial opens a raw TCP connection to the server.
 func (r *rig) dial() net.Conn {
 	r.t.Helper()
-	c := must(net.Dial("tcp", r.addr))
+	c := testkit.Must(net.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
+	testkit.Must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
 	return c
 }
 
@@ -469,18 +470,4 @@ func (r *rig) rawHead(from *wiretest.Host, method, target string, body []byte, h
 		b.WriteString(h + "\r\n")
 	}
 	return b.String() + "\r\n"
-}
-
-func checkEqual[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -20,7 +21,7 @@ func TestRotationRoutes(t *testing.T) {
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": first}).wantStatus(200)
 	r.now.Add(1500)
 	res := r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": link(b, c)}).wantStatus(429, "ROTATION_LIMIT")
-	checkEqual(t, "Retry-After", res.header.Get("Retry-After"), "86399")
+	testkit.Equal(t, "Retry-After", res.header.Get("Retry-After"), "86399")
 
 	const lookup, publish = "/v2/relay/rotations/lookup", "/v2/relay/rotations"
 	keys := slices.Repeat([]string{a.Pub().String()}, 101)

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -17,9 +18,9 @@ func TestStopIsBounded(t *testing.T) {
 	r := newRig(t, times(server.Timeouts{Stop: 50 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	c := r.dial()
-	must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
+	testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
 	b := make([]byte, 1)
-	must(c.Read(b)) // the server now waits up to 30 s for the body
+	testkit.Must(c.Read(b)) // the server now waits up to 30 s for the body
 	r.stop()
 	err := <-r.served
 	r.served <- nil
@@ -31,7 +32,7 @@ func TestStopIsBounded(t *testing.T) {
 
 func TestUnexpectedEndOfServingIsAnError(t *testing.T) {
 	r := newRig(t)
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	l.Close()
 	if err := r.server.Serve(t.Context(), l); err == nil {
 		t.Error("serve on a closed listener: got nil; want an error")
@@ -66,12 +67,12 @@ func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	} {
 		id := p.header.Get("X-Request-Id")
 		p.wantStatus(500).wantBody(`{"error":"internal error, request %s","code":"INTERNAL"}`, id)
-		checkEqual(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
+		testkit.Equal(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
 	}
 	for range 4 { // a panic must not leak body memory
 		r.tryEnrol(wiretest.NewHost("bug")).wantStatus(500)
 	}
-	checkEqual(t, "items", must(r.relay.Status(t.Context())).Totals.Items, 0)
+	testkit.Equal(t, "items", testkit.Must(r.relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestHealth(t *testing.T) {
@@ -82,14 +83,14 @@ func TestHealth(t *testing.T) {
 	r.now.Add((3 * relay.BeatEvery).Milliseconds())
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-	must(0, r.relay.Beat(t.Context()))
+	testkit.Must(0, r.relay.Beat(t.Context()))
 	r.call(nil, "GET", "/readyz?x=1", nil).wantStatus(200)
 }
 
 func TestClosedStore(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	must(0, r.store.Close())
+	testkit.Must(0, r.store.Close())
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["the store cannot be read: check the relay's log"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	r.call(alpha, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "STOPPING")

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // sharedLink is half the rate of a 256 kbit/s link, in bytes per second.
@@ -47,11 +48,11 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, transport := slowRig(t, sharedLink, buffer)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			client := must(relayclient.New(r.url, relayclient.Options{Now: r.clock, Transport: transport}))
+			client := testkit.Must(relayclient.New(r.url, relayclient.Options{Now: r.clock, Transport: transport}))
 			fill(r, alpha, beta, 21)
-			page := must(client.PullPage(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
-			checkEqual(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
-			checkEqual(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
+			page := testkit.Must(client.PullPage(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
+			testkit.Equal(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
+			testkit.Equal(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
 
 			var batch []relayclient.Item
 			for _, it := range page.Items[:15] {
@@ -59,8 +60,8 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 			}
 			// The signed timestamp expires during the upload.
 			time.AfterFunc(time.Minute, func() { r.now.Add(time.Hour.Milliseconds()) })
-			results := must(client.Push(context.Background(), relayclient.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
-			checkEqual(t, "last result", results[14].Status, "duplicate")
+			results := testkit.Must(client.Push(context.Background(), relayclient.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
+			testkit.Equal(t, "last result", results[14].Status, "duplicate")
 		})
 	}
 }
@@ -70,8 +71,8 @@ func TestTricklingClientIsCutOff(t *testing.T) {
 		r, transport := slowRig(t, 4000, 4000)
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		fill(r, alpha, beta, 5)
-		checkEqual(t, "push", outcome(transport, r.request(alpha, "POST", "/v2/relay/items", padded(1<<20))), "408")
-		checkEqual(t, "pull", outcome(transport, r.request(beta, "GET", fullPage, nil)), "cut")
+		testkit.Equal(t, "push", outcome(transport, r.request(alpha, "POST", "/v2/relay/items", padded(1<<20))), "408")
+		testkit.Equal(t, "pull", outcome(transport, r.request(beta, "GET", fullPage, nil)), "cut")
 	})
 }
 
@@ -100,7 +101,7 @@ func TestSlowClientsLeaveMemoryForOthers(t *testing.T) {
 				for range 4 {
 					got[<-outcomes]++
 				}
-				checkEqual(t, tc.method, fmt.Sprint(got), tc.want)
+				testkit.Equal(t, tc.method, fmt.Sprint(got), tc.want)
 			}
 		})
 	}

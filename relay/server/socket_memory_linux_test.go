@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // socketQueues returns how many bytes the kernel holds for the server's connections, including
@@ -22,14 +23,14 @@ import (
 func (r *rig) socketQueues() (sockets, unsent, unread int) {
 	local := fmt.Sprintf("0100007F:%04X", netip.MustParseAddrPort(r.addr).Port())
 	seen := map[string]bool{} // the file can list a socket twice while others change
-	for line := range strings.Lines(string(must(os.ReadFile("/proc/net/tcp")))) {
+	for line := range strings.Lines(string(testkit.Must(os.ReadFile("/proc/net/tcp")))) {
 		fields := strings.Fields(line)
 		if fields[1] != local || seen[fields[2]] {
 			continue
 		}
 		seen[fields[2]] = true
 		var out, in int
-		must(fmt.Sscanf(fields[4], "%x:%x", &out, &in))
+		testkit.Must(fmt.Sscanf(fields[4], "%x:%x", &out, &in))
 		if out+in > 8<<10 {
 			sockets, unsent, unread = sockets+1, unsent+out, unread+in
 		}
@@ -41,12 +42,12 @@ func (r *rig) socketQueues() (sockets, unsent, unread int) {
 func (r *rig) dialSlowReader() net.Conn {
 	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) {
-			must(0, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4096))
+			testkit.Must(0, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4096))
 		})
 	}}
-	c := must(dialer.Dial("tcp", r.addr))
+	c := testkit.Must(dialer.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+	testkit.Must(0, c.SetDeadline(time.Now().Add(time.Minute)))
 	return c
 }
 
@@ -86,8 +87,8 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 				if tc.poll {
 					request += r.rawHead(host, "GET", "/v2/relay/items?after=4&wait=20", nil)
 				}
-				must(io.WriteString(c, request))
-				must(c.Read(make([]byte, 1)))
+				testkit.Must(io.WriteString(c, request))
+				testkit.Must(c.Read(make([]byte, 1)))
 			}
 			sockets, unsent, _ := r.socketQueues()
 			if sockets == 0 || sockets > limit || unsent > sockets*server.SocketMemory {
@@ -103,14 +104,14 @@ func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 	id, w := alpha.Envelope(alpha, "hello", strings.Repeat("x", 10<<10))
 	r.mustPush(alpha, item("envelope", id, w, alpha))
 	c := r.dialSlowReader()
-	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil, "Connection: close")))
+	testkit.Must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil, "Connection: close")))
 	r.eventually("the handler has ended", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == 1
 	})
 	client := &rawClient{host: alpha, reader: bufio.NewReader(c)}
 	p, _ := r.rawReply(client)
-	checkEqual(t, "items", len(p.page().Items), 1)
-	checkEqual(t, "bytes after the response", len(must(io.ReadAll(client.reader))), 0)
+	testkit.Equal(t, "items", len(p.page().Items), 1)
+	testkit.Equal(t, "bytes after the response", len(testkit.Must(io.ReadAll(client.reader))), 0)
 }
 
 // The kernel would enlarge the receive buffer during fast uploads, and later fill it.
@@ -119,17 +120,17 @@ func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
 	alpha := r.enrol("alpha")
 	fill(r, alpha, alpha, 8)
 	c := r.dial()
-	must(0, c.SetDeadline(time.Now().Add(2*time.Minute)))
+	testkit.Must(0, c.SetDeadline(time.Now().Add(2*time.Minute)))
 	body, client := padded(4<<20), &rawClient{host: alpha, reader: bufio.NewReader(c)}
 	upload := r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprint("Content-Length: ", len(body))) + string(body)
-	must(io.WriteString(c, upload))
+	testkit.Must(io.WriteString(c, upload))
 	r.rawReply(client)
 
 	// The server reads no more while it cannot send the page.
-	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil)))
+	testkit.Must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil)))
 	uploads := []byte(strings.Repeat(upload, 4))
-	must(c.Write(uploads[:32<<10]))
-	must(0, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
+	testkit.Must(c.Write(uploads[:32<<10]))
+	testkit.Must(0, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
 	if _, err := c.Write(uploads[32<<10:]); !os.IsTimeout(err) {
 		t.Fatalf("got %v; want the upload to block", err)
 	}

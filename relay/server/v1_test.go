@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -39,20 +40,20 @@ func TestV1MailOverHTTP(t *testing.T) {
 		t.Fatalf("pull: got %d items; want 1", len(page.Items))
 	}
 	got := page.Items[0]
-	checkEqual(t, "from", got.From, "alpha")
-	checkEqual(t, "cursor", page.Cursor, got.Seq)
+	testkit.Equal(t, "from", got.From, "alpha")
+	testkit.Equal(t, "cursor", page.Cursor, got.Seq)
 	if !bytes.Contains(p.body, append([]byte(`"envelope":`), w...)) {
 		t.Error("the envelope is not the bytes that were pushed")
 	}
 	body, err := wire.Open(got.Envelope, beta.Enc)
-	checkEqual(t, "open", fmt.Sprint(string(body), err), plain+"<nil>")
+	testkit.Equal(t, "open", fmt.Sprint(string(body), err), plain+"<nil>")
 	if _, err := wire.Open(got.Envelope, alpha.Enc); err == nil {
 		t.Error("alpha opened mail for beta")
 	}
 
 	r.call(beta, "POST", "/v1/relay/ack", m{"cursor": page.Cursor}).wantStatus(200).wantBody(`{"ok":true}`)
 	r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200).wantBody(`{"items":[],"cursor":%d}`, page.Cursor)
-	checkEqual(t, "items left", must(r.relay.Status(t.Context())).Totals.Items, 0)
+	testkit.Equal(t, "items left", testkit.Must(r.relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestEnrolmentIsProven(t *testing.T) {
@@ -82,12 +83,12 @@ func TestV1Refusals(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w...)).wantStatus(413).
 		wantBody(`{"stored":0,"error":"more than 3 envelopes in a batch"}`)
 	p := r.call(alpha, "POST", "/v1/relay/messages", envelopes(w[:3]...)).wantStatus(200)
-	checkEqual(t, "stored", p.json()["stored"].(float64), 2)
+	testkit.Equal(t, "stored", p.json()["stored"].(float64), 2)
 	if !strings.Contains(p.error(), "queue depth") {
 		t.Errorf("error: got %q; want one about the queue depth", p.error())
 	}
 	p = r.call(alpha, "POST", "/v1/relay/messages", envelopes(w[2])).wantStatus(413)
-	checkEqual(t, "stored", p.json()["stored"].(float64), 0)
+	testkit.Equal(t, "stored", p.json()["stored"].(float64), 0)
 	for _, body := range []string{`{}`, `{"envelopes":{}}`, `{"envelopes":null}`, `[]`, `7`} {
 		r.call(alpha, "POST", "/v1/relay/messages", body).wantStatus(400, "BAD_BATCH")
 	}
@@ -106,7 +107,7 @@ func TestV1AckNeverPassesTheHead(t *testing.T) {
 	r.call(beta, "POST", "/v1/relay/ack", `{}`).wantStatus(400, "BAD_ACK")
 	r.call(beta, "POST", "/v1/relay/ack", `{"cursor":1e300}`).wantStatus(200)
 	you := r.call(beta, "GET", "/v2/relay/info", nil).json()["you"].(m)
-	checkEqual(t, "acked through", you["acked_through"].(float64), 1)
+	testkit.Equal(t, "acked through", you["acked_through"].(float64), 1)
 }
 
 func TestSenderListHoldsForV1AndV2(t *testing.T) {
@@ -121,8 +122,8 @@ func TestSenderListHoldsForV1AndV2(t *testing.T) {
 	r.call(mallory, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).
 		wantBody(`{"stored":0,"error":"sender not accepted by target"}`)
 	res := r.push(mallory, mail(mallory, beta))[0]
-	checkEqual(t, "v2 status", res.Status, "rejected:sender not accepted by target")
-	checkEqual(t, "the store", r.snapshot(beta), before)
+	testkit.Equal(t, "v2 status", res.Status, "rejected:sender not accepted by target")
+	testkit.Equal(t, "the store", r.snapshot(beta), before)
 	r.mustPush(alpha, mail(alpha, beta))
 }
 

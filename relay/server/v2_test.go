@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -25,16 +26,16 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	checkEqual(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
-	checkEqual(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
+	testkit.Equal(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
+	testkit.Equal(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
 		t.Error("unsigned info has a `you` field")
 	}
 
 	for _, h := range []*wiretest.Host{beta, other} {
 		you := r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200).json()["you"].(m)
-		checkEqual(t, "you.pubkey", you["pubkey"].(string), h.Pub().String())
-		checkEqual(t, "you.host", you["host"].(string), "beta")
+		testkit.Equal(t, "you.pubkey", you["pubkey"].(string), h.Pub().String())
+		testkit.Equal(t, "you.host", you["host"].(string), "beta")
 	}
 
 	for h, want := range map[*wiretest.Host]int{beta: 1, other: 0} {
@@ -42,12 +43,12 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 		q.Header.Del(wire.HeaderKey)
 		var p v1Page
 		r.do(q).wantStatus(200).decodeInto(&p)
-		checkEqual(t, "v1 items without a key header", len(p.Items), want)
+		testkit.Equal(t, "v1 items without a key header", len(p.Items), want)
 	}
 
 	epoch := r.epoch()
 	target := "/v2/relay/items?after=0&limit=10&epoch=" + epoch
-	checkEqual(t, "v2 items", len(r.call(beta, "GET", target, nil).page().Items), 1)
+	testkit.Equal(t, "v2 items", len(r.call(beta, "GET", target, nil).page().Items), 1)
 
 	q := r.request(beta, "GET", target, nil)
 	q.URL.RawQuery = strings.Replace(q.URL.RawQuery, "after=0", "after=1", 1)
@@ -64,7 +65,7 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
-	checkEqual(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
+	testkit.Equal(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
 	r.call(beta, "GET", target, nil).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(404, "NOT_ENROLLED")
 }
@@ -77,9 +78,9 @@ func TestPushResponses(t *testing.T) {
 	good := item("envelope", id, w, beta)
 	p := r.call(alpha, "POST", "/v2/relay/items", m{"items": []any{bad, good, m{"item_id": 7}}, "extra": 1}).wantStatus(200)
 	res := p.results()
-	checkEqual(t, "results", len(res), 3)
-	checkEqual(t, "first", res[0].ItemID+" "+res[0].Status, "x\"\u2028 rejected:bad kind")
-	checkEqual(t, "third", res[2].ItemID+" "+res[2].Status, " rejected:bad item id")
+	testkit.Equal(t, "results", len(res), 3)
+	testkit.Equal(t, "first", res[0].ItemID+" "+res[0].Status, "x\"\u2028 rejected:bad kind")
+	testkit.Equal(t, "third", res[2].ItemID+" "+res[2].Status, " rejected:bad item id")
 	if !strings.HasPrefix(string(p.body), `{"results":[{"item_id":"x\"`+"\u2028"+`","status":"rejected:bad kind","targets":[]},`) {
 		t.Errorf("a rejected item: got %.200s; want no accept and no targets", p.body)
 	}
@@ -87,17 +88,17 @@ func TestPushResponses(t *testing.T) {
 	if err != nil {
 		t.Fatalf("accept: %v", err)
 	}
-	checkEqual(t, "accept", a.ItemID+" "+a.Targets[0].WireHash, fmt.Sprintf("%s %x", id, wire.Hash(w)))
-	checkEqual(t, "target", res[1].Targets[0]["host_pubkey"].(string), beta.Pub().String())
-	checkEqual(t, "canonical", string(res[1].Accept), string(must(wire.Canonical(res[1].Accept))))
-	checkEqual(t, "again", r.push(alpha, good)[0].Status, "duplicate")
+	testkit.Equal(t, "accept", a.ItemID+" "+a.Targets[0].WireHash, fmt.Sprintf("%s %x", id, wire.Hash(w)))
+	testkit.Equal(t, "target", res[1].Targets[0]["host_pubkey"].(string), beta.Pub().String())
+	testkit.Equal(t, "canonical", string(res[1].Accept), string(testkit.Must(wire.Canonical(res[1].Accept))))
+	testkit.Equal(t, "again", r.push(alpha, good)[0].Status, "duplicate")
 
 	for _, body := range []string{`{}`, `[]`, `{"items":{}}`, `{"items":null}`, `{"items":[1,2,3,4]}`, `null`} {
 		r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(400, "BAD_BATCH")
 	}
 	r.call(alpha, "POST", "/v2/relay/items", `{"items":[]}`).wantStatus(200).wantBody(`{"results":[]}`)
 	r.push(alpha, good)
-	checkEqual(t, "over the rate", r.push(alpha, good)[0].Status, "rejected:rate")
+	testkit.Equal(t, "over the rate", r.push(alpha, good)[0].Status, "rejected:rate")
 }
 
 func TestPagesAndAcks(t *testing.T) {
@@ -109,21 +110,21 @@ func TestPagesAndAcks(t *testing.T) {
 	epoch := r.epoch()
 	pull := func(query string) pulled { return r.call(beta, "GET", "/v2/relay/items?"+query, nil).page() }
 	p := pull("after=0&limit=500&epoch=")
-	checkEqual(t, "page 1", fmt.Sprint(len(p.Items), p.LastSeq, p.More, p.HeadSeq, p.Epoch), fmt.Sprint(2, 2, true, 3, epoch))
+	testkit.Equal(t, "page 1", fmt.Sprint(len(p.Items), p.LastSeq, p.More, p.HeadSeq, p.Epoch), fmt.Sprint(2, 2, true, 3, epoch))
 	p = pull("after=2")
-	checkEqual(t, "page 2", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "1 3 false")
+	testkit.Equal(t, "page 2", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "1 3 false")
 	p = pull("after=3")
-	checkEqual(t, "an empty page", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "0 3 false")
-	checkEqual(t, "an empty page's items", p.Items != nil, true)
-	checkEqual(t, "limit 1", len(pull("after=0&limit=1").Items), 1)
-	checkEqual(t, "limit 0", len(pull("after=0&limit=0").Items), 2)
-	checkEqual(t, "no parameters", len(pull("").Items), 2)
+	testkit.Equal(t, "an empty page", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "0 3 false")
+	testkit.Equal(t, "an empty page's items", p.Items != nil, true)
+	testkit.Equal(t, "limit 1", len(pull("after=0&limit=1").Items), 1)
+	testkit.Equal(t, "limit 0", len(pull("after=0&limit=0").Items), 2)
+	testkit.Equal(t, "no parameters", len(pull("").Items), 2)
 
 	for _, q := range []string{"after=-1", "after=", "after=1.5", "after=+1", "after=%2B1", "after=1e3", "after=0x1", "after=9007199254740992",
 		"after=99999999999999999999", "after=1&after=1", "after=0&%61fter=0", "limit=-1", "limit=x", "wait=-1", "wait=1&wait=1", "epoch=a&epoch=a", "epoch=%zz", "%zz=1"} {
 		r.call(beta, "GET", "/v2/relay/items?"+q, nil).wantStatus(400, "BAD_QUERY")
 	}
-	checkEqual(t, "unknown parameters", len(pull("x=1&x=2&after=0&AFTER=9&after%20=7").Items), 2)
+	testkit.Equal(t, "unknown parameters", len(pull("x=1&x=2&after=0&AFTER=9&after%20=7").Items), 2)
 
 	at := fmt.Sprintf(`"epoch":"%s","head_seq":3}`, epoch)
 	ack := func(e string, through any) *reply {
@@ -137,7 +138,7 @@ func TestPagesAndAcks(t *testing.T) {
 	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": 7, "through": 2}).wantStatus(409, "EPOCH")
 	ack(epoch, json.RawMessage(`2e0`)).wantStatus(200).wantBody(`{"acked_through":2,"deleted":2,"head_seq":3}`)
 	p = pull("after=0")
-	checkEqual(t, "left", fmt.Sprint(len(p.Items), p.Items[0].Seq), "1 3")
+	testkit.Equal(t, "left", fmt.Sprint(len(p.Items), p.Items[0].Seq), "1 3")
 }
 
 func TestPullServesTheExactBytes(t *testing.T) {
@@ -147,27 +148,27 @@ func TestPullServesTheExactBytes(t *testing.T) {
 	for i := range 6 { // enough for a response of several chunks
 		_, w := alpha.Envelope(beta, "hello", strings.Repeat("x", 15999*i+i%3))
 		want = append(want, w)
-		r.mustPush(alpha, item("envelope", must(wire.ParseEnvelope(w)).ID, w, beta))
+		r.mustPush(alpha, item("envelope", testkit.Must(wire.ParseEnvelope(w)).ID, w, beta))
 	}
 	rid, rw := alpha.Receipt("01HZZZZZZZZZZZZZZZZZZZZZZZ", "read", 1)
 	r.mustPush(alpha, item("receipt", rid, rw, beta))
 	p := r.call(beta, "GET", "/v2/relay/items?after=0", nil).page()
-	checkEqual(t, "items", len(p.Items), 7)
+	testkit.Equal(t, "items", len(p.Items), 7)
 	for i, w := range want {
-		checkEqual(t, "bytes", string(p.Items[i].Wire), string(w))
+		testkit.Equal(t, "bytes", string(p.Items[i].Wire), string(w))
 	}
-	checkEqual(t, "the receipt", p.Items[6].Kind+" "+p.Items[6].ItemID+" "+p.Items[6].Sender, "receipt "+rid+" "+alpha.Pub().String())
+	testkit.Equal(t, "the receipt", p.Items[6].Kind+" "+p.Items[6].ItemID+" "+p.Items[6].Sender, "receipt "+rid+" "+alpha.Pub().String())
 	v1 := r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200)
 	var pg v1Page
 	v1.decodeInto(&pg)
-	checkEqual(t, "v1 items", len(pg.Items), 6)
-	checkEqual(t, "v1 cursor", pg.Cursor, 7)
+	testkit.Equal(t, "v1 items", len(pg.Items), 6)
+	testkit.Equal(t, "v1 cursor", pg.Cursor, 7)
 	for i, w := range want {
-		checkEqual(t, "v1 bytes", string(pg.Items[i].Envelope), string(w))
+		testkit.Equal(t, "v1 bytes", string(pg.Items[i].Envelope), string(w))
 	}
 	small := r.call(beta, "GET", "/v2/relay/items?after=6", nil)
-	checkEqual(t, "a small page's length", small.header.Get("Content-Length"), fmt.Sprint(len(small.body)))
-	checkEqual(t, "small page has the receipt's bytes", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
+	testkit.Equal(t, "a small page's length", small.header.Get("Content-Length"), fmt.Sprint(len(small.body)))
+	testkit.Equal(t, "small page has the receipt's bytes", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
 }
 
 func TestSenderList(t *testing.T) {
@@ -222,8 +223,8 @@ func TestInfo(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	checkEqual(t, "v", info["v"].(float64), 2)
-	checkEqual(t, "version", info["version"].(string), "test")
+	testkit.Equal(t, "v", info["v"].(float64), 2)
+	testkit.Equal(t, "version", info["version"].(string), "test")
 	got := info["limits"].(m)
 	want := m{"max_wait_s": 25.0}
 	l := relay.DefaultLimits()
@@ -232,20 +233,20 @@ func TestInfo(t *testing.T) {
 			want[f.Name] = float64(*f.Value)
 		}
 	}
-	checkEqual(t, "limits", fmt.Sprint(got), fmt.Sprint(want))
+	testkit.Equal(t, "limits", fmt.Sprint(got), fmt.Sprint(want))
 
 	you := func() string {
-		return string(must(json.Marshal(r.call(alpha, "GET", "/v2/relay/info", nil).json()["you"].(m)["enc_ad"])))
+		return string(testkit.Must(json.Marshal(r.call(alpha, "GET", "/v2/relay/info", nil).json()["you"].(m)["enc_ad"])))
 	}
-	checkEqual(t, "no ad", you(), `null`)
+	testkit.Equal(t, "no ad", you(), `null`)
 	sig := alpha.Key.Sign(wire.EncKeyV1Payload("alpha", alpha.Enc.Public()))
 	r.call(alpha, "POST", "/v1/relay/enc-key", m{"enc_pub": alpha.Enc.Public(), "sig": sig}).wantStatus(200)
 	enc := alpha.Enc.Public()
-	checkEqual(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
+	testkit.Equal(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
 	exp := r.clock().Add(wire.EncAdLifetime)
 	ad, adSig := wire.MakeEncAd(alpha.Key, "alpha", enc, r.clock(), exp)
 	r.call(alpha, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": adSig}).wantStatus(200)
-	checkEqual(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
+	testkit.Equal(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
 }
 
 func TestEncKey(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -39,12 +40,12 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, operator := t.Context(), relay.Deed{Actor: "operator", Reason: "a test"}
-			r := &rig{t: t, logs: &logLines{}, direct: true, key: must(wire.GenerateKey())}
+			r := &rig{t: t, logs: &logLines{}, direct: true, key: testkit.Must(wire.GenerateKey())}
 			r.now.Store(time.Now().UnixMilli())
 			st := &writeCounter{Store: pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: r.key.Public()})}
 			o.Store, o.Key, o.Now, o.Limits = st, r.key, r.clock, relay.DefaultLimits()
 			o.Limits.EnrolPerMinute = 1e6
-			r.relay = must(relay.New(ctx, o))
+			r.relay = testkit.Must(relay.New(ctx, o))
 			r.server = server.New(server.Options{Relay: r.relay, Log: slog.New(r.logs), Now: r.clock})
 
 			token := r.clock().Add(time.Hour).UnixMilli()
@@ -52,19 +53,19 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 			unknown, rejected, next := wiretest.NewHost("unknown"), wiretest.NewHost("rejected"), wiretest.NewHost("next")
 			var replay m
 			for _, h := range []*wiretest.Host{revoked, blocked, live} {
-				must(r.relay.Approve(ctx, []wire.PublicKey{h.Pub()}, operator))
+				testkit.Must(r.relay.Approve(ctx, []wire.PublicKey{h.Pub()}, operator))
 				replay = enrolBody(h, r.challenge(h))
 				replay["proof"] = token
 				r.call(nil, "POST", "/v1/relay/enrol", replay).wantStatus(200)
 			}
-			must(r.relay.RevokeHost(ctx, revoked.Pub(), operator))
-			must(r.relay.Block(ctx, blocked.Pub(), time.Time{}, operator))
-			must(r.relay.Reject(ctx, []wire.PublicKey{rejected.Pub()}, operator))
+			testkit.Must(r.relay.RevokeHost(ctx, revoked.Pub(), operator))
+			testkit.Must(r.relay.Block(ctx, blocked.Pub(), time.Time{}, operator))
+			testkit.Must(r.relay.Reject(ctx, []wire.PublicKey{rejected.Pub()}, operator))
 			refused, list := []*wiretest.Host{unknown, revoked, blocked, rejected}, denyList("one", r.clock())
 			switch name {
 			case "accounts":
 				r.deny(list).wantStatus(200)
-				must(r.relay.BlockAccount(ctx, "acme", operator))
+				testkit.Must(r.relay.BlockAccount(ctx, "acme", operator))
 				refused = append(refused, live)
 			case "approval":
 				r.tryEnrol(unknown).wantStatus(403) // the first request adds the key to the pending list
@@ -73,7 +74,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 				r.relay.SetLimits(o.Limits)
 			}
 
-			checkEqual(t, "writes are counted", st.writes.Swap(0) > 0, true)
+			testkit.Equal(t, "writes are counted", st.writes.Swap(0) > 0, true)
 			check := func(who string, p *reply) {
 				t.Helper()
 				if n := st.writes.Swap(0); n > 0 || p.status == 500 {
@@ -97,7 +98,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 				check("bad signature", r.do(q))
 			}
 			_, err := r.relay.VerifyAdminToken(ctx, "mbxa_wrong")
-			checkEqual(t, "a wrong admin token is refused without a write", err != nil && st.writes.Load() == 0, true)
+			testkit.Equal(t, "a wrong admin token is refused without a write", err != nil && st.writes.Load() == 0, true)
 		})
 	}
 }

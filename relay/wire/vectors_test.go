@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -166,17 +167,11 @@ func TestRecordVectors(t *testing.T) {
 	home, work, relay := keys["home"], keys["work"], keys["relay"]
 	homeEnc, _ := wire.ParseEncPublicKey("u7II+UVSif3nm6E0SapmyhB0gmjkvk9G9s/qKyIBPUg=")
 	const epoch, item = "6e1f0c1e-6f0c-4f8e-9a39-6a4a34a1f5f0", "01JB2Q3R4S5T6V7W8X9YZABCDE"
-	same := func(t *testing.T, what, got, want string) {
-		t.Helper()
-		if got != want {
-			t.Errorf("%s: got %s; want %s", what, got, want)
-		}
-	}
 	checks := map[string]func(*testing.T, recordVector){
 		"enrol": func(t *testing.T, e recordVector) {
 			p := wire.EnrolPayload("dGVzdC1jaGFsbGVuZ2U", "home", home.Public(), "")
-			same(t, "payload", string(p), e.Canonical)
-			same(t, "sig", home.Sign(p), e.Sig)
+			testkit.Equal(t, "payload", string(p), e.Canonical)
+			testkit.Equal(t, "sig", home.Sign(p), e.Sig)
 		},
 		"accept": func(t *testing.T, e recordVector) {
 			a, err := wire.VerifyAccept(e.Record, e.Sig, relay.Public())
@@ -185,18 +180,18 @@ func TestRecordVectors(t *testing.T) {
 			}
 			made := wire.NewAccept(relay.Public(), epoch, work.Public(), item, a.Targets, day)
 			canonical, sig := wire.SignAccept(relay, made)
-			same(t, "canonical", string(canonical), e.Canonical)
-			same(t, "sig", sig, e.Sig)
+			testkit.Equal(t, "canonical", string(canonical), e.Canonical)
+			testkit.Equal(t, "sig", sig, e.Sig)
 		},
 		"sender-list": func(t *testing.T, e recordVector) {
 			l, err := wire.ParseSenderList(e.Record, e.Sig, home.Public(), day)
 			if err != nil || len(l.Senders) != 1 || l.Senders[0] != work.Public() || !l.IAT.Equal(day) {
 				t.Fatalf("got %+v, %v", l, err)
 			}
-			same(t, "kept", string(l.Canonical), e.Canonical)
+			testkit.Equal(t, "kept", string(l.Canonical), e.Canonical)
 			list, sig := wire.MakeSenderList(home, []wire.PublicKey{work.Public()}, day)
-			same(t, "list", string(list), e.Canonical)
-			same(t, "sig", sig, e.Sig)
+			testkit.Equal(t, "list", string(list), e.Canonical)
+			testkit.Equal(t, "sig", sig, e.Sig)
 		},
 		"rotation": func(t *testing.T, e recordVector) {
 			r, err := wire.ParseRotation(e.Signed)
@@ -208,9 +203,9 @@ func TestRecordVectors(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, "made", string(doc), string(want))
-			same(t, "kept", string(r.Doc), string(want))
-			same(t, "rec", string(r.Rec), e.Canonical)
+			testkit.Equal(t, "made", string(doc), string(want))
+			testkit.Equal(t, "kept", string(r.Doc), string(want))
+			testkit.Equal(t, "rec", string(r.Rec), e.Canonical)
 		},
 		"enc-ad": func(t *testing.T, e recordVector) {
 			a, err := wire.ParseEncAd(e.Record, e.Sig, "HOME", home.Public(), day)
@@ -218,13 +213,13 @@ func TestRecordVectors(t *testing.T) {
 				t.Fatalf("got %+v, %v", a, err)
 			}
 			ad, sig := wire.MakeEncAd(home, "home", homeEnc, day, day.Add(wire.EncAdLifetime))
-			same(t, "ad", string(ad), e.Canonical)
-			same(t, "sig", sig, e.Sig)
+			testkit.Equal(t, "ad", string(ad), e.Canonical)
+			testkit.Equal(t, "sig", sig, e.Sig)
 		},
 		"enc-key-v1": func(t *testing.T, e recordVector) {
 			p := wire.EncKeyV1Payload("home", homeEnc)
-			same(t, "payload", string(p), e.Canonical)
-			same(t, "sig", home.Sign(p), e.Sig)
+			testkit.Equal(t, "payload", string(p), e.Canonical)
+			testkit.Equal(t, "sig", home.Sign(p), e.Sig)
 		},
 		"expiry-notice": func(t *testing.T, e recordVector) {
 			n, err := wire.ParseExpiryNotice([]byte(e.Wire), relay.Public())
@@ -232,9 +227,9 @@ func TestRecordVectors(t *testing.T) {
 				t.Fatalf("got %+v, %v", n, err)
 			}
 			id, w := wire.MakeExpiryNotice(relay, item, home.Public(), day, day.Add(14*24*time.Hour))
-			same(t, "id", id, e.ItemID)
-			same(t, "wire", string(w), e.Wire)
-			same(t, "hash", wire.HashHex(w), e.WireHash)
+			testkit.Equal(t, "id", id, e.ItemID)
+			testkit.Equal(t, "wire", string(w), e.Wire)
+			testkit.Equal(t, "hash", wire.HashHex(w), e.WireHash)
 		},
 		"receipt": func(t *testing.T, e recordVector) {
 			r, err := wire.CheckReceipt([]byte(e.Wire))
@@ -244,10 +239,10 @@ func TestRecordVectors(t *testing.T) {
 			if !r.SignedBy(home.Public()) || r.SignedBy(work.Public()) {
 				t.Error("the signature is not told right")
 			}
-			same(t, "id", r.ID(), e.ItemID)
+			testkit.Equal(t, "id", r.ID(), e.ItemID)
 			w := wire.MakeReceipt(home, wire.Receipt{Msg: item, Recipient: "reviewer@home", State: "acked", At: day, Note: "done", Seq: 7})
-			same(t, "wire", string(w), e.Wire)
-			same(t, "hash", wire.HashHex(w), e.WireHash)
+			testkit.Equal(t, "wire", string(w), e.Wire)
+			testkit.Equal(t, "hash", wire.HashHex(w), e.WireHash)
 			if _, refusal := wire.CheckItem(wire.KindReceipt, e.ItemID, w, home.Public()); refusal != "" {
 				t.Errorf("got refusal %q; want none", refusal)
 			}
@@ -263,10 +258,10 @@ func TestRecordVectors(t *testing.T) {
 				t.Fatalf("got %+v, %v", c, err)
 			}
 			payload, sig := wire.MakeCloudCertificate(home, cloud.Public(), aud, time.Unix(1790000000, 0))
-			same(t, "payload", string(payload), e.Canonical)
-			same(t, "sig", sig, e.Sig)
-			same(t, "pop", string(wire.CloudProofPayload("dGVzdC1jaGFsbGVuZ2U", home.Public(), cloud.Public(), aud)), e.CloudPop)
-			same(t, "cloud sig", wire.SignCloudProof(cloud, "dGVzdC1jaGFsbGVuZ2U", home.Public(), aud), e.CloudSig)
+			testkit.Equal(t, "payload", string(payload), e.Canonical)
+			testkit.Equal(t, "sig", sig, e.Sig)
+			testkit.Equal(t, "pop", string(wire.CloudProofPayload("dGVzdC1jaGFsbGVuZ2U", home.Public(), cloud.Public(), aud)), e.CloudPop)
+			testkit.Equal(t, "cloud sig", wire.SignCloudProof(cloud, "dGVzdC1jaGFsbGVuZ2U", home.Public(), aud), e.CloudSig)
 			if !wire.VerifyCloudProof(cloud.Public(), e.CloudSig, "dGVzdC1jaGFsbGVuZ2U", home.Public(), aud) {
 				t.Error("the proof does not verify")
 			}
@@ -287,7 +282,7 @@ func TestRecordVectors(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, "canonical", string(canonical), e.Canonical)
+			testkit.Equal(t, "canonical", string(canonical), e.Canonical)
 			if !keys[e.Signer].Public().Verify(canonical, e.Sig) {
 				t.Error("the signature does not verify")
 			}

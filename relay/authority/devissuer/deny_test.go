@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -56,7 +57,7 @@ func TestRevokePushes(t *testing.T) {
 	r.enrolled(newHost(t, "studio"), "alice")
 	open := r.login(h, "alice")
 	got, err := r.i.Revoke(t.Context(), "LAPTOP", "lost")
-	noError(t, err)
+	testkit.NoError(t, err)
 	if !got.Pushed || got.Added != 2 || len(got.Hosts) != 1 || got.Hosts[0].ClientID != h.clientID || got.Hosts[0].RevokedAt != t0 || got.Hosts[0].Reason != "lost" {
 		t.Errorf("got %+v", got)
 	}
@@ -81,7 +82,7 @@ func TestRevokePushes(t *testing.T) {
 	}
 	r.advanceClock(denyLife - denyRenewWithin)
 	_, err = r.i.Revoke(t.Context(), h.hostID, "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	if _, third := r.verifyToken(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock())) {
 		t.Errorf("a day later: got %v; want it denied for another day", third)
 	}
@@ -105,7 +106,7 @@ func TestRevokeThatIsNotPushed(t *testing.T) {
 			r := newRig(t, func(o *Options) { o.NoPush, o.Relay = false, stub.URL })
 			h := r.enrolled(newHost(t, "laptop"), "alice")
 			got, err := r.i.Revoke(t.Context(), "laptop", "")
-			noError(t, err)
+			testkit.NoError(t, err)
 			if got.Pushed || got.Trouble != tt.want || len(stub.tokens) != 1 {
 				t.Errorf("got %+v; want trouble %q", got, tt.want)
 			}
@@ -151,7 +152,7 @@ func TestDenyList(t *testing.T) {
 	get := func(tag string) response {
 		t.Helper()
 		q, err := http.NewRequest("GET", r.url+"/deny.jwt", nil)
-		noError(t, err)
+		testkit.NoError(t, err)
 		if tag != "" {
 			q.Header.Set("If-None-Match", tag)
 		}
@@ -164,7 +165,7 @@ func TestDenyList(t *testing.T) {
 		t.Errorf("got %v %v", header, claims)
 	}
 	_, err := r.i.Revoke(t.Context(), "laptop", "lost")
-	noError(t, err)
+	testkit.NoError(t, err)
 	first := get(empty.header.Get("ETag"))
 	first.wantStatus(200, "")
 	tag := first.header.Get("ETag")
@@ -189,9 +190,9 @@ func TestDenyList(t *testing.T) {
 	}
 	// After a rotation the new key signs the list, so that the old key can be dropped.
 	_, err = r.i.Rotate(false)
-	noError(t, err)
+	testkit.NoError(t, err)
 	_, err = r.i.Rotate(true)
-	noError(t, err)
+	testkit.NoError(t, err)
 	if rotated := get(""); rotated.header.Get("ETag") != tag {
 		t.Errorf("got another tag; want the one of the same entries")
 	} else {
@@ -214,7 +215,7 @@ func TestLongDenyList(t *testing.T) {
 	reason := strings.Repeat("\u00e9", maxReason)
 	revoke := func(n int) error {
 		key, err := wire.GenerateKey()
-		noError(t, err)
+		testkit.NoError(t, err)
 		id := fmt.Sprintf("client_%020d", n)
 		r.i.state.Hosts = append(r.i.state.Hosts, Host{ClientID: id, HostPub: key.Public().String(), HostFP: key.Public().Fingerprint()})
 		_, err = r.i.Revoke(t.Context(), id, reason)

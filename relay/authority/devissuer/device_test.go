@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLoginRefusals(t *testing.T) {
@@ -84,7 +86,7 @@ func TestPolls(t *testing.T) {
 				case "deny":
 					_, err = r.i.Deny(a.text("user_code"))
 				}
-				noError(t, err)
+				testkit.NoError(t, err)
 				got := r.form("/device/token", poll(a.text("device_code")))
 				t.Log("step", n)
 				got.wantStatus(s.status, s.code)
@@ -98,7 +100,7 @@ func TestApprove(t *testing.T) {
 	begin := func() string { return r.form("/device/code", newHost(t, "laptop").loginForm()).text("user_code") }
 	decided, late := begin(), begin()
 	_, err := r.i.Approve(decided, "", "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	open := begin()
 	for _, tt := range []struct {
 		name, code, account, org string
@@ -192,7 +194,7 @@ func TestFloods(t *testing.T) {
 		}
 		a := r.form("/device/code", newHost(t, "laptop").loginForm())
 		_, err := r.i.Approve(a.text("user_code"), "", "")
-		noError(t, err)
+		testkit.NoError(t, err)
 		r.form("/device/token", poll(a.text("device_code"))).wantStatus(503, "temporarily_unavailable")
 		r.advanceClock(time.Minute)
 		r.form("/device/token", poll(a.text("device_code"))).wantStatus(200, "")

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,7 +33,7 @@ func (r *rig) tokenWith(h *host, proofs ...string) response {
 		form.Set(name, value)
 	}
 	q, err := http.NewRequest("POST", r.url+"/token", strings.NewReader(form.Encode()))
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	q.Header["Dpop"] = proofs
 	return r.do(q)
 }
@@ -83,12 +84,12 @@ func TestStrict(t *testing.T) {
 
 func FuzzCheckProof(f *testing.F) {
 	key, err := wire.GenerateKey()
-	noError(f, err)
+	testkit.NoError(f, err)
 	r := &rig{url: "https://issuer.example", now: t0}
 	f.Add(r.proof(key, nil, nil))
 	f.Add("a.b.c")
 	other, err := wire.GenerateKey()
-	noError(f, err)
+	testkit.NoError(f, err)
 	i := &Issuer{options: Options{Base: r.url}}
 	f.Fuzz(func(t *testing.T, proof string) {
 		if i.checkProof([]string{proof}, other.Public(), t0) == nil {

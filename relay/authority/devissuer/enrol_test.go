@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -143,7 +144,7 @@ func TestEnrolAgain(t *testing.T) {
 	r.json("/v1/host/enrolments", bearer, r.enrolment(thief, bearer)).wantStatus(409, "invalid_request")
 	// A revoked cloud key cannot enrol again in any account.
 	_, err := r.i.Revoke(t.Context(), h.clientID, "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	for _, account := range []string{"alice", "bob"} {
 		bearer = r.login(h, account)
 		r.json("/v1/host/enrolments", bearer, r.enrolment(h, bearer)).wantStatus(403, "access_denied")

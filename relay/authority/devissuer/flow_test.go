@@ -14,6 +14,8 @@ import (
 	"github.com/lestrrat-go/jwx/v2/jwa"
 	"github.com/lestrrat-go/jwx/v2/jwk"
 	"github.com/lestrrat-go/jwx/v2/jwt"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A host logs in, enrols and obtains a token.
@@ -30,7 +32,7 @@ func TestFlow(t *testing.T) {
 			}
 			r.form("/device/token", poll(a.text("device_code"))).wantStatus(400, "authorization_pending")
 			l, err := r.i.Approve(strings.ToLower(strings.ReplaceAll(a.text("user_code"), "-", " ")), "alice", "acme")
-			noError(t, err)
+			testkit.NoError(t, err)
 			if want := (Login{Host: "laptop", HostFP: h.key.Public().Fingerprint(), Account: "alice", Org: "acme"}); l != want {
 				t.Errorf("got %+v; want %+v", l, want)
 			}
@@ -80,7 +82,7 @@ func TestFlow(t *testing.T) {
 				t.Errorf("got jti %v; want another one in each token", seen)
 			}
 			kept, err := os.ReadFile(filepath.Join(r.o.Dir, stateFile))
-			noError(t, err)
+			testkit.NoError(t, err)
 			for name, secret := range map[string]string{"device code": a.text("device_code"), "bearer": bearer} {
 				if strings.Contains(r.log.String(), secret) || strings.Contains(string(kept), secret) {
 					t.Errorf("the %s stands in the log or the folder", name)
@@ -93,11 +95,11 @@ func TestFlow(t *testing.T) {
 func TestKeySetIsPublic(t *testing.T) {
 	r := newRig(t, nil)
 	_, err := r.i.Rotate(false)
-	noError(t, err)
+	testkit.NoError(t, err)
 	a := r.send("GET", "/.well-known/jwks.json", "", "", "")
 	a.wantStatus(200, "")
 	set, err := jwk.Parse(a.body)
-	noError(t, err)
+	testkit.NoError(t, err)
 	if set.Len() != 2 {
 		t.Fatalf("got %d keys; want 2", set.Len())
 	}
@@ -153,16 +155,16 @@ func TestOptions(t *testing.T) {
 			change(&o)
 			if i, err := New(o); err == nil {
 				t.Errorf("got an issuer; want an error")
-				noError(t, i.Close())
+				testkit.NoError(t, i.Close())
 			}
 		})
 	}
 	i, err := New(Options{Dir: t.TempDir(), Base: "https://issuer.example/", Relay: relayURL + "//"})
-	noError(t, err)
+	testkit.NoError(t, err)
 	if i.Base() != "https://issuer.example" || i.options.Relay != relayURL || i.options.API != "https://issuer.example/api" || i.options.TTL != 10*time.Minute {
 		t.Errorf("got %+v", i.options)
 	}
-	noError(t, i.Close())
+	testkit.NoError(t, i.Close())
 	for base, want := range map[string]bool{"https://a.example": true, "http://a.example": false, "http://127.0.0.1:1": true, "http://[::1]:1": true, "http://localhost": true, "http://10.0.0.1": false} {
 		if got := IsSecureURL(base); got != want {
 			t.Errorf("%s: got %v; want %v", base, got, want)

@@ -18,6 +18,7 @@ import (
 	"github.com/lestrrat-go/jwx/v2/jwk"
 	"github.com/lestrrat-go/jwx/v2/jws"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -71,14 +72,14 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		change(&r.o)
 	}
 	r.open()
-	t.Cleanup(func() { noError(t, r.i.Close()) })
+	t.Cleanup(func() { testkit.NoError(t, r.i.Close()) })
 	return r
 }
 
 func (r *rig) open() {
 	r.t.Helper()
 	i, err := New(r.o)
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	r.mu.Lock()
 	r.i = i
 	r.mu.Unlock()
@@ -86,7 +87,7 @@ func (r *rig) open() {
 
 func (r *rig) restart() {
 	r.t.Helper()
-	noError(r.t, r.i.Close())
+	testkit.NoError(r.t, r.i.Close())
 	r.open()
 }
 
@@ -100,13 +101,6 @@ func (r *rig) advanceClock(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.now = r.now.Add(d)
-}
-
-func noError(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("got error %v; want none", err)
-	}
 }
 
 // response is an endpoint's response.
@@ -139,7 +133,7 @@ func (a response) wantStatus(status int, code string) {
 func (r *rig) send(method, path, kind, bearer, body string) response {
 	r.t.Helper()
 	q, err := http.NewRequest(method, r.url+path, strings.NewReader(body))
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	q.Header.Set("Content-Type", kind)
 	if bearer != "" {
 		q.Header.Set("Authorization", "Bearer "+bearer)
@@ -150,10 +144,10 @@ func (r *rig) send(method, path, kind, bearer, body string) response {
 func (r *rig) do(q *http.Request) response {
 	r.t.Helper()
 	resp, err := http.DefaultClient.Do(q)
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	a := response{t: r.t, status: resp.StatusCode, header: resp.Header, body: body, v: map[string]any{}}
 	_ = json.Unmarshal(body, &a.v) // a body that is not JSON leaves v empty
 	return a
@@ -173,7 +167,7 @@ func (r *rig) form(path string, v map[string]string) response {
 func (r *rig) json(path, bearer string, v any) response {
 	r.t.Helper()
 	doc, err := json.Marshal(v)
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	return r.send("POST", path, "application/json", bearer, string(doc))
 }
 
@@ -188,9 +182,9 @@ type host struct {
 func newHost(t *testing.T, name string) *host {
 	t.Helper()
 	key, err := wire.GenerateKey()
-	noError(t, err)
+	testkit.NoError(t, err)
 	cloud, err := wire.GenerateKey()
-	noError(t, err)
+	testkit.NoError(t, err)
 	return &host{name: name, key: key, cloud: cloud}
 }
 
@@ -209,7 +203,7 @@ func (r *rig) login(h *host, account string) (bearer string) {
 	a := r.form("/device/code", h.loginForm())
 	a.wantStatus(200, "")
 	_, err := r.i.Approve(a.text("user_code"), account, "")
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	return r.form("/device/token", poll(a.text("device_code"))).text("access_token")
 }
 
@@ -279,12 +273,12 @@ func (r *rig) tokenForm(h *host, resource string, change map[string]string) map[
 func (r *rig) verifyToken(token string) (header, claims map[string]any) {
 	r.t.Helper()
 	set, err := jwk.Parse(r.send("GET", "/.well-known/jwks.json", "", "", "").body)
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	payload, err := jws.Verify([]byte(token), jws.WithKeySet(set))
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	head, err := base64.RawURLEncoding.DecodeString(token[:strings.Index(token, ".")])
-	noError(r.t, err)
-	noError(r.t, json.Unmarshal(head, &header))
-	noError(r.t, json.Unmarshal(payload, &claims))
+	testkit.NoError(r.t, err)
+	testkit.NoError(r.t, json.Unmarshal(head, &header))
+	testkit.NoError(r.t, json.Unmarshal(payload, &claims))
 	return header, claims
 }

@@ -10,6 +10,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestRestart(t *testing.T) {
@@ -17,10 +19,10 @@ func TestRestart(t *testing.T) {
 	h := r.enrolled(newHost(t, "laptop"), "alice")
 	lost := r.enrolled(newHost(t, "lost"), "alice")
 	_, err := r.i.Revoke(t.Context(), "lost", "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	before := r.form("/token", r.tokenForm(h, relayURL, nil)).text("access_token")
 	_, err = r.i.Rotate(false)
-	noError(t, err)
+	testkit.NoError(t, err)
 	bearer := r.login(h, "alice")
 	waiting := r.form("/device/code", h.loginForm())
 	hosts, keys := r.i.Hosts(), r.i.publicKeys()
@@ -36,10 +38,10 @@ func TestRestart(t *testing.T) {
 	r.form("/device/token", poll(waiting.text("device_code"))).wantStatus(400, "invalid_grant")
 
 	files, err := os.ReadDir(r.o.Dir)
-	noError(t, err)
+	testkit.NoError(t, err)
 	for _, f := range files {
 		fi, err := f.Info()
-		noError(t, err)
+		testkit.NoError(t, err)
 		if fi.Mode().Perm() != 0o600 {
 			t.Errorf("%s: got mode %v; want 0600", f.Name(), fi.Mode())
 		}
@@ -54,18 +56,18 @@ func TestFolder(t *testing.T) {
 	if i, err := New(r.o); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second one: got %v, %v; want %v", i, err, ErrInUse)
 	}
-	noError(t, r.i.Close())
+	testkit.NoError(t, r.i.Close())
 	path := filepath.Join(r.o.Dir, stateFile)
 	good, err := os.ReadFile(path)
-	noError(t, err)
+	testkit.NoError(t, err)
 	for name, doc := range map[string]string{
 		"empty": "", "cut": string(good[:len(good)/2]), "another version": strings.Replace(string(good), `"v": 1`, `"v": 2`, 1),
 		"no keys": `{"v":1,"base":"x","keys":[]}`, "bad key": strings.Replace(string(good), `"kty": "OKP"`, `"kty": "oct"`, 1),
 	} {
-		noError(t, os.WriteFile(path, []byte(doc), 0o600))
+		testkit.NoError(t, os.WriteFile(path, []byte(doc), 0o600))
 		i, err := New(r.o)
 		if err == nil {
-			noError(t, i.Close())
+			testkit.NoError(t, i.Close())
 		}
 		if err == nil || !strings.Contains(err.Error(), "restore it from a backup") || strings.Contains(err.Error(), `"d"`) {
 			t.Errorf("%s: got %v; want advice to restore it", name, err)
@@ -74,12 +76,12 @@ func TestFolder(t *testing.T) {
 			t.Errorf("%s: the file was touched: %v", name, err)
 		}
 	}
-	noError(t, os.WriteFile(path, good, 0o600))
-	noError(t, os.Chmod(path, 0o644))
+	testkit.NoError(t, os.WriteFile(path, good, 0o600))
+	testkit.NoError(t, os.Chmod(path, 0o644))
 	if _, err := New(r.o); err == nil || !strings.Contains(err.Error(), "chmod 600") {
 		t.Errorf("got %v; want to be told of the mode", err)
 	}
-	noError(t, os.Chmod(path, 0o600))
+	testkit.NoError(t, os.Chmod(path, 0o600))
 	r.o.Base = "https://elsewhere.example"
 	r.open()
 	if !strings.Contains(r.log.String(), "URL has changed") {
@@ -94,7 +96,7 @@ func TestFullDisk(t *testing.T) {
 	bearer := r.login(h, "alice")
 	keys := r.i.publicKeys()
 	away := r.o.Dir + ".away"
-	noError(t, os.Rename(r.o.Dir, away))
+	testkit.NoError(t, os.Rename(r.o.Dir, away))
 	if _, err := r.i.Revoke(t.Context(), "laptop", ""); err == nil || r.i.Hosts()[0].isRevoked() {
 		t.Errorf("revoke: got %v, %+v", err, r.i.Hosts())
 	}
@@ -108,7 +110,7 @@ func TestFullDisk(t *testing.T) {
 	if strings.Contains(string(a.body), "/") {
 		t.Errorf("got %s; want no paths", a.body)
 	}
-	noError(t, os.Rename(away, r.o.Dir))
+	testkit.NoError(t, os.Rename(away, r.o.Dir))
 	r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(200, "")
 	r.json("/revoke-session", bearer, struct{}{}).wantStatus(200, "")
 }
@@ -135,7 +137,7 @@ func TestRotate(t *testing.T) {
 	}
 	for range maxKeys - 1 {
 		_, err = r.i.Rotate(false)
-		noError(t, err)
+		testkit.NoError(t, err)
 	}
 	if got, err := r.i.Rotate(false); !errors.Is(err, ErrRefused) || len(r.i.publicKeys()) != maxKeys {
 		t.Errorf("got %+v, %v; want %v", got, err, ErrRefused)
@@ -149,20 +151,20 @@ func TestCommands(t *testing.T) {
 		t.Errorf("before: got %v; want %v", err, ErrNotRunning)
 	}
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
-	noError(t, err)
+	testkit.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	go func() { ended <- r.i.Serve(ctx, l, func() error { close(ready); return nil }) }()
 	<-ready
 	c, err := Dial(r.o.Dir)
-	noError(t, err)
+	testkit.NoError(t, err)
 	fi, err := os.Stat(filepath.Join(r.o.Dir, endpointFile))
 	if err != nil || fi.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v; want 0600", fi.Mode(), err)
 	}
 	resp, err := http.Get("http://" + l.Addr().String() + "/healthz")
-	noError(t, err)
-	noError(t, resp.Body.Close())
+	testkit.NoError(t, err)
+	testkit.NoError(t, resp.Body.Close())
 
 	h := newHost(t, "laptop")
 	a, b := r.form("/device/code", h.loginForm()), r.form("/device/code", h.loginForm())
@@ -195,7 +197,7 @@ func TestCommands(t *testing.T) {
 	}
 	for _, token := range []string{"", "Bearer ", "Bearer " + newSecret()} {
 		q, err := http.NewRequest("POST", c.endpoint.URL+"/hosts", strings.NewReader("{}"))
-		noError(t, err)
+		testkit.NoError(t, err)
 		q.Header.Set("Authorization", token)
 		if got := r.do(q); got.status != http.StatusUnauthorized {
 			t.Errorf("%q: got %d; want 401", token, got.status)
@@ -205,15 +207,15 @@ func TestCommands(t *testing.T) {
 		t.Error("the token of the commands stands in the log")
 	}
 	left, err := os.ReadFile(filepath.Join(r.o.Dir, endpointFile))
-	noError(t, err)
+	testkit.NoError(t, err)
 	stop()
-	noError(t, <-ended)
+	testkit.NoError(t, <-ended)
 	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("after: got %v; want %v", err, ErrNotRunning)
 	}
-	noError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // as a killed issuer would leave it
+	testkit.NoError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // as a killed issuer would leave it
 	c, err = Dial(r.o.Dir)
-	noError(t, err)
+	testkit.NoError(t, err)
 	if _, err := c.Hosts(t.Context()); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("killed: got %v; want %v", err, ErrNotRunning)
 	}

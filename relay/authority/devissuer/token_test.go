@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -13,7 +14,7 @@ func TestTokenRefusals(t *testing.T) {
 	r := newRig(t, nil)
 	h, other := r.enrolled(newHost(t, "laptop"), "alice"), r.enrolled(newHost(t, "studio"), "alice")
 	_, err := r.i.Revoke(t.Context(), r.enrolled(newHost(t, "lost"), "alice").clientID, "")
-	noError(t, err)
+	testkit.NoError(t, err)
 	claims := func(name string, value any) map[string]string {
 		c := r.assertionClaims(h)
 		c[name] = value
@@ -98,7 +99,7 @@ func TestRevokedClient(t *testing.T) {
 	r := newRig(t, nil)
 	h := r.enrolled(newHost(t, "laptop"), "alice")
 	_, err := r.i.Revoke(t.Context(), "laptop", "lost")
-	noError(t, err)
+	testkit.NoError(t, err)
 	a := r.form("/token", r.tokenForm(h, relayURL, nil))
 	a.wantStatus(401, "invalid_client")
 	if !strings.Contains(a.text("error_description"), "revoked") {
@@ -115,6 +116,6 @@ func TestRevokedClient(t *testing.T) {
 // duplicateSubAssertion returns an assertion with a duplicate sub claim.
 func duplicateSubAssertion(r *rig, h *host) string {
 	doc, err := json.Marshal(r.assertionClaims(h))
-	noError(r.t, err)
+	testkit.NoError(r.t, err)
 	return compact(h.cloud, edDSA, json.RawMessage(`{"sub":"other",`+string(doc[1:])))
 }

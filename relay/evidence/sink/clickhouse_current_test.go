@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // locked is like profile, and forbids the user to change the settings.
@@ -53,7 +54,7 @@ func TestClickHouseCurrentProfiles(t *testing.T) {
 			database := "replay_" + user
 			server.Query("CREATE DATABASE " + database)
 			c := clickHouse(t, as(user, server.DSN(database)))
-			must(t, c.Ready(t.Context()))
+			testkit.NoError(t, c.Ready(t.Context()))
 			server.Query("ALTER TABLE " + database + ".evidence_events MODIFY SETTING non_replicated_deduplication_window = 100")
 			first, second := event(t, 1, "s"), event(t, 2, "s")
 			write(t, c, first)

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // readView returns the events in a database's view, ordered by aggregate_seq.
@@ -33,10 +34,10 @@ func readView(t *testing.T, server *clickhousetest.Server, database string) (eve
 			Millis     json.Number `json:"occurred_at_ms"`
 			At         string      `json:"occurred_at"`
 		}
-		must(t, json.Unmarshal([]byte(line), &row))
+		testkit.NoError(t, json.Unmarshal([]byte(line), &row))
 		number := func(n json.Number) int64 {
 			i, err := n.Int64()
-			must(t, err)
+			testkit.NoError(t, err)
 			return i
 		}
 		e := row.Event
@@ -59,7 +60,7 @@ func wantView(t *testing.T, server *clickhousetest.Server, database string, want
 func proxy(t *testing.T, dsn string, hook func(http.ResponseWriter, *http.Request) bool) string {
 	t.Helper()
 	u, err := url.Parse(dsn)
-	must(t, err)
+	testkit.NoError(t, err)
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: u.Host})
 	forward.Transport = &http.Transport{DisableKeepAlives: true}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -108,16 +109,16 @@ func TestClickHouseColumnChanges(t *testing.T) {
 					}
 					return true
 				}))
-				must(t, c.Ready(ctx))
+				testkit.NoError(t, c.Ready(ctx))
 
 				box, err := file.Open(ctx, filepath.Join(t.TempDir(), "outbox.db"))
-				must(t, err)
+				testkit.NoError(t, err)
 				defer box.Close()
 				events := []evidence.Event{event(t, 1, "s"), event(t, 1<<24+1, "s")}
 				events[1].Aggregate, events[1].Type = "a longer name", "tool.audit"
-				must(t, box.Touch(ctx, org, "s", 1))
+				testkit.NoError(t, box.Touch(ctx, org, "s", 1))
 				_, err = box.Put(ctx, events)
-				must(t, err)
+				testkit.NoError(t, err)
 				now := time.Now()
 				relay := evidence.New(evidence.Options{Outbox: box, Sink: c, MaxAttempts: 1, Now: func() time.Time { return now }})
 				once := func() (evidence.Batch, error) {
@@ -152,7 +153,7 @@ func TestClickHouseTombstoneColumnChanges(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
 	c := clickHouse(t, server.DSN("default"))
-	must(t, c.Ready(t.Context()))
+	testkit.NoError(t, c.Ready(t.Context()))
 	server.Query("DROP TABLE evidence_buried")
 	server.Query("CREATE TABLE evidence_buried (org_id UUID, resource_type String, resource_id String, resource_version UInt8) ENGINE = Memory")
 	e := event(t, 1, "s")
@@ -169,7 +170,7 @@ func TestClickHouseHarmlessChanges(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)
 	c := clickHouse(t, server.DSN("default"))
-	must(t, c.Ready(t.Context()))
+	testkit.NoError(t, c.Ready(t.Context()))
 	changes := []string{"ADD COLUMN note String DEFAULT 'none'", "MODIFY COLUMN payload_sha256 FixedString(64)", "MODIFY COLUMN aggregate_seq Int64", "MODIFY COLUMN schema Nullable(String)"}
 	if !is18(server) {
 		changes = append(changes, "MODIFY COLUMN event_type LowCardinality(String)", "MODIFY COLUMN payload String DEFAULT '{}' CODEC(ZSTD)")

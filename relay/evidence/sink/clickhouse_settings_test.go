@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // profile turns "name=value name=value" into the XML of a settings profile.
@@ -41,8 +42,8 @@ func testWholeEvents(t *testing.T, server *clickhousetest.Server, user string) {
 	for _, e := range events {
 		write(t, c, e, deleted)
 	}
-	must(t, c.Bury(t.Context(), []evidence.Event{deleted}))
-	must(t, c.Ready(t.Context()))
+	testkit.NoError(t, c.Bury(t.Context(), []evidence.Event{deleted}))
+	testkit.NoError(t, c.Ready(t.Context()))
 	wantView(t, server, user, events...)
 }
 
@@ -67,7 +68,7 @@ func TestClickHouseSendsSettings(t *testing.T) {
 	})
 	c := clickHouse(t, server.URL)
 	write(t, c, event(t, 1, "s"))
-	must(t, c.Bury(t.Context(), []evidence.Event{event(t, 1, "s")}))
+	testkit.NoError(t, c.Bury(t.Context(), []evidence.Event{event(t, 1, "s")}))
 	if inserts != 2 {
 		t.Errorf("got %d inserts; want 2", inserts)
 	}

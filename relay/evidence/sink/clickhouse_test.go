@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func clickHouse(t *testing.T, dsn string) *sink.ClickHouse {
@@ -174,7 +175,7 @@ func TestClickHouseRefusesEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := clickHouse(t, server.DSN("default"))
 			server.Query("DROP TABLE IF EXISTS evidence_events")
-			must(t, c.Ready(t.Context()))
+			testkit.NoError(t, c.Ready(t.Context()))
 			server.Query("ALTER TABLE evidence_events " + tt.alter)
 			want := "ClickHouse returned HTTP " + tt.want + ": the table rejected a value; check its constraints and added columns"
 			events := make([]evidence.Event, 11)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The current engine takes over the files of 18.16, with the released tables and view.
@@ -28,7 +29,7 @@ func TestClickHouseUpgrade(t *testing.T) {
 		}
 		c := clickHouse(t, server.DSN(strings.Trim(database, "`")))
 		write(t, c, kept, deleted)
-		must(t, c.Bury(t.Context(), []evidence.Event{deleted}))
+		testkit.NoError(t, c.Bury(t.Context(), []evidence.Event{deleted}))
 		wantView(t, server, database, kept)
 		sinks[database] = c
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const crashChild = "MBX_CRASH_CHILD" // folder|sink|step to stop at|number of batches before it
@@ -150,9 +151,9 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 	}
 	ctx := t.Context()
 	box, err := file.Open(ctx, filepath.Join(dir, "outbox.db"))
-	must(t, err)
+	testkit.NoError(t, err)
 	defer box.Close()
-	must(t, box.Touch(ctx, org, "s", 1))
+	testkit.NoError(t, box.Touch(ctx, org, "s", 1))
 	n := 0
 	put := func(session string, count int) {
 		t.Helper()
@@ -162,32 +163,32 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 			events[i] = event(t, n, session)
 		}
 		_, err := box.Put(ctx, events)
-		must(t, err)
+		testkit.NoError(t, err)
 	}
 	for round := range rounds {
 		deleted := fmt.Sprint("gone-", round)
-		must(t, box.Touch(ctx, org, deleted, 1))
+		testkit.NoError(t, box.Touch(ctx, org, deleted, 1))
 		for i, step := range crashSteps {
 			put("s", 20)
 			put(deleted, 3)
 			killedAt(t, dir, name, step, (round+i)%3)
 		}
-		must(t, box.Tombstone(ctx, org, deleted))
+		testkit.NoError(t, box.Tombstone(ctx, org, deleted))
 		put(deleted, 1) // the sink learns of the deletion from this event
 	}
 	to, err := openCrashSink(ctx, dir, name)
-	must(t, err)
+	testkit.NoError(t, err)
 	defer to.Close()
 	r := evidence.New(evidence.Options{Outbox: box, Sink: to, RecoverAfter: time.Nanosecond, MaxAttempts: 100})
 	for {
 		b, err := r.Once(ctx)
-		must(t, err)
+		testkit.NoError(t, err)
 		if b.Claimed == 0 {
 			break
 		}
 	}
 	c, err := box.Counts(ctx)
-	must(t, err)
+	testkit.NoError(t, err)
 	if sum := c.ByState[evidence.Delivered] + c.ByState[evidence.Poison]; sum != int64(n) {
 		t.Errorf("got %v; want all %d delivered or poison", c.ByState, n)
 	}
@@ -209,8 +210,8 @@ func killedAt(t *testing.T, dir, name, step string, after int) {
 	child.Env = append(os.Environ(), fmt.Sprintf("%s=%s|%s|%s|%d", crashChild, dir, name, step, after))
 	child.Stderr = os.Stderr
 	out, err := child.StdoutPipe()
-	must(t, err)
-	must(t, child.Start())
+	testkit.NoError(t, err)
+	testkit.NoError(t, child.Start())
 	line, err := bufio.NewReader(out).ReadString('\n')
 	_ = child.Process.Kill()
 	_ = child.Wait() // reports the kill
@@ -232,7 +233,7 @@ func readAllEvents(t *testing.T, dir, name string) (events []evidence.Event) {
 	}
 	path := map[string]string{"fenced": "outbox.db", "sqlite": "sink.db"}[name]
 	s, err := sink.ReadSQLite(t.Context(), filepath.Join(dir, path))
-	must(t, err)
+	testkit.NoError(t, err)
 	defer s.Close()
 	for _, p := range query(t, s, sink.Filter{}, 1_000_000) {
 		events = append(events, p.Event)

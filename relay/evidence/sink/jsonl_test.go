@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func openJSONL(t *testing.T, path string, maxSize int64) *sink.JSONL {
@@ -172,13 +173,13 @@ func TestJSONLTornBetween(t *testing.T) {
 	events := []evidence.Event{event(t, 1, "s"), event(t, 2, "s"), event(t, 3, "s"), event(t, 4, "s")}
 	s := openJSONL(t, path, sink.JSONLSize)
 	write(t, s, events...)
-	must(t, s.Close())
+	testkit.NoError(t, s.Close())
 	complete, err := os.ReadFile(path)
-	must(t, err)
+	testkit.NoError(t, err)
 	for from := 0; from < len(complete); from += 97 {
 		torn := slices.Clone(complete)
 		clear(torn[from:min(from+200, len(torn))])
-		must(t, os.WriteFile(path, torn, 0o600))
+		testkit.NoError(t, os.WriteFile(path, torn, 0o600))
 		s := openJSONL(t, path, sink.JSONLSize)
 		kept, _ := readJSONL(t, dir) // fails on a malformed line
 		if len(kept) < 2 {
@@ -188,7 +189,7 @@ func TestJSONLTornBetween(t *testing.T) {
 		if got, again := readJSONL(t, dir); len(got) != 4 || again != 0 {
 			t.Errorf("200 zeros at %d: got %d events, and %d lines that repeat one; want 4 and none", from, len(got), again)
 		}
-		must(t, s.Close())
+		testkit.NoError(t, s.Close())
 	}
 }
 
@@ -204,23 +205,23 @@ func TestJSONLForeign(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, err := filepath.EvalSymlinks(t.TempDir())
-			must(t, err)
+			testkit.NoError(t, err)
 			path := filepath.Join(dir, "app.log")
-			must(t, os.WriteFile(path, []byte(text), 0o600))
+			testkit.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 			want := path + " is another program's file: choose another path"
 			if _, err := sink.OpenJSONL(path, sink.JSONLSize); err == nil || err.Error() != want {
 				t.Errorf("got %v; want %s", err, want)
 			}
 			sinkPath := filepath.Join(dir, "evidence.jsonl")
 			s := openJSONL(t, sinkPath, sink.JSONLSize)
-			must(t, os.Rename(path, sinkPath))
+			testkit.NoError(t, os.Rename(path, sinkPath))
 			if _, err := s.Write(t.Context(), []evidence.Event{event(t, 1, "s")}); err == nil {
 				t.Error("it was written to; want an error")
 			}
 			if got, err := os.ReadFile(sinkPath); err != nil || string(got) != text {
 				t.Errorf("got %q, %v; want it as it was", got, err)
 			}
-			must(t, os.Remove(sinkPath))
+			testkit.NoError(t, os.Remove(sinkPath))
 			write(t, s, event(t, 1, "s"))
 			if events, _ := readJSONL(t, dir); len(events) != 1 {
 				t.Errorf("got %d events once it was gone; want 1", len(events))
@@ -236,16 +237,16 @@ func TestJSONLRecoversFromFailedOpen(t *testing.T) {
 	s := openJSONL(t, path, sink.JSONLSize)
 	write(t, s, event(t, 1, "s"))
 	var usual syscall.Rlimit
-	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &usual))
+	testkit.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &usual))
 	for more := range 3 { // spare descriptors; the sink needs two, for the file and its folder
-		must(t, os.Rename(path, filepath.Join(dir, fmt.Sprint("moved-", more, ".jsonl"))))
+		testkit.NoError(t, os.Rename(path, filepath.Join(dir, fmt.Sprint("moved-", more, ".jsonl"))))
 		next, err := os.Open(os.DevNull)
-		must(t, err)
+		testkit.NoError(t, err)
 		limit := syscall.Rlimit{Cur: uint64(next.Fd()) + uint64(more), Max: usual.Max}
-		must(t, next.Close())
-		must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+		testkit.NoError(t, next.Close())
+		testkit.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 		_, err = s.Write(t.Context(), []evidence.Event{event(t, 2+more, "s")})
-		must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &usual))
+		testkit.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &usual))
 		if more < 2 && !errors.Is(err, syscall.EMFILE) {
 			t.Errorf("with %d files more: got %v; want %v", more, err, syscall.EMFILE)
 		}
@@ -262,14 +263,14 @@ func TestJSONLPrune(t *testing.T) {
 	ctx := t.Context()
 	dir := t.TempDir()
 	s := openJSONL(t, filepath.Join(dir, "evidence.jsonl"), 2000) // about three lines
-	must(t, s.Bury(ctx, []evidence.Event{event(t, 1, "gone")}))
+	testkit.NoError(t, s.Bury(ctx, []evidence.Event{event(t, 1, "gone")}))
 	for n := range 20 {
 		write(t, s, event(t, n+1, "s"))
 	}
 	files := func() (names []string) {
 		t.Helper()
 		paths, err := filepath.Glob(filepath.Join(dir, "*.0*.jsonl"))
-		must(t, err)
+		testkit.NoError(t, err)
 		for _, p := range paths {
 			names = append(names, filepath.Base(p))
 		}
@@ -279,7 +280,7 @@ func TestJSONLPrune(t *testing.T) {
 	now := time.Now()
 	for i, name := range all { // one file a day, ending today
 		at := now.AddDate(0, 0, i-len(all)+1)
-		must(t, os.Chtimes(filepath.Join(dir, name), at, at))
+		testkit.NoError(t, os.Chtimes(filepath.Join(dir, name), at, at))
 	}
 	before := now.AddDate(0, 0, -2).Add(-time.Hour)
 	if n, err := s.Prune(ctx, before, 1); err != nil || n < 1 || !slices.Equal(files(), all[1:]) {
@@ -302,7 +303,7 @@ func TestJSONLPrune(t *testing.T) {
 	if events, _ := readJSONL(t, dir); slices.ContainsFunc(events, func(e evidence.Event) bool { return e.Fence.ID == "gone" }) {
 		t.Error("an event of a session that was deleted is shown again")
 	}
-	must(t, s.Close())
+	testkit.NoError(t, s.Close())
 	if _, err := s.Prune(ctx, now.Add(time.Hour), 1000); !errors.Is(err, os.ErrClosed) {
 		t.Errorf("got %v from a closed sink; want %v", err, os.ErrClosed)
 	}
@@ -332,20 +333,20 @@ func TestJSONLChanged(t *testing.T) {
 	cut := func(left func(size int64) int64) func(t *testing.T, path string) {
 		return func(t *testing.T, path string) {
 			st, err := os.Stat(path)
-			must(t, err)
-			must(t, os.Truncate(path, left(st.Size())))
+			testkit.NoError(t, err)
+			testkit.NoError(t, os.Truncate(path, left(st.Size())))
 		}
 	}
 	more := func(text string) func(t *testing.T, path string) {
 		return func(t *testing.T, path string) {
 			f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
-			must(t, err)
+			testkit.NoError(t, err)
 			_, err = f.WriteString(text)
-			must(t, errors.Join(err, f.Close()))
+			testkit.NoError(t, errors.Join(err, f.Close()))
 		}
 	}
 	line, err := json.Marshal(event(t, 9, "s"))
-	must(t, err)
+	testkit.NoError(t, err)
 	for name, tt := range map[string]struct {
 		change func(t *testing.T, path string)
 		want   string // the events in the file after two more are written
@@ -377,7 +378,7 @@ func TestJSONLChanged(t *testing.T) {
 			write(t, s, event(t, 3, "s"))
 			write(t, s, event(t, 4, "s"))
 			check("at once")
-			must(t, s.Close())
+			testkit.NoError(t, s.Close())
 			openJSONL(t, path, sink.JSONLSize)
 			check("after a restart")
 		})
@@ -391,13 +392,13 @@ func TestJSONLLinks(t *testing.T) {
 			dir := t.TempDir()
 			volume := filepath.Join(dir, "volume")
 			real := filepath.Join(volume, "real.jsonl")
-			must(t, os.Mkdir(volume, 0o700))
+			testkit.NoError(t, os.Mkdir(volume, 0o700))
 			if onDisk {
 				openJSONL(t, real, 1000).Close()
 			}
 			link := filepath.Join(dir, "link.jsonl")
-			must(t, os.Symlink(filepath.Join("volume", "real.jsonl"), link))
-			must(t, os.Symlink("volume", filepath.Join(dir, "folder")))
+			testkit.NoError(t, os.Symlink(filepath.Join("volume", "real.jsonl"), link))
+			testkit.NoError(t, os.Symlink("volume", filepath.Join(dir, "folder")))
 			names := []string{link, real, filepath.Join(dir, "folder", "real.jsonl")}
 			for i, name := range names {
 				s := openJSONL(t, name, 1000) // about two lines
@@ -409,7 +410,7 @@ func TestJSONLLinks(t *testing.T) {
 				for n := range 5 {
 					write(t, s, event(t, i*5+n+1, "s"))
 				}
-				must(t, s.Close())
+				testkit.NoError(t, s.Close())
 			}
 			if events, again := readJSONL(t, volume); len(events) != 15 || again != 0 {
 				t.Errorf("got %d events, and %d lines that repeat one; want all 15 beside the file, and none", len(events), again)

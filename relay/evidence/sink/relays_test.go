@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // counting counts how often the sink receives each event.
@@ -39,16 +40,16 @@ func TestThreeRelays(t *testing.T) {
 	var relays []*evidence.Relay
 	for i := range 3 {
 		box, err := file.Open(t.Context(), filepath.Join(dir, "outbox.db"))
-		must(t, err)
+		testkit.NoError(t, err)
 		defer box.Close()
 		if i == 0 {
-			must(t, box.Touch(t.Context(), org, "s", 1))
+			testkit.NoError(t, box.Touch(t.Context(), org, "s", 1))
 			events := make([]evidence.Event, n)
 			for j := range events {
 				events[j] = event(t, j+1, "s")
 			}
 			_, err := box.Put(t.Context(), events)
-			must(t, err)
+			testkit.NoError(t, err)
 		}
 		relays = append(relays, evidence.New(evidence.Options{Outbox: box, Sink: to, BatchSize: 10}))
 	}

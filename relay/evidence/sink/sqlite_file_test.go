@@ -13,19 +13,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // execute runs statements on a separate connection to the database.
 func execute(t testing.TB, path string, statements ...string) {
 	t.Helper()
 	db, err := sql.Open("sqlite", path)
-	must(t, err)
+	testkit.NoError(t, err)
 	for _, st := range statements {
 		if _, err := db.Exec(st); err != nil {
 			t.Fatalf("%s: %v", st, err)
 		}
 	}
-	must(t, db.Close())
+	testkit.NoError(t, db.Close())
 }
 
 const lockChild = "MBX_LOCK_CHILD" // the path of a database
@@ -52,15 +53,15 @@ func TestSQLiteKeepsOtherLocks(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, path string){
 		"an outbox": func(t *testing.T, path string) {
 			box, err := file.Open(t.Context(), path)
-			must(t, err)
+			testkit.NoError(t, err)
 			t.Cleanup(func() { box.Close() })
-			must(t, box.Touch(t.Context(), org, "s", 1))
+			testkit.NoError(t, box.Touch(t.Context(), org, "s", 1))
 		},
 		"a sink": func(t *testing.T, path string) { write(t, openSQLite(t, path), event(t, 1, "s")) },
 		"a reader": func(t *testing.T, path string) {
 			openSQLite(t, path).Close()
 			r, err := sink.ReadSQLite(t.Context(), path)
-			must(t, err)
+			testkit.NoError(t, err)
 			t.Cleanup(func() { r.Close() })
 		},
 	} {
@@ -85,7 +86,7 @@ func TestSQLiteForeign(t *testing.T) {
 		want string // "" if the file is accepted
 	}{
 		{"text", func(t *testing.T, path string) {
-			must(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
+			testkit.NoError(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
 		}, "%s is not an SQLite database: choose another path"},
 		{"another program's tables", func(t *testing.T, path string) { execute(t, path, "CREATE TABLE notes (text)") },
 			"%s is another program's database: choose another path"},
@@ -93,29 +94,29 @@ func TestSQLiteForeign(t *testing.T) {
 			"%s is another program's database: choose another path"},
 		{"a relay's store", func(t *testing.T, path string) { execute(t, path, "PRAGMA application_id = 0x4d425852") },
 			"%s is another program's database: choose another path"},
-		{"one that others can read", func(t *testing.T, path string) { must(t, os.Chmod(path, 0o644)) }, "%[1]s can be read by others (mode 0644): run chmod 600 %[1]s"},
+		{"one that others can read", func(t *testing.T, path string) { testkit.NoError(t, os.Chmod(path, 0o644)) }, "%[1]s can be read by others (mode 0644): run chmod 600 %[1]s"},
 		{"a folder", func(t *testing.T, path string) {
-			must(t, os.Remove(path))
-			must(t, os.Mkdir(path, 0o700))
+			testkit.NoError(t, os.Remove(path))
+			testkit.NoError(t, os.Mkdir(path, 0o700))
 		}, "%s is not a regular file"},
 		{"an empty file", func(*testing.T, string) {}, ""},
 		{"a sink", func(t *testing.T, path string) { openSQLite(t, path).Close() }, ""},
 		{"an outbox", func(t *testing.T, path string) {
 			box, err := file.Open(t.Context(), path)
-			must(t, err)
-			must(t, box.Close())
+			testkit.NoError(t, err)
+			testkit.NoError(t, box.Close())
 		}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "some.db")
-			must(t, os.WriteFile(path, nil, 0o600))
+			testkit.NoError(t, os.WriteFile(path, nil, 0o600))
 			tt.make(t, path)
 			before, _ := os.ReadFile(path) // nil for a folder
 			s, err := sink.OpenSQLite(t.Context(), path)
 			if tt.want == "" {
-				must(t, err)
-				must(t, s.Close())
+				testkit.NoError(t, err)
+				testkit.NoError(t, s.Close())
 				return
 			}
 			if want := fmt.Sprintf(tt.want, path); err == nil || err.Error() != want {
@@ -127,7 +128,7 @@ func TestSQLiteForeign(t *testing.T) {
 		})
 	}
 	path := filepath.Join(t.TempDir(), "notes.txt")
-	must(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
+	testkit.NoError(t, os.WriteFile(path, []byte("this is no database, however long it may be"), 0o600))
 	if _, err := sink.ReadSQLite(t.Context(), path); err == nil || err.Error() != path+" is not an SQLite database: choose another path" {
 		t.Errorf("got %v from a read; want that it is no database", err)
 	}
@@ -138,18 +139,18 @@ func TestSQLiteForeign(t *testing.T) {
 func TestSQLiteMoved(t *testing.T) {
 	remove := func(t *testing.T, path string) {
 		for _, end := range []string{"", "-wal", "-shm"} {
-			must(t, os.Remove(path+end))
+			testkit.NoError(t, os.Remove(path+end))
 		}
 	}
 	ways := map[string]func(t *testing.T, path string){
-		"removed":                    func(t *testing.T, path string) { must(t, os.Remove(path)) },
+		"removed":                    func(t *testing.T, path string) { testkit.NoError(t, os.Remove(path)) },
 		"removed with all beside it": remove,
-		"moved away":                 func(t *testing.T, path string) { must(t, os.Rename(path, path+".old")) },
+		"moved away":                 func(t *testing.T, path string) { testkit.NoError(t, os.Rename(path, path+".old")) },
 		"replaced": func(t *testing.T, path string) {
 			other := path + ".new"
 			openSQLite(t, other).Close()
 			remove(t, path)
-			must(t, os.Rename(other, path))
+			testkit.NoError(t, os.Rename(other, path))
 		},
 	}
 	calls := map[string]func(t *testing.T, s *sink.SQLite) error{
@@ -169,10 +170,10 @@ func TestSQLiteMoved(t *testing.T) {
 				s := openSQLite(t, path)
 				write(t, s, event(t, 1, "s"))
 				move(t, path)
-				must(t, do(t, s))
+				testkit.NoError(t, do(t, s))
 				write(t, s, event(t, 2, "s"), event(t, 3, "s"))
 				r, err := sink.ReadSQLite(t.Context(), path)
-				must(t, err)
+				testkit.NoError(t, err)
 				defer r.Close()
 				if got, want := shownSQLite(t, r), "s\t1\t2\ns\t1\t3"; got != want {
 					t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -182,20 +183,20 @@ func TestSQLiteMoved(t *testing.T) {
 	}
 	t.Run("a folder that is gone for a time", func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "volume")
-		must(t, os.Mkdir(dir, 0o700))
+		testkit.NoError(t, os.Mkdir(dir, 0o700))
 		s := openSQLite(t, filepath.Join(dir, "evidence.db"))
 		write(t, s, event(t, 1, "s"))
-		must(t, os.Rename(dir, dir+".away"))
+		testkit.NoError(t, os.Rename(dir, dir+".away"))
 		if err := s.Ready(t.Context()); err == nil {
 			t.Error("got nil without the folder; want an error")
 		}
-		must(t, os.Rename(dir+".away", dir))
+		testkit.NoError(t, os.Rename(dir+".away", dir))
 		write(t, s, event(t, 2, "s"))
 		if got, want := shownSQLite(t, s), "s\t1\t1\ns\t1\t2"; got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
-		must(t, s.Close())
-		must(t, os.Remove(filepath.Join(dir, "evidence.db")))
+		testkit.NoError(t, s.Close())
+		testkit.NoError(t, os.Remove(filepath.Join(dir, "evidence.db")))
 		if _, err := s.Write(t.Context(), []evidence.Event{event(t, 3, "s")}); err == nil {
 			t.Error("a sink that was closed took an event")
 		}
@@ -204,15 +205,15 @@ func TestSQLiteMoved(t *testing.T) {
 	t.Run("the outbox's own", func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "evidence.db")
 		box, err := file.Open(t.Context(), path)
-		must(t, err)
+		testkit.NoError(t, err)
 		defer box.Close()
 		s := openSQLite(t, path).Fenced(file.FenceIn)
-		must(t, os.Rename(path, path+".old"))
+		testkit.NoError(t, os.Rename(path, path+".old"))
 		want := path + " was moved or deleted, and it also holds the outbox: put it back, or restart with an empty outbox"
 		if _, _, err := s.WriteFenced(t.Context(), []evidence.Event{event(t, 1, "s")}); err == nil || err.Error() != want {
 			t.Errorf("got %v; want %s", err, want)
 		}
-		must(t, os.Rename(path+".old", path))
-		must(t, s.Ready(t.Context()))
+		testkit.NoError(t, os.Rename(path+".old", path))
+		testkit.NoError(t, s.Ready(t.Context()))
 	})
 }

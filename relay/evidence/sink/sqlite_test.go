@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func openSQLite(t testing.TB, path string) *sink.SQLite {
@@ -159,9 +160,9 @@ func TestFencedSQLite(t *testing.T) {
 			defer box.Close()
 			s := openSQLite(t, path)
 			for _, session := range []string{"alive", "gone", "renewed"} {
-				must(t, box.Touch(ctx, org, session, 1))
+				testkit.NoError(t, box.Touch(ctx, org, session, 1))
 			}
-			must(t, box.Touch(ctx, org, "renewed", 2))
+			testkit.NoError(t, box.Touch(ctx, org, "renewed", 2))
 			put := func(events ...evidence.Event) {
 				t.Helper()
 				if _, err := box.Put(ctx, events); err != nil {
@@ -177,7 +178,7 @@ func TestFencedSQLite(t *testing.T) {
 			if got, want := shownSQLite(t, s), "alive\t1\t1\ngone\t1\t1"; got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
-			must(t, box.Touch(ctx, org, "gone", 2))
+			testkit.NoError(t, box.Touch(ctx, org, "gone", 2))
 			later := event(t, 3, "gone")
 			later.Fence.Version = 2
 			put(later)
@@ -187,7 +188,7 @@ func TestFencedSQLite(t *testing.T) {
 			if got, want := shownSQLite(t, s), "alive\t1\t1\ngone\t1\t1\ngone\t2\t3"; got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
-			must(t, box.Tombstone(ctx, org, "gone")) // covers every version
+			testkit.NoError(t, box.Tombstone(ctx, org, "gone")) // covers every version
 			put(event(t, 2, "gone"), event(t, 2, "alive"))
 			if _, err := r.Once(ctx); err != nil {
 				t.Fatal(err)
@@ -208,7 +209,7 @@ func TestSQLiteDeletesTombstonedInBatches(t *testing.T) {
 			ctx := t.Context()
 			path := filepath.Join(t.TempDir(), "evidence.db")
 			box, err := file.Open(ctx, path)
-			must(t, err)
+			testkit.NoError(t, err)
 			defer box.Close()
 			s := openSQLite(t, path)
 			events := make([]evidence.Event, n)
@@ -219,8 +220,8 @@ func TestSQLiteDeletesTombstonedInBatches(t *testing.T) {
 			other := event(t, 1, "gone")
 			other.OrgID, other.ID = uuid.New(), uuid.New()
 			write(t, s, other)
-			must(t, box.Touch(ctx, org, "alive", 1))
-			must(t, box.Tombstone(ctx, org, "gone"))
+			testkit.NoError(t, box.Touch(ctx, org, "alive", 1))
+			testkit.NoError(t, box.Tombstone(ctx, org, "gone"))
 			bury := func() error {
 				if !fenced {
 					return s.Bury(ctx, events[:2])
@@ -231,9 +232,9 @@ func TestSQLiteDeletesTombstonedInBatches(t *testing.T) {
 			left := func() (left int) {
 				t.Helper()
 				db, err := sql.Open("sqlite", path)
-				must(t, err)
+				testkit.NoError(t, err)
 				defer db.Close()
-				must(t, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = 'gone'").Scan(&left))
+				testkit.NoError(t, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = 'gone'").Scan(&left))
 				return left
 			}
 			want := "gone\t1\t1"
@@ -251,7 +252,7 @@ func TestSQLiteDeletesTombstonedInBatches(t *testing.T) {
 				t.Errorf("got\n%s\nafter the stop; want\n%s", got, want)
 			}
 			execute(t, path, "DROP TRIGGER stop")
-			must(t, bury())
+			testkit.NoError(t, bury())
 			if got := left(); got != 1 {
 				t.Errorf("got %d events left in the file; want the other organization's", got)
 			}
@@ -267,10 +268,10 @@ func TestFencedSQLiteFails(t *testing.T) {
 	ctx := t.Context()
 	path := filepath.Join(t.TempDir(), "evidence.db")
 	box, err := file.Open(ctx, path)
-	must(t, err)
+	testkit.NoError(t, err)
 	defer box.Close()
-	must(t, box.Touch(ctx, org, "alive", 1))
-	must(t, box.Tombstone(ctx, org, "gone"))
+	testkit.NoError(t, box.Touch(ctx, org, "alive", 1))
+	testkit.NoError(t, box.Tombstone(ctx, org, "gone"))
 	s := openSQLite(t, path).Fenced(file.FenceIn)
 	for _, table := range []string{"buried", "projected"} {
 		execute(t, path, "CREATE TRIGGER full BEFORE INSERT ON "+table+" BEGIN SELECT RAISE(ROLLBACK, 'full'); END")
@@ -291,13 +292,13 @@ func TestSQLitePrune(t *testing.T) {
 	s := openSQLite(t, path)
 	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	s.Now = func() time.Time { return now }
-	must(t, s.Bury(ctx, []evidence.Event{event(t, 1, "gone")}))
+	testkit.NoError(t, s.Bury(ctx, []evidence.Event{event(t, 1, "gone")}))
 	const day, n = 24 * time.Hour, 300
 	size := func() int64 {
 		t.Helper()
 		execute(t, path, "PRAGMA wal_checkpoint(truncate)")
 		st, err := os.Stat(path)
-		must(t, err)
+		testkit.NoError(t, err)
 		return st.Size()
 	}
 	var full, last int64
@@ -346,14 +347,14 @@ func TestSQLiteErasesDeletedEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, dir := t.Context(), t.TempDir()
 			box, err := file.Open(ctx, filepath.Join(dir, "outbox.db"))
-			must(t, err)
+			testkit.NoError(t, err)
 			s := openSQLite(t, filepath.Join(dir, sinkFile))
 			now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 			box.Now, s.Now = func() time.Time { return now }, func() time.Time { return now }
 			r := evidence.New(evidence.Options{Outbox: box, Sink: s, BatchSize: 100, Now: box.Now})
 			project := func(session string, class evidence.Class) {
 				t.Helper()
-				must(t, box.Touch(ctx, org, session, 1))
+				testkit.NoError(t, box.Touch(ctx, org, session, 1))
 				events := make([]evidence.Event, 50)
 				for i := range events {
 					e := event(t, i+1, session)
@@ -361,7 +362,7 @@ func TestSQLiteErasesDeletedEvents(t *testing.T) {
 					events[i] = checked(t, e)
 				}
 				_, err := box.Put(ctx, events)
-				must(t, err)
+				testkit.NoError(t, err)
 				if b, err := r.Once(ctx); err != nil || b.Delivered+b.Poisoned != len(events) {
 					t.Fatalf("got %+v, %v; want all %d at their end", b, err, len(events))
 				}
@@ -370,21 +371,21 @@ func TestSQLiteErasesDeletedEvents(t *testing.T) {
 			now = now.Add(time.Hour)
 			project("buried", evidence.Metadata)
 			project("discarded", evidence.Redacted)
-			must(t, s.Bury(ctx, []evidence.Event{event(t, 1, "buried")}))
+			testkit.NoError(t, s.Bury(ctx, []evidence.Event{event(t, 1, "buried")}))
 			_, err = s.Prune(ctx, now, 1000)
-			must(t, err)
+			testkit.NoError(t, err)
 			_, err = box.Prune(ctx, now.Add(time.Hour), 1000)
-			must(t, err)
+			testkit.NoError(t, err)
 			poison, err := box.Poisoned(ctx, 0, 1000)
-			must(t, err)
+			testkit.NoError(t, err)
 			for _, row := range poison {
-				must(t, box.Discard(ctx, row.ID))
+				testkit.NoError(t, box.Discard(ctx, row.ID))
 			}
 			project("kept", evidence.Metadata)
-			must(t, errors.Join(s.Close(), box.Close())) // closing checkpoints the WAL
+			testkit.NoError(t, errors.Join(s.Close(), box.Close())) // closing checkpoints the WAL
 			for _, name := range []string{"outbox.db", sinkFile} {
 				b, err := os.ReadFile(filepath.Join(dir, name))
-				must(t, err)
+				testkit.NoError(t, err)
 				for _, deleted := range []string{"pruned", "buried", "discarded"} {
 					if n := bytes.Count(b, []byte("about-"+deleted)); n > 0 {
 						t.Errorf("%s: got %d words of what was %s; want none", name, n, deleted)
@@ -395,13 +396,6 @@ func TestSQLiteErasesDeletedEvents(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -420,7 +414,7 @@ func BenchmarkProjection(b *testing.B) {
 		{"sqlite", func(b *testing.B, dir string) evidence.Sink { return openSQLite(b, filepath.Join(dir, "sink.db")) }},
 		{"jsonl", func(b *testing.B, dir string) evidence.Sink {
 			s, err := sink.OpenJSONL(filepath.Join(dir, "evidence.jsonl"), sink.JSONLSize)
-			must(b, err)
+			testkit.NoError(b, err)
 			b.Cleanup(func() { s.Close() })
 			return s
 		}},
@@ -431,9 +425,9 @@ func BenchmarkProjection(b *testing.B) {
 				b.StopTimer()
 				dir := b.TempDir()
 				box, err := file.Open(ctx, filepath.Join(dir, "outbox.db"))
-				must(b, err)
+				testkit.NoError(b, err)
 				for s := range 100 {
-					must(b, box.Touch(ctx, org, fmt.Sprint("s-", s), 1))
+					testkit.NoError(b, box.Touch(ctx, org, fmt.Sprint("s-", s), 1))
 				}
 				for i := 0; i < n; i += 1000 {
 					events := make([]evidence.Event, 1000)
@@ -441,7 +435,7 @@ func BenchmarkProjection(b *testing.B) {
 						events[j] = event(b, i+j, fmt.Sprint("s-", (i+j)%100))
 					}
 					_, err := box.Put(ctx, events)
-					must(b, err)
+					testkit.NoError(b, err)
 				}
 				r := evidence.New(evidence.Options{Outbox: box, Sink: tt.open(b, dir), BatchSize: evidence.BatchSizes.Most})
 				b.StartTimer()
@@ -453,7 +447,7 @@ func BenchmarkProjection(b *testing.B) {
 					delivered += batch.Delivered
 				}
 				b.StopTimer()
-				must(b, box.Close())
+				testkit.NoError(b, box.Close())
 				b.StartTimer()
 			}
 			b.ReportMetric(float64(n*b.N)/b.Elapsed().Seconds(), "events/s")

@@ -15,6 +15,7 @@ import (
 	"github.com/lestrrat-go/jwx/v2/jwa"
 	"github.com/lestrrat-go/jwx/v2/jws"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +41,7 @@ func readProof(proof string) (q tokenRequest, err error) {
 	if err != nil {
 		return q, err
 	}
-	q.jkt = base64.RawURLEncoding.EncodeToString(must(header.JWK().Thumbprint(crypto.SHA256)))
+	q.jkt = base64.RawURLEncoding.EncodeToString(testkit.Must(header.JWK().Thumbprint(crypto.SHA256)))
 	err = json.Unmarshal(payload, &q)
 	return q, err
 }
@@ -55,7 +56,7 @@ func issue(w http.ResponseWriter, tokenType, jkt string) {
 
 func TestRelayTokenWithDPoP(t *testing.T) {
 	t.Parallel()
-	cloud := must(wire.GenerateKey())
+	cloud := testkit.Must(wire.GenerateKey())
 	type endpoint = func(http.ResponseWriter, tokenRequest)
 	typed := func(tokenType string) endpoint {
 		return func(w http.ResponseWriter, q tokenRequest) { issue(w, tokenType, q.jkt) }
@@ -170,7 +171,7 @@ func TestProofURL(t *testing.T) {
 		"https://auth.example:80":                "https://auth.example:80/",
 		"http://[::1]:80/token":                  "http://[::1]/token",
 	} {
-		if got := proofURL(must(url.Parse(in))); got != want {
+		if got := proofURL(testkit.Must(url.Parse(in))); got != want {
 			t.Errorf("%s: got %s; want %s", in, got, want)
 		}
 	}
@@ -178,13 +179,13 @@ func TestProofURL(t *testing.T) {
 
 func TestCheckBinding(t *testing.T) {
 	t.Parallel()
-	cloud := must(wire.GenerateKey()).Public()
+	cloud := testkit.Must(wire.GenerateKey()).Public()
 	for claims, want := range map[string]string{
 		`{}`:                      "has no cnf.jkt",
 		`{"cnf":"text"}`:          "has no cnf.jkt",
 		`{"cnf":{"jkt":"other"}}`: "is not the thumbprint of cloud.key",
 	} {
-		err := must(readToken("h." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + ".s")).CheckBinding(cloud)
+		err := testkit.Must(readToken("h." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + ".s")).CheckBinding(cloud)
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), cloud.Thumbprint()) {
 			t.Errorf("%s: got %v; want %q and the expected thumbprint", claims, err, want)
 		}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -220,7 +221,7 @@ func (i *issuer) login(ctx context.Context, home string, change func(*LoginOptio
 	var shown []Prompt
 	var waits []time.Duration
 	o := LoginOptions{
-		Home: home, Base: i.url, Host: "alpha", Key: must(wire.GenerateKey()), Now: i.clock,
+		Home: home, Base: i.url, Host: "alpha", Key: testkit.Must(wire.GenerateKey()), Now: i.clock,
 		Show: func(p Prompt) error { shown = append(shown, p); return nil },
 		Wait: func(ctx context.Context, d time.Duration) error {
 			waits = append(waits, d)
@@ -247,22 +248,15 @@ func newHome(t testing.TB) string {
 // noSecrets fails the test if a file in home contains a token or is not private.
 func (i *issuer) noSecrets(home string) {
 	i.t.Helper()
-	for _, e := range must(os.ReadDir(home)) {
-		data := string(must(os.ReadFile(filepath.Join(home, e.Name()))))
+	for _, e := range testkit.Must(os.ReadDir(home)) {
+		data := string(testkit.Must(os.ReadFile(filepath.Join(home, e.Name()))))
 		for _, s := range append(i.given, testBearer) {
 			if strings.Contains(data, s) || strings.Contains(data, url.QueryEscape(s)) {
 				i.t.Errorf("%s holds a bearer", e.Name())
 			}
 		}
-		if perm := must(e.Info()).Mode().Perm(); perm != 0o600 {
+		if perm := testkit.Must(e.Info()).Mode().Perm(); perm != 0o600 {
 			i.t.Errorf("%s has the mode %o; want 600", e.Name(), perm)
 		}
 	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLogin(t *testing.T) {
@@ -42,11 +43,11 @@ func TestLogin(t *testing.T) {
 	i.noSecrets(home)
 
 	// A second sign-in rewrites the record but keeps the key.
-	key := must(os.ReadFile(filepath.Join(home, KeyFile)))
+	key := testkit.Must(os.ReadFile(filepath.Join(home, KeyFile)))
 	if _, _, _, err := i.login(t.Context(), home, nil); err != nil {
 		t.Fatal(err)
 	}
-	if again := must(os.ReadFile(filepath.Join(home, KeyFile))); string(again) != string(key) {
+	if again := testkit.Must(os.ReadFile(filepath.Join(home, KeyFile))); string(again) != string(key) {
 		t.Error("the cloud key is another one after the second sign-in")
 	}
 	if err := Remove(home); err != nil {

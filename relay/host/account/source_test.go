@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -202,8 +203,8 @@ func TestTokenInTheClear(t *testing.T) {
 // challenge and relay.
 func TestProof(t *testing.T) {
 	t.Parallel()
-	host, cloud := must(wire.GenerateKey()), must(wire.GenerateKey())
-	token := must(readToken(jwt(t0, t0.Add(time.Minute), "1")))
+	host, cloud := testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())
+	token := testkit.Must(readToken(jwt(t0, t0.Add(time.Minute), "1")))
 	var p struct {
 		Token       string `json:"token"`
 		Certificate struct {

@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // serveWith starts a server with the handler h and returns a client for it.
 func serveWith(t testing.TB, h http.HandlerFunc) (*relayclient.Client, *httptest.Server) {
 	s := httptest.NewServer(h)
-	c := must(relayclient.New(s.URL, relayclient.Options{}))
+	c := testkit.Must(relayclient.New(s.URL, relayclient.Options{}))
 	t.Cleanup(func() { c.Close(); s.Close() })
 	return c, s
 }

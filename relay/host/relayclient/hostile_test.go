@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -156,7 +157,7 @@ func TestRelayThatHangs(t *testing.T) {
 				entered <- struct{}{}
 				<-leave
 			})
-			c := must(relayclient.New(s.URL, relayclient.Options{}))
+			c := testkit.Must(relayclient.New(s.URL, relayclient.Options{}))
 			ctx, cancel := context.WithCancel(t.Context())
 			go func() { <-entered; cancel() }()
 			err := m.call(ctx, c)
@@ -164,7 +165,7 @@ func TestRelayThatHangs(t *testing.T) {
 				t.Errorf("%s, %s, cancelled: got %v; want it unreachable and cancelled", m.name, name, err)
 			}
 			if m.name != "Pull" { // Pull adds its one-second wait to the timeout
-				c = must(relayclient.New(s.URL, relayclient.Options{Timeout: 20 * time.Millisecond}))
+				c = testkit.Must(relayclient.New(s.URL, relayclient.Options{Timeout: 20 * time.Millisecond}))
 				err = m.call(t.Context(), c)
 				if !errors.Is(err, relayclient.ErrUnreachable) || !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("%s, %s, timeout: got %v; want it unreachable and late", m.name, name, err)
@@ -179,8 +180,8 @@ func TestRelayThatHangs(t *testing.T) {
 
 func TestConnectionRefused(t *testing.T) {
 	t.Parallel()
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	c := must(relayclient.New("http://"+l.Addr().String(), relayclient.Options{}))
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
+	c := testkit.Must(relayclient.New("http://"+l.Addr().String(), relayclient.Options{}))
 	l.Close()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -200,12 +201,12 @@ func TestUntrustedCertificate(t *testing.T) {
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
 	defer s.Close()
-	c := must(relayclient.New(s.URL, relayclient.Options{}))
+	c := testkit.Must(relayclient.New(s.URL, relayclient.Options{}))
 	defer c.Close()
 	if err := c.V1Ack(t.Context(), caller(us), 1); !errors.Is(err, relayclient.ErrUnreachable) {
 		t.Errorf("a certificate that nobody signed: got %v; want it unreachable", err)
 	}
-	c = must(relayclient.New(s.URL, relayclient.Options{Transport: s.Client().Transport}))
+	c = testkit.Must(relayclient.New(s.URL, relayclient.Options{Transport: s.Client().Transport}))
 	if err := c.V1Ack(t.Context(), caller(us), 1); err != nil {
 		t.Errorf("a transport that trusts it: %v", err)
 	}
@@ -238,14 +239,14 @@ func TestSignatureCoversSentRequest(t *testing.T) {
 			got.body, _ = io.ReadAll(r.Body)
 			io.WriteString(w, m.good)
 		})
-		c := must(relayclient.New(s.URL, relayclient.Options{Now: func() time.Time { return now }}))
+		c := testkit.Must(relayclient.New(s.URL, relayclient.Options{Now: func() time.Time { return now }}))
 		if err := m.call(t.Context(), c); err != nil {
 			t.Errorf("%s: %v", m.name, err)
 		}
 		c.Close()
 		h := got.header
 		if m.name == "Info" || m.name == "Challenge" || m.name == "Enrol" || m.name == "Rotate" {
-			same(t, m.name+": signed", len(h["X-Mbx-Host"])+len(h["X-Mbx-Key"])+len(h["X-Mbx-Ts"])+len(h["X-Mbx-Sig"]), 0)
+			testkit.Equal(t, m.name+": signed", len(h["X-Mbx-Host"])+len(h["X-Mbx-Key"])+len(h["X-Mbx-Ts"])+len(h["X-Mbx-Sig"]), 0)
 			continue
 		}
 		path, key := got.target, us.Pub().String()
@@ -255,7 +256,7 @@ func TestSignatureCoversSentRequest(t *testing.T) {
 		if strings.HasPrefix(m.name, "V1") {
 			key = ""
 		}
-		same(t, m.name+": host, key and time", h.Get(wire.HeaderHost)+" "+h.Get(wire.HeaderKey)+" "+h.Get(wire.HeaderTS), fmt.Sprintf("alpha %s %d", key, now.UnixMilli()))
-		same(t, m.name+": signature", wire.VerifyHop(us.Pub(), h.Get(wire.HeaderSig), got.method, path, h.Get(wire.HeaderTS), got.body), true)
+		testkit.Equal(t, m.name+": host, key and time", h.Get(wire.HeaderHost)+" "+h.Get(wire.HeaderKey)+" "+h.Get(wire.HeaderTS), fmt.Sprintf("alpha %s %d", key, now.UnixMilli()))
+		testkit.Equal(t, m.name+": signature", wire.VerifyHop(us.Pub(), h.Get(wire.HeaderSig), got.method, path, h.Get(wire.HeaderTS), got.body), true)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -15,10 +16,10 @@ func TestPullPageMaxBytes(t *testing.T) {
 	r := newRig(t, func(l *relay.Limits) { l.MaxPullBytes = 3 * size })
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 4 {
-		must(r.client.Push(t.Context(), caller(alpha), []relayclient.Item{mail(alpha, beta)}))
+		testkit.Must(r.client.Push(t.Context(), caller(alpha), []relayclient.Item{mail(alpha, beta)}))
 	}
 	for maxBytes, want := range map[int64]int{-1: 3, 0: 3, 1: 1, 2*size - 1: 1, 2 * size: 2, math.MaxInt64: 3} {
-		p := must(r.client.PullPage(t.Context(), caller(beta), relayclient.PageQuery{Limit: 10, MaxBytes: maxBytes}))
-		same(t, fmt.Sprint("items and more with MaxBytes ", maxBytes), fmt.Sprint(len(p.Items), p.More), fmt.Sprint(want, true))
+		p := testkit.Must(r.client.PullPage(t.Context(), caller(beta), relayclient.PageQuery{Limit: 10, MaxBytes: maxBytes}))
+		testkit.Equal(t, fmt.Sprint("items and more with MaxBytes ", maxBytes), fmt.Sprint(len(p.Items), p.More), fmt.Sprint(want, true))
 	}
 }

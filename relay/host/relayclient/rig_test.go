@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -39,18 +40,18 @@ func newRig(t *testing.T, change ...func(l *relay.Limits)) *rig {
 	for _, f := range change {
 		f(&l)
 	}
-	key := must(wire.GenerateKey())
-	store := must(testdb.Open(t.Context(), sqlite.Options{
+	key := testkit.Must(wire.GenerateKey())
+	store := testkit.Must(testdb.Open(t.Context(), sqlite.Options{
 		Dir: t.TempDir(), Key: key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
 	}))
-	r.relay = must(relay.New(t.Context(), relay.Options{
+	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
 		Store: store, Key: key, Version: "test", Limits: l, Authority: authority.HostKey{}, Now: r.clock,
 	}))
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	listener := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	ctx, stop := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- server.New(server.Options{Relay: r.relay}).Serve(ctx, listener) }()
-	r.client = must(relayclient.New("http://"+listener.Addr().String()+"/", relayclient.Options{Now: func() time.Time {
+	r.client = testkit.Must(relayclient.New("http://"+listener.Addr().String()+"/", relayclient.Options{Now: func() time.Time {
 		return r.clock().Add(time.Duration(r.ahead.Load()) * time.Millisecond)
 	}}))
 	t.Cleanup(func() {
@@ -73,7 +74,7 @@ func caller(h *wiretest.Host) relayclient.Caller {
 func (r *rig) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
-	c := must(r.client.Challenge(r.t.Context(), caller(h)))
+	c := testkit.Must(r.client.Challenge(r.t.Context(), caller(h)))
 	if err := r.client.Enrol(r.t.Context(), caller(h), "", c, nil); err != nil {
 		r.t.Fatalf("enrol %s: %v", name, err)
 	}
@@ -98,18 +99,4 @@ func status(t testing.TB, what string, err error, want int, code string) *relayc
 		t.Errorf("%s: got %d %q (%v); want %d %q", what, e.Status, e.Code, err, want, code)
 	}
 	return e
-}
-
-func same[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

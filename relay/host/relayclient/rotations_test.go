@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -15,11 +16,11 @@ func (r *rig) publishHistory(h *wiretest.Host, n int) (records [][]byte, keys []
 	records, keys = make([][]byte, n), make([]wire.PublicKey, n)
 	next := h.Key
 	for i := n - 1; i >= 0; i-- {
-		old := must(wire.GenerateKey())
+		old := testkit.Must(wire.GenerateKey())
 		records[i], keys[i] = wire.MakeRotation(old, next, h.Name, h.Enc.Public(), t0), old.Public()
 		next = old
 	}
-	same(r.t, "publish", r.client.PublishRotations(r.t.Context(), caller(h), records), nil)
+	testkit.Equal(r.t, "publish", r.client.PublishRotations(r.t.Context(), caller(h), records), nil)
 	return records, keys
 }
 
@@ -45,15 +46,15 @@ func TestRotationChainPaging(t *testing.T) {
 
 func TestFeaturesAndRedelivery(t *testing.T) {
 	r := newRig(t)
-	in := must(r.client.Info(t.Context(), nil))
-	same(t, "features", in.Features, relayclient.Features{Rotations: true, Redeliver: true})
-	same(t, "rotations_per_day", in.Served["rotations_per_day"], 24)
+	in := testkit.Must(r.client.Info(t.Context(), nil))
+	testkit.Equal(t, "features", in.Features, relayclient.Features{Rotations: true, Redeliver: true})
+	testkit.Equal(t, "rotations_per_day", in.Served["rotations_per_day"], 24)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	items := []relayclient.Item{mail(alpha, beta)}
-	push := func() string { return must(r.client.Push(t.Context(), caller(alpha), items))[0].Status }
-	same(t, "first push", push(), "accepted")
-	must(r.client.Ack(t.Context(), caller(beta), in.Epoch, 1))
-	same(t, "retry", push(), "duplicate")
+	push := func() string { return testkit.Must(r.client.Push(t.Context(), caller(alpha), items))[0].Status }
+	testkit.Equal(t, "first push", push(), "accepted")
+	testkit.Must(r.client.Ack(t.Context(), caller(beta), in.Epoch, 1))
+	testkit.Equal(t, "retry", push(), "duplicate")
 	items[0].Redeliver = true
-	same(t, "redelivery", push(), "accepted")
+	testkit.Equal(t, "redelivery", push(), "accepted")
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func pushBytes(ctx context.Context, c *relayclient.Client, n int) error {
@@ -46,7 +47,7 @@ func TestTimeouts(t *testing.T) {
 			})}
 			go s.Serve(link)
 			defer s.Close()
-			c := must(relayclient.New("http://127.0.0.1", relayclient.Options{Transport: &http.Transport{DialContext: link.Dial}}))
+			c := testkit.Must(relayclient.New("http://127.0.0.1", relayclient.Options{Transport: &http.Transport{DialContext: link.Dial}}))
 			var err error
 			if tc.upload > 0 {
 				err = pushBytes(t.Context(), c, tc.upload)
@@ -69,7 +70,7 @@ func TestRefusalFollowedByReset(t *testing.T) {
 		io.WriteString(conn, "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
 		conn.Close() // unread data makes this a reset
 	})
-	c := must(relayclient.New(s.URL, relayclient.Options{}))
+	c := testkit.Must(relayclient.New(s.URL, relayclient.Options{}))
 	defer c.Close()
 	for range 20 {
 		status(t, "push", pushBytes(t.Context(), c, 3<<20), 413, "")

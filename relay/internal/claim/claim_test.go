@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // process returns a running process on the machine with the given name.
@@ -22,16 +24,9 @@ func process(machine string) holder {
 func inFolder(t *testing.T, test func(*testing.T, folder)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := folder{filepath.Join(t.TempDir(), "a.db")}
-		must(t, os.WriteFile(f.database+"-shm", nil, 0o600))
+		testkit.NoError(t, os.WriteFile(f.database+"-shm", nil, 0o600))
 		test(t, f)
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // hold acquires a claim, and returns it with the time that it took.
@@ -39,8 +34,8 @@ func hold(t *testing.T, f folder, h holder) (*Claim, time.Duration) {
 	t.Helper()
 	began := time.Now()
 	c, err := acquire(t.Context(), f, h)
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Release()) })
+	testkit.NoError(t, err)
+	t.Cleanup(func() { testkit.NoError(t, c.Release()) })
 	return c, time.Since(began)
 }
 
@@ -64,8 +59,8 @@ func TestRefusesAnotherMachine(t *testing.T) {
 				if _, err := acquire(t.Context(), f, other); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), " on a)") {
 					t.Fatalf("got %v; want a refusal that names the holder", err)
 				}
-				must(t, first.Check())
-				must(t, first.Release())
+				testkit.NoError(t, first.Check())
+				testkit.NoError(t, first.Release())
 				if _, took := hold(t, f, other); took != 0 {
 					t.Errorf("after a release: waited %s; want no wait", took)
 				}
@@ -83,14 +78,14 @@ func TestOneMachineNeverWaits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inFolder(t, func(t *testing.T, f folder) {
 				first, _ := hold(t, f, process("a"))
-				must(t, os.WriteFile(filepath.Join(f.path(), ".nfs0001"), nil, 0o600))
+				testkit.NoError(t, os.WriteFile(filepath.Join(f.path(), ".nfs0001"), nil, 0o600))
 				second := process("a")
 				change(&second)
 				if _, took := hold(t, f, second); took != 0 || !exists(f.database+"-shm") {
 					t.Errorf("waited %s; want no wait, and the WAL index kept", took)
 				}
 				time.Sleep(time.Minute)
-				must(t, first.Check())
+				testkit.NoError(t, first.Check())
 			})
 		})
 	}
@@ -102,15 +97,15 @@ func TestTakesOverFromPausedMachine(t *testing.T) {
 			inFolder(t, func(t *testing.T, f folder) {
 				paused, _ := hold(t, f, process("a"))
 				paused.stop()
-				must(t, os.Chtimes(f.file(paused.holder), time.Time{}, time.Now().Add(skew)))
+				testkit.NoError(t, os.Chtimes(f.file(paused.holder), time.Time{}, time.Now().Add(skew)))
 				time.Sleep(time.Hour)
-				must(t, paused.Check()) // no other machine claimed it meanwhile
+				testkit.NoError(t, paused.Check()) // no other machine claimed it meanwhile
 
 				next, took := hold(t, f, process("b"))
 				if took < expiry || took > expiry+time.Second || exists(f.database+"-shm") {
 					t.Errorf("waited %s; want %s, and the WAL index removed", took, expiry)
 				}
-				must(t, next.Release())
+				testkit.NoError(t, next.Release())
 				if err := paused.Check(); !errors.Is(err, ErrLost) {
 					t.Errorf("got %v; want ErrLost, although the other machine has left", err)
 				}
@@ -125,9 +120,9 @@ func TestRenewalDuringTakeoverKeepsEveryoneOut(t *testing.T) {
 		paused.stop()
 		taker := process("b")
 		stale, err := f.watch(t.Context(), taker)
-		must(t, err)
-		must(t, paused.Check())
-		must(t, f.takeOver(taker, stale))
+		testkit.NoError(t, err)
+		testkit.NoError(t, paused.Check())
+		testkit.NoError(t, f.takeOver(taker, stale))
 		if _, took := hold(t, f, taker); took < trustFor || !errors.Is(paused.Check(), ErrLost) {
 			t.Errorf("waited %s, and the holder got %v; want it stopped first", took, paused.Check())
 		}
@@ -138,7 +133,7 @@ func TestRenewalDuringTakeoverKeepsEveryoneOut(t *testing.T) {
 func TestTakeoverKeepsIndexInUse(t *testing.T) {
 	inFolder(t, func(t *testing.T, f folder) {
 		hold(t, f, process("a"))
-		must(t, f.add(process("b")))
+		testkit.NoError(t, f.add(process("b")))
 		hold(t, f, process("a"))
 		if !exists(f.database + "-shm") {
 			t.Error("the WAL index was removed under a running process")
@@ -148,16 +143,16 @@ func TestTakeoverKeepsIndexInUse(t *testing.T) {
 
 func TestClaimsOfKilledProcessesAreRemoved(t *testing.T) {
 	child := exec.Command("true")
-	must(t, child.Run())
+	testkit.NoError(t, child.Run())
 	inFolder(t, func(t *testing.T, f folder) {
 		killed, remounted, container := process("a"), process("a"), process("a")
 		killed.pid = child.Process.Pid
 		remounted.pid, remounted.device = child.Process.Pid, "2"
 		container.namespace = "8"
-		must(t, errors.Join(f.add(killed), f.add(remounted), f.add(container)))
-		must(t, os.Chtimes(f.file(container), time.Time{}, time.Unix(1, 0)))
+		testkit.NoError(t, errors.Join(f.add(killed), f.add(remounted), f.add(container)))
+		testkit.NoError(t, os.Chtimes(f.file(container), time.Time{}, time.Unix(1, 0)))
 		c, took := hold(t, f, process("a"))
-		must(t, c.Undo())
+		testkit.NoError(t, c.Undo())
 		if took != 0 || exists(f.path()) {
 			t.Errorf("waited %s; want no wait, and no claim left", took)
 		}
@@ -166,7 +161,7 @@ func TestClaimsOfKilledProcessesAreRemoved(t *testing.T) {
 
 func TestMachinesThatArriveTogetherTakeTurns(t *testing.T) {
 	inFolder(t, func(t *testing.T, f folder) {
-		must(t, f.add(process("dead")))
+		testkit.NoError(t, f.add(process("dead")))
 		var inside atomic.Int32
 		var group sync.WaitGroup
 		for _, machine := range []string{"a", "b", "c", "d"} {
@@ -195,7 +190,7 @@ func TestMachinesThatArriveTogetherTakeTurns(t *testing.T) {
 func TestLocalDiskIsClaimedOnlyOnceShared(t *testing.T) {
 	f := folder{filepath.Join(t.TempDir(), "a.db")}
 	c, err := Acquire(t.Context(), f.database)
-	must(t, errors.Join(err, c.Check(), c.Release(), c.Undo()))
+	testkit.NoError(t, errors.Join(err, c.Check(), c.Release(), c.Undo()))
 	if c != nil || exists(f.path()) {
 		t.Fatalf("got %v; want no claim and no folder", c)
 	}

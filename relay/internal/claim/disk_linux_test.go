@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestFullOrReadOnlyDisk(t *testing.T) {
@@ -18,17 +19,17 @@ func TestFullOrReadOnlyDisk(t *testing.T) {
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4k,nr_inodes=8"); err != nil {
 		t.Skipf("no small file system: mount: %v", err)
 	}
-	defer func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
+	defer func() { testkit.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
 	f := folder{filepath.Join(dir, "a.db")}
-	must(t, os.WriteFile(f.database, make([]byte, 4096), 0o600))
+	testkit.NoError(t, os.WriteFile(f.database, make([]byte, 4096), 0o600))
 	for i := 0; os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600) == nil; i++ {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := hold(t, f, process("a"))
-		must(t, c.Check())
+		testkit.NoError(t, c.Check())
 		for i := range 3 { // frees inodes, but no blocks
-			must(t, os.Remove(filepath.Join(dir, strconv.Itoa(i))))
+			testkit.NoError(t, os.Remove(filepath.Join(dir, strconv.Itoa(i))))
 		}
 		time.Sleep(time.Minute)
 		if _, err := acquire(t.Context(), f, process("b")); !errors.Is(err, ErrInUse) {
@@ -36,10 +37,10 @@ func TestFullOrReadOnlyDisk(t *testing.T) {
 		}
 		c.stop()
 
-		must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+		testkit.NoError(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 		reader, _ := hold(t, f, process("b"))
 		time.Sleep(time.Minute)
-		must(t, reader.Check())
+		testkit.NoError(t, reader.Check())
 	})
 }
 
@@ -48,17 +49,17 @@ func TestAcquireSeesWhatAnotherMachineWrote(t *testing.T) {
 	mount, _ := sharetest.Mount(t, disk)
 	here, there := filepath.Join(mount, "a.db"), filepath.Join(disk, "a.db")
 	for _, suffix := range []string{"", "-wal"} {
-		must(t, os.WriteFile(there+suffix, nil, 0o600))
+		testkit.NoError(t, os.WriteFile(there+suffix, nil, 0o600))
 		_, err := os.Stat(here + suffix) // the kernel caches the result
-		must(t, err)
+		testkit.NoError(t, err)
 	}
-	must(t, errors.Join(os.WriteFile(there, []byte("new"), 0o600), os.Remove(there+"-wal")))
+	testkit.NoError(t, errors.Join(os.WriteFile(there, []byte("new"), 0o600), os.Remove(there+"-wal")))
 
 	c, err := Acquire(t.Context(), here)
-	must(t, err)
-	defer func() { must(t, c.Release()) }()
+	testkit.NoError(t, err)
+	defer func() { testkit.NoError(t, c.Release()) }()
 	if st, err := os.Stat(here); err != nil || st.Size() != 3 {
 		t.Errorf("got %+v, %v; want the new size", st, err)
 	}
-	must(t, os.WriteFile(here+"-wal", nil, 0o600))
+	testkit.NoError(t, os.WriteFile(here+"-wal", nil, 0o600))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -61,40 +62,33 @@ var everyTable = []string{
 	`UPDATE totals SET value = iif(name = 'pending evidence', 2, 6) WHERE name IN ('pending evidence', 'evidence numbers')`,
 }
 
-func failOn(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // storeFile returns the path of a closed SQLite store in which the statements were run.
 func storeFile(t *testing.T, statements ...string) string {
 	t.Helper()
 	st, err := testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: wire.PublicKey{1}})
-	failOn(t, err)
-	failOn(t, st.Close())
+	testkit.NoError(t, err)
+	testkit.NoError(t, st.Close())
 	path := filepath.Join(st.Dir(), sqlite.FileName)
 	db, err := sql.Open("sqlite", path)
-	failOn(t, err)
+	testkit.NoError(t, err)
 	for _, query := range statements {
 		if _, err := db.Exec(query, "a\x00b\xff\xc3 \\x00 \\ \x01\t\n é\uFFFD\U0010FFFF", "{\"a\": \"\xff \\u0000 \\\\ é\"}"); err != nil {
 			t.Fatalf("%s: %v", query, err)
 		}
 	}
-	failOn(t, db.Close())
+	testkit.NoError(t, db.Close())
 	return path
 }
 
 func loadFile(t *testing.T, url, path string) {
 	t.Helper()
-	failOn(t, postgres.Exclusive(t.Context(), url, func(tr *postgres.Transfer) error { return tr.Load(t.Context(), path, nil) }))
+	testkit.NoError(t, postgres.Exclusive(t.Context(), url, func(tr *postgres.Transfer) error { return tr.Load(t.Context(), path, nil) }))
 }
 
 func exportFile(t *testing.T, url string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), sqlite.FileName)
-	failOn(t, postgres.Exclusive(t.Context(), url, func(tr *postgres.Transfer) error { return tr.Export(t.Context(), path, nil) }))
+	testkit.NoError(t, postgres.Exclusive(t.Context(), url, func(tr *postgres.Transfer) error { return tr.Export(t.Context(), path, nil) }))
 	return path
 }
 
@@ -103,14 +97,14 @@ func TestSchemasHaveTheSameColumns(t *testing.T) {
 	url := pgtest.URL(t)
 	loadFile(t, url, storeFile(t))
 	c, err := pgx.Connect(t.Context(), url)
-	failOn(t, err)
+	testkit.NoError(t, err)
 	defer c.Close(t.Context())
 	rows, _ := c.Query(t.Context(), `SELECT table_name || '.' || column_name FROM information_schema.columns
 		WHERE table_schema = 'agentmbx_relay' AND table_name NOT IN ('charged', 'writer', 'wakeups', 'entries') ORDER BY table_name, ordinal_position`)
 	got, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	failOn(t, err)
+	testkit.NoError(t, err)
 	tables, err := sqlite.Tables()
-	failOn(t, err)
+	testkit.NoError(t, err)
 	var want []string
 	for _, table := range slices.DeleteFunc(tables, func(t dump.Table) bool { return t.Name == dump.Sequences }) {
 		for _, column := range table.Columns {
@@ -152,18 +146,18 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 	loadFile(t, url, full)
 	pg := pgtest.Open(t, postgres.Options{URL: url, Key: wire.PublicKey{1}})
 	lite, err := testdb.Open(t.Context(), sqlite.Options{Dir: filepath.Dir(full)})
-	failOn(t, err)
+	testkit.NoError(t, err)
 	defer lite.Close()
 
 	for _, o := range []sqlite.CopyOptions{{Config: []byte("port: 1")}, {Redact: true}} {
 		got, want := filepath.Join(t.TempDir(), "got.db"), filepath.Join(t.TempDir(), "want.db")
-		failOn(t, lite.Copy(t.Context(), want, o))
+		testkit.NoError(t, lite.Copy(t.Context(), want, o))
 		var reported int64
 		o.Progress = func(done, _ int64) { reported = done }
-		failOn(t, pg.Copy(t.Context(), got, o))
+		testkit.NoError(t, pg.Copy(t.Context(), got, o))
 		testdb.WantRows(t, got, testdb.Rows(t, want))
 		data, err := os.ReadFile(got)
-		failOn(t, err)
+		testkit.NoError(t, err)
 		if o.Redact && (len(data) > 1<<20 || bytes.Contains(data, []byte("held subject"))) {
 			t.Errorf("a redacted copy of %d bytes has mail", len(data))
 		}
@@ -178,7 +172,7 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 	}
 
 	want, err := lite.Access(t.Context())
-	failOn(t, err)
+	testkit.NoError(t, err)
 	got, err := pg.Access(t.Context())
 	if err != nil || !reflect.DeepEqual(got, want) || len(got.FormerKeys) != 1 {
 		t.Errorf("access: got %+v, %v\nwant %+v", got, err, want)

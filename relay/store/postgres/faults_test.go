@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLostCommitResponse(t *testing.T) {
@@ -48,12 +49,12 @@ func TestOutagesAndRecovery(t *testing.T) {
 		{"read-only", readOnly("on"), readOnly("off")},
 	} {
 		tt.begin(t)
-		eventually(t, "the problem "+tt.reason, func() bool { p := r.Problem(); return p != nil && strings.Contains(p.Error(), tt.reason) })
+		testkit.WaitUntil(t, "the problem is "+tt.reason, func() bool { p := r.Problem(); return p != nil && strings.Contains(p.Error(), tt.reason) })
 		if err := r.Update(t.Context(), push("refused")); !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) {
 			t.Errorf("%s: got %v; want ErrUnavailable", tt.reason, err)
 		}
 		tt.end(t)
-		eventually(t, "recovery", func() bool { return r.Problem() == nil })
+		testkit.WaitUntil(t, "the store recovers", func() bool { return r.Problem() == nil })
 		update(t, r, push(tt.reason))
 	}
 	queued(t, r)
@@ -133,7 +134,7 @@ func TestFrozenBackupLosesItsSnapshot(t *testing.T) {
 	t.Parallel()
 	s := open(t, sharedURL(t))
 	err := s.viewUnlimited(t.Context(), 50*time.Millisecond, func(*viewer) error {
-		eventually(t, "the end of the snapshot", func() bool {
+		testkit.WaitUntil(t, "the snapshot ends", func() bool {
 			return !view(t, s, func(r store.Reader) (bool, error) {
 				return r.(reader).Conn.One(func(tables.Row) {}, `SELECT 1 FROM pg_stat_activity
 					WHERE datname = current_database() AND application_name = 'agentmbx relay copy'`)
@@ -156,13 +157,13 @@ func wantOneRewind(t *testing.T, replicas ...*replica) {
 	t.Helper()
 	for _, r := range replicas {
 		var log []store.Op
-		eventually(t, "a read", func() bool {
+		testkit.WaitUntil(t, "a read succeeds", func() bool {
 			return r.View(t.Context(), func(v store.Reader) (err error) { log, err = v.Log("rewound", 0, 10); return err }) == nil
 		})
 		if len(log) != 1 {
 			t.Errorf("the first read shows %d rewinds; want 1", len(log))
 		}
-		eventually(t, "a wake-up of all hosts", func() bool { _, all := r.wakeups(bob); return all > 0 })
+		testkit.WaitUntil(t, "all hosts are woken", func() bool { _, all := r.wakeups(bob); return all > 0 })
 		update(t, r, func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
 	}
 	if n := rewinds(t, replicas[0]); n != 1 {
@@ -232,7 +233,7 @@ func TestReplicaLeavesAStandby(t *testing.T) {
 	first, second := primary.Forward(t), standby.Forward(t)
 	r := join(t, postgrestest.At(first.Address()+","+second.Address(), url))
 	primary.Stop(t)
-	eventually(t, "the standby", func() bool { return errors.Is(r.Problem(), errStandby) })
+	testkit.WaitUntil(t, "the standby is detected", func() bool { return errors.Is(r.Problem(), errStandby) })
 	if err := readInfo(t.Context(), r); !errors.Is(err, errStandby) {
 		t.Fatalf("got %v; want %v", err, errStandby)
 	}
@@ -242,7 +243,7 @@ func TestReplicaLeavesAStandby(t *testing.T) {
 			t.Fatalf("a read after the primary is back: %v", err)
 		}
 	}
-	eventually(t, "recovery", func() bool { return r.Problem() == nil })
+	testkit.WaitUntil(t, "the store recovers", func() bool { return r.Problem() == nil })
 }
 
 // The caller wakes its long polls when Update returns, which is too early for this commit.
@@ -273,16 +274,16 @@ func TestLateCommitWakesLongPolls(t *testing.T) {
 	go func() {
 		result <- r.Update(t.Context(), func(tx store.Tx) error { tx.(store.SharedTx).Wake(bob); return push("late")(tx) })
 	}()
-	eventually(t, "the COMMIT", func() bool {
+	testkit.WaitUntil(t, "the COMMIT runs", func() bool {
 		return exec("SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") > 0
 	})
 	forwarder.Cut()
 	if err := <-result; !errors.Is(err, store.ErrUnknownOutcome) {
 		t.Fatalf("got %v; want ErrUnknownOutcome", err)
 	}
-	eventually(t, "a new connection", func() bool { _, stable := r.HostVersion(); return stable })
+	testkit.WaitUntil(t, "there is a new connection", func() bool { _, stable := r.HostVersion(); return stable })
 	exec("SELECT pg_advisory_unlock(1)")
-	eventually(t, "the item", func() bool { return len(queued(t, r)) == 1 })
+	testkit.WaitUntil(t, "the item is queued", func() bool { return len(queued(t, r)) == 1 })
 	r.HostVersion() // waits for a read of the wake-ups
 	if n, _ := r.wakeups(bob); n != 1 {
 		t.Errorf("got %d wake-ups; want 1", n)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // viaProxy returns a URL of the database behind a proxy like Neon's.
@@ -25,14 +26,14 @@ func (d database) viaProxy(t *testing.T) string {
 func TestListenThroughAProxy(t *testing.T) {
 	t.Parallel()
 	r := join(t, newDatabase(t, postgrestest.Shared(t)).viaProxy(t))
-	eventually(t, "LISTEN", r.watcher.listening.Load)
+	testkit.WaitUntil(t, "the watcher listens", r.watcher.listening.Load)
 	if !view(t, r, func(v store.Reader) (bool, error) {
 		return v.(reader).Conn.Exists("SELECT FROM pg_prepared_statements WHERE statement = current_query()")
 	}) {
 		t.Error("statements are not prepared")
 	}
 	// Some transaction poolers deliver notifications, but lose prepared statements.
-	eventually(t, "a lost statement", func() bool {
+	testkit.WaitUntil(t, "a statement is lost", func() bool {
 		c := r.newSession()
 		if _, err := c.Exec(tables.Statement{Query: "DEALLOCATE ALL"}); err != nil {
 			t.Fatal(err)
@@ -49,12 +50,12 @@ func TestPollsIfNoNotificationArrives(t *testing.T) {
 		o.DirectURL, advice = sharedURL(t), "names the same database"
 	}
 	r := joinWith(t, o)
-	eventually(t, "the advice", func() bool { return r.logged(advice) })
+	testkit.WaitUntil(t, "the advice is logged", func() bool { return r.logged(advice) })
 	if r.watcher.listening.Load() {
 		t.Error("the replica relies on notifications")
 	}
 	update(t, open(t, o.URL), shared(func(tx store.SharedTx) error { tx.Wake(bob); return nil }))
-	eventually(t, "the wake-up", func() bool { n, _ := r.wakeups(bob); return n == 1 })
+	testkit.WaitUntil(t, "bob is woken", func() bool { n, _ := r.wakeups(bob); return n == 1 })
 }
 
 func placeOf(t *testing.T, s store.Store) string {
@@ -120,7 +121,7 @@ func TestOptionalFunctions(t *testing.T) {
 	earlier := open(t, db.direct)
 	db.asAdmin(t, "REVOKE EXECUTE ON FUNCTION pg_notify, pg_table_size, pg_total_relation_size FROM PUBLIC")
 	for i, s := range []*Store{open(t, db.direct), earlier} {
-		eventually(t, "a push with a wake-up", func() bool {
+		testkit.WaitUntil(t, "a push wakes its target", func() bool {
 			return s.Update(t.Context(), func(x store.Tx) error { x.(*tx).Wake(bob); return push(fmt.Sprint(i))(x) }) == nil
 		})
 	}

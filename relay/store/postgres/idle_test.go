@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestChangesCountsAllButRoutineCommits(t *testing.T) {
@@ -30,10 +31,10 @@ func TestChangesCountsAllButRoutineCommits(t *testing.T) {
 		{"mail before one", []*call{{fn: push("b")}, {fn: routine}}, true},
 		{"routine again", []*call{{fn: routine}}, false},
 	} {
-		noError(t, readInfo(t.Context(), s))
+		testkit.NoError(t, readInfo(t.Context(), s))
 		before := s.Changes()
-		noError(t, w.runInNewTx(tt.group))
-		noError(t, readInfo(t.Context(), s))
+		testkit.NoError(t, w.runInNewTx(tt.group))
+		testkit.NoError(t, readInfo(t.Context(), s))
 		if got := s.Changes() != before; got != tt.changes {
 			t.Errorf("%s: got a change: %t; want %t", tt.name, got, tt.changes)
 		}
@@ -57,7 +58,7 @@ func TestRecurringViewReadsWhatAnyViewReads(t *testing.T) {
 		})
 		keys, seen := []string{"a", "b", pick("a", "c")}, map[string]string{}
 		for _, name := range []string{"", "recurring"} {
-			noError(t, s.View(store.WithRecurring(t.Context(), name), func(r store.Reader) error {
+			testkit.NoError(t, s.View(store.WithRecurring(t.Context(), name), func(r store.Reader) error {
 				for _, key := range keys {
 					e, err := r.(store.SharedReader).Entry("k", key)
 					seen[name] += fmt.Sprintln(e, err) + fmt.Sprintln(r.State(key)) + fmt.Sprintln(r.Info()) + fmt.Sprintln(r.Totals())
@@ -69,12 +70,5 @@ func TestRecurringViewReadsWhatAnyViewReads(t *testing.T) {
 		if seen["recurring"] != seen[""] {
 			t.Fatalf("step %d: got\n%swant\n%s", step, seen["recurring"], seen[""])
 		}
-	}
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestFrozenTransferIsRolledBack(t *testing.T) {
@@ -68,7 +69,7 @@ func TestTransferWaitsForASilentReplica(t *testing.T) {
 	renew(-time.Hour)
 	result := make(chan error, 1)
 	go func() { result <- Exclusive(t.Context(), db.direct, func(*Transfer) error { return nil }) }()
-	eventually(t, "the transfer's first attempt", func() bool {
+	testkit.WaitUntil(t, "the transfer makes its first attempt", func() bool {
 		return len(result) > 0 || view(t, s, func(r store.Reader) (bool, error) {
 			return r.(reader).Conn.Exists("SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = '' AND query = 'ROLLBACK'")
 		})

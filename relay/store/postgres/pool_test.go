@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // asAdmin runs statements in the database as the superuser. It replaces {owner} with its owner.
@@ -83,13 +84,13 @@ func TestGeneratedConnectionLimits(t *testing.T) {
 			more, _ := burst(t, r.Store, fmt.Sprint("cut", round)) // any call may fail
 			accepted = slices.Concat(accepted, ids, more)
 			<-cut
-			eventually(t, "recovery", func() bool { return readInfo(t.Context(), r) == nil && r.Problem() == nil })
+			testkit.WaitUntil(t, "the store recovers", func() bool { return readInfo(t.Context(), r) == nil && r.Problem() == nil })
 		}
 		stored := queued(t, r)
 		if lost := slices.DeleteFunc(accepted, func(id string) bool { return slices.Contains(stored, id) }); len(lost) > 0 {
 			t.Errorf("seed %d: lost %q", seed, lost)
 		}
-		eventually(t, "the return of all connections", func() bool { open, idle := r.pool.counts(); return open == idle })
+		testkit.WaitUntil(t, "all connections are returned", func() bool { open, idle := r.pool.counts(); return open == idle })
 	}
 }
 
@@ -102,7 +103,7 @@ func TestFullSessionPooler(t *testing.T) {
 	server := postgrestest.Shared(t)
 	db := newDatabase(t, server)
 	r := join(t, server.StartPooler(t, db.name, "pool_mode = session", "default_pool_size = 5").Via(db.direct))
-	eventually(t, "LISTEN", r.watcher.listening.Load)
+	testkit.WaitUntil(t, "the watcher listens", r.watcher.listening.Load)
 	if _, err := burst(t, r.Store, "m"); err != nil {
 		t.Error(err)
 	}
@@ -146,11 +147,11 @@ func TestRotatedPassword(t *testing.T) {
 	if accepted, err := burst(t, r.Store, "old"); len(accepted) != 20 {
 		t.Errorf("with the open connections: %v", err)
 	}
-	eventually(t, "a rejected login", func() bool { return errors.Is(r.CheckLogin(t.Context()), ErrRejected) })
+	testkit.WaitUntil(t, "a login is rejected", func() bool { return errors.Is(r.CheckLogin(t.Context()), ErrRejected) })
 	for i, url := range []string{network.Via(server.DSN(db.name, "rotated-secret", db.name)), "", "postgres://u:rotated-secret", network.Via(newDatabase(t, server).direct)} {
 		current.Store(&url)
 		network.Cut()
-		eventually(t, "a new connection", func() bool { return readInfo(t.Context(), r) == nil })
+		testkit.WaitUntil(t, "there is a new connection", func() bool { return readInfo(t.Context(), r) == nil })
 		update(t, r, push(fmt.Sprint(i)))
 	}
 	if !r.logged("another server or database") || r.logged("rotated-secret") {

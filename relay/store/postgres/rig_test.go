@@ -128,16 +128,3 @@ func queued(t *testing.T, s store.Store) (ids []string) {
 func readInfo(ctx context.Context, s store.Store) error {
 	return s.View(ctx, func(r store.Reader) error { _, err := r.Info(); return err })
 }
-
-// eventually waits for something that a server or a background goroutine does.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick, deadline := time.Tick(10*time.Millisecond), time.After(time.Minute)
-	for !done() {
-		select {
-		case <-tick:
-		case <-deadline:
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}

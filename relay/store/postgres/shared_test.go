@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func shared(fn func(store.SharedTx) error) func(store.Tx) error {
@@ -19,10 +20,10 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	t.Parallel()
 	url := sharedURL(t)
 	a, b := join(t, url), join(t, url)
-	eventually(t, "LISTEN", func() bool { return b.watcher.listening.Load() != *pgbouncer })
+	testkit.WaitUntil(t, "the watcher listens", func() bool { return b.watcher.listening.Load() != *pgbouncer })
 	_, before := b.wakeups(bob)
 	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); return nil }))
-	eventually(t, "bob's wake-up", func() bool { n, _ := b.wakeups(bob); return n == 1 })
+	testkit.WaitUntil(t, "bob is woken", func() bool { n, _ := b.wakeups(bob); return n == 1 })
 	a.HostVersion()
 	if own, _ := a.wakeups(bob); own != 0 {
 		t.Errorf("the writer got %d of its own wake-ups; want none", own)
@@ -36,16 +37,16 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 		}
 		return nil
 	}))
-	eventually(t, "the wake-up of many", func() bool { n, _ := b.wakeups(storetest.Key("0")); return n == 1 })
+	testkit.WaitUntil(t, "many hosts are woken", func() bool { n, _ := b.wakeups(storetest.Key("0")); return n == 1 })
 	if n, _ := b.wakeups(bob); n != 1 {
 		t.Errorf("bob was woken %d times after the ring was read; want once", n)
 	}
 	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); tx.WakeAll(); return nil }))
-	eventually(t, "the wake-up of all", func() bool { _, all := b.wakeups(bob); return all == before+1 })
+	testkit.WaitUntil(t, "all hosts are woken", func() bool { _, all := b.wakeups(bob); return all == before+1 })
 
 	// A replica that is a whole ring behind cannot know which hosts it missed.
 	update(t, a, func(x store.Tx) error { x.(*tx).state.commits += ringSize; return push("m")(x) })
-	eventually(t, "the wake-up after a gap", func() bool { _, all := b.wakeups(bob); return all == before+2 })
+	testkit.WaitUntil(t, "all hosts are woken after a gap", func() bool { _, all := b.wakeups(bob); return all == before+2 })
 }
 
 func TestHostVersionIsCurrent(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,7 +44,7 @@ func TestAcksNeverRemoveUnseenItems(t *testing.T) {
 		})
 	}
 	pulled := map[string]int{}
-	eventually(t, "all items", func() bool {
+	testkit.WaitUntil(t, "all items arrive", func() bool {
 		var last, seen int64
 		view(t, stores[len(pulled)%3], func(r store.Reader) (bool, error) {
 			return true, r.Page(bob, 0, 1000, func(it store.Item) bool { pulled[it.ID]++; last, seen = it.Seq, seen+1; return true })
