@@ -1,9 +1,13 @@
 // Package capability resolves the optional interfaces of a store, so that a wrapper which
 // hides one causes an error instead of making stored data look absent.
 //
-// [Open] decides once what a store supports. Inside a transaction, use [Require] for a
-// feature that cannot work without an interface, [Optional] for one that has a fallback,
-// and [Policies] to read policies. Do not use type assertions on a transaction.
+// [Open] decides once what a store supports. Inside a transaction, [ReaderOf] and [TxOf]
+// provide the methods of every optional interface:
+//
+//	acked, err := capability.ReaderOf(v).WasAcked(key)
+//
+// [Optional], [Require] and [Policies] return an interface itself. Use them for an interface
+// that [Reader] and [Tx] lack. Do not use type assertions on a transaction.
 package capability
 
 import (
@@ -33,6 +37,7 @@ type Backend interface {
 // concurrent use.
 type Store struct {
 	// These are the optional interfaces of the store itself. Each is nil if unsupported.
+	// The methods of Store call them, or use a fallback.
 	Shared         store.Shared
 	Versions       store.HostVersioner
 	RecentVersions store.RecentHostVersioner
@@ -115,7 +120,8 @@ func hiddenError[T any](tx store.Reader) error {
 	return fmt.Errorf("transaction %T lacks %v: %w", tx, reflect.TypeFor[T](), ErrHidden)
 }
 
-// reader and writer are the transactions that a Store passes to its callers.
+// reader and writer are the transactions that a Store passes to its callers. Unlike Reader and
+// Tx, they have no optional methods, so a type assertion never finds one that the store lacks.
 type (
 	reader struct {
 		store.Reader
@@ -147,10 +153,13 @@ func unwrap(v store.Reader) (store.Reader, *Store) {
 }
 
 // BackendTx returns the backend's own transaction, for code outside this module that uses
-// type assertions. tx must be the value that [Store.Update] passed to its function.
+// type assertions. tx must be the value that [Store.Update] passed to its function, or a [Tx] of it.
 func BackendTx(tx store.Tx) store.Tx {
-	if w, ok := tx.(*writer); ok {
-		return w.Tx
+	switch tx := tx.(type) {
+	case *writer:
+		return tx.Tx
+	case Tx:
+		return tx.Backend()
 	}
 	return tx
 }

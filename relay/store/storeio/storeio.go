@@ -88,14 +88,11 @@ const PruneBatch = 100
 // PutEntry stores value as JSON in a shared store, and removes some expired entries of
 // its kind.
 func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) error {
-	shared, err := capability.Require[store.SharedTx](tx)
-	if err != nil {
-		return err
-	}
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
+	shared := capability.TxOf(tx)
 	now, err := shared.Now()
 	if err != nil {
 		return err

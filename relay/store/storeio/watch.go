@@ -17,10 +17,10 @@ type Watch struct {
 // Due reports whether the caller must read now: the store may have changed or has a problem,
 // or the last read was a minute ago.
 func (w *Watch) Due(st *capability.Store, now time.Time) bool {
-	if st.Changes == nil || st.Shared == nil || st.Shared.Problem() != nil {
+	changes, known := st.CountChanges()
+	if !known {
 		return true
 	}
-	changes := st.Changes.Changes()
 	if changes == w.changes && now.Sub(w.readAt).Abs() < time.Minute {
 		return false
 	}
@@ -29,8 +29,4 @@ func (w *Watch) Due(st *capability.Store, now time.Time) bool {
 }
 
 // MarkRoutine keeps an Update from making any Watch due; see [store.RoutineTx].
-func MarkRoutine(tx store.Tx) {
-	if routine, _ := capability.Optional[store.RoutineTx](tx); routine != nil { // without it, loops only read more often
-		routine.MarkRoutine()
-	}
-}
+func MarkRoutine(tx store.Tx) { capability.TxOf(tx).MarkRoutine() }
