@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
@@ -75,7 +75,7 @@ func attachValues(root *cobra.Command, line []string) []string {
 			line = slices.Concat(line[:i], []string{line[i] + "=" + line[i+1]}, line[i+2:])
 		case f.Value.Type() == "bool" && slices.Contains(words, word):
 			cmd.Args = func(*cobra.Command, []string) error {
-				return cmdutil.Usage(fmt.Errorf("--%[1]s %[2]s is ambiguous: write --%[1]s=%[2]s, or put the argument before the flag", name, word))
+				return errkind.Usage(fmt.Errorf("--%[1]s %[2]s is ambiguous: write --%[1]s=%[2]s, or put the argument before the flag", name, word))
 			}
 			return line
 		}

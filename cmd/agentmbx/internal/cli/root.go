@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/supportcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // newRoot builds the whole tree of commands.
@@ -92,7 +93,7 @@ func newHelp() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topic, rest, err := cmd.Root().Find(args)
 			if err != nil || len(rest) > 0 {
-				return cmdutil.Usage(fmt.Errorf("unknown command %q: see agentmbx -h", strings.Join(args, " ")))
+				return errkind.Usage(fmt.Errorf("unknown command %q: see agentmbx -h", strings.Join(args, " ")))
 			}
 			topic.InitDefaultHelpFlag()
 			return topic.Help()
@@ -107,7 +108,7 @@ func finishCommand(cmd *cobra.Command) {
 	addListAlias(cmd)
 	cmd.Flags().VisitAll(wrapFlag)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return cmdutil.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
+		return errkind.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
 	})
 	args := cmd.Args
 	if args == nil {
@@ -117,7 +118,7 @@ func finishCommand(cmd *cobra.Command) {
 		if err := normalizeArgs(cmd, a); err != nil {
 			return err
 		}
-		return cmdutil.Usage(args(cmd, a))
+		return errkind.Usage(args(cmd, a))
 	}
 	pre := cmd.PreRunE // cobra checks required flags after PreRunE, and not as a usage error
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
@@ -131,7 +132,7 @@ func finishCommand(cmd *cobra.Command) {
 		if err != nil {
 			err = fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())
 		}
-		return cmdutil.Usage(err)
+		return errkind.Usage(err)
 	}
 	for _, c := range cmd.Commands() {
 		finishCommand(c)

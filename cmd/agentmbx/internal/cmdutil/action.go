@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // ActionFlags holds the flags of a command that changes something.
@@ -96,9 +97,9 @@ func BindReason(cmd *cobra.Command, usage string) *admin.Action {
 func CheckAction(a admin.Action) error {
 	switch {
 	case !utf8.ValidString(a.Reason):
-		return Usage(errors.New("--reason must be valid UTF-8"))
+		return errkind.Usage(errors.New("--reason must be valid UTF-8"))
 	case !utf8.ValidString(a.Actor):
-		return Usage(fmt.Errorf("cannot record the user name %s in the relay log: it is not valid UTF-8", QuoteValue(a.Actor)))
+		return errkind.Usage(fmt.Errorf("cannot record the user name %s in the relay log: it is not valid UTF-8", QuoteValue(a.Actor)))
 	}
 	return nil
 }
@@ -130,10 +131,10 @@ func (f *ActionFlags) Ask(e Streams, words ...string) error {
 		return nil
 	}
 	if !Interactive(e.In) && f.NoDryRun {
-		return Usage(errors.New("nothing was done: add --yes to confirm"))
+		return errkind.Usage(errors.New("nothing was done: add --yes to confirm"))
 	}
 	if !Interactive(e.In) {
-		return Usage(errors.New("nothing was done: add --yes to confirm, or --dry-run to see what would change"))
+		return errkind.Usage(errors.New("nothing was done: add --yes to confirm, or --dry-run to see what would change"))
 	}
 	if name := RelayName(f.cmd); name != "" { // a long plan has scrolled it away
 		fmt.Fprintf(e.Err, "This changes the relay %s.\n", name)
@@ -149,7 +150,7 @@ func (f *ActionFlags) Ask(e Streams, words ...string) error {
 		fmt.Fprintln(e.Err)
 	}
 	if !slices.Contains(words, strings.TrimSpace(line)) {
-		return Refused(errors.New("not confirmed: nothing was done"))
+		return errkind.Refused(errors.New("not confirmed: nothing was done"))
 	}
 	return nil
 }

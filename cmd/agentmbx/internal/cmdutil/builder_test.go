@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 func TestBuilderReport(t *testing.T) {
-	unhealthy, missing := Unhealthy(errors.New("unhealthy")), NotFound(errors.New("missing"))
+	unhealthy, missing := errkind.Unhealthy(errors.New("unhealthy")), errkind.NotFound(errors.New("missing"))
 	for _, tt := range []struct {
 		name     string
 		args     []string
@@ -29,7 +31,7 @@ func TestBuilderReport(t *testing.T) {
 		{name: "an error hides the result", result: Lines(1, "a"), runErr: missing, code: CodeNotFound},
 		{name: "a verdict follows the result", result: Lines(1, "a").FailWith(unhealthy), out: "a\n", code: CodeUnhealthy},
 		{name: "partial result", args: []string{"--json"}, result: Lines(1).StoppedBy(missing), out: "1\n", code: CodeNotFound},
-		{name: "a failed check opens nothing", checkErr: Usage(errors.New("bad")), code: CodeUsage, steps: []string{"first check"}},
+		{name: "a failed check opens nothing", checkErr: errkind.Usage(errors.New("bad")), code: CodeUsage, steps: []string{"first check"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer

@@ -7,58 +7,40 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
-// Exit codes shared by all commands. An error without a code exits with CodeFailed.
+// Exit codes shared by all commands. Package errkind describes the kind of error behind each.
 const (
 	CodeFailed    = 1
-	CodeUsage     = 2 // invalid command line or setting
-	CodeRefused   = 3 // a safety check failed, as for a held lock or a wrong key
+	CodeUsage     = 2
+	CodeRefused   = 3
 	CodeNotFound  = 4
-	CodeUnhealthy = 5 // the command ran and found a problem
-	CodeTimeout   = 6 // nothing arrived within --timeout
+	CodeUnhealthy = 5
+	CodeTimeout   = 6
 )
 
 // ExitCodes describes the exit codes in help text.
 const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
 3 refused for safety, 4 not found, 5 a check found a problem, 6 no mail within --timeout.`
 
-// ExitError is an error with a process exit code.
-type ExitError struct {
-	code int
-	err  error
-}
-
-func (e *ExitError) Error() string { return e.err.Error() }
-func (e *ExitError) Unwrap() error { return e.err }
-
-func Usage(err error) error     { return WithCode(CodeUsage, err) }
-func Refused(err error) error   { return WithCode(CodeRefused, err) }
-func NotFound(err error) error  { return WithCode(CodeNotFound, err) }
-func Unhealthy(err error) error { return WithCode(CodeUnhealthy, err) }
-
-// WithCode attaches an exit code to err. It returns nil if err is nil.
-func WithCode(code int, err error) error {
-	if err == nil {
-		return nil
+// ExitCode returns the exit code for the kind of err, or 0 for nil.
+func ExitCode(err error) int {
+	switch errkind.Of(err) {
+	case errkind.KindNone:
+		return 0
+	case errkind.KindUsage:
+		return CodeUsage
+	case errkind.KindRefused:
+		return CodeRefused
+	case errkind.KindNotFound:
+		return CodeNotFound
+	case errkind.KindUnhealthy:
+		return CodeUnhealthy
+	case errkind.KindTimeout:
+		return CodeTimeout
 	}
-	return &ExitError{code, err}
-}
-
-// AdminError adds the exit code that matches an error of the admin API.
-func AdminError(err error) error {
-	switch {
-	case errors.Is(err, admin.ErrBadRequest):
-		return Usage(err)
-	case admin.Kind(err) == "REFUSED":
-		return Refused(err)
-	case admin.Kind(err) == "NOT_FOUND":
-		return NotFound(err)
-	case admin.Kind(err) == "UNHEALTHY":
-		return Unhealthy(err)
-	}
-	return err
+	return CodeFailed
 }
 
 // OneLine returns the text of err on one line. Joined errors and some of cobra's span several.
@@ -68,18 +50,6 @@ func OneLine(err error) string {
 		lines[i] = strings.TrimSpace(l)
 	}
 	return strings.Join(slices.Compact(lines), "; ") // a call and the Close after it may report the same failure
-}
-
-// ExitCode returns the code for err, 0 for nil.
-func ExitCode(err error) int {
-	var e *ExitError
-	switch {
-	case err == nil:
-		return 0
-	case errors.As(err, &e):
-		return e.code
-	}
-	return CodeFailed
 }
 
 // AddressError adds the next step to an error from listening on an address.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // IDArgs parses a command's arguments as row IDs. When the command runs, the returned list
@@ -21,7 +23,7 @@ func IDArgs(cmd *cobra.Command, of string) *[]int64 {
 		for _, arg := range args {
 			id, err := RowID(arg, "it")
 			if err != nil || id == 0 {
-				return Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(arg), of))
+				return errkind.Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(arg), of))
 			}
 			if !slices.Contains(*ids, id) {
 				*ids = append(*ids, id)
@@ -39,7 +41,7 @@ func IDsOrAll(cmd *cobra.Command, of, what, allUsage string) *[]int64 {
 	all := cmd.Flags().Bool("all", false, allUsage)
 	Check(cmd, func(args []string) error {
 		if *all == (len(args) > 0) {
-			return Usage(fmt.Errorf("pass either %s or --all", what))
+			return errkind.Usage(fmt.Errorf("pass either %s or --all", what))
 		}
 		return nil
 	})
@@ -54,7 +56,7 @@ func RowID(text, what string) (int64, error) {
 	}
 	id, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || id < 1 {
-		return 0, Usage(fmt.Errorf("%s is %s: must be a positive integer", what, QuoteValue(text)))
+		return 0, errkind.Usage(fmt.Errorf("%s is %s: must be a positive integer", what, QuoteValue(text)))
 	}
 	return id, nil
 }
@@ -64,7 +66,7 @@ func LimitFlag(cmd *cobra.Command, def int, usage string) *int {
 	n := cmd.Flags().Int("limit", def, usage)
 	Check(cmd, func([]string) error {
 		if *n < 1 || *n > maxLimit {
-			return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", *n, maxLimit))
+			return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", *n, maxLimit))
 		}
 		return nil
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -42,7 +43,7 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 
 func (f *Listing) checkLimit() error {
 	if f.Limit < 1 || f.Limit > admin.MaxPage {
-		return Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", f.Limit, admin.MaxPage))
+		return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", f.Limit, admin.MaxPage))
 	}
 	return nil
 }
@@ -90,7 +91,7 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 			err = cursors.Follow(from, page.Next)
 		}
 		if err != nil {
-			return AdminError(err)
+			return errkind.FromAdmin(err)
 		}
 		from = page.Next
 		if err := out.Add(page.Items); err != nil {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // BindSince adds --since to a command. rows completes "only ... from this time on".
@@ -18,7 +20,7 @@ func BindPeriod(cmd *cobra.Command, rows string, since, until *time.Time) {
 	bindPastTime(cmd, "until", "only "+rows+" before this `time`", until)
 	Check(cmd, func([]string) error {
 		if !until.IsZero() && !since.Before(*until) {
-			return Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", TimeOrDash(*since), TimeOrDash(*until)))
+			return errkind.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", TimeOrDash(*since), TimeOrDash(*until)))
 		}
 		return nil
 	})

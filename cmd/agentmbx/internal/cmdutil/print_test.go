@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -62,12 +63,12 @@ func TestExitCode(t *testing.T) {
 	}{
 		{"done", nil, 0},
 		{"failed", base, 1},
-		{"usage", Usage(base), 2},
-		{"refused", Refused(base), 3},
-		{"not found", NotFound(base), 4},
-		{"unhealthy", Unhealthy(base), 5},
-		{"wrapped", fmt.Errorf("serve: %w", Refused(base)), 3},
-		{"usage of nil", Usage(nil), 0},
+		{"usage", errkind.Usage(base), 2},
+		{"refused", errkind.Refused(base), 3},
+		{"not found", errkind.NotFound(base), 4},
+		{"unhealthy", errkind.Unhealthy(base), 5},
+		{"wrapped", fmt.Errorf("serve: %w", errkind.Refused(base)), 3},
+		{"usage of nil", errkind.Usage(nil), 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
@@ -42,5 +43,5 @@ func Prompt(ctx context.Context, e Streams, question string, secret bool) (strin
 	case <-ctx.Done():
 	}
 	fmt.Fprintln(e.Err)
-	return "", Refused(errors.New("the question was not answered, so nothing was done"))
+	return "", errkind.Refused(errors.New("the question was not answered, so nothing was done"))
 }

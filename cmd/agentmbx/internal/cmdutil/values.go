@@ -8,12 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // BadValue returns the usage error for a flag, argument or variable with a bad value.
 func BadValue(name, value string, err error) error {
-	return Usage(fmt.Errorf("%s is %s: %w", name, QuoteValue(value), err))
+	return errkind.Usage(fmt.Errorf("%s is %s: %w", name, QuoteValue(value), err))
 }
 
 // Duration parses the value of a flag as a duration that is not negative.
@@ -65,7 +66,7 @@ func EnvPath(name string) (string, error) {
 	}
 	path, err := input.Path(value)
 	if err != nil {
-		return "", Usage(fmt.Errorf("%s: %w", name, err)) // the value may be a misplaced token
+		return "", errkind.Usage(fmt.Errorf("%s: %w", name, err)) // the value may be a misplaced token
 	}
 	return path, nil
 }
@@ -83,7 +84,7 @@ func CheckOutputFile(file, hint string) error {
 	case file == "-":
 		return BadValue("FILE", file, errors.New("this command cannot write to standard output: name a file"))
 	case slices.Contains(commandWords, strings.ToLower(file)):
-		return Usage(fmt.Errorf("%q is not a subcommand: %s, or write ./%s for a file of that name", file, hint, file))
+		return errkind.Usage(fmt.Errorf("%q is not a subcommand: %s, or write ./%s for a file of that name", file, hint, file))
 	}
 	return nil
 }

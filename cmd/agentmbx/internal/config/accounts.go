@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
@@ -105,7 +106,7 @@ func (s Settings) CheckAccounts() error {
 				errs = append(errs, fmt.Errorf("%s is set, but MBX_RELAY_AUTHORITY is %s, which %s: set MBX_RELAY_AUTHORITY=jwks, or unset %[1]s", st[0], a.Authority, effect))
 			}
 		}
-		return cmdutil.Usage(errors.Join(errs...))
+		return errkind.Usage(errors.Join(errs...))
 	}
 	if a.Issuer == "" {
 		errs = append(errs, errors.New("MBX_RELAY_AUTHORITY is jwks: set MBX_RELAY_ISSUER to the accounts issuer's URL, exactly as in the iss claim of its tokens"))
@@ -115,5 +116,5 @@ func (s Settings) CheckAccounts() error {
 	} else if trustedURL(new(string), false).set(s.PublicURL) != nil {
 		errs = append(errs, fmt.Errorf("MBX_RELAY_AUTHORITY is jwks, and MBX_RELAY_PUBLIC_URL is %s: set an https URL, or http on loopback, because hosts send their tokens to it", cmdutil.QuoteValue(s.PublicURL)))
 	}
-	return cmdutil.Usage(errors.Join(errs...))
+	return errkind.Usage(errors.Join(errs...))
 }

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -36,7 +37,7 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 	for _, problem := range problems[:min(len(problems), maxFileErrors)] {
 		errs = append(errs, fmt.Errorf("%s: %w", a.sourceOf(root, problem), problem))
 	}
-	return s, cmdutil.Usage(errors.Join(errs...))
+	return s, errkind.Usage(errors.Join(errs...))
 }
 
 // sourceOf returns the position of the key that problem is about, or else of its channel or rule.

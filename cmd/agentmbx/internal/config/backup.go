@@ -12,7 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -69,7 +69,7 @@ func (s Settings) Identities(file string) (ids []age.Identity, err error) {
 	} else if s.AgeIdentity != "" {
 		ids, err = backup.ParseIdentities("MBX_BACKUP_AGE_IDENTITY", []byte(s.AgeIdentity))
 	}
-	return ids, cmdutil.Usage(err)
+	return ids, errkind.Usage(err)
 }
 
 // deriveRecipient encrypts backups to the identity if no recipient is set. It leaves an
@@ -127,7 +127,7 @@ func (s Settings) CheckBackups() error {
 	if s.AgeIdentity != "" && s.AgeIdentityFile != "" {
 		errs = append(errs, errors.New("MBX_BACKUP_AGE_IDENTITY and MBX_BACKUP_AGE_IDENTITY_FILE are both set: unset one"))
 	}
-	return cmdutil.Usage(errors.Join(errs...))
+	return errkind.Usage(errors.Join(errs...))
 }
 
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
@@ -135,7 +135,7 @@ func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {
 		return nil
 	}
-	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT or MBX_BACKUP_AGE_IDENTITY (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
+	return errkind.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT or MBX_BACKUP_AGE_IDENTITY (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
 }
 
 // settingsOnVolume names the settings that a restore needs and that the last read found in the

@@ -20,6 +20,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -66,7 +67,7 @@ func (cs Contexts) Find(name string) (Context, error) {
 	if i := slices.IndexFunc(cs.List, func(c Context) bool { return c.Name == name }); i >= 0 {
 		return cs.List[i], nil
 	}
-	return Context{}, cmdutil.NotFound(fmt.Errorf("there is no context %s: see agentmbx relay context list", cmdutil.QuoteValue(name)))
+	return Context{}, errkind.NotFound(fmt.Errorf("there is no context %s: see agentmbx relay context list", cmdutil.QuoteValue(name)))
 }
 
 const contextsFile = "agentmbx/contexts.yaml"
@@ -108,9 +109,9 @@ func checkOwn(path string, forbidden fs.FileMode) error {
 	case err != nil:
 		return fmt.Errorf("read the contexts: %w", err)
 	case !isOwn(info):
-		return cmdutil.Refused(fmt.Errorf("%s belongs to another user: run the command as that user, or give --store-dir or --url", path))
+		return errkind.Refused(fmt.Errorf("%s belongs to another user: run the command as that user, or give --store-dir or --url", path))
 	case info.Mode()&forbidden != 0:
-		return cmdutil.Refused(fmt.Errorf("other users have access to %s: check its content, then run chmod go= %s", path, input.ShellQuote(path)))
+		return errkind.Refused(fmt.Errorf("other users have access to %s: check its content, then run chmod go= %s", path, input.ShellQuote(path)))
 	}
 	return nil
 }
@@ -132,7 +133,7 @@ func SudoUserHasContext() bool {
 func UpdateContexts(ctx context.Context, dryRun bool, change func(*Contexts) error) error {
 	path := contextsPath()
 	if path == "" {
-		return cmdutil.Usage(errors.New("there is no folder for contexts: set HOME or XDG_CONFIG_HOME"))
+		return errkind.Usage(errors.New("there is no folder for contexts: set HOME or XDG_CONFIG_HOME"))
 	}
 	if dir := filepath.Dir(path); !dryRun {
 		if err := cmp.Or(os.MkdirAll(dir, 0o700), checkOwn(dir, 0o022), safefile.SyncParents(dir)); err != nil {
@@ -190,7 +191,7 @@ func parseContexts(path string, b []byte) (cs Contexts, _ error) {
 	} else if list != nil && !isNull(list) {
 		f.errorf(list, `expected a list whose entries start with "- name:"`)
 	}
-	return cs, cmdutil.Usage(cmp.Or(f.errs...))
+	return cs, errkind.Usage(cmp.Or(f.errs...))
 }
 
 // readFields returns the values of a mapping, which may have each of keys once. n may be nil.

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 )
@@ -59,7 +59,7 @@ func (s Settings) CheckDatabase() error {
 	if s.Evidence.On && s.Evidence.Sink != ToClickHouse {
 		errs = append(errs, fmt.Errorf("MBX_EVIDENCE_SINK is %s, a local file that replicas cannot share: with %s, set it to clickhouse or turn MBX_EVIDENCE off", s.Evidence.Sink, EnvDatabaseURL))
 	}
-	return cmdutil.Usage(errors.Join(errs...))
+	return errkind.Usage(errors.Join(errs...))
 }
 
 // StoreName names the store in messages. It never shows the database's URL.

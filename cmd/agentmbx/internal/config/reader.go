@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -78,7 +79,7 @@ func joinFaults(faults []Fault) error {
 	for _, f := range faults {
 		all = append(all, f.error)
 	}
-	return cmdutil.Usage(errors.Join(all...))
+	return errkind.Usage(errors.Join(all...))
 }
 
 // Bind adds --config and the named settings' flags to a command.
@@ -112,7 +113,7 @@ func (r *Reader) ReadForClient() (Settings, error) {
 	if err != nil && !slices.ContainsFunc(faults, func(f Fault) bool { return !f.bucketFile }) {
 		if _, dialErr := api.Dial(r.cmd.Context(), s.StoreDir); dialErr == nil {
 			// Not wrapped, because fs.ErrNotExist would mean a missing object.
-			s.S3.CredentialsErr, err = cmdutil.Usage(errors.New(err.Error())), nil
+			s.S3.CredentialsErr, err = errkind.Usage(errors.New(err.Error())), nil
 		}
 	}
 	return s, err

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -83,7 +83,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 }
 
 func existsError(path string) error {
-	return cmdutil.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", path))
+	return errkind.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", path))
 }
 
 // Save writes private files, and replaces none. Under root, a file gets its folder's owner.

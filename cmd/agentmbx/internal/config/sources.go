@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // Given returns the flags and variables that set any of keys in the last read.
@@ -74,5 +74,5 @@ func (r *Reader) AddSources(err error) error {
 			}
 		}
 	}
-	return cmdutil.WithCode(cmdutil.ExitCode(err), errors.New(strings.Join(lines, "\n")))
+	return errkind.With(errkind.Of(err), errors.New(strings.Join(lines, "\n")))
 }

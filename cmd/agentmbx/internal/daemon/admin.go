@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -47,10 +48,10 @@ func newTCPServer(s config.Settings, log *slog.Logger) (*api.TCPServer, error) {
 		return relay.AdminToken{}, store.ErrUnavailable
 	}
 	if err := tcp.Check(); err != nil {
-		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: %w", a.Listen, err))
+		return nil, errkind.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: %w", a.Listen, err))
 	}
 	if adminAddressClashes(s) {
-		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: the relay already uses that address for mail (--bind %s, --port %d): change one of the ports", a.Listen, s.Bind, s.Port))
+		return nil, errkind.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: the relay already uses that address for mail (--bind %s, --port %d): change one of the ports", a.Listen, s.Bind, s.Port))
 	}
 	return tcp, nil
 }

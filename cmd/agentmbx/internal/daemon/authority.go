@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin/api"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -52,7 +52,7 @@ func checkEnforces(s config.Settings, stored relay.StoredAuthority) error {
 	a := s.Accounts
 	s.Accounts.Authority = cmp.Or(stored.Name, relay.AuthorityHostKey)
 	if stored.Private() && !s.Accounts.Approval() && (!a.Hosted() || stored.Issuer != a.Issuer || stored.DenyList && a.DenyURL == "") {
-		return cmdutil.Usage(fmt.Errorf("MBX_RELAY_AUTHORITY is not set, and the other settings cannot enforce %s, which the store remembers: "+
+		return errkind.Usage(fmt.Errorf("MBX_RELAY_AUTHORITY is not set, and the other settings cannot enforce %s, which the store remembers: "+
 			"set MBX_RELAY_AUTHORITY=%s with MBX_RELAY_ISSUER and any MBX_RELAY_DENY_URL, or choose another authority", stored, stored.Name))
 	}
 	return s.CheckAccounts()

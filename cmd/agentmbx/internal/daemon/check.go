@@ -16,8 +16,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
@@ -58,7 +58,7 @@ func CheckMigrated(reader *config.Reader, s config.Settings, v store.Reader) (wa
 	}
 	if p, on := config.Platform(); on && s.DatabaseURL == "" && err == nil {
 		if err := p.CheckStart(railway.Start{StoreDir: s.StoreDir, Exists: true}); err != nil {
-			return nil, cmdutil.Refused(err)
+			return nil, errkind.Refused(err)
 		}
 	}
 	return warnings, cmp.Or(reader.AddSources(Check(s)), err)

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
@@ -33,7 +34,7 @@ func dialSocket(ctx context.Context, dir string) (*api.Client, error) {
 	if errors.Is(err, api.ErrNotRunning) {
 		return nil, nil
 	}
-	return c, cmdutil.AdminError(err)
+	return c, errkind.FromAdmin(err)
 }
 
 // openLocal opens the store for a command. An SQLite store stays locked until close.
@@ -116,7 +117,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	var err error
 	if s.AgeRecipient != "" {
 		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {
-			return nil, cmdutil.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
+			return nil, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 		}
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,

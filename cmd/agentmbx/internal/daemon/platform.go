@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
@@ -44,7 +44,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 		Init: s.Platform.Init, Restore: s.RestoreFrom != "" || s.RestoreIfEmpty, Files: storage.Files(s.StoreDir, s.Key),
 	}
 	if err := p.CheckStart(start); err != nil {
-		return cmdutil.Refused(err)
+		return errkind.Refused(err)
 	}
 	if err != nil {
 		return err

@@ -30,6 +30,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -47,7 +48,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	if errors.Is(err, storage.ErrConfigRestored) {
 		err = run(ctx, e, reader, hangups)
 	}
-	if onPlatform() && cmdutil.ExitCode(err) == cmdutil.CodeFailed && ctx.Err() == nil {
+	if onPlatform() && errkind.Of(err) == errkind.KindFailed && ctx.Err() == nil {
 		return restartProcess(ctx, e, reader, environment, err)
 	}
 	return err

@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
 	"github.com/agentmbx/agentmbx/relay"
@@ -226,7 +227,7 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.As(err, new(*sqlite.LockedError)) {
 		return "another process has the store locked", platform
 	}
-	if cmdutil.ExitCode(err) == cmdutil.CodeFailed && !errors.Is(err, storage.ErrConfigRestored) {
+	if errkind.Of(err) == errkind.KindFailed && !errors.Is(err, storage.ErrConfigRestored) {
 		return "an unexpected error prevents the start", platform
 	}
 	return "", false
@@ -250,7 +251,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		}
 	}()
 	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
-		return nil, cmdutil.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
+		return nil, errkind.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
 	}
 	if err := b.mergeBucket(ctx, st, key, began, source, log); err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
@@ -40,26 +41,26 @@ func TestShouldRetryStart(t *testing.T) {
 		{&os.PathError{Op: "write", Path: "/srv/relay.key", Err: syscall.ENOSPC}, true, true, "disk is full", "/srv"},
 		{&os.PathError{Op: "mkdir", Path: "/srv", Err: syscall.EDQUOT}, true, true, "disk is full", "/srv"},
 		{fmt.Errorf("MBX_RELAY_KEY: %w", relay.ErrKeyFile), false, true, "key is invalid", "MBX"},
-		{cmdutil.Refused(fmt.Errorf("%w: put it back", relay.ErrKeyLost)), false, true, "key is missing", ""},
-		{cmdutil.Refused(sqlite.ErrOtherKey), false, true, "another relay key", ""},
-		{cmdutil.Refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
-		{cmdutil.Refused(sqlite.ErrNotAStore), false, true, "not a relay store", ""},
+		{errkind.Refused(fmt.Errorf("%w: put it back", relay.ErrKeyLost)), false, true, "key is missing", ""},
+		{errkind.Refused(sqlite.ErrOtherKey), false, true, "another relay key", ""},
+		{errkind.Refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
+		{errkind.Refused(sqlite.ErrNotAStore), false, true, "not a relay store", ""},
 		{fmt.Errorf("/srv/relay.db: %w", sqlite.ErrDamaged), false, true, "damaged", "/srv"},
-		{cmdutil.Refused(&sqlite.LockedError{}), false, true, "locked", ""},
-		{storage.RestoreError{Err: cmdutil.NotFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "does not exist", "/srv"},
+		{errkind.Refused(&sqlite.LockedError{}), false, true, "locked", ""},
+		{storage.RestoreError{Err: errkind.NotFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "does not exist", "/srv"},
 		{storage.RestoreError{Err: fmt.Errorf("/srv/b.db: %w", backup.ErrBad)}, false, true, "failed verification", "/srv"},
-		{storage.RestoreError{Err: cmdutil.Usage(backup.ErrEncrypted)}, false, true, "is encrypted", ""},
-		{storage.RestoreError{Err: cmdutil.Usage(fmt.Errorf("%w: %w", storage.ErrIdentity, os.ErrNotExist))}, false, true, "identity", ""},
-		{cmdutil.Refused(storage.RestoreError{Err: cmdutil.Refused(backup.ErrNoKey)}), false, true, "key is missing", ""},
-		{storage.RestoreError{Err: cmdutil.Refused(sqlite.ErrOtherKey)}, false, true, "another relay key", ""},
+		{storage.RestoreError{Err: errkind.Usage(backup.ErrEncrypted)}, false, true, "is encrypted", ""},
+		{storage.RestoreError{Err: errkind.Usage(fmt.Errorf("%w: %w", storage.ErrIdentity, os.ErrNotExist))}, false, true, "identity", ""},
+		{errkind.Refused(storage.RestoreError{Err: errkind.Refused(backup.ErrNoKey)}), false, true, "key is missing", ""},
+		{storage.RestoreError{Err: errkind.Refused(sqlite.ErrOtherKey)}, false, true, "another relay key", ""},
 		{storage.RestoreError{Err: backup.ErrNoRoom}, false, true, "not enough disk space", ""},
-		{storage.RestoreError{Err: cmdutil.Refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
+		{storage.RestoreError{Err: errkind.Refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
 		{storage.RestoreError{Err: errors.New("anything else in /srv")}, false, true, "cannot be restored", "/srv"},
 		{storage.RestoreError{Err: syscall.ENOSPC}, true, true, "disk is full", ""},
 		{storage.RestoreError{Err: errors.Join(fmt.Errorf("/srv/b.db: %w", &store.UnavailableError{Reason: "connection refused"}), errors.New("/srv"))}, true, true, "unavailable: connection refused", "/srv"},
 		{fmt.Errorf("%w: at /srv", store.ErrUnavailable), true, true, "unavailable", "/srv"},
 		{errors.Join(postgres.ErrRejected, store.ErrUnavailable), false, true, "credentials", ""},
-		{cmdutil.Usage(errors.New("a setting")), false, false, "", ""},
+		{errkind.Usage(errors.New("a setting")), false, false, "", ""},
 		{storage.ErrConfigRestored, false, false, "", ""},
 		{&os.PathError{Op: "sync", Path: "/srv/relay.db", Err: syscall.EIO}, false, true, "unexpected", "/srv"},
 	}

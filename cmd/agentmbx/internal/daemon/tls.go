@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/certfile"
 )
 
@@ -20,11 +20,11 @@ func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error
 		return nil, nil
 	}
 	if s.TLSCert == "" || s.TLSKey == "" {
-		return nil, cmdutil.Usage(errors.New("only one of MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY is set: set both or neither"))
+		return nil, errkind.Usage(errors.New("only one of MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY is set: set both or neither"))
 	}
 	cert, err := certfile.Load(s.TLSCert, s.TLSKey, log, time.Now)
 	if err != nil {
-		return nil, cmdutil.Usage(fmt.Errorf("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY: %w", err))
+		return nil, errkind.Usage(fmt.Errorf("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY: %w", err))
 	}
 	return cert, nil
 }

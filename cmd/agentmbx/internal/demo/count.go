@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -86,7 +87,7 @@ func (c Counts) checkDelivery() error {
 	if c.Lost == 0 && c.Duplicated == 0 && c.allConfirmed() {
 		return nil
 	}
-	return cmdutil.Unhealthy(fmt.Errorf("of %d messages, %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
+	return errkind.Unhealthy(fmt.Errorf("of %d messages, %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
 		c.Sent, c.Lost, c.Duplicated, c.Sent-c.Confirmed))
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -60,7 +61,7 @@ confirmed, and 1 if the demo could not finish.`,
 	cmd.Flags().BoolVar(&o.json, "json", false, "print only the results, as JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.messages < demoMin || o.messages > demoMax {
-			return cmdutil.Usage(fmt.Errorf("--messages is %d: must be from %d to %d", o.messages, demoMin, demoMax))
+			return errkind.Usage(fmt.Errorf("--messages is %d: must be from %d to %d", o.messages, demoMin, demoMax))
 		}
 		return runDemo(cmd.Context(), e, o)
 	}

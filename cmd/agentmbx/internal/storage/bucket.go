@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -15,11 +15,11 @@ import (
 func Resolve(ctx context.Context, s config.Settings, url string, key wire.PublicKey) (*offsite.Folder, string, error) {
 	at, err := offsite.ParseURL(url)
 	if err != nil {
-		return nil, "", cmdutil.Usage(fmt.Errorf("invalid backup URL: %w", err))
+		return nil, "", errkind.Usage(fmt.Errorf("invalid backup URL: %w", err))
 	}
 	client := offsite.NewClient(s.S3)
 	if err := client.Err(); err != nil {
-		return nil, "", cmdutil.Usage(err)
+		return nil, "", errkind.Usage(err)
 	}
 	return client.Resolve(ctx, at, key)
 }

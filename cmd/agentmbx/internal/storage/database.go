@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -62,9 +63,9 @@ func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn
 	})
 	switch {
 	case errors.Is(err, postgres.ErrLive):
-		return cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
+		return errkind.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
 	case errors.Is(err, postgres.ErrUnfinished):
-		return cmdutil.Refused(err)
+		return errkind.Refused(err)
 	case errors.Is(err, store.ErrUnknownOutcome):
 		return fmt.Errorf("%w; the change was made in full or not at all: run the command again", err)
 	}
@@ -114,7 +115,7 @@ func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions
 			err = db.exportCopy(ctx, o.Progress)
 		}
 		if sqlite.Damaged(err) {
-			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
+			return errkind.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
 		} else if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -33,12 +34,12 @@ type ImportResult struct {
 // Import creates a store from the database of a TypeScript relay.
 func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
 	if s.DatabaseURL != "" {
-		return f, cmdutil.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
+		return f, errkind.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
 	}
 	secret := s.Key
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {
-			return f, cmdutil.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
+			return f, errkind.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
 		}
 		return f, err
 	}
@@ -60,7 +61,7 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 	}
 	finish()
 	if err != nil {
-		return f, importError(err)
+		return f, errkind.FromImport(err)
 	}
 	return f, nil
 }
@@ -94,11 +95,11 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		inEnv, err := wire.ParseKeyFile([]byte(secret))
 		switch {
 		case err != nil:
-			return key, "", cmdutil.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
+			return key, "", errkind.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
 		case source == "":
 			return inEnv, "MBX_RELAY_KEY", nil
 		case inEnv.Public() != key.Public():
-			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: unset one of them"))
+			return key, "", errkind.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: unset one of them"))
 		}
 	}
 	for _, path := range []string{ownPath, filepath.Join(filepath.Dir(o.File), relay.KeyFile)} {
@@ -110,29 +111,18 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		case source != "" && path != ownPath:
 			return key, source, nil
 		case err != nil:
-			return key, "", cmdutil.Refused(fmt.Errorf("%w; move it away, or pass the relay's key file with --key", err))
+			return key, "", errkind.Refused(fmt.Errorf("%w; move it away, or pass the relay's key file with --key", err))
 		case source == "":
 			return found, path, nil
 		case found.Public() != key.Public():
-			return key, "", cmdutil.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", ownPath, relay.ErrKeyThere,
+			return key, "", errkind.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", ownPath, relay.ErrKeyThere,
 				found.Public().Fingerprint(), key.Public().Fingerprint()))
 		}
 	}
 	if source == "" {
-		return key, "", cmdutil.Refused(errors.New("an import requires the relay's key, because hosts reject any other: pass its file with --key, or set MBX_RELAY_KEY"))
+		return key, "", errkind.Refused(errors.New("an import requires the relay's key, because hosts reject any other: pass its file with --key, or set MBX_RELAY_KEY"))
 	}
 	return key, source, nil
 }
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
-
-// importError attaches an exit code to an import error.
-func importError(err error) error {
-	switch {
-	case errors.Is(err, sqlite.ErrForeign), errors.Is(err, sqlite.ErrNewerSchema):
-		return cmdutil.Unhealthy(err)
-	case errors.Is(err, sqlite.ErrStoreThere), errors.Is(err, sqlite.ErrInUse), errors.Is(err, relay.ErrKeyThere):
-		return cmdutil.Refused(err)
-	}
-	return WithExitCode(err)
-}

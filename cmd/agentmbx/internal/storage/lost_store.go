@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -33,7 +33,7 @@ func storeLocation(s config.Settings) string {
 }
 
 func refuseEmpty(s config.Settings, why, next string) error {
-	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", storeLocation(s), why, next, emptyStartWarning))
+	return errkind.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", storeLocation(s), why, next, emptyStartWarning))
 }
 
 const emptyStartWarning = "without the earlier revocations, approvals and queued mail"
@@ -76,7 +76,7 @@ func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.
 		}
 		owners, source = "the keys "+strings.Join(list, ", ")+" (agentmbx relay backups shows which is the latest)", at.String()+"/FINGERPRINT"
 	}
-	return cmdutil.Refused(noKeyError(fmt.Sprintf("%s, and %s has backups for %s: set MBX_RELAY_KEY to that key; %s; or set MBX_RELAY_INIT=true to start a new relay, %s",
+	return errkind.Refused(noKeyError(fmt.Sprintf("%s, and %s has backups for %s: set MBX_RELAY_KEY to that key; %s; or set MBX_RELAY_INIT=true to start a new relay, %s",
 		what, at, owners, keyLostHint(source), emptyStartWarning)))
 }
 

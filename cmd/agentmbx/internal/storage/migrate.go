@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -67,7 +68,7 @@ type migration struct {
 // aside. At no point can both be served; migrate_files.go lists the states in between.
 func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o MigrateOptions) (MigrateResult, error) {
 	if s.DatabaseURL == "" {
-		return MigrateResult{}, cmdutil.Usage(fmt.Errorf("a migration requires the PostgreSQL database: set %s", config.EnvDatabaseURL))
+		return MigrateResult{}, errkind.Usage(fmt.Errorf("a migration requires the PostgreSQL database: set %s", config.EnvDatabaseURL))
 	}
 	if o.Step == nil {
 		o.Step = func(string) error { return nil }
@@ -89,12 +90,12 @@ func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o Migrat
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("the migration was interrupted: run the command again")
 	}
-	return m.result, errors.Join(WithExitCode(err), lock.Undo(), removeFolder())
+	return m.result, errors.Join(errkind.FromStore(err), lock.Undo(), removeFolder())
 }
 
 func (m *migration) run(ctx context.Context) error {
 	if relay.KeyStaged(m.s.StoreDir) {
-		return cmdutil.Refused(fmt.Errorf("a rekey in %s was interrupted: start and stop the relay without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
+		return errkind.Refused(fmt.Errorf("a rekey in %s was interrupted: start and stop the relay without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
 	}
 	key, source, err := relay.LoadKey(m.s.StoreDir, m.s.Key, true)
 	if err != nil {
@@ -138,7 +139,7 @@ func (m *migration) verifySource(ctx context.Context, path, name string) (store.
 }
 
 func damagedSource(name, fault string) error {
-	return cmdutil.Unhealthy(fmt.Errorf("%s is damaged and was not migrated: %s; restore a backup with agentmbx relay restore", name, fault))
+	return errkind.Unhealthy(fmt.Errorf("%s is damaged and was not migrated: %s; restore a backup with agentmbx relay restore", name, fault))
 }
 
 func (m *migration) path(name string) string { return filepath.Join(m.s.StoreDir, name) }

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -34,7 +34,7 @@ const (
 func checkInterrupted(dir, except string) error {
 	for to, name := range map[string]string{ToPostgres: outgoingFile, ToSQLite: incomingFile} {
 		if path := filepath.Join(dir, name); to != except && mayExist(path) {
-			return cmdutil.Refused(fmt.Errorf("a migration was interrupted and left %s: set %s and run agentmbx relay migrate --to %s again", path, config.EnvDatabaseURL, to))
+			return errkind.Refused(fmt.Errorf("a migration was interrupted and left %s: set %s and run agentmbx relay migrate --to %s again", path, config.EnvDatabaseURL, to))
 		}
 	}
 	return nil
@@ -43,7 +43,7 @@ func checkInterrupted(dir, except string) error {
 // checkMigrated refuses to create an SQLite store in a folder whose store was migrated.
 func checkMigrated(dir string) error {
 	if path := filepath.Join(dir, migratedFile); mayExist(path) {
-		return cmdutil.Refused(fmt.Errorf("the store in %s was migrated to PostgreSQL: set %s, or bring it back with agentmbx relay migrate --to sqlite; to start another relay here, move %s away",
+		return errkind.Refused(fmt.Errorf("the store in %s was migrated to PostgreSQL: set %s, or bring it back with agentmbx relay migrate --to sqlite; to start another relay here, move %s away",
 			dir, config.EnvDatabaseURL, path))
 	}
 	return checkInterrupted(dir, "")
@@ -70,13 +70,13 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 		return nil
 	}
 	if err := checkNoStoreFile(s); errors.Is(err, fs.ErrPermission) {
-		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database has no store, and %s may have one: %w: give this user access to the folder, or set MBX_RELAY_DIR to another", s.StoreDir, err))
+		return errkind.Refused(fmt.Errorf("the PostgreSQL database has no store, and %s may have one: %w: give this user access to the folder, or set MBX_RELAY_DIR to another", s.StoreDir, err))
 	} else if err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
 		return err
 	}
 	key, err := peekKey(s, true)
 	if err != nil {
-		return WithExitCode(err)
+		return errkind.FromStore(err)
 	}
 	return cmp.Or(checkFirstStart(s), checkLostStore(ctx, s, key))
 }
@@ -100,7 +100,7 @@ func checkOtherBackend(ctx context.Context, s config.Settings, db *database) err
 	if err != nil || schema == "" {
 		return err
 	}
-	return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL was migrated to SQLite: unset %s, or bring it back with agentmbx relay migrate --to postgres; to start another relay here, drop the schema %s",
+	return errkind.Refused(fmt.Errorf("the store in PostgreSQL was migrated to SQLite: unset %s, or bring it back with agentmbx relay migrate --to postgres; to start another relay here, drop the schema %s",
 		config.EnvDatabaseURL, schema))
 }
 
@@ -109,7 +109,7 @@ func checkNoStoreFile(s config.Settings) error {
 	if exists, err := sqlite.Exists(s.StoreDir); err != nil {
 		return err
 	} else if exists {
-		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database has no store, but %s has one: move it with agentmbx relay migrate --to postgres, or unset %s", s.StoreDir, config.EnvDatabaseURL))
+		return errkind.Refused(fmt.Errorf("the PostgreSQL database has no store, but %s has one: move it with agentmbx relay migrate --to postgres, or unset %s", s.StoreDir, config.EnvDatabaseURL))
 	}
 	return checkInterrupted(s.StoreDir, "")
 }
@@ -124,7 +124,7 @@ func checkFirstStart(s config.Settings) error {
 		return refuseEmpty(s, "the store in "+s.StoreDir+" was migrated to a database", next)
 	}
 	if _, onPlatform := config.Platform(); onPlatform {
-		return cmdutil.Refused(errors.New("there is no store in the PostgreSQL database: if this is the first start, set MBX_RELAY_INIT=1; if not, " + next))
+		return errkind.Refused(errors.New("there is no store in the PostgreSQL database: if this is the first start, set MBX_RELAY_INIT=1; if not, " + next))
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -50,11 +50,11 @@ func (m *migration) findSource() (string, error) {
 	case err != nil:
 		return "", err
 	case exists && m.hasFile(outgoingFile):
-		return "", cmdutil.Refused(fmt.Errorf("%s has a store, and an interrupted migration left another in %s: move one of them away", dir, outgoingFile))
+		return "", errkind.Refused(fmt.Errorf("%s has a store, and an interrupted migration left another in %s: move one of them away", dir, outgoingFile))
 	case m.hasFile(outgoingFile):
 		return m.path(outgoingFile), nil
 	case !exists && m.hasFile(migratedFile):
-		return "", cmdutil.Refused(fmt.Errorf("the store in %s was already migrated to PostgreSQL: start the relay with %s", dir, config.EnvDatabaseURL))
+		return "", errkind.Refused(fmt.Errorf("the store in %s was already migrated to PostgreSQL: start the relay with %s", dir, config.EnvDatabaseURL))
 	case !exists:
 		return "", fmt.Errorf("%s: %w: check --store-dir", dir, sqlite.ErrNoStore)
 	case m.DryRun:
@@ -66,7 +66,7 @@ func (m *migration) findSource() (string, error) {
 // loadDatabase copies source into the database and renames it. The caller commits.
 func (m *migration) loadDatabase(ctx context.Context, db *database, source string, began time.Time) error {
 	if db.Exists() && source != m.path(outgoingFile) {
-		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database; a replica creates a store when it starts, so migrate first", source, config.EnvDatabaseURL))
+		return errkind.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database; a replica creates a store when it starts, so migrate first", source, config.EnvDatabaseURL))
 	}
 	path, err := m.readableSource(db, source)
 	if sqlite.Damaged(err) {
@@ -81,7 +81,7 @@ func (m *migration) loadDatabase(ctx context.Context, db *database, source strin
 	if db.Exists() {
 		loaded, err := db.Info(ctx)
 		if err == nil && loaded.Epoch != in.Epoch {
-			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL has a different epoch from %s, left by an interrupted migration: if the relay has run on PostgreSQL since, move that file away; if not, check %s",
+			return errkind.Refused(fmt.Errorf("the store in PostgreSQL has a different epoch from %s, left by an interrupted migration: if the relay has run on PostgreSQL since, move that file away; if not, check %s",
 				source, config.EnvDatabaseURL))
 		}
 		m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(loaded.Heartbeat, began)

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -28,7 +28,7 @@ func (m *migration) toSQLite(ctx context.Context) error {
 		return err
 	}
 	if exists || mayExist(target+"-wal") || mayExist(target+"-journal") { // SQLite would apply those to the new file
-		return cmdutil.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
+		return errkind.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
 	}
 	if err := inDatabase(ctx, m.s, func(db *database) error {
 		if db.Exists() {
@@ -52,7 +52,7 @@ func (m *migration) exportDatabase(ctx context.Context, db *database) error {
 	if rewound, err := db.Rewound(ctx); err != nil {
 		return err
 	} else if rewound {
-		return cmdutil.Refused(errors.New("the database failed over or was restored since a replica last ran, and may have lost mail: start and stop one replica, which rotates the epoch, then migrate"))
+		return errkind.Refused(errors.New("the database failed over or was restored since a replica last ran, and may have lost mail: start and stop one replica, which rotates the epoch, then migrate"))
 	}
 	in, err := db.Info(ctx)
 	if err != nil {
@@ -119,7 +119,7 @@ func (m *migration) resumeExport(ctx context.Context, db *database) (err error) 
 		return err
 	}
 	if !m.hasFile(incomingFile) || string(source) != m.result.SetAside {
-		return cmdutil.Refused(fmt.Errorf("%s was already migrated to SQLite, into another folder: serve that folder", storeInDatabase))
+		return errkind.Refused(fmt.Errorf("%s was already migrated to SQLite, into another folder: serve that folder", storeInDatabase))
 	}
 	in, err := m.verifySource(ctx, m.path(incomingFile), m.path(incomingFile))
 	m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(in.Heartbeat, time.Now())

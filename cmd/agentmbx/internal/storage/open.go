@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -58,7 +59,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 		logLockWait(log, s.StoreDir, h)
 	}}
 	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == "" && !s.RestoreIfEmpty); err != nil {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	defer func() {
 		if o.Lock != nil {
@@ -76,9 +77,9 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 	// A new key is made only once it is certain that the store is new.
 	key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
 	if lost := errors.Is(err, relay.ErrKeyLost); lost && exists {
-		return nil, key, "", WithExitCode(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
+		return nil, key, "", errkind.FromStore(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
 	} else if err != nil && !lost {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, reportProgress: reportProgress, log: log}.prepareStore(ctx, exists)
 	if err == nil {
@@ -88,7 +89,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 		return nil, key, "", err
 	}
 	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, exists || restored); err != nil {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	with := o
 	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrationReporter(reportProgress, log)
@@ -99,7 +100,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 	o.Lock = nil                                                 // the store now owns the lock
 	st, err := sqlite.Open(ctx, with)
 	if err != nil {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	if !exists && !restored && !strings.HasSuffix(source, relay.NewKey) {
 		log.Warn("no store found for this key; created an empty one", "store", s.StoreDir)
@@ -147,13 +148,13 @@ func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 		o.Lock, err = lockStore(ctx, o, true)
 	}
 	if err != nil {
-		return nil, WithExitCode(err)
+		return nil, errkind.FromStore(err)
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
 		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, s.StartCommand())
 	}
-	return st, WithExitCode(err)
+	return st, errkind.FromStore(err)
 }
 
 const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
@@ -208,23 +209,6 @@ func finishInterruptedRekey(dir string, log *slog.Logger) error {
 func logLockWait(log *slog.Logger, dir string, h sqlite.Holder) {
 	log.Warn("another process has the store locked; waiting for it to exit", "store", dir,
 		"pid", h.PID, "host", h.Host, "deployment", h.DeploymentID, "wait", lockWait.String())
-}
-
-// WithExitCode attaches an exit code to an error that refuses to open a store or finds none.
-func WithExitCode(err error) error {
-	var locked *sqlite.LockedError
-	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
-		if errors.Is(err, target) {
-			return cmdutil.Refused(err)
-		}
-	}
-	if errors.As(err, &locked) {
-		return cmdutil.Refused(err)
-	}
-	if errors.Is(err, sqlite.ErrNoStore) {
-		return cmdutil.NotFound(err)
-	}
-	return err
 }
 
 // Files lists the files that a relay opens in dir. It includes relay.key unless secret

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -23,13 +24,13 @@ import (
 // openPostgres is Open for a replica. It takes no lock and never generates a key.
 func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
 	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	create, err := prepareDatabase(ctx, e, s, key, reportProgress, log)
 	if errors.Is(err, postgres.ErrRejected) {
 		return nil, key, "", databaseError(err)
 	} else if err != nil {
-		return nil, key, "", WithExitCode(err)
+		return nil, key, "", errkind.FromStore(err)
 	}
 	if err := s.CheckEncryption(); err != nil {
 		return nil, key, "", err
@@ -66,7 +67,7 @@ func UsesDatabase(r admin.Replica, s config.Settings) bool {
 
 // databaseError names the setting, because the store's errors never show the URL.
 func databaseError(err error) error {
-	return WithExitCode(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
+	return errkind.FromStore(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
 }
 
 // InfoOf opens an existing store just to read its key, epoch and schema version.

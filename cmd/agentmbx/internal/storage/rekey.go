@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -45,13 +46,13 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		o.Step = func(string) {}
 	}
 	if len(o.Reason) > 1000 {
-		return f, cmdutil.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
+		return f, errkind.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
 	}
 	if s.DatabaseURL != "" {
 		return rekeyDatabase(ctx, e, s, o)
 	}
 	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
-		return f, cmdutil.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
+		return f, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
 	}
 	st, err := OpenExisting(ctx, s)
 	if err != nil {
@@ -177,7 +178,7 @@ func sameKeyError(s config.Settings, key wire.PublicKey) error {
 	if s.DatabaseURL != "" {
 		generate = ""
 	}
-	return cmdutil.Usage(fmt.Errorf("the store already has the key in MBX_RELAY_KEY, %s, so nothing was changed; if that is the new key, the rekey is done: start the relay, and on each host run %s; if not, set MBX_RELAY_KEY to a new key from agentmbx relay keygen%s",
+	return errkind.Usage(fmt.Errorf("the store already has the key in MBX_RELAY_KEY, %s, so nothing was changed; if that is the new key, the rekey is done: start the relay, and on each host run %s; if not, set MBX_RELAY_KEY to a new key from agentmbx relay keygen%s",
 		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), generate))
 }
 
@@ -187,7 +188,7 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 	var inEnv wire.PrivateKey
 	if secret != "" {
 		if inEnv, err = wire.ParseKeyFile([]byte(secret)); err != nil {
-			return key, "", cmdutil.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
+			return key, "", errkind.Usage(fmt.Errorf("MBX_RELAY_KEY: %w", err))
 		}
 	}
 	path := filepath.Join(dir, relay.KeyFile)
@@ -198,7 +199,7 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 		}
 		source = path
 		if secret != "" && inEnv.Public() != key.Public() {
-			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: set it to the new key, or unset one of them"))
+			return key, "", errkind.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: set it to the new key, or unset one of them"))
 		}
 		if secret != "" {
 			source = "MBX_RELAY_KEY"
@@ -215,7 +216,7 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 		return key, path, nil
 	}
 	if key.Public() == current {
-		return key, "", cmdutil.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", current.Fingerprint()))
+		return key, "", errkind.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", current.Fingerprint()))
 	}
 	return key, source, nil
 }
@@ -227,9 +228,9 @@ func readKeyFlag(file string) (key wire.PrivateKey, err error) {
 	case err == nil:
 		return key, nil
 	case isMissing(err):
-		return key, cmdutil.NotFound(fmt.Errorf("--key: %w", err))
+		return key, errkind.NotFound(fmt.Errorf("--key: %w", err))
 	case errors.Is(err, relay.ErrKeyFile):
-		return key, cmdutil.Usage(fmt.Errorf("--key: %w", err))
+		return key, errkind.Usage(fmt.Errorf("--key: %w", err))
 	}
 	return key, err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -17,7 +18,7 @@ var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", s
 // may be temporary, and every replica needs the key.
 func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
 	if s.Key == "" && o.KeyFile == "" {
-		return f, cmdutil.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
+		return f, errkind.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
 	}
 	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {
@@ -66,5 +67,5 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 	if err == nil {
 		f.Confirm = confirmCommand(s, f.To)
 	}
-	return f, errors.Join(WithExitCode(err), removeFolder())
+	return f, errors.Join(errkind.FromStore(err), removeFolder())
 }

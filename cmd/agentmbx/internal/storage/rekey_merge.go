@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -22,7 +23,7 @@ const recordTimeout = 30 * time.Second
 // unreadableStore refuses a rekey. Afterwards the relay would ignore the bucket's record, which
 // may be the only good copy of the revocations.
 func unreadableStore(err error) error {
-	return cmdutil.Unhealthy(fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w; if the store is damaged, first run agentmbx relay restore", err))
+	return errkind.Unhealthy(fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w; if the store is damaged, first run agentmbx relay restore", err))
 }
 
 // mergeOldRecord merges the refusals in the bucket's record for the old key, which the relay

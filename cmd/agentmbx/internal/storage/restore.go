@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
@@ -56,7 +57,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	restore := func(db *database) (err error) {
 		r.db = db
 		if !o.Force {
-			if err := checkOtherBackend(ctx, s, db); cmdutil.ExitCode(err) == cmdutil.CodeRefused {
+			if err := checkOtherBackend(ctx, s, db); errkind.Of(err) == errkind.KindRefused {
 				return fmt.Errorf("%w; --force restores here without that store's revocations", err)
 			} else if err != nil {
 				return err
@@ -80,7 +81,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		if lock != nil { // remove the lock file if this command created it
 			unlockErr = releaseLock(lock, err)
 		}
-		if err = errors.Join(withRestoreExitCode(err, "--identity FILE"), unlockErr, created()); err != nil {
+		if err = errors.Join(explainRestoreError(err, "--identity FILE"), unlockErr, created()); err != nil {
 			return err
 		}
 		return report(receipt)
@@ -123,14 +124,14 @@ func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
 	if errors.Is(err, relay.ErrKeyLost) {
 		return wire.PrivateKey{}, nil
 	}
-	return key, WithKeyExitCode(secret, WithExitCode(err))
+	return key, WithKeyExitCode(secret, errkind.FromStore(err))
 }
 
 // WithKeyExitCode makes err a usage error if secret, the key from the environment, is
 // malformed. The error does not quote the key.
 func WithKeyExitCode(secret string, err error) error {
 	if secret != "" && errors.Is(err, relay.ErrKeyFile) {
-		return cmdutil.Usage(err)
+		return errkind.Usage(err)
 	}
 	return err
 }
@@ -139,7 +140,7 @@ func WithKeyExitCode(secret string, err error) error {
 func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
 	if _, ok := errors.AsType[*sqlite.LockedError](err); ok {
-		return nil, cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
+		return nil, errkind.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
 	}
 	if err != nil && ctx.Err() != nil {
 		return nil, errors.New("interrupted; the store was not changed")
@@ -148,7 +149,7 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, err
 	}
 	if _, err := api.Dial(ctx, dir); err == nil {
-		return nil, errors.Join(cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
+		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
 	}
 	return lock, nil
 }
@@ -173,19 +174,13 @@ func makeFolder(dir string) (undo func() error, err error) {
 	}, sqlite.MakeFolder(dir)
 }
 
-// withRestoreExitCode attaches an exit code to a restore error. identity names the flag or
-// variable that supplies an age identity.
-func withRestoreExitCode(err error, identity string) error {
-	switch {
-	case errors.Is(err, backup.ErrEncrypted):
-		return cmdutil.Usage(fmt.Errorf("%w with %s", err, identity))
-	case errors.Is(err, sqlite.ErrBusy):
-		return cmdutil.Refused(err)
+// explainRestoreError classifies a restore's error. identity names the flag or variable that
+// supplies an age identity.
+func explainRestoreError(err error, identity string) error {
+	if errors.Is(err, backup.ErrEncrypted) {
+		err = fmt.Errorf("%w with %s", err, identity)
 	}
-	if err = cmdutil.AdminError(err); cmdutil.ExitCode(err) == cmdutil.CodeFailed {
-		return WithExitCode(err)
-	}
-	return err
+	return errkind.FromRestore(err)
 }
 
 // restoreEvent returns the evidence event of a restore.

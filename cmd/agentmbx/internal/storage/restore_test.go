@@ -30,7 +30,7 @@ func TestLockAfterCompletedRestore(t *testing.T) {
 		}
 		reported := tt.err
 		if reported != nil {
-			reported = withRestoreExitCode(fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", reported), "X")
+			reported = explainRestoreError(fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", reported), "X")
 		}
 		if err := releaseLock(lock, reported); err != nil {
 			t.Error(err)

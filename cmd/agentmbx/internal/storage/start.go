@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -80,10 +81,10 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		return restored, err
 	}
 	if err := backup.CutRestore(u.s.StoreDir); err != nil {
-		return false, WithExitCode(err)
+		return false, errkind.FromStore(err)
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
-		return false, cmdutil.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
+		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
 			storeLocation(u.s), u.s.BackupURL))
 	}
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
@@ -109,7 +110,7 @@ func (u startup) runRestore(ctx context.Context, setting string, do func(*restor
 	case errors.Is(err, backup.ErrEncrypted) && identityErr != nil:
 		return false, RestoreError{r.withFallbackHint(fmt.Errorf("%w: %w", ErrIdentity, identityErr)), time.Since(began)}
 	case err != nil:
-		return false, RestoreError{r.withFallbackHint(withRestoreExitCode(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE")), time.Since(began)}
+		return false, RestoreError{r.withFallbackHint(explainRestoreError(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE")), time.Since(began)}
 	case !restored:
 		return false, nil
 	}

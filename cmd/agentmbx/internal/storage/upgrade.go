@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -14,12 +14,12 @@ import (
 func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	recipients, err := backup.ParseRecipients(s.AgeRecipient)
 	if err != nil {
-		return sqlite.UpgradeOptions{}, cmdutil.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
+		return sqlite.UpgradeOptions{}, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 	}
 	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, Verify: func(ctx context.Context, path string) error {
 		report, err := backup.Verify(ctx, path, backup.Want{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
-			return cmdutil.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore", sqlite.ErrDamaged, report.Fault()))
+			return errkind.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore", sqlite.ErrDamaged, report.Fault()))
 		}
 		return err
 	}}, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -44,11 +45,11 @@ func onIssuer(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*devissuer.
 func issuerError(err error) error {
 	switch {
 	case errors.Is(err, devissuer.ErrNotFound):
-		return cmdutil.NotFound(err)
+		return errkind.NotFound(err)
 	case errors.Is(err, devissuer.ErrBadCall):
-		return cmdutil.Usage(err)
+		return errkind.Usage(err)
 	case errors.Is(err, devissuer.ErrRefused), errors.Is(err, devissuer.ErrInUse):
-		return cmdutil.Refused(err)
+		return errkind.Refused(err)
 	}
 	return err
 }
@@ -160,7 +161,7 @@ it when it next fetches the deny list, or when you run this command again.`,
 		case err != nil:
 			return err
 		case r.Trouble != "":
-			return cmdutil.Unhealthy(fmt.Errorf("revoked, but the relay could not be notified: %s: run this command again, or wait for the relay to fetch the deny list", r.Trouble))
+			return errkind.Unhealthy(fmt.Errorf("revoked, but the relay could not be notified: %s: run this command again, or wait for the relay to fetch the deny list", r.Trouble))
 		case r.Pushed:
 			fmt.Fprintf(e.Err, "the relay was notified (deny list entries added: %d)\n", r.Added)
 		default:

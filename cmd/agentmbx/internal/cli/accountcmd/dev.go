@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
@@ -61,7 +62,7 @@ URL, and MBX_RELAY_PUBLIC_URL set to the same URL as --relay.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		f.options.NoPush = f.noPush || !f.push
 		if err := f.validate(); err != nil {
-			return cmdutil.Usage(err)
+			return errkind.Usage(err)
 		}
 		return runAccountsDev(cmd.Context(), e, f)
 	}

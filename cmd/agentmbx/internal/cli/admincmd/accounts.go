@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -124,7 +125,7 @@ keys; its old keys stay revoked. The exit code is 4 if the account is not blocke
 			return r, nil, err
 		}
 		if r, err = w.UnblockAccount(ctx, a); err == nil && !r.Changed {
-			err = cmdutil.NotFound(fmt.Errorf("account %s is not blocked: see agentmbx relay admin accounts", a.Account))
+			err = errkind.NotFound(fmt.Errorf("account %s is not blocked: see agentmbx relay admin accounts", a.Account))
 		}
 		return r, []string{f.Would("unblocked", "unblock") + " account " + a.Account}, err
 	})

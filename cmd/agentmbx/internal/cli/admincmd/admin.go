@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -84,7 +85,7 @@ wherever the replicas run.`,
 	cmd.Flags().DurationVar(&o.refresh, "refresh", tui.DefaultRefresh, "`duration` between screen refreshes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.refresh < tui.MinRefresh || o.refresh > tui.MaxRefresh {
-			return cmdutil.Usage(fmt.Errorf("--refresh is %s: must be from %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
+			return errkind.Usage(fmt.Errorf("--refresh is %s: must be from %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
 		}
 		if o.once {
 			return o.printSnapshot(cmd.Context(), e, at)
@@ -99,7 +100,7 @@ wherever the replicas run.`,
 func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { // visits only flags that were set
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
-			err = cmdutil.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
+			err = errkind.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
 		}
 	})
 	return err

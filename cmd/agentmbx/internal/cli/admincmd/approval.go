@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -153,13 +154,13 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 
 // explainPending replaces the error for a host that was not found if it is pending or approved.
 func explainPending(ctx context.Context, svc admin.Service, host string, err error) error {
-	if cmdutil.ExitCode(err) != cmdutil.CodeNotFound {
+	if errkind.Of(err) != errkind.KindNotFound {
 		return err
 	}
 	if _, err := findApproved(ctx, svc, host, err); err != nil {
 		return err
 	}
-	return cmdutil.NotFound(fmt.Errorf("%s is approved, but has not enrolled: revoke or reject it to keep it out", cmdutil.QuoteValue(host)))
+	return errkind.NotFound(fmt.Errorf("%s is approved, but has not enrolled: revoke or reject it to keep it out", cmdutil.QuoteValue(host)))
 }
 
 // findApproved returns the approved key with a name or fingerprint that no enrolled host has.
@@ -176,7 +177,7 @@ func findApproved(ctx context.Context, svc admin.Service, host string, notFound 
 		for more := true; more; more = f.After != "" {
 			page, err := reader.JoinRequests(ctx, f)
 			if err := cmp.Or(err, cursors.Follow(f.After, page.Next)); err != nil {
-				return key, cmdutil.AdminError(err)
+				return key, errkind.FromAdmin(err)
 			}
 			found, f.After = append(found, page.Items...), page.Next
 		}
@@ -188,9 +189,9 @@ func findApproved(ctx context.Context, svc admin.Service, host string, notFound 
 	case len(found) == 0:
 		return key, notFound
 	case found[len(found)-1].State == relay.StatePending:
-		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", cmdutil.QuoteValue(host)))
+		return key, errkind.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", cmdutil.QuoteValue(host)))
 	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
-		return key, cmdutil.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", cmdutil.QuoteValue(host)))
+		return key, errkind.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", cmdutil.QuoteValue(host)))
 	}
 	return found[0].Key, nil
 }

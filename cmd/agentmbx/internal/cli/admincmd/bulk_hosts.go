@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -74,15 +75,15 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
 	switch {
 	case err != nil:
-		err = cmdutil.WithCode(cmdutil.CodeFailed, fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err))
+		err = errkind.With(errkind.KindFailed, fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err))
 	case result.Failed == 0:
 		return out, nil
 	case result.Done > 0:
 		err = fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
 	case refused < 0:
-		err = cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin hosts"))
+		err = errkind.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin hosts"))
 	default:
-		err = cmdutil.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
+		err = errkind.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
 	}
 	return out.FailWith(err), nil
 }
@@ -97,7 +98,7 @@ func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc ad
 		show("find hosts", int64(i), int64(len(texts)))
 		h, err := a.find(ctx, e, svc, text)
 		switch {
-		case cmdutil.ExitCode(err) == cmdutil.CodeNotFound:
+		case errkind.Of(err) == errkind.KindNotFound:
 			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
 			return nil, 0, fmt.Errorf("%w; nothing was done", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -147,7 +148,7 @@ keeps the changes made before it.`,
 	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
 	cmdutil.Check(cmd, func([]string) error {
 		if !slices.Contains(Resolutions, as) {
-			return cmdutil.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
+			return errkind.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
 		}
 		return nil
 	})
@@ -213,7 +214,7 @@ func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (a
 		}
 		next, err := svc.Delivery(ctx, d.ID)
 		if err != nil {
-			return d, cmdutil.AdminError(err)
+			return d, errkind.FromAdmin(err)
 		}
 		d = next
 	}
@@ -239,5 +240,5 @@ func channelTestResult(r admin.DeliveryResult) *cmdutil.Result {
 	case store.DeliveryDiscarded:
 		result = "was discarded"
 	}
-	return cmdutil.Lines(r).FailWith(cmdutil.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin alerts show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
+	return cmdutil.Lines(r).FailWith(errkind.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin alerts show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
 }

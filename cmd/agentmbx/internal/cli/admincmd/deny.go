@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 func newAdminDeny(e cmdutil.Streams) *cobra.Command {
@@ -85,7 +86,7 @@ host, prefer "agentmbx relay admin hosts block".`,
 	end := bindEndTime(cmd, "denial")
 	cmdutil.Check(cmd, func([]string) error {
 		if host == "" && clientID == "" {
-			return cmdutil.Usage(errors.New("nothing to deny: give --host, --client-id or both"))
+			return errkind.Usage(errors.New("nothing to deny: give --host, --client-id or both"))
 		}
 		return nil
 	})

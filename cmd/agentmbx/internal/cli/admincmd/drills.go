@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 func newAdminDrills(e cmdutil.Streams) *cobra.Command {
@@ -93,7 +94,7 @@ which does the same. The exit code is 5 if a check fails.`,
 	}
 	cmdutil.Check(cmd, func(args []string) error {
 		if slices.Contains(args, "") {
-			return cmdutil.Usage(errors.New("FILE is empty: give the path of a backup, or omit it to test the newest"))
+			return errkind.Usage(errors.New("FILE is empty: give the path of a backup, or omit it to test the newest"))
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -162,7 +163,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
 		switch {
 		case (*hold || *discard) && piped.hosts != nil:
-			return nil, cmdutil.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
+			return nil, errkind.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
 		case *hold:
 			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], admin.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
 		case *discard:
@@ -274,12 +275,12 @@ func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error
 		return err
 	}
 	if d != nil {
-		return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", hostLabel(h), cmdutil.QuoteValue(d.ClientID), d.ID))
+		return errkind.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", hostLabel(h), cmdutil.QuoteValue(d.ClientID), d.ID))
 	}
 	if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
-		return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", hostLabel(h), cmdutil.QuoteValue(host.Account)))
+		return errkind.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", hostLabel(h), cmdutil.QuoteValue(host.Account)))
 	}
-	return cmdutil.NotFound(fmt.Errorf("%s is not blocked", hostLabel(h)))
+	return errkind.NotFound(fmt.Errorf("%s is not blocked", hostLabel(h)))
 }
 
 // clientDenial returns the denial that blocks h by its client ID alone, or nil.
@@ -292,7 +293,7 @@ func clientDenial(ctx context.Context, svc admin.Service, h admin.Host) (*admin.
 	case errors.Is(err, admin.ErrNotFound):
 		return nil, nil
 	case err != nil:
-		return nil, cmdutil.AdminError(err)
+		return nil, errkind.FromAdmin(err)
 	case e.Denial == nil || e.Denial.HostFP != "":
 		return nil, nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
@@ -115,7 +116,7 @@ func poisonEventIDs(ctx context.Context, svc admin.Service) (ids []int64, err er
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)
 		if err := cmp.Or(err, cursors.Follow(p.After, page.Next)); err != nil {
-			return nil, cmdutil.AdminError(err)
+			return nil, errkind.FromAdmin(err)
 		}
 		for _, r := range page.Items {
 			ids = append(ids, r.ID)

@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -35,7 +36,7 @@ func (r *listReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p[:min(len(p), 4096)])
 	r.total, r.sinceEntry, r.lines = r.total+n, r.sinceEntry+n, r.lines+bytes.Count(p[:n], []byte("\n"))
 	if r.total > maxListInput || r.sinceEntry > maxEntryInput {
-		r.err = cmdutil.Usage(fmt.Errorf("stdin is larger than %d MiB, or %d MiB for one entry: pass a shorter list; nothing was done", maxListInput>>20, maxEntryInput>>20))
+		r.err = errkind.Usage(fmt.Errorf("stdin is larger than %d MiB, or %d MiB for one entry: pass a shorter list; nothing was done", maxListInput>>20, maxEntryInput>>20))
 	} else if err != nil && err != io.EOF {
 		r.err = fmt.Errorf("read stdin: %w", err)
 	}
@@ -57,16 +58,16 @@ type hostList struct {
 // whose lock the command that writes the list may hold.
 func readHosts(e cmdutil.Streams) (list hostList, err error) {
 	if cmdutil.Interactive(e.In) {
-		return list, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of hosts list --json"))
+		return list, errkind.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of hosts list --json"))
 	}
 	list, err = parseHosts(e.In)
 	switch {
 	case list.from.err != nil:
 		return list, list.from.err
 	case err != nil:
-		return list, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
+		return list, errkind.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
 	case len(list.hosts) == 0: // the command before the pipe may have failed
-		return list, cmdutil.NotFound(errors.New("no hosts on stdin: nothing was done"))
+		return list, errkind.NotFound(errors.New("no hosts on stdin: nothing was done"))
 	case list.partial:
 		fmt.Fprintln(e.Err, "agentmbx: warning: the list on stdin is only its first page; list with --all for the rest")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,14 +34,14 @@ func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolm
 
 func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (h admin.Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
-		return h, cmdutil.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
+		return h, errkind.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
 	}
 	found, err := svc.Resolve(ctx, text)
 	if err != nil {
-		return h, cmdutil.AdminError(err)
+		return h, errkind.FromAdmin(err)
 	}
 	if len(found) == 0 {
-		return h, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin hosts", cmdutil.QuoteValue(text)))
+		return h, errkind.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin hosts", cmdutil.QuoteValue(text)))
 	}
 	fp := fingerprintOf(text)
 	byName := fp == ""
@@ -58,7 +59,7 @@ func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 		}
 	}
 	if len(candidates) > 1 {
-		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(candidates, ", ")))
+		return admin.Enrolment{}, errkind.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(candidates, ", ")))
 	}
 	current := cmp.Or(h.RotatedTo, h.Host)
 	if fp != current.Fingerprint && !strings.EqualFold(text, current.Name) {
@@ -89,7 +90,7 @@ func findKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text str
 // findOrKey is like find but also accepts a key that is not enrolled.
 func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
 	h, err := f.find(ctx, e, svc, text)
-	if key, bad := wire.ParsePublicKey(text); bad == nil && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
+	if key, bad := wire.ParsePublicKey(text); bad == nil && errkind.Of(err) == errkind.KindNotFound {
 		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
 	}
 	return h, err
@@ -99,7 +100,7 @@ func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.
 // because a host can be blocked before it enrols.
 func findDenialHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Host, error) {
 	h, err := findHostToChange(ctx, e, svc, text)
-	if fp := fingerprintOf(text); fp != "" && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
+	if fp := fingerprintOf(text); fp != "" && errkind.Of(err) == errkind.KindNotFound {
 		return admin.Host{Fingerprint: fp}, nil
 	}
 	return cmp.Or(h.RotatedTo, h.Host), err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -108,7 +109,7 @@ result in a real run.
 			return nil
 		}
 		if cmdutil.Interactive(e.In) {
-			return cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in the output of items list --json-lines"))
+			return errkind.Usage(errors.New("stdin is a terminal: with -, pipe in the output of items list --json-lines"))
 		}
 		refs, err = readRefs(e.In)
 		return err
@@ -194,9 +195,9 @@ func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.Service, d
 			if admin.Kind(err) == "" {
 				result.Unknown, result.NotTried = len(part), len(refs)-len(part)
 			}
-			err = cmdutil.AdminError(err)
+			err = errkind.FromAdmin(err)
 			if done := total - len(refs); done > 0 {
-				err = cmdutil.WithCode(cmdutil.ExitCode(err), fmt.Errorf("%w; %d of %d items were processed before the error", err, done, total))
+				err = errkind.With(errkind.Of(err), fmt.Errorf("%w; %d of %d items were processed before the error", err, done, total))
 			}
 			return err
 		}
@@ -285,9 +286,9 @@ func itemResultError(r admin.ItemResult, past string) error {
 	case r.Done > 0:
 		return fmt.Errorf("%d of %d items were not %s", r.Failed, r.Done+r.Failed, past)
 	case gone == r.Failed:
-		return cmdutil.NotFound(fmt.Errorf("%s gone: nothing was done; list the items again", display.PluralOf(gone, "item is", "items are")))
+		return errkind.NotFound(fmt.Errorf("%s gone: nothing was done; list the items again", display.PluralOf(gone, "item is", "items are")))
 	}
-	return cmdutil.Refused(fmt.Errorf("none of the items was %s: %s", past, firstProblem(r)))
+	return errkind.Refused(fmt.Errorf("none of the items was %s: %s", past, firstProblem(r)))
 }
 
 func firstProblem(r admin.ItemResult) string {

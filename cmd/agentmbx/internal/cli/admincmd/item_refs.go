@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -46,7 +47,7 @@ func refArgs(cmd *cobra.Command, args []string) error {
 func parseSeq(text string) (int64, error) {
 	seq, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || seq < 1 {
-		return 0, cmdutil.Usage(fmt.Errorf("SEQ is %s: must be a positive integer; see agentmbx relay admin items", cmdutil.QuoteValue(text)))
+		return 0, errkind.Usage(fmt.Errorf("SEQ is %s: must be a positive integer; see agentmbx relay admin items", cmdutil.QuoteValue(text)))
 	}
 	return seq, nil
 }
@@ -73,7 +74,7 @@ func resolveRefs(ctx context.Context, e cmdutil.Streams, svc admin.Service, args
 		case admin.Kind(err) == "NOT_FOUND":
 			gone = append(gone, relay.Outcome{ItemRef: relay.ItemRef{Target: key, Seq: seq}, Problem: relay.ProblemGone})
 		case err != nil:
-			return nil, nil, cmdutil.AdminError(err)
+			return nil, nil, errkind.FromAdmin(err)
 		case !slices.Contains(refs, it.ItemRef):
 			refs = append(refs, it.ItemRef)
 		}
@@ -110,30 +111,30 @@ func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 		}
 		ref, err := parseRef([]byte(line))
 		if err != nil {
-			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin %w; nothing was done", n, err))
+			return nil, errkind.Usage(fmt.Errorf("line %d on stdin %w; nothing was done", n, err))
 		}
 		from.sinceEntry = 0
 		position := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
 		switch id, repeated := seen[position]; {
 		case repeated && id != ref.ID:
-			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin repeats an earlier target and seq with a different id: list the items again; nothing was done", n))
+			return nil, errkind.Usage(fmt.Errorf("line %d on stdin repeats an earlier target and seq with a different id: list the items again; nothing was done", n))
 		case repeated:
 			continue
 		}
 		if len(refs) == maxRefs {
-			return nil, cmdutil.Usage(fmt.Errorf("stdin has more than %d items: pass fewer at a time; nothing was done", maxRefs))
+			return nil, errkind.Usage(fmt.Errorf("stdin has more than %d items: pass fewer at a time; nothing was done", maxRefs))
 		}
 		seen[position] = ref.ID
 		refs = append(refs, ref)
 	}
 	if errors.Is(sc.Err(), bufio.ErrTooLong) {
-		return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin is longer than %d bytes; nothing was done", n+1, maxRefLine))
+		return nil, errkind.Usage(fmt.Errorf("line %d on stdin is longer than %d bytes; nothing was done", n+1, maxRefLine))
 	}
 	if err := sc.Err(); err != nil || len(refs) > 0 {
 		return refs, err
 	}
 	// Empty input is an error, because the command before the pipe may have failed.
-	return nil, cmdutil.NotFound(errors.New("no items on stdin: nothing was done"))
+	return nil, errkind.NotFound(errors.New("no items on stdin: nothing was done"))
 }
 
 var errNoRef = errors.New("is not an item: expected JSON with target, seq and id, as printed by agentmbx relay admin items list --json-lines")

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -48,7 +49,7 @@ contain function names but no mail. An existing file is never overwritten.`,
 			return err
 		}
 		if maxSeconds := int(api.MaxProfile / time.Second); seconds < 1 || seconds > maxSeconds {
-			return cmdutil.Usage(fmt.Errorf("--seconds is %d: must be from 1 to %d", seconds, maxSeconds))
+			return errkind.Usage(fmt.Errorf("--seconds is %d: must be from 1 to %d", seconds, maxSeconds))
 		}
 		s, err := r.Read()
 		if err != nil {
@@ -63,16 +64,16 @@ contain function names but no mail. An existing file is never overwritten.`,
 func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, length time.Duration, file string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return cmdutil.Refused(fmt.Errorf("%s exists: name a new file", file))
+		return errkind.Refused(fmt.Errorf("%s exists: name a new file", file))
 	}
 	if err != nil {
 		return err
 	}
 	err = api.At(dir).Profile(ctx, kind, length, f)
 	if errors.Is(err, api.ErrNotRunning) {
-		err = cmdutil.NotFound(fmt.Errorf("%w: only a running relay can be profiled, on its own machine", err))
+		err = errkind.NotFound(fmt.Errorf("%w: only a running relay can be profiled, on its own machine", err))
 	}
-	if err = errors.Join(cmdutil.AdminError(err), f.Sync(), f.Close(), safefile.Sync(filepath.Dir(file))); err != nil {
+	if err = errors.Join(errkind.FromAdmin(err), f.Sync(), f.Close(), safefile.Sync(filepath.Dir(file))); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	_, err = fmt.Fprintf(e.Out, "wrote the %s profile to %s\n", kind, file)

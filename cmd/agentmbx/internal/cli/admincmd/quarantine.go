@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -112,7 +113,7 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 		out := cmdutil.Textf(dismissOutput{r, requested}, "%s %d%s\n", f.Would("dismissed", "dismiss"), r.Dismissed, of)
 		switch gone := requested - r.Dismissed; {
 		case gone > 0 && r.Dismissed == 0:
-			out.FailWith(cmdutil.NotFound(errors.New("no such refused push: see agentmbx relay admin quarantine")))
+			out.FailWith(errkind.NotFound(errors.New("no such refused push: see agentmbx relay admin quarantine")))
 		case gone > 0:
 			out.FailWith(fmt.Errorf("%d of %d refused pushes were not found", gone, requested))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -44,7 +45,7 @@ func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.Service, arg
 		return relay.QuotaSubject{Account: account}, "account " + cmdutil.Printable(account), nil
 	}
 	if strings.TrimSpace(args[0]) == "" {
-		return s, "", cmdutil.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
+		return s, "", errkind.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
 	}
 	h, err := findKeyToChange(ctx, e, svc, args[0])
 	return relay.QuotaSubject{Host: h.Key}, "host " + cmdutil.Printable(args[0]), err
@@ -55,7 +56,7 @@ func bindQuotaSubject(cmd *cobra.Command, required bool) (account *string) {
 	account = cmd.Flags().String("account", "", "select this `account` instead of a host")
 	cmdutil.Check(cmd, func(args []string) error {
 		if len(args) > 0 && *account != "" || required && len(args) == 0 && *account == "" {
-			return cmdutil.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))
+			return errkind.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))
 		}
 		return nil
 	})
@@ -143,7 +144,7 @@ must fit both the host's quota and its account's.`,
 	cmd.Flags().StringVar(&size, "bytes", "", "the maximum `size` of the queued items, such as 200MB")
 	return changeQuota(e, cmd, true, func() (q relay.Quota, err error) {
 		if items == "" && size == "" {
-			return q, cmdutil.Usage(errors.New("no limit was given: add --items, --bytes or both"))
+			return q, errkind.Usage(errors.New("no limit was given: add --items, --bytes or both"))
 		}
 		if q.Items, err = parseLimit("--items", items, input.Int); err != nil {
 			return q, err

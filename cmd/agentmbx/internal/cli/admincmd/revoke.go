@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -50,7 +51,7 @@ type revocation struct {
 func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
 	h, err := hostFinder{applicants: true, revoked: r.stolen}.find(ctx, e, svc, text)
 	key, notKey := wire.ParsePublicKey(text)
-	notFound := cmdutil.ExitCode(err) == cmdutil.CodeNotFound
+	notFound := errkind.Of(err) == errkind.KindNotFound
 	if notFound && notKey != nil {
 		if key, err = findApproved(ctx, svc, text, err); err != nil {
 			return h, err
@@ -59,7 +60,7 @@ func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.S
 	switch {
 	case notFound: // Resolve omits a host that is forgotten, or only approved
 		plan, err := svc.Revoke(ctx, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: true})
-		return plan.Enrolment, cmdutil.AdminError(err)
+		return plan.Enrolment, errkind.FromAdmin(err)
 	case notKey == nil && !slices.ContainsFunc(h.HistoryOrZero().Rotations, func(k admin.FormerKey) bool { return k.Key == key }):
 		h.Key = key // the relay cannot follow a published rotation backwards to revoke this key too
 	}

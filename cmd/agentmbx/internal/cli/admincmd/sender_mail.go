@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // blockMailOutput is what `hosts block --json` prints with --hold or --discard.
@@ -46,7 +47,7 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.Service,
 	if err != nil && r.Block == nil && r.Items == 0 {
 		return nil, err
 	} else if err != nil {
-		err = cmdutil.WithCode(cmdutil.CodeFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", d.past, err))
+		err = errkind.With(errkind.KindFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", d.past, err))
 	}
 	done := f.Would(d.past, d.verb) + " " + r.Summary()
 	if !p.Block {

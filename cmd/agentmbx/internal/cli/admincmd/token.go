@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -58,7 +59,7 @@ you can revoke them without a restart.`,
 func saveToken(file, token string) error {
 	err := safefile.Write(file, []byte(token+"\n"), false)
 	if errors.Is(err, fs.ErrExist) {
-		return cmdutil.Refused(fmt.Errorf("%s exists: name a new file", file))
+		return errkind.Refused(fmt.Errorf("%s exists: name a new file", file))
 	}
 	if err != nil {
 		return fmt.Errorf("write the token to %s: %w", file, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -49,7 +50,7 @@ The relay remembers a message for the retention plus 7 days, and about the last
 	cmdutil.Check(cmd, func(args []string) error {
 		searches := f != admin.MessageFilter{} || slices.ContainsFunc([]string{"limit", "all", "after", "json-lines"}, cmd.Flags().Changed)
 		if searches == (len(args) > 0) {
-			return cmdutil.Usage(errors.New("give either an ID or the flags of a search, such as --sender, --target and --since"))
+			return errkind.Usage(errors.New("give either an ID or the flags of a search, such as --sender, --target and --since"))
 		}
 		return nil
 	})
@@ -67,7 +68,7 @@ The relay remembers a message for the retention plus 7 days, and about the last
 		}
 		r := cmdutil.Render(t, printTrace)
 		if !t.Found() {
-			r.FailWith(cmdutil.NotFound(errors.New("message not found")))
+			r.FailWith(errkind.NotFound(errors.New("message not found")))
 		}
 		return r.Write(e, listing.JSON)
 	})

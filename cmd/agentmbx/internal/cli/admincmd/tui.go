@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -47,7 +48,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
 		if err != nil {
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		}
 		_, err = io.WriteString(e.Out, text)
 		return err
@@ -56,7 +57,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 
 func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
 	if why := terminalProblem(e); why != "" {
-		return cmdutil.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
+		return errkind.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
 	}
 	return at.Session(ctx, e, func(d connect.Relay) error {
 		t := o.forService(d.Service)

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -70,10 +71,10 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) == 1 && a.TakeOver {
-			return cmdutil.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
+			return errkind.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
 		}
 		if len(args) == 1 && newFolder {
-			return cmdutil.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
+			return errkind.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
 		}
 		if len(args) == 1 {
 			a.File, err = resolveDestination(args[0])
@@ -82,7 +83,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
 		if a.File != "" && at.Remote() {
-			return nil, cmdutil.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
+			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
 		}
 		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.age_recipient")
 		if *dryRun {
@@ -104,7 +105,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 // resolveDestination returns FILE as an absolute path, which ends in a slash for a directory.
 func resolveDestination(file string) (string, error) {
 	if file == "" {
-		return "", cmdutil.Usage(errors.New("FILE is empty"))
+		return "", errkind.Usage(errors.New("FILE is empty"))
 	}
 	if err := cmdutil.CheckOutputFile(file, "omit it to take a backup, list backups with agentmbx relay backups"); err != nil {
 		return "", err

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -41,14 +42,14 @@ func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if !at.Remote() {
 			if exists, err := storage.Available(ctx, s); err == nil && !exists {
 				if list, err = listWithoutStore(ctx, s); err != nil || len(list) > 0 || s.BackupURL != "" {
-					return backupListResult(list), cmdutil.AdminError(err)
+					return backupListResult(list), errkind.FromAdmin(err)
 				}
 			}
 		}
 		err := at.With(ctx, e, func(svc admin.Service) (err error) {
 			noteIgnoredSettings(ctx, e, svc, at, "backup.dir")
 			list, err = svc.Backups(ctx)
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		})
 		return backupListResult(list), err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -22,7 +23,7 @@ import (
 func resolveBackupArg(arg string) (string, error) {
 	switch {
 	case arg == "":
-		return "", cmdutil.Usage(errors.New("FILE is empty"))
+		return "", errkind.Usage(errors.New("FILE is empty"))
 	case !offsite.IsURL(arg):
 		return filepath.Abs(arg)
 	}
@@ -66,7 +67,7 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 	if err == nil {
 		b.Backup, err = folder.Find(ctx, name)
 	}
-	return b, cmdutil.AdminError(err)
+	return b, errkind.FromAdmin(err)
 }
 
 // recordVerification stores the result of a verification in the bucket, or prints why it could not.

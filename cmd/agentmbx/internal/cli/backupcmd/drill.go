@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 )
@@ -73,7 +74,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return at.With(ctx, e, func(svc admin.Service) error {
 				list, err := svc.Backups(ctx)
 				if name := cmp.Or(args...); err != nil && name == filepath.Base(name) { // a path needs no listing
-					return cmdutil.AdminError(err)
+					return errkind.FromAdmin(err)
 				}
 				if listed, err := admin.FindBackup(list, cmp.Or(args...)); err == nil {
 					a.File = listed.Path
@@ -83,12 +84,12 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
 			if listed, _ := connect.CanRead(ctx, api.At(s.StoreDir), a.File); !listed { // by a relay in a container
-				return cmdutil.AdminError(err)
+				return errkind.FromAdmin(err)
 			}
 		}
 		if a.Identity != "" { // report a bad file here, before the relay reads it
 			if _, err := backup.ReadIdentities(a.Identity); err != nil {
-				return cmdutil.Usage(err)
+				return errkind.Usage(err)
 			}
 		}
 		return runDrill(ctx, e, s, a, *asJSON)
@@ -129,10 +130,10 @@ func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, 
 func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if errors.Is(err, relay.ErrKeyLost) {
-		return cmdutil.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
+		return errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
 	}
 	if err != nil {
-		return storage.WithExitCode(err)
+		return errkind.FromStore(err)
 	}
 	ids, err := s.Identities(a.Identity)
 	if err != nil {
@@ -149,17 +150,17 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	}
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
-		return cmdutil.Usage(fmt.Errorf("%w with --identity", err))
+		return errkind.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	if err != nil {
-		return cmdutil.AdminError(err)
+		return errkind.FromAdmin(err)
 	}
 	if err := cmdutil.Render(receipt, printDrill).Write(e, asJSON); err != nil {
 		return err
 	}
 	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log, because it ran without the store in %s\n", s.StoreDir)
 	if !receipt.Passed {
-		return cmdutil.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
+		return errkind.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
 	}
 	return nil
 }

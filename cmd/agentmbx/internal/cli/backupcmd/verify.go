@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -152,18 +153,18 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	finish()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
-		return cmdutil.NotFound(err)
+		return errkind.NotFound(err)
 	case err != nil && !errors.Is(err, backup.ErrEncrypted):
 		return err
 	}
 	err = errors.Join(err, cmdutil.Render(report, printReport).Write(e, asJSON))
 	switch {
 	case err == nil:
-		return cmdutil.Unhealthy(report.Err())
+		return errkind.Unhealthy(report.Err())
 	case report.Fault() != "": // the backup is bad even without decrypting it
-		return cmdutil.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))
+		return errkind.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))
 	case errors.Is(err, backup.ErrEncrypted):
-		return cmdutil.Usage(fmt.Errorf("%w with --identity", err))
+		return errkind.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	return err
 }

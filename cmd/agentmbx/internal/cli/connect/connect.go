@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -93,10 +94,10 @@ func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.Service] {
 	return cmdutil.Builder[admin.Service]{Streams: e, Cmd: d.cmd, Open: func(ctx context.Context, fn func(admin.Service) error) error {
 		return d.With(ctx, e, func(svc admin.Service) error {
 			err := fn(svc)
-			if errors.As(err, new(*cmdutil.ExitError)) {
+			if errkind.IsSet(err) {
 				return err
 			}
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		})
 	}}
 }
@@ -179,7 +180,7 @@ func (d *Target) remoteClient() (_ *api.Client, err error) {
 		}
 	}
 	if d.remote.TokenFile == "" {
-		return nil, cmdutil.Usage(fmt.Errorf("a remote relay requires a token: give --token-file or set %s", config.EnvAdminTokenFile))
+		return nil, errkind.Usage(fmt.Errorf("a remote relay requires a token: give --token-file or set %s", config.EnvAdminTokenFile))
 	}
 	return NewClient(d.remote)
 }
@@ -197,38 +198,38 @@ func NewClient(c config.Context) (*api.Client, error) {
 	if c.CAFile != "" {
 		pem, err := safefile.Read(c.CAFile, maxFile)
 		if err != nil {
-			return nil, cmdutil.Usage(fmt.Errorf("CA file: %w", err))
+			return nil, errkind.Usage(fmt.Errorf("CA file: %w", err))
 		}
 		if roots = x509.NewCertPool(); !roots.AppendCertsFromPEM(input.Text(pem)) {
-			return nil, cmdutil.Usage(fmt.Errorf("the CA file %s has no certificate in PEM format", c.CAFile))
+			return nil, errkind.Usage(fmt.Errorf("the CA file %s has no certificate in PEM format", c.CAFile))
 		}
 	}
 	client, err := api.RemoteWithRoots(c.URL, token, roots)
-	return client, cmdutil.Usage(err)
+	return client, errkind.Usage(err)
 }
 
 // readAdminToken reads a token from file. It rejects a file that other users can read.
 func readAdminToken(file string) (string, error) {
 	st, err := os.Stat(file)
 	if err != nil && strings.Contains(file, api.TokenPrefix) {
-		return "", cmdutil.NotFound(errors.New("the token file does not exist: give the path of a file, not the token itself"))
+		return "", errkind.NotFound(errors.New("the token file does not exist: give the path of a file, not the token itself"))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", cmdutil.NotFound(fmt.Errorf("token file %s does not exist", file))
+		return "", errkind.NotFound(fmt.Errorf("token file %s does not exist", file))
 	}
 	if err != nil {
 		return "", err
 	}
 	if st.Mode().IsRegular() && !safefile.Private(st) {
-		return "", cmdutil.Refused(fmt.Errorf("other users can read the token file %s: run chmod 600 %s", file, file))
+		return "", errkind.Refused(fmt.Errorf("other users can read the token file %s: run chmod 600 %s", file, file))
 	}
 	b, err := safefile.Read(file, maxTokenFile)
 	if err != nil {
-		return "", cmdutil.Usage(fmt.Errorf("token file: %w", err))
+		return "", errkind.Usage(fmt.Errorf("token file: %w", err))
 	}
 	token := input.Value(b)
 	if token == "" || strings.ContainsAny(token, " \t\r\n") {
-		return "", cmdutil.Usage(fmt.Errorf("%s must contain one token and nothing else", file))
+		return "", errkind.Usage(fmt.Errorf("%s must contain one token and nothing else", file))
 	}
 	if strings.HasPrefix(token, api.TokenPrefix) {
 		return token, nil

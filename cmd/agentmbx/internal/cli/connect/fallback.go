@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // Before 0.8.0, only "relay admin" and "config reload" read MBX_ADMIN_URL, so a script may set
@@ -113,7 +114,7 @@ func isLocalFileError(cmd *cobra.Command, args []string, err error) bool {
 	if name := commandName(cmd); name != "verify" && name != "drill" {
 		return false
 	}
-	if !slices.Contains([]int{cmdutil.CodeUsage, cmdutil.CodeRefused, cmdutil.CodeNotFound}, cmdutil.ExitCode(err)) {
+	if !slices.Contains([]errkind.Kind{errkind.KindUsage, errkind.KindRefused, errkind.KindNotFound}, errkind.Of(err)) {
 		return false
 	}
 	return slices.ContainsFunc(append([]string{flagValue(cmd, "identity")}, args...), func(path string) bool {

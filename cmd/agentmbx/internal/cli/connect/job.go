@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // PollInterval is how often commands poll for progress.
@@ -35,7 +36,7 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.
 		}
 		// A run's ID changes when its start is recorded.
 		if _, err := awaitRun(ctx, e, svc, *other, "waiting"); err != nil && admin.Kind(err) != "NOT_FOUND" {
-			return run, cmdutil.AdminError(fmt.Errorf("%w: your %s job was not started", err, q.Job))
+			return run, errkind.FromAdmin(fmt.Errorf("%w: your %s job was not started", err, q.Job))
 		}
 	}
 }
@@ -96,19 +97,19 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 	}
 	run, err := svc.StartJob(ctx, q)
 	if err != nil {
-		return run, cmdutil.AdminError(err)
+		return run, errkind.FromAdmin(err)
 	}
 	switch run, err = awaitRun(ctx, e, svc, run, strings.TrimSuffix(q.Job, "-file")); {
 	case err == nil:
 	case ctx.Err() == nil:
-		return run, cmdutil.AdminError(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
+		return run, errkind.FromAdmin(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
 	case Running(svc):
 		return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
 	default:
 		return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 	}
 	if run.Outcome != "ok" {
-		return run, cmdutil.AdminError(runError{admin.ErrorOfKind(run.Code, run.Detail), run.Err})
+		return run, errkind.FromAdmin(runError{admin.ErrorOfKind(run.Code, run.Detail), run.Err})
 	}
 	return run, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -27,7 +28,7 @@ var LogOps = []string{
 func logOp(ctx context.Context, svc admin.Service, op string) (string, error) {
 	return cmdutil.Filter("--op", op, LogOps, func() (bool, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
-		return len(entries) > 0 && entries[0].Op == op, cmdutil.AdminError(err)
+		return len(entries) > 0 && entries[0].Op == op, errkind.FromAdmin(err)
 	})
 }
 
@@ -46,7 +47,7 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 		ctx := cmd.Context()
 		f.Actor, f.Host = input.Trim(f.Actor), input.Trim(f.Host)
 		if flags.Changed("actor") && f.Actor == "" || flags.Changed("host") && f.Host == "" {
-			return cmdutil.Usage(errors.New("--actor or --host is empty: give it a value or omit it"))
+			return errkind.Usage(errors.New("--actor or --host is empty: give it a value or omit it"))
 		}
 		if *follow {
 			f.Limit = listing.Limit

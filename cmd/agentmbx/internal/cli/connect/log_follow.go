@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -56,7 +57,7 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 		case stopped && !waiting:
 			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))
 		case err != nil && !stopped:
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		}
 		waiting = stopped
 		for _, entry := range entries {

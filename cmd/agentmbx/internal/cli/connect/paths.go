@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -60,7 +60,7 @@ func attachIdentity(ctx context.Context, svc admin.Service, q *jobs.Request) err
 		text, err = safefile.Read(a.Identity, maxIdentityFile)
 	}
 	if err != nil {
-		return cmdutil.AdminError(fmt.Errorf("read the age identities: %w", err))
+		return errkind.FromAdmin(fmt.Errorf("read the age identities: %w", err))
 	}
 	q.Secret = append(text, '\n') // never empty, which would mean no file
 	return nil

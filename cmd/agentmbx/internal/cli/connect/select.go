@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -42,7 +43,7 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 				return run(called, args)
 			}
 			err := api.ExplainOutcome(run(called, args))
-			suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || cmdutil.ExitCode(err) == cmdutil.CodeUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
+			suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || errkind.Of(err) == errkind.KindUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
 			if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
 				PrintNote(cmd, "add --context "+name+" to any suggested command")
 			}
@@ -89,15 +90,15 @@ func applySelection(cmd *cobra.Command) error {
 	flags, unusable, kind := cmd.Flags(), []string{"token-file", "ca-file"}, "a remote relay: add --url or set "+config.EnvAdminURL
 	if c.URL != "" {
 		if err := api.CheckURL(c.URL); err != nil {
-			return cmdutil.Usage(fmt.Errorf("%s: %w", from, err))
+			return errkind.Usage(fmt.Errorf("%s: %w", from, err))
 		}
 		if flags.Lookup("url") == nil {
-			return cmdutil.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.URL))
+			return errkind.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.URL))
 		}
 		unusable, kind = []string{"config", "backup-dir"}, "a local store, but "+from+" selects a remote relay: omit it, or use --store-dir"
 	}
 	if i := slices.IndexFunc(unusable, flags.Changed); i >= 0 {
-		return cmdutil.Usage(fmt.Errorf("--%s applies only to %s", unusable[i], kind))
+		return errkind.Usage(fmt.Errorf("--%s applies only to %s", unusable[i], kind))
 	}
 	if c.StoreDir != "" && databaseVariable() != "" {
 		return conflictError(from, databaseVariable())
@@ -130,13 +131,13 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		cmd.Flag("context").Changed = false // so that nothing names the context
 		return c, "", nil
 	case len(given) > 1:
-		return c, "", cmdutil.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
+		return c, "", errkind.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
 	case len(given) == 1 && (given[0] == "store-dir" || given[0] == "config"):
 		return c, "", nil
 	case len(given) == 1:
 		name, url, from = flagValue(cmd, "context"), flagValue(cmd, "url"), "--"+given[0]
 		if name+url == "" {
-			return c, "", cmdutil.Usage(fmt.Errorf("%s is empty: give it a value or omit it", from))
+			return c, "", errkind.Usage(fmt.Errorf("%s is empty: give it a value or omit it", from))
 		}
 	case name != "" && url != "":
 		return c, "", conflictError(config.EnvContext, config.EnvAdminURL)
@@ -173,7 +174,7 @@ func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, f
 	dir, database := getenv("MBX_RELAY_DIR"), databaseVariable()
 	if all.Current == "" {
 		if dir+database == "" && config.SudoUserHasContext() {
-			err = cmdutil.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
+			err = errkind.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
 		} else if dir+database == "" && len(all.List) > 0 {
 			PrintNote(cmd, "no context is selected, so this uses the store on this machine: see agentmbx relay context use -h")
 		}
@@ -182,7 +183,7 @@ func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, f
 	from = "the current context " + all.Current
 	switch c, err = all.Find(all.Current); {
 	case err != nil:
-		err = cmdutil.NotFound(fmt.Errorf("%s does not exist: choose another with agentmbx relay context use", from))
+		err = errkind.NotFound(fmt.Errorf("%s does not exist: choose another with agentmbx relay context use", from))
 	case database != "":
 		err = conflictError(from, database)
 	case dir != "":
@@ -214,5 +215,5 @@ func databaseVariable() string {
 func getenv(name string) string { return input.Trim(os.Getenv(name)) }
 
 func conflictError(from, variable string) error {
-	return cmdutil.Usage(fmt.Errorf("%s and %s both select a relay: unset %[2]s, or give --store-dir or --url", from, variable))
+	return errkind.Usage(fmt.Errorf("%s and %s both select a relay: unset %[2]s, or give --store-dir or --url", from, variable))
 }

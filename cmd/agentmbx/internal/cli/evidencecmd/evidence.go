@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
@@ -61,11 +62,11 @@ type outbox interface {
 func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) {
 	switch {
 	case s.Source == config.InSQLite && s.SQLitePath == "":
-		return nil, cmdutil.Usage(errors.New("no outbox is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
+		return nil, errkind.Usage(errors.New("no outbox is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
 	case s.Source == config.InSQLite:
 		return file.Open(ctx, s.SQLitePath)
 	case s.PostgresDSN == "":
-		return nil, cmdutil.Usage(errors.New("no outbox is configured: set IBEX_RELAY_POSTGRES_DSN, or pass --file for SQLite"))
+		return nil, errkind.Usage(errors.New("no outbox is configured: set IBEX_RELAY_POSTGRES_DSN, or pass --file for SQLite"))
 	}
 	return postgres.OpenRotating(ctx, func() string { return s.Current().PostgresDSN })
 }
@@ -78,7 +79,7 @@ func (at *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSe
 	}
 	if s.Source == config.InSQLite && s.SQLitePath != "" {
 		if _, err := os.Stat(s.SQLitePath); errors.Is(err, fs.ErrNotExist) {
-			return cmdutil.NotFound(fmt.Errorf("%s: there is no outbox yet: create it with agentmbx evidence put", s.SQLitePath))
+			return errkind.NotFound(fmt.Errorf("%s: there is no outbox yet: create it with agentmbx evidence put", s.SQLitePath))
 		}
 	}
 	o, err := openOutbox(ctx, s)
@@ -108,11 +109,11 @@ func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Produc
 	}
 	switch {
 	case s.Source == config.InSQLite && s.SQLitePath == "":
-		return cmdutil.Usage(errors.New("no outbox is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
+		return errkind.Usage(errors.New("no outbox is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
 	case s.Source == config.InSQLite:
 		p, err = file.Open(ctx, s.SQLitePath)
 	case s.AppDSN == "":
-		return cmdutil.Usage(errors.New("no outbox is configured: set IBEX_APP_POSTGRES_DSN, or pass --file for SQLite"))
+		return errkind.Usage(errors.New("no outbox is configured: set IBEX_APP_POSTGRES_DSN, or pass --file for SQLite"))
 	default:
 		p, err = postgres.OpenProducer(ctx, s.AppDSN)
 	}
@@ -122,19 +123,13 @@ func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Produc
 	return outboxError(errors.Join(fn(p), p.Close()))
 }
 
-// outboxError attaches an exit code to an outbox error.
+// outboxError classifies an outbox's error, and adds the code of a refused event.
 func outboxError(err error) error {
-	var refusal *evidence.RefusedError
-	var known *cmdutil.ExitError
-	switch {
-	case errors.As(err, &known):
-		return err
-	case errors.Is(err, file.ErrForeign), errors.Is(err, file.ErrNewer):
-		return cmdutil.Refused(err)
-	case errors.Is(err, evidence.ErrNoEvent):
-		return cmdutil.NotFound(err)
-	case errors.As(err, &refusal):
-		return cmdutil.Usage(fmt.Errorf("%s: %w", refusal.Code, err))
+	if !errkind.IsSet(err) {
+		err = errkind.FromOutbox(err)
+	}
+	if refusal, ok := errors.AsType[*evidence.RefusedError](err); ok && !errkind.IsSet(err) {
+		return errkind.Usage(fmt.Errorf("%s: %w", refusal.Code, err))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 )
 
@@ -29,7 +30,7 @@ application's. See docs/evidence-postgres.md.`,
 			return err
 		}
 		if s.AdminDSN == "" {
-			return cmdutil.Usage(errors.New("IBEX_ADMIN_POSTGRES_DSN is missing: set it to postgres://USER:PASSWORD@HOST:5432/DATABASE, for a superuser or a role with CREATEROLE"))
+			return errkind.Usage(errors.New("IBEX_ADMIN_POSTGRES_DSN is missing: set it to postgres://USER:PASSWORD@HOST:5432/DATABASE, for a superuser or a role with CREATEROLE"))
 		}
 		version, err := postgres.Migrate(cmd.Context(), s.AdminDSN)
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -117,7 +118,7 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 		}
 		r := cmdutil.Lines(map[string]any{d.past: n, "dry_run": f.DryRun}, f.Would(d.past, d.verb)+" "+display.Plural(n, "event"))
 		if gone := len(args) - n; gone > 0 {
-			r.FailWith(cmdutil.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args))))
+			r.FailWith(errkind.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args))))
 		}
 		return r, nil
 	})

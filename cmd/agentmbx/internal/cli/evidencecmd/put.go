@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -253,7 +254,7 @@ func bindOrg(cmd *cobra.Command) *uuid.UUID {
 func parseOrg(text string) (uuid.UUID, error) {
 	id, err := uuid.Parse(text)
 	if err != nil || id == uuid.Nil {
-		return id, cmdutil.Usage(fmt.Errorf("--org is %s: use the organisation's UUID", cmdutil.QuoteValue(text)))
+		return id, errkind.Usage(fmt.Errorf("--org is %s: use the organisation's UUID", cmdutil.QuoteValue(text)))
 	}
 	return id, nil
 }

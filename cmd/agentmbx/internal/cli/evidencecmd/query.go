@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -52,11 +53,11 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 			return err
 		}
 		if s.SQLitePath == "" {
-			return cmdutil.Usage(errors.New("no sink is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
+			return errkind.Usage(errors.New("no sink is configured: set IBEX_RELAY_SQLITE_PATH or pass --file"))
 		}
 		from, err := sink.ReadSQLite(cmd.Context(), s.SQLitePath)
 		if errors.Is(err, sink.ErrNoSink) {
-			return cmdutil.NotFound(err)
+			return errkind.NotFound(err)
 		}
 		if err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/outbound"
@@ -43,10 +44,10 @@ events are waiting and no relay is ready.`,
 		if err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		if known := (*cmdutil.ExitError)(nil); errors.As(err, &known) {
+		if errkind.IsSet(err) {
 			return err
 		}
-		return cmdutil.Unhealthy(err) // the outbox is unreachable
+		return errkind.Unhealthy(err) // the outbox is unreachable
 	}
 	return cmd
 }
@@ -93,7 +94,7 @@ func runEvidenceStatus(ctx context.Context, e cmdutil.Streams, s config.Evidence
 	st.OK = len(st.Problems) == 0
 	r := cmdutil.Render(st, printEvidenceStatus)
 	if !st.OK {
-		r.FailWith(cmdutil.Unhealthy(errors.New(strings.Join(st.Problems, "; "))))
+		r.FailWith(errkind.Unhealthy(errors.New(strings.Join(st.Problems, "; "))))
 	}
 	return r.Write(e, asJSON)
 }

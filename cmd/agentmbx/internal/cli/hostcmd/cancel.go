@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -47,7 +48,7 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	cmdutil.Check(cmd, func(ids []string) error {
 		if *all == (len(ids) > 0 || *to != "") || cmd.Flags().Changed("to") && *to == "" {
-			return cmdutil.Usage(errors.New("pass message IDs or --to ADDRESS, or --all alone"))
+			return errkind.Usage(errors.New("pass message IDs or --to ADDRESS, or --all alone"))
 		}
 		return nil
 	})
@@ -87,11 +88,11 @@ func selectWaiting(ctx context.Context, h *host.Host, ids []string, to string) (
 	})
 	for _, id := range ids {
 		if !slices.ContainsFunc(mail, func(w host.Waiting) bool { return w.ID == id }) {
-			return nil, cmdutil.NotFound(fmt.Errorf("message %s is not waiting: nothing was done; see agentmbx sent", cmdutil.QuoteValue(id)))
+			return nil, errkind.NotFound(fmt.Errorf("message %s is not waiting: nothing was done; see agentmbx sent", cmdutil.QuoteValue(id)))
 		}
 	}
 	if to != "" && len(mail) == 0 {
-		return nil, cmdutil.NotFound(fmt.Errorf("no mail is waiting for %s: see agentmbx sent", cmdutil.QuoteValue(to)))
+		return nil, errkind.NotFound(fmt.Errorf("no mail is waiting for %s: see agentmbx sent", cmdutil.QuoteValue(to)))
 	}
 	return mail, nil
 }

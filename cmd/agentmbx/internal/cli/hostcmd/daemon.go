@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
@@ -52,7 +53,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 			return cmdutil.BadValue("--lan-bind", bind, err)
 		}
 		if *asJSON && !once {
-			return cmdutil.Usage(fmt.Errorf("--json requires --once: see %s -h", cmd.CommandPath()))
+			return errkind.Usage(fmt.Errorf("--json requires --once: see %s -h", cmd.CommandPath()))
 		}
 		format, err := config.LogFormat()
 		if err != nil {
@@ -99,7 +100,7 @@ type onceOutput struct {
 func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, asJSON bool) error {
 	report, err := h.Once(ctx)
 	if errors.Is(err, host.ErrDaemonRuns) {
-		return cmdutil.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
+		return errkind.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
 	}
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -45,7 +46,7 @@ again after it lost its identity at the relay.`,
 		d := diagnose(cmd.Context(), o)
 		r := cmdutil.Textf(d, "%s", display.Lines(d.String()))
 		if !d.Healthy {
-			r.FailWith(cmdutil.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))
+			r.FailWith(errkind.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))
 		}
 		return r.Write(e, *asJSON)
 	}

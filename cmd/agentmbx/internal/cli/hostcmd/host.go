@@ -14,10 +14,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // homeFlag is the --home flag, which selects the host's folder.
@@ -37,21 +36,21 @@ func bindHome(cmd *cobra.Command) *homeFlag {
 // usage error that names its flag or variable.
 func (f *homeFlag) hostOptions() (host.Options, error) {
 	if err := config.CheckHostVariables(); err != nil {
-		return host.Options{}, cmdutil.Usage(err)
+		return host.Options{}, errkind.Usage(err)
 	}
 	o := host.Options{Version: cmdutil.Version}
 	dir := f.dir
 	var err error
 	if f.cmd.Flags().Changed("home") {
 		if dir == "" {
-			return o, cmdutil.Usage(errors.New("--home is empty: expected a folder"))
+			return o, errkind.Usage(errors.New("--home is empty: expected a folder"))
 		}
 	} else if dir, err = cmdutil.EnvPath("MBX_HOME"); err != nil {
 		return o, err
 	} else if dir == "" {
 		user, err := os.UserHomeDir()
 		if err != nil {
-			return o, cmdutil.Usage(errors.New("cannot find your home folder: set --home or MBX_HOME"))
+			return o, errkind.Usage(errors.New("cannot find your home folder: set --home or MBX_HOME"))
 		}
 		dir = filepath.Join(user, ".agentmbx")
 	}
@@ -60,7 +59,7 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 	}
 	if url := input.Trim(os.Getenv("MBX_RELAY_URL")); url != "" {
 		if o.RelayURL, err = host.ParseRelayURL(url); err != nil {
-			return o, cmdutil.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // omit the value, which may contain a password
+			return o, errkind.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // omit the value, which may contain a password
 		}
 	}
 	o.TokenCommand = strings.TrimRight(os.Getenv(config.EnvTokenCommand), "\r\n")
@@ -97,37 +96,15 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 	return hostError(errors.Join(fn(h, o.Home), h.Close()))
 }
 
-// hostError attaches an exit code to a host's error.
+// hostError classifies a host's error, and adds the next step to some.
 func hostError(err error) error {
-	var key *host.KeyMismatchError
 	switch {
-	case err == nil || cmdutil.ExitCode(err) != cmdutil.CodeFailed:
+	case errkind.Of(err) != errkind.KindFailed:
 		return err
-	case errors.As(err, &key):
-		return cmdutil.Refused(err)
+	case errors.Is(err, host.ErrNotQuarantined):
+		err = fmt.Errorf("%w: see agentmbx relay quarantine", err)
+	case errors.Is(err, host.ErrPairRefused):
+		err = fmt.Errorf("%w: run agentmbx pair there again", err)
 	}
-	for target, hint := range map[error]string{
-		host.ErrNotQuarantined: "see agentmbx relay quarantine",
-		host.ErrPairRefused:    "run agentmbx pair there again",
-	} {
-		if errors.Is(err, target) {
-			err = fmt.Errorf("%w: %s", err, hint)
-		}
-	}
-	for _, c := range []struct {
-		code    int
-		targets []error
-	}{
-		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined}},
-		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, host.ErrBadLinkLife, wire.ErrBadToken}},
-		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrOtherMachine, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
-			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB, host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks}},
-	} {
-		for _, target := range c.targets {
-			if errors.Is(err, target) {
-				return cmdutil.WithCode(c.code, err)
-			}
-		}
-	}
-	return err
+	return errkind.FromHost(err)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -48,7 +49,7 @@ func TestHostErrorCodes(t *testing.T) {
 	for want, errs := range map[int][]error{
 		0: {nil},
 		1: {errors.New("no"), host.ErrDamagedDB},
-		2: {host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, wire.ErrBadToken, cmdutil.Usage(host.ErrExists)},
+		2: {host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, wire.ErrBadToken, errkind.Usage(host.ErrExists)},
 		3: {host.ErrExists, host.ErrDaemonRuns, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven, host.ErrTooManyOpen,
 			host.ErrForeignDB, host.ErrNewerDB, &host.KeyMismatchError{}},
 		4: {host.ErrNoHome, host.ErrNoPeer, host.ErrNoMessage, host.ErrNotQuarantined},

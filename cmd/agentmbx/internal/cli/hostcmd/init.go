@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -48,7 +49,7 @@ The default name is one of those; any other name gets a warning.`,
 		}
 		err = createHost(cmd.Context(), e, o, *name)
 		if errors.Is(err, host.ErrExists) {
-			return cmdutil.Refused(fmt.Errorf("%s: %w: use it, or choose another folder with --home", o.Home, err))
+			return errkind.Refused(fmt.Errorf("%s: %w: use it, or choose another folder with --home", o.Home, err))
 		}
 		if err != nil {
 			return hostError(err)
@@ -68,7 +69,7 @@ func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name str
 	if name == "" {
 		machine, err := os.Hostname()
 		if name = deriveHostName(machine); err != nil || name == "" {
-			return cmdutil.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
+			return errkind.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
 		}
 	}
 	if !wire.ValidHostName(name) {
@@ -85,7 +86,7 @@ func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name str
 }
 
 func badHostName(name string) error {
-	return cmdutil.Usage(fmt.Errorf("--name is %s: use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit", cmdutil.QuoteValue(name)))
+	return errkind.Usage(fmt.Errorf("--name is %s: use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit", cmdutil.QuoteValue(name)))
 }
 
 // deriveHostName turns the first label of a machine's name into a host name that 0.5.x hosts

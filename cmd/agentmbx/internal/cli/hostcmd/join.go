@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
@@ -115,7 +116,7 @@ func readLink(e cmdutil.Streams, text string) (_ wire.Link, err error) {
 		_, err = host.ParseRelayURL(link.RelayURL)
 	}
 	if err != nil {
-		return link, cmdutil.Usage(err)
+		return link, errkind.Usage(err)
 	}
 	return link, nil
 }
@@ -162,7 +163,7 @@ func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link 
 	machine, _ := os.Hostname() // createHost reports a failure
 	if chosen := cmp.Or(name, deriveHostName(machine)); link.Host != nil && wire.FoldName(chosen) == wire.FoldName(link.Host.Name) {
 		if name != "" {
-			return cmdutil.Usage(fmt.Errorf("--name is %s, which is the name of the other host: choose a different one", name))
+			return errkind.Usage(fmt.Errorf("--name is %s, which is the name of the other host: choose a different one", name))
 		}
 		name = chosen[:min(len(chosen), 35)] + "-" + strings.ToLower(rand.Text()[:4])
 	}
@@ -211,10 +212,10 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 
 func checkLANArgs(cmd *cobra.Command, args []string, own string) error {
 	if len(args) > 2 || len(args[0]) > 100 && !strings.Contains(args[0], ".") { // may be the end of a link, so it is not quoted
-		return cmdutil.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))
+		return errkind.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))
 	}
 	if strings.Contains(args[0], "://") {
-		return cmdutil.Usage(errors.New("a URL is not a link: ask the relay's operator for a link, or run agentmbx relay set URL"))
+		return errkind.Usage(errors.New("a URL is not a link: ask the relay's operator for a link, or run agentmbx relay set URL"))
 	}
 	if _, err := lan.NormalizeAddr(input.Trim(args[0])); err != nil {
 		return cmdutil.BadValue("ADDR", args[0], err)
@@ -270,7 +271,7 @@ func readToken(e cmdutil.Streams) (string, error) {
 		return "", err
 	}
 	if line = input.Trim(line); line == "" {
-		return "", cmdutil.Usage(errors.New("no token: give it on standard input, or after the address"))
+		return "", errkind.Usage(errors.New("no token: give it on standard input, or after the address"))
 	}
 	return line, nil
 }

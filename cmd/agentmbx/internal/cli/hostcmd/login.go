@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 )
@@ -51,7 +52,7 @@ the issuer, and warns if it cannot.`,
 	cmdutil.Require(cmd, "base-url")
 	cmdutil.Check(cmd, func([]string) (err error) {
 		if *base, err = account.ParseBase(*base); err != nil {
-			return cmdutil.Usage(fmt.Errorf("--base-url is %w", err)) // omit the value, which may contain a password
+			return errkind.Usage(fmt.Errorf("--base-url is %w", err)) // omit the value, which may contain a password
 		}
 		return nil
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -53,7 +54,7 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 			return nil
 		}
 		if !wait {
-			return cmdutil.Usage(fmt.Errorf("--timeout requires --wait: see %s -h", cmd.CommandPath()))
+			return errkind.Usage(fmt.Errorf("--timeout requires --wait: see %s -h", cmd.CommandPath()))
 		}
 		timeout, err = cmdutil.Duration("--timeout", timeoutText, false)
 		return err
@@ -63,7 +64,7 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		if len(args) == 1 {
 			page.Mailbox = args[0]
 		}
-		if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(checkMailboxExists(ctx, h, page.Mailbox)) == cmdutil.CodeNotFound {
+		if (page.Mailbox == "list" || page.Mailbox == "ls") && errkind.Of(checkMailboxExists(ctx, h, page.Mailbox)) == errkind.KindNotFound {
 			page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
 		}
 		list := func() ([]host.Message, error) { return h.Inbox(ctx, page.Mailbox, after, all, *limit+1) }
@@ -78,7 +79,7 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 			return err
 		}
 		if len(msgs) == 0 && wait {
-			return cmdutil.WithCode(cmdutil.CodeTimeout, fmt.Errorf("no mail arrived for %s within %s", page.Mailbox, timeoutText))
+			return errkind.With(errkind.KindTimeout, fmt.Errorf("no mail arrived for %s within %s", page.Mailbox, timeoutText))
 		}
 		page.Messages, page.More = msgs[:min(len(msgs), *limit)], len(msgs) > *limit
 		err = cmdutil.Render(page, printInbox).Write(e, *asJSON)
@@ -98,7 +99,7 @@ func checkMailboxExists(ctx context.Context, h *host.Host, name string) error {
 		return err
 	}
 	if !slices.ContainsFunc(boxes, func(b host.Mailbox) bool { return b.Name == name }) {
-		return cmdutil.NotFound(fmt.Errorf("no mailbox %s here: see agentmbx mailbox", name))
+		return errkind.NotFound(fmt.Errorf("no mailbox %s here: see agentmbx mailbox", name))
 	}
 	return nil
 }
@@ -188,11 +189,11 @@ func resolveMailbox(ctx context.Context, h *host.Host, id, mailbox string) (stri
 	case err != nil:
 		return "", err
 	case len(boxes) == 0:
-		return "", cmdutil.NotFound(fmt.Errorf("no message %s here: see agentmbx inbox --all", id))
+		return "", errkind.NotFound(fmt.Errorf("no message %s here: see agentmbx inbox --all", id))
 	case slices.Contains(boxes, "owner"):
 		return "owner", nil
 	case len(boxes) > 1:
-		return "", cmdutil.Usage(fmt.Errorf("%s is in %s: choose one with --mailbox", id, strings.Join(boxes, " and ")))
+		return "", errkind.Usage(fmt.Errorf("%s is in %s: choose one with --mailbox", id, strings.Join(boxes, " and ")))
 	}
 	return boxes[0], nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -95,9 +96,9 @@ mailbox again.`,
 		n, err := h.RemoveMailbox(ctx, args[0], *moveTo)
 		switch {
 		case errors.Is(err, host.ErrNoMailbox):
-			return nil, cmdutil.NotFound(fmt.Errorf("%w: see agentmbx mailbox", err))
+			return nil, errkind.NotFound(fmt.Errorf("%w: see agentmbx mailbox", err))
 		case errors.Is(err, host.ErrMailboxInUse):
-			return nil, cmdutil.Refused(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
+			return nil, errkind.Refused(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
 		}
 		line := "removed " + args[0] + " with " + display.Plural(n, "acked message")
 		if *moveTo != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
@@ -77,7 +78,7 @@ or --invite, standard output has only the link.`,
 		c.relayOnly = c.relayOnly || hasInvite
 		switch {
 		case c.relayOnly && c.lanOnly, c.cancel && (c.relayOnly || c.lanOnly):
-			return cmdutil.Usage(errors.New("use only one of --lan, --cancel, and --relay or --invite"))
+			return errkind.Usage(errors.New("use only one of --lan, --cancel, and --relay or --invite"))
 		case cmd.Flags().Changed("ttl") && c.ttl == 0:
 			c.ttl = -1 // refused like any other lifetime that is too short
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -54,11 +55,11 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) > 0 {
 			if url, err = host.ParseRelayURL(args[0]); err != nil {
-				return cmdutil.Usage(err)
+				return errkind.Usage(err)
 			}
 		}
 		if *key == "" && cmd.Flags().Changed("key") {
-			return cmdutil.Usage(fmt.Errorf("--key is empty: %w", host.ErrBadRelayKey))
+			return errkind.Usage(fmt.Errorf("--key is empty: %w", host.ErrBadRelayKey))
 		}
 		if cmd.Flags().Changed("invite") {
 			invite, err = readInvite(e, *token)
@@ -69,7 +70,7 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 		if len(args) == 0 {
 			url, err = h.AccountRelay()
 			if errors.Is(err, account.ErrNoRecord) {
-				return nil, cmdutil.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
+				return nil, errkind.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
 			}
 			if err != nil {
 				return nil, err
@@ -109,20 +110,20 @@ func readInvite(e cmdutil.Streams, text string) (link wire.Link, err error) {
 			return link, err
 		}
 		if hint = ""; text == "" {
-			return link, cmdutil.Usage(errors.New("standard input is empty: expected an invite token"))
+			return link, errkind.Usage(errors.New("standard input is empty: expected an invite token"))
 		}
 	}
 	switch link, err = wire.ParseLink(text); {
 	case errors.Is(err, wire.ErrNoLink):
 		invite, err := wire.ParseInvite(input.Value([]byte(text)))
 		if err != nil {
-			return link, cmdutil.Usage(fmt.Errorf("--invite is %w, or a link%s", err, hint))
+			return link, errkind.Usage(fmt.Errorf("--invite is %w, or a link%s", err, hint))
 		}
 		link.Invite = &invite
 	case err != nil:
-		return link, cmdutil.Usage(fmt.Errorf("--invite: %w", err))
+		return link, errkind.Usage(fmt.Errorf("--invite: %w", err))
 	case link.Invite == nil:
-		return link, cmdutil.Usage(errors.New("--invite is a link without an invite: ask the relay's operator for one"))
+		return link, errkind.Usage(errors.New("--invite is a link without an invite: ask the relay's operator for one"))
 	}
 	return link, nil
 }

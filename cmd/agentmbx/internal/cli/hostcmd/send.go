@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -89,7 +90,7 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			}
 		}
 		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
-			return nil, cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
+			return nil, errkind.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
 		}
 		s, err := send(ctx, h, args)
 		if err != nil {
@@ -107,7 +108,7 @@ var MailKinds = []string{"message", "request", "reply", "status", "decision", "a
 // sendError names --subject if that is why the host rejected the message.
 func sendError(d host.Draft, err error) error {
 	if errors.Is(err, host.ErrBadMail) && (wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl)) {
-		return cmdutil.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
+		return errkind.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
 	}
 	return err
 }
@@ -132,7 +133,7 @@ func readBody(e cmdutil.Streams, path string) (string, error) {
 	if path != "" && path != "-" {
 		f, err := os.Open(path)
 		if errors.Is(err, os.ErrNotExist) {
-			return "", cmdutil.NotFound(fmt.Errorf("--body-file: %w", err))
+			return "", errkind.NotFound(fmt.Errorf("--body-file: %w", err))
 		}
 		if err != nil {
 			return "", fmt.Errorf("--body-file: %w", err)
@@ -145,7 +146,7 @@ func readBody(e cmdutil.Streams, path string) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(in, 2*wire.MaxPlainBody+4)) // UTF-16 may be twice as long
 	b = fromUTF16(b)
 	if err == nil && len(b) > wire.MaxPlainBody {
-		err = cmdutil.Usage(fmt.Errorf("the body is over %d bytes: send it another way, and mention it with --ref", wire.MaxPlainBody))
+		err = errkind.Usage(fmt.Errorf("the body is over %d bytes: send it another way, and mention it with --ref", wire.MaxPlainBody))
 	}
 	return string(b), err
 }

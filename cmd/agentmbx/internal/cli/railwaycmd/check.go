@@ -25,6 +25,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
@@ -59,7 +60,7 @@ this checkpoints the WAL, as a start would.`,
 		s, faults := r.ReadAll()
 		for _, f := range faults {
 			if f.Flag { // a flag belongs to this command, not to the service
-				return cmdutil.Usage(f)
+				return errkind.Usage(f)
 			}
 		}
 		return runRailwayCheck(cmd.Context(), e, s, faults, *asJSON)
@@ -76,7 +77,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
 	r := cmdutil.Textf(report, "%s", display.Lines(report.String()))
 	if !report.Healthy {
-		r.FailWith(cmdutil.Unhealthy(errors.New("the service has configuration problems: apply the fix under each line marked fail")))
+		r.FailWith(errkind.Unhealthy(errors.New("the service has configuration problems: apply the fix under each line marked fail")))
 	}
 	return r.Write(e, asJSON)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -81,7 +82,7 @@ the key has changed.`,
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if wait < 0 || wait > 24*time.Hour {
-			return cmdutil.Usage(fmt.Errorf("--wait is %s: must be from 0 to 24h", wait))
+			return errkind.Usage(fmt.Errorf("--wait is %s: must be from 0 to 24h", wait))
 		}
 		if err := checkRelayURL(args[1]); err != nil {
 			return err
@@ -96,19 +97,19 @@ the key has changed.`,
 }
 
 // checkRelayURL rejects an invalid relay URL without quoting it.
-func checkRelayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
+func checkRelayURL(url string) error { return errkind.Usage(railway.CheckURL(url)) }
 
 func readSnapshot(file string) (railway.Snapshot, error) {
 	b, err := safefile.Read(file, railway.MaxSnapshot)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return railway.Snapshot{}, cmdutil.NotFound(err)
+		return railway.Snapshot{}, errkind.NotFound(err)
 	case err != nil:
 		return railway.Snapshot{}, err
 	}
 	s, err := railway.ParseSnapshot(b)
 	if err != nil {
-		return s, cmdutil.Usage(fmt.Errorf("%s: %w", file, err))
+		return s, errkind.Usage(fmt.Errorf("%s: %w", file, err))
 	}
 	return s, nil
 }
@@ -127,7 +128,7 @@ func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot,
 	}
 	r := cmdutil.Lines(c, c.Text())
 	if c.Verdict != railway.Restored {
-		r = cmdutil.Lines(c).FailWith(cmdutil.Unhealthy(errors.New(c.Text())))
+		r = cmdutil.Lines(c).FailWith(errkind.Unhealthy(errors.New(c.Text())))
 	}
 	return r.Write(e, asJSON)
 }
@@ -167,7 +168,7 @@ For a high-availability cluster, name its proxy service, such as "Postgres HA".`
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")
 	cmd.RunE = func(*cobra.Command, []string) (err error) {
 		if cmd.Flags().Changed("database") && !validName(o.Database) { // not quoted: it may be the URL
-			return cmdutil.Usage(errors.New("--database is invalid: use the service's name in the Railway project, such as Postgres"))
+			return errkind.Usage(errors.New("--database is invalid: use the service's name in the Railway project, such as Postgres"))
 		}
 		if cmd.Flags().Changed("bucket") {
 			if !validName(o.Bucket) {
@@ -215,14 +216,14 @@ func checkSecretFiles(o railway.VarOptions) error {
 		return keyFileError(o.KeyFile, err)
 	}
 	if _, err := wire.ParseKeyFile(key); err != nil {
-		return cmdutil.Usage(fmt.Errorf(unusable, o.KeyFile))
+		return errkind.Usage(fmt.Errorf(unusable, o.KeyFile))
 	}
 	if o.Bucket == "" {
 		return nil
 	}
 	identity, err := os.ReadFile(o.IdentityFile)
 	if err == nil && (!utf8.Valid(identity) || bytes.ContainsRune(identity, 0)) {
-		return cmdutil.Usage(fmt.Errorf(unusable, o.IdentityFile))
+		return errkind.Usage(fmt.Errorf(unusable, o.IdentityFile))
 	}
 	return err
 }
@@ -231,7 +232,7 @@ func checkSecretFiles(o railway.VarOptions) error {
 func recipientOf(file string) (string, error) {
 	ids, err := backup.ReadIdentities(file)
 	if err != nil {
-		return "", cmdutil.AdminError(fmt.Errorf("%w; generate one with: (umask 077; agentmbx relay keygen --age > %s)", err, file))
+		return "", errkind.FromAdmin(fmt.Errorf("%w; generate one with: (umask 077; agentmbx relay keygen --age > %s)", err, file))
 	}
 	switch id := ids[0].(type) {
 	case *age.X25519Identity:
@@ -239,7 +240,7 @@ func recipientOf(file string) (string, error) {
 	case *age.HybridIdentity:
 		return id.Recipient().String(), nil
 	}
-	return "", cmdutil.Usage(fmt.Errorf("%s has an unsupported kind of age identity: generate one with agentmbx relay keygen --age", file))
+	return "", errkind.Usage(fmt.Errorf("%s has an unsupported kind of age identity: generate one with agentmbx relay keygen --age", file))
 }
 
 // keyFileError returns the error for a missing or invalid key file.
@@ -248,7 +249,7 @@ func keyFileError(file string, err error) error {
 	if at, ok := errors.AsType[*fs.PathError](err); ok {
 		why = "cannot be read: " + at.Err.Error()
 	}
-	return cmdutil.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; agentmbx relay keygen > %s)", file, why, file))
+	return errkind.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; agentmbx relay keygen > %s)", file, why, file))
 }
 
 func printVars(e cmdutil.Streams, list []railway.Var) error {

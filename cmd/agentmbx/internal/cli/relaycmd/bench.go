@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
@@ -88,7 +89,7 @@ func runBench(ctx context.Context, e cmdutil.Streams, f benchFlags) error {
 	case p.Verdict == load.VerdictInterrupted:
 		return errors.New("interrupted: the report is partial")
 	}
-	return cmdutil.Unhealthy(errors.New(p.Headline))
+	return errkind.Unhealthy(errors.New(p.Headline))
 }
 
 // benchError assigns an exit code to an error from load.Run. If no relay is running,
@@ -99,9 +100,9 @@ func benchError(c load.Config, err error) error {
 	var none *load.NoRelayError
 	switch {
 	case errors.As(err, &configErr):
-		return cmdutil.Usage(err)
+		return errkind.Usage(err)
 	case errors.As(err, &refusal):
-		return cmdutil.Refused(err)
+		return errkind.Refused(err)
 	case errors.As(err, &none) && !c.Remote:
 		return fmt.Errorf("%w: start one for this load with: %s", err, benchServeCommand(none))
 	}

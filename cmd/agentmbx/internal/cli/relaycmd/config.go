@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -109,7 +110,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 		if err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s))); err != nil {
 			text = err.Error()
 			result = checkResult{Errors: strings.Split(text, "\n")}
-			err = cmdutil.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
+			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
 		result.Warnings = config.VariableWarnings()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
@@ -131,7 +132,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 					result.Errors = append(result.Errors, p.String())
 				}
 			}
-			result.OK, err = err == nil, cmdutil.Unhealthy(err)
+			result.OK, err = err == nil, errkind.Unhealthy(err)
 		}
 		return cmdutil.Textf(result, "%s\n", display.Lines(text)).StoppedBy(err).Write(e, *asJSON)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -44,12 +45,12 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		res, err := reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
 		if api.Unsent(err) {
 			if s, _ := target.Settings.Location(); s.DatabaseURL != "" {
-				return cmdutil.NotFound(errors.New("no replica is running on " + client.Location() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
+				return errkind.NotFound(errors.New("no replica is running on " + client.Location() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
 			}
-			return cmdutil.NotFound(errors.New("no relay is running on " + client.Location() + ": changed settings apply at its next start"))
+			return errkind.NotFound(errors.New("no relay is running on " + client.Location() + ": changed settings apply at its next start"))
 		}
 		if err != nil {
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		}
 		if res.Warning != "" {
 			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(res.Warning))

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
@@ -82,10 +83,10 @@ it with "relay context list --health".`,
 			}
 		}
 		if err = cmp.Or(err, c.Check()); err != nil {
-			return "", cmdutil.Usage(fmt.Errorf("%w; see %s -h", err, cmd.CommandPath()))
+			return "", errkind.Usage(fmt.Errorf("%w; see %s -h", err, cmd.CommandPath()))
 		}
 		if _, err := all.Find(name); err == nil {
-			return "", cmdutil.Refused(fmt.Errorf("the context %s exists: choose another name, or run agentmbx relay context remove %[1]s", name))
+			return "", errkind.Refused(fmt.Errorf("the context %s exists: choose another name, or run agentmbx relay context remove %[1]s", name))
 		}
 		all.List = append(all.List, c)
 		_, err = connect.NewClient(c)
@@ -104,7 +105,7 @@ func newContextUse(e cmdutil.Streams) *cobra.Command {
 	none := cmd.Flags().Bool("none", false, "use no context, so that commands act on the local store")
 	return changeContexts(e, cmd, func(all *config.Contexts, name string, f *cmdutil.ActionFlags) (string, error) {
 		if *none == (name != "") {
-			return "", cmdutil.Usage(errors.New("give either the name of a context or --none"))
+			return "", errkind.Usage(errors.New("give either the name of a context or --none"))
 		}
 		noteOverride(e)
 		all.Current = name
@@ -176,7 +177,7 @@ func newContextList(e cmdutil.Streams) *cobra.Command {
 		}
 		checks.Wait()
 		if i := slices.IndexFunc(rows, func(r contextRow) bool { return r.Problem != "" }); i >= 0 {
-			err = cmdutil.Unhealthy(fmt.Errorf("%s is not healthy: see agentmbx relay status --context %[1]s", rows[i].Name))
+			err = errkind.Unhealthy(fmt.Errorf("%s is not healthy: see agentmbx relay status --context %[1]s", rows[i].Name))
 		}
 		return cmdutil.Render(rows, printContexts).FailWith(err).Write(e, *asJSON)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host"
@@ -74,7 +75,7 @@ func refuseExisting(ctx context.Context, s config.Settings) error {
 		exists = err == nil
 	}
 	if exists {
-		return cmdutil.Refused(fmt.Errorf("%s already has a relay's store, so nothing was changed: see its settings with agentmbx relay config show", s.StoreName()))
+		return errkind.Refused(fmt.Errorf("%s already has a relay's store, so nothing was changed: see its settings with agentmbx relay config show", s.StoreName()))
 	}
 	return err
 }
@@ -106,7 +107,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	unrestored := s
 	unrestored.RestoreIfEmpty = false // so that the files of a lost store are reported
 	if err := errors.Join(daemon.Check(s), daemon.CheckMachine(ctx, unrestored)); err != nil {
-		return nil, cmdutil.Usage(err)
+		return nil, errkind.Usage(err)
 	}
 	out := initResult{StoreDir: s.StoreDir, PublicURL: s.PublicURL, Listen: net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)),
 		Authority: s.Accounts.Authority, Fingerprint: key.Fingerprint(), Save: files[len(files)-1].Path}
@@ -117,7 +118,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 		return cmdutil.Lines(map[string]any{"dry_run": true, "files": out.Files}, "would save "+strings.Join(out.Files, " and ")), refuseUsedBucket(ctx, s, key)
 	}
 	if out.Probes, err = daemon.ProbeServices(ctx, s); err != nil {
-		return nil, cmdutil.Unhealthy(fmt.Errorf("nothing was saved, because a test failed: %w", err))
+		return nil, errkind.Unhealthy(fmt.Errorf("nothing was saved, because a test failed: %w", err))
 	}
 	if err := refuseUsedBucket(ctx, s, key); err != nil {
 		return nil, err
@@ -216,7 +217,7 @@ func refuseUsedBucket(ctx context.Context, s config.Settings, key wire.PublicKey
 	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
 	for _, f := range folders {
 		if f.Fingerprint() != key.Fingerprint() {
-			return cmdutil.Refused(fmt.Errorf("%s has backups of the relay key %s, so nothing was saved: to recover that relay, put its saved variables back and start it; for a new relay, choose another prefix", at, f.Fingerprint()))
+			return errkind.Refused(fmt.Errorf("%s has backups of the relay key %s, so nothing was saved: to recover that relay, put its saved variables back and start it; for a new relay, choose another prefix", at, f.Fingerprint()))
 		}
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -73,7 +74,7 @@ func (q *questions) askAll(ctx context.Context) error {
 		if err != nil {
 			return err
 		} else if url == "" {
-			return cmdutil.Usage(errors.New("the relay needs the URL at which hosts will reach it, such as --public-url https://relay.example"))
+			return errkind.Usage(errors.New("the relay needs the URL at which hosts will reach it, such as --public-url https://relay.example"))
 		}
 		q.reader.Set("public_url", url, "the public URL")
 	}
@@ -98,7 +99,7 @@ func (q *questions) askBucket(ctx context.Context) (err error) {
 				return err
 			}
 			if i == 0 && answer == "" && (q.cmd.Flags().Changed("s3-endpoint") || q.cmd.Flags().Changed("s3-region")) {
-				return cmdutil.Usage(errors.New("--s3-endpoint and --s3-region require --bucket"))
+				return errkind.Usage(errors.New("--s3-endpoint and --s3-region require --bucket"))
 			} else if i == 0 && answer == "" {
 				return nil
 			}
@@ -112,7 +113,7 @@ func (q *questions) askBucket(ctx context.Context) (err error) {
 
 func (q *questions) askAlerts(ctx context.Context) (err error) {
 	if q.alertType == "" && q.alertURLFile != "" {
-		return cmdutil.Usage(errors.New("--alert-url-file requires --alert"))
+		return errkind.Usage(errors.New("--alert-url-file requires --alert"))
 	}
 	if q.alertType == "" && !q.reader.IsSet("alerts") {
 		q.alertType, err = q.ask(ctx, "Alert channel: slack, discord, ntfy or webhook (empty for none)", false, parseAlertType)
@@ -128,14 +129,14 @@ func (q *questions) askAlerts(ctx context.Context) (err error) {
 	if q.alertURLFile == "" {
 		url, err = q.ask(ctx, "URL of the channel (not shown)", true, nil)
 	} else if file, readErr := safefile.Read(q.alertURLFile, 1<<16); readErr != nil {
-		err = cmdutil.Usage(fmt.Errorf("--alert-url-file: %w", readErr))
+		err = errkind.Usage(fmt.Errorf("--alert-url-file: %w", readErr))
 	} else {
 		url = input.Value(file)
 	}
 	if err != nil {
 		return err
 	} else if url == "" {
-		return cmdutil.Usage(errors.New("the alert channel needs a URL: put it in the file that --alert-url-file names"))
+		return errkind.Usage(errors.New("the alert channel needs a URL: put it in the file that --alert-url-file names"))
 	}
 	alerts, err := json.Marshal(map[string]any{"channels": map[string]any{"ops": map[string]string{"type": kind, "url": url}}})
 	q.reader.Set("alerts", string(alerts), "--alert")

@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 func NewLog(e cmdutil.Streams) *cobra.Command {
@@ -25,7 +26,7 @@ same entries and filters, and can also page through them.`,
 	cmd.Flags().BoolVar(&listing.JSON, "json", false, "print JSON")
 	cmdutil.Check(cmd, func([]string) error {
 		if listing.Limit < 1 || listing.Limit > admin.MaxLog {
-			return cmdutil.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", listing.Limit, admin.MaxLog))
+			return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d", listing.Limit, admin.MaxLog))
 		}
 		return nil
 	})

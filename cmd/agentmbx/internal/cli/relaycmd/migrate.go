@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -48,7 +49,7 @@ minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed ma
 	return reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		switch o.To {
 		case "":
-			return nil, cmdutil.Usage(errors.New("--to is required: use postgres or sqlite"))
+			return nil, errkind.Usage(errors.New("--to is required: use postgres or sqlite"))
 		case "postgresql":
 			o.To = storage.ToPostgres
 		}

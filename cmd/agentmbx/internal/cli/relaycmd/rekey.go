@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -75,21 +76,21 @@ func confirmRekey(e cmdutil.Streams, relayName, given, current string) error {
 	if given == "" {
 		where = "the fingerprint you typed"
 		if !cmdutil.Interactive(e.In) {
-			return cmdutil.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", current))
+			return errkind.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", current))
 		}
 		fmt.Fprintf(e.Err, "This changes the relay %s.\nEvery host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", relayName, current)
 		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
 		if given = input.Trim(line); given == "" {
 			fmt.Fprintln(e.Err)
-			return cmdutil.Usage(errors.Join(errors.New("no fingerprint was entered, so nothing was changed; in a script, pass --confirm FINGERPRINT"), ignoreEOF(err)))
+			return errkind.Usage(errors.Join(errors.New("no fingerprint was entered, so nothing was changed; in a script, pass --confirm FINGERPRINT"), ignoreEOF(err)))
 		}
 	}
 	fp, err := wire.ParseFingerprint(given)
 	if err != nil {
-		return cmdutil.Usage(fmt.Errorf("%s: %w; nothing was changed", where, err))
+		return errkind.Usage(fmt.Errorf("%s: %w; nothing was changed", where, err))
 	}
 	if fp != current {
-		return cmdutil.Refused(fmt.Errorf("%s is %s, but the store's current fingerprint is %s: nothing was changed", where, fp, current))
+		return errkind.Refused(fmt.Errorf("%s is %s, but the store's current fingerprint is %s: nothing was changed", where, fp, current))
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -46,16 +47,16 @@ each problem, see "relay admin conditions".`,
 			}
 			f := StatusOutput{Context: at.Context(), URL: c.Location()}
 			if err = f.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
-				return nil, cmdutil.Refused(err)
+				return nil, errkind.Refused(err)
 			}
-			return cmdutil.Render(f, printStatus).FailWith(cmdutil.Unhealthy(err)), nil
+			return cmdutil.Render(f, printStatus).FailWith(errkind.Unhealthy(err)), nil
 		}
 		f, err := readStatus(ctx, e, s)
 		f.Context = at.Context()
 		if err != nil {
 			return nil, err
 		}
-		return cmdutil.Render(f, printStatus).FailWith(cmdutil.Unhealthy(statusProblem(cmd.Context(), s, f))), nil
+		return cmdutil.Render(f, printStatus).FailWith(errkind.Unhealthy(statusProblem(cmd.Context(), s, f))), nil
 	})
 }
 
@@ -83,7 +84,7 @@ func (f *StatusOutput) readFrom(ctx context.Context, svc admin.Service) error {
 		f.Replicas, err = admin.ListReplicas(ctx, svc)
 	}
 	if err != nil {
-		return cmdutil.Unhealthy(fmt.Errorf("read the relay's status: %w", err))
+		return errkind.Unhealthy(fmt.Errorf("read the relay's status: %w", err))
 	}
 	if !shared || st.Replicas > 0 {
 		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
@@ -138,7 +139,7 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 		f.noStore = true
 		return f, nil
 	case errors.Is(err, store.ErrUnavailable) && !errors.Is(err, postgres.ErrRejected):
-		return f, cmdutil.Unhealthy(err)
+		return f, errkind.Unhealthy(err)
 	}
 	return f, err
 }
@@ -158,7 +159,7 @@ func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([
 	case errors.Is(err, context.DeadlineExceeded):
 		return []admin.Condition{admin.NotResponding()}, nil
 	case err != nil && !api.Unsent(err):
-		return nil, cmdutil.Unhealthy(fmt.Errorf("read the status of the relay on this machine: %w", err))
+		return nil, errkind.Unhealthy(fmt.Errorf("read the status of the relay on this machine: %w", err))
 	case s.DatabaseURL != "": // the others are the database's, or those of a relay on SQLite
 		own = slices.DeleteFunc(own, func(c admin.Condition) bool { return c.Replica == "" })
 	}

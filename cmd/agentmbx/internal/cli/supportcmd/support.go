@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -56,14 +57,14 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 			return err
 		}
 		if err := b.collect(cmd.Context(), e, at); err != nil {
-			return cmdutil.AdminError(err)
+			return errkind.FromAdmin(err)
 		}
 		archive, err := b.archive(now)
 		if err == nil {
 			err = safefile.Write(b.File, archive, false)
 		}
 		if errors.Is(err, fs.ErrExist) {
-			return cmdutil.Refused(fmt.Errorf("%s exists: name a new file", b.File))
+			return errkind.Refused(fmt.Errorf("%s exists: name a new file", b.File))
 		} else if err != nil {
 			return fmt.Errorf("write %s: %w", b.File, err)
 		}
@@ -91,7 +92,7 @@ func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Tar
 	} else if !at.Remote() {
 		err = at.With(ctx, e, read)
 	}
-	if at.Remote() || ctx.Err() != nil || cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
+	if at.Remote() || ctx.Err() != nil || errkind.Of(err) == errkind.KindNotFound {
 		return errors.Join(err, ctx.Err())
 	}
 	if !running {
