@@ -88,7 +88,7 @@ func failureText(r jobs.Run, err error) string {
 	switch {
 	case errors.Is(err, jobs.ErrCrashed):
 		why = ": " + jobs.ErrCrashed.Error()
-	case errors.Is(err, backup.ErrNoRoom), errors.Is(err, store.ErrFull):
+	case errors.Is(err, backup.ErrNoSpace), errors.Is(err, store.ErrFull):
 		why = ": not enough disk space"
 	case errors.Is(err, store.ErrUnavailable):
 		why = ": the database was unavailable"

@@ -244,7 +244,7 @@ func TestBackupWithoutAlerts(t *testing.T) {
 			job = admin.JobBackupFile
 		}
 		run := r.run(job, a)
-		var receipt backup.Receipt
+		var receipt backup.Manifest
 		if err := json.Unmarshal(run.Result, &receipt); err != nil || run.Outcome != "ok" || receipt.Redacted != a.Redact {
 			t.Fatalf("%+v: got %+v, %v; want a backup that says so", a, run, err)
 		}

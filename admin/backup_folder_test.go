@@ -152,7 +152,7 @@ func TestRetentionShortfall(t *testing.T) {
 	waitUntil(t, "a backup is pruned", func() bool { return len(r.logged("backup-prune")) > 0 })
 
 	const want = "there is disk space for only 1 of 2 backups"
-	var result backup.Receipt
+	var result backup.Manifest
 	noErrors(t, json.Unmarshal(r.mustRun(admin.JobBackup, nil).Result, &result))
 	list, err := r.Backups(t.Context())
 	if err != nil || len(list) != 1 {

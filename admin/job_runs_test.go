@@ -33,7 +33,7 @@ func TestBackupAndDrillJobs(t *testing.T) {
 	if err != nil || len(list) != 2 || list[0].Receipt.N != 3 || list[1].Receipt.N != 2 {
 		t.Fatalf("got %+v, %v; want the last two", list, err)
 	}
-	var receipt backup.Receipt
+	var receipt backup.Manifest
 	if l := r.logged("backup"); len(l) != 3 {
 		t.Errorf("got %d receipts; want 3", len(l))
 	} else if err := json.Unmarshal(l[0].Receipt, &receipt); err != nil || receipt.SHA256 != list[0].Receipt.SHA256 || !receipt.Verified {

@@ -41,7 +41,7 @@ type replicaReport struct {
 	SettingsSince time.Time         `json:"settings_since"`
 	NeedsBucket   bool              `json:"needs_bucket,omitempty"` // it takes backups, and has no bucket
 	Bucket        string            `json:"bucket,omitempty"`       // the URL of its folder in the bucket
-	Backup        *backup.Receipt   `json:"backup,omitempty"`       // the newest verified one in its folder
+	Backup        *backup.Manifest  `json:"backup,omitempty"`       // the newest verified one in its folder
 }
 
 // readReport returns the zero report for a replica that has none, such as one of an earlier
@@ -95,7 +95,7 @@ func (v *survey) checkReplicas(r store.Reader) error {
 		return err
 	}
 	var live []liveReplica
-	backups := map[string]*backup.Receipt{}
+	backups := map[string]*backup.Manifest{}
 	for _, p := range list {
 		if p.Leader {
 			v.Leader = &p

@@ -186,7 +186,7 @@ func findEarlierStore(r store.Reader, in store.Info, traces []StoreTrace) (*Stor
 		return nil, err
 	}
 	for _, entry := range backups {
-		var own backup.Receipt
+		var own backup.Manifest
 		if json.Unmarshal(entry.Receipt, &own) == nil {
 			traces = slices.DeleteFunc(traces, func(t StoreTrace) bool { return t.Epoch == own.Epoch })
 		}

@@ -206,7 +206,7 @@ var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
 // measureChild verifies a file and prints this process's peak memory in KiB.
 func measureChild(args []string) error {
-	r, err := Verify(context.Background(), args[0], Want{Key: relayKey})
+	r, err := Verify(context.Background(), args[0], VerifyOptions{Key: relayKey})
 	if err != nil || !r.Good {
 		return fmt.Errorf("%w: %s", err, r.Fault())
 	}

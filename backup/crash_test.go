@@ -85,7 +85,7 @@ func (c crashedFolder) checkListed(t *testing.T, newest int64) (numbers []int64)
 		}
 		hash := wire.HashHex(mustRead(t, e.Path))
 		if hash != e.Receipt.SHA256 || !c.good[hash] {
-			r, err := Verify(t.Context(), e.Path, Want{Key: relayKey, Identities: c.ids, Scratch: t.TempDir()})
+			r, err := Verify(t.Context(), e.Path, VerifyOptions{Key: relayKey, Identities: c.ids, Scratch: t.TempDir()})
 			if err != nil || !r.Good {
 				t.Errorf("%s counts and is bad: %+v, %v", e.Path, r, err)
 			}
@@ -244,7 +244,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 						t.Errorf("%s: got %v; want that the file exists", when, err)
 					}
 				}
-				r, err := Verify(t.Context(), file, Want{Key: relayKey, Identities: []age.Identity{id}, Scratch: t.TempDir()})
+				r, err := Verify(t.Context(), file, VerifyOptions{Key: relayKey, Identities: []age.Identity{id}, Scratch: t.TempDir()})
 				if err != nil || !r.Good || r.Receipt == nil {
 					t.Errorf("%s: got %+v, %v; want it good, with its receipt", when, r, err)
 				}
@@ -340,7 +340,7 @@ func TestCrashVerify(t *testing.T) {
 			crashedFolder{f: f}.checkSwept(t)
 		}
 	}
-	if report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
+	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want it good", report, err)
 	}
 }
@@ -353,6 +353,6 @@ func verifyChild(args []string) error {
 		return err
 	}
 	at := killAt(args[3], 1)
-	_, err = Verify(context.Background(), args[0], Want{Key: relayKey, Identities: ids, Scratch: args[2], Progress: func(stage string, _, _ int64) { at(stage) }})
+	_, err = Verify(context.Background(), args[0], VerifyOptions{Key: relayKey, Identities: ids, Scratch: args[2], Progress: func(stage string, _, _ int64) { at(stage) }})
 	return err
 }

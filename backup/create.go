@@ -20,7 +20,7 @@ import (
 // path; if it ends in a slash, the backup is named after its time inside that
 // directory.
 //
-// Create returns [ErrExists], [ErrNoRoom] or [ErrRefused] if it cannot write the
+// Create returns [ErrExists], [ErrNoSpace] or [ErrRefused] if it cannot write the
 // backup, and [ErrBad] if the copy fails verification, which suggests that the store is
 // damaged.
 //
@@ -30,13 +30,13 @@ import (
 // name, and removes all other partial files. A marker in the folder records the path of a
 // backup that is being written elsewhere. An encrypted backup's temporary unencrypted
 // copy is written only in the folder.
-func (f *Folder) Create(ctx context.Context, src Source, file string, progress func(stage string, done, total int64)) (r Receipt, err error) {
+func (f *Folder) Create(ctx context.Context, src Source, file string, progress func(stage string, done, total int64)) (r Manifest, err error) {
 	if progress == nil {
 		progress = func(string, int64, int64) {}
 	}
 	began := f.now()
 	m := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
-	m.manifest = Receipt{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
+	m.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
 		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact}
 	defer func() {
 		if err != nil {
@@ -49,15 +49,15 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 		err = m.prepareNamed(ctx, file)
 	}
 	if err != nil {
-		return Receipt{}, err
+		return Manifest{}, err
 	}
 	if err := m.writeVerified(ctx); err != nil {
-		return Receipt{}, err
+		return Manifest{}, err
 	}
 	m.manifest.Took = max(f.now().Sub(began), 0)
 	m.manifest.Verified = true
 	if err := m.publishFiles(); err != nil {
-		return Receipt{}, err
+		return Manifest{}, err
 	}
 	f.logger().Info("backup taken", "file", m.path, "bytes", m.manifest.Bytes, "items", m.manifest.Items, "encrypted", m.manifest.Encrypted, "took", m.manifest.Took.String())
 	return m.manifest, nil
@@ -73,7 +73,7 @@ type createJob struct {
 	writeDir     string   // the folder currently being written to, for errors
 	createdFiles []string // files to remove if the backup fails
 	hasMarker    bool     // this job wrote the pending marker
-	manifest     Receipt
+	manifest     Manifest
 }
 
 // prepareNumbered chooses the number and path of the folder's next backup, and frees space for it.
@@ -162,7 +162,7 @@ func (m *createJob) writeVerified(ctx context.Context) error {
 		return err
 	}
 	m.reachStep("verify")
-	v := &verification{path: m.plainPath, oneCore: true, Want: Want{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
+	v := &verification{path: m.plainPath, oneCore: true, VerifyOptions: VerifyOptions{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
 		m.reachStep("verify " + stage)
 		m.progress("verify: "+stage, done, total)
 	}}}

@@ -49,10 +49,10 @@ func TestCreateRedacted(t *testing.T) {
 		{&redacting, ""},
 	} {
 		r := takeBackup(t, c.folder, s)
-		if was, err := ReadReceipt(r.File); err != nil || was.Redacted != c.folder.Redact || r.Redacted != c.folder.Redact {
+		if was, err := ReadManifest(r.File); err != nil || was.Redacted != c.folder.Redact || r.Redacted != c.folder.Redact {
 			t.Errorf("redact %v: got the receipt %+v, %v; want it to say so", c.folder.Redact, was, err)
 		}
-		rep, err := Verify(t.Context(), r.File, Want{Key: relayKey})
+		rep, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey})
 		if err != nil || !rep.Good || rep.Rows["deliveries"] != int64(len(strings.Fields(c.want))) || rep.Rows["alerts"] != 0 {
 			t.Errorf("redact %v: got %s, %v, %d deliveries and %d alerts; want a good backup with %q", c.folder.Redact, rep.Fault(), err,
 				rep.Rows["deliveries"], rep.Rows["alerts"], c.want)

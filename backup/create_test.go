@@ -46,7 +46,7 @@ func TestCreate(t *testing.T) {
 	if want := "agentmbx relay restore " + r.File + " --store-dir " + s.Dir(); r.Restore != want {
 		t.Errorf("got command %q; want %q", r.Restore, want)
 	}
-	if on, err := ReadReceipt(r.File); err != nil || on.key != relayKey || on.SHA256 != r.SHA256 || !on.At.Equal(day0) {
+	if on, err := ReadManifest(r.File); err != nil || on.key != relayKey || on.SHA256 != r.SHA256 || !on.At.Equal(day0) {
 		t.Errorf("receipt: got %+v, %v; want what was answered", on, err)
 	}
 	for _, stage := range []string{"copy", "verify: read", "verify: items"} {
@@ -139,8 +139,8 @@ func TestCreateFails(t *testing.T) {
 		want error
 		says string
 	}{
-		{"the disk is full", func(string) error { return syscall.ENOSPC }, ErrNoRoom, "the disk filled up"},
-		{"the disk is full, as the store says it", func(string) error { return store.ErrFull }, ErrNoRoom, "the disk filled up"},
+		{"the disk is full", func(string) error { return syscall.ENOSPC }, ErrNoSpace, "the disk filled up"},
+		{"the disk is full, as the store says it", func(string) error { return store.ErrFull }, ErrNoSpace, "the disk filled up"},
 		{"a read-only disk", func(string) error { return syscall.EROFS }, syscall.EROFS, ""},
 		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
 		{"the copy is of another store", func(path string) error {
@@ -223,11 +223,11 @@ func TestCreateWithoutFreeSpace(t *testing.T) {
 	free := int64(0)
 	f.Free = func(string) (int64, error) { return free, nil }
 
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {
+	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {
 		t.Errorf("nothing free: got %v; want what is needed and what is free", err)
 	}
-	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrNoRoom) {
-		t.Errorf("to a file: got %v; want ErrNoRoom", err)
+	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("to a file: got %v; want ErrNoSpace", err)
 	}
 	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v: what cannot help is not removed", got, want)
@@ -284,7 +284,7 @@ func TestCreateWritesFail(t *testing.T) {
 			}
 		}
 	}
-	if report, err := Verify(t.Context(), r.File, Want{Key: relayKey}); err != nil || !report.Good {
+	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want the backup before it good", report, err)
 	}
 }

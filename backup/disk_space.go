@@ -31,7 +31,7 @@ func (f *Folder) freeSpace(dir string) (free, size int64, err error) {
 }
 
 func noSpaceError(dir string, need, free int64, what string) error {
-	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoRoom, dir, what, mebibytes(need), mebibytes(free))
+	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoSpace, dir, what, mebibytes(need), mebibytes(free))
 }
 
 // mebibytes formats n, rounding up so that freeing the stated amount is enough.
@@ -55,7 +55,7 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 }
 
 // missingSpace returns the bytes that dir lacks for the given number of copies of src,
-// together with an [ErrNoRoom]. It returns 0 and nil if they fit.
+// together with an [ErrNoSpace]. It returns 0 and nil if they fit.
 func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
 	z, err := src.Size(ctx)
 	if err != nil {
@@ -72,11 +72,11 @@ func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copie
 	return need - free, noSpaceError(dir, need, free, "for a backup")
 }
 
-// explainDiskFull converts a disk-full error into an [ErrNoRoom] that names dir, so that it
+// explainDiskFull converts a disk-full error into an [ErrNoSpace] that names dir, so that it
 // is not mistaken for the store's disk.
 func explainDiskFull(err error, dir string) error {
 	if isDiskFull(err) {
-		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoRoom, dir)
+		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoSpace, dir)
 	}
 	return err
 }

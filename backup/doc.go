@@ -1,7 +1,7 @@
 // Package backup creates, verifies, prunes and restores backups of a relay's store.
 //
 // A backup is one self-contained SQLite file, optionally encrypted with age. It has
-// mode 0600, in a folder of mode 0700. Its manifest, a [Receipt], is stored next to
+// mode 0600, in a folder of mode 0700. Its [Manifest] is stored next to
 // it as FILE.json. A backup counts only after [Verify] has read all of it and its
 // manifest exists. Backups are ordered by their number, not by the clock.
 //

@@ -50,7 +50,7 @@ func TestEncrypted(t *testing.T) {
 	}
 
 	scratch := t.TempDir()
-	report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Scratch: scratch})
+	report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey, Scratch: scratch})
 	if !errors.Is(err, ErrEncrypted) || report.Good || report.SHA256 != r.SHA256 || failedChecks(report) != "" || len(report.Checks) != 3 {
 		t.Errorf("without an identity: got %+v, %v; want ErrEncrypted, and size and hash looked at", report, err)
 	}
@@ -88,7 +88,7 @@ func TestEncrypted(t *testing.T) {
 				mustWrite(t, bare, []byte(b))
 				c.spoil(bare)
 			}
-			report, err := Verify(t.Context(), c.path, Want{Key: relayKey, Identities: c.ids, Scratch: scratch})
+			report, err := Verify(t.Context(), c.path, VerifyOptions{Key: relayKey, Identities: c.ids, Scratch: scratch})
 			if err != nil || failedChecks(report) != c.want || report.Good != (c.want == "") || !strings.Contains(report.Fault(), c.says) {
 				t.Errorf("got %+v, %v; want failures %q with %q", report, err, c.want, c.says)
 			}
@@ -109,7 +109,7 @@ func TestEncrypted(t *testing.T) {
 	swept := *f
 	swept.Dir = scratch
 	ctx, stop := context.WithCancel(t.Context())
-	_, err = Verify(ctx, r.File, Want{Key: relayKey, Identities: []age.Identity{mine}, Scratch: scratch, Progress: func(stage string, _, _ int64) {
+	_, err = Verify(ctx, r.File, VerifyOptions{Key: relayKey, Identities: []age.Identity{mine}, Scratch: scratch, Progress: func(stage string, _, _ int64) {
 		if stage == "decrypt" {
 			if err := swept.SweepPartials(); err != nil || len(namesIn(t, scratch)) != 1 {
 				t.Errorf("swept while it is used: got %v, %v; want it to stay", namesIn(t, scratch), err)
@@ -120,7 +120,7 @@ func TestEncrypted(t *testing.T) {
 	if !errors.Is(err, context.Canceled) || namesIn(t, scratch) != nil {
 		t.Errorf("stopped: got %v, %v left; want nothing left", err, namesIn(t, scratch))
 	}
-	if _, err := Verify(t.Context(), r.File, Want{Identities: []age.Identity{mine}, Scratch: filepath.Join(scratch, "none")}); err == nil {
+	if _, err := Verify(t.Context(), r.File, VerifyOptions{Identities: []age.Identity{mine}, Scratch: filepath.Join(scratch, "none")}); err == nil {
 		t.Error("no scratch folder: got nil; want an error")
 	}
 }
@@ -136,7 +136,7 @@ func TestEncryptedToAFile(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(namesIn(t, dir), []string{"mine.age", "mine.age.json"}) {
 		t.Errorf("got %+v, %v, %v; want one file and its receipt", r, err, namesIn(t, dir))
 	}
-	if report, err := Verify(t.Context(), r.File, Want{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
+	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want it good", report, err)
 	}
 }

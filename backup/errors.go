@@ -13,9 +13,9 @@ var (
 	ErrUnchecked = errors.New("could not be checked")
 	// ErrExists means that the destination file already exists.
 	ErrExists = errors.New("the file exists")
-	// ErrNoRoom means that there is not enough free disk space. No partial result is
+	// ErrNoSpace means that there is not enough free disk space. No partial result is
 	// kept.
-	ErrNoRoom = errors.New("not enough disk space")
+	ErrNoSpace = errors.New("not enough disk space")
 	// ErrEncrypted means that the backup is encrypted and no identity was given.
 	ErrEncrypted = errors.New("the backup is encrypted: provide its age identity")
 	// ErrNoKey means that a restore requires the relay's key, which is missing.

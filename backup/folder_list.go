@@ -17,7 +17,7 @@ import (
 
 // Entry describes a backup in a listing.
 type Entry struct {
-	Receipt  Receipt       `json:"receipt"`
+	Receipt  Manifest      `json:"receipt"`
 	Path     string        `json:"path"`
 	Age      time.Duration `json:"age_ns"`
 	Verified bool          `json:"verified"` // its manifest says so, its size matches, and it has not failed since
@@ -102,7 +102,7 @@ func (f *Folder) listOnce(ctx context.Context) ([]Entry, error) {
 // false if the JSON file is unrelated to backups.
 func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 	path := filepath.Join(f.Dir, name)
-	r, err := ReadReceipt(path)
+	r, err := ReadManifest(path)
 	if err != nil {
 		if !numberedName.MatchString(name) {
 			return Entry{}, false

@@ -17,7 +17,7 @@ import (
 func TestNumberingIgnoresForeignManifests(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	another := testKey("another").Public()
-	theirs := func(r *Receipt) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() }
+	theirs := func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() }
 	for name, plant := range map[string]func(f *Folder){
 		"another relay's, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "theirs.db"), 1<<50-1, theirs) },
 		"another relay's, in our way": func(f *Folder) {
@@ -27,8 +27,8 @@ func TestNumberingIgnoresForeignManifests(t *testing.T) {
 			mustWrite(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)+".json"), []byte("{"))
 		},
 		"ours, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "ours.db"), maxBackupNumber, nil) },
-		"ours, edited":            func(f *Folder) { f.addFake(t, 7, func(r *Receipt) { r.N = maxBackupNumber }) },
-		"ours, edited beyond":     func(f *Folder) { f.addFake(t, 7, func(r *Receipt) { r.N = maxBackupNumber + 1 }) },
+		"ours, edited":            func(f *Folder) { f.addFake(t, 7, func(r *Manifest) { r.N = maxBackupNumber }) },
+		"ours, edited beyond":     func(f *Folder) { f.addFake(t, 7, func(r *Manifest) { r.N = maxBackupNumber + 1 }) },
 		"ours, renamed":           func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)), 7, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Receipt is a backup's manifest. It is stored next to the backup as FILE.json, and in
-// the relay log under "backup".
-type Receipt struct {
+// Manifest describes a backup. It is stored next to the backup as FILE.json, and in the
+// relay log under "backup".
+type Manifest struct {
 	V    int       `json:"v"`    // 1
 	Type string    `json:"type"` // "relay-backup"
 	At   time.Time `json:"at"`   // when the copy was taken, by the relay's clock
@@ -65,15 +65,15 @@ const (
 
 // Key returns the relay key that the backup belongs to. It is zero unless the manifest
 // was read from a file.
-func (r Receipt) Key() wire.PublicKey { return r.key }
+func (r Manifest) Key() wire.PublicKey { return r.key }
 
-// ReadReceipt reads the manifest of the backup at path. The error wraps
+// ReadManifest reads the manifest of the backup at path. The error wraps
 // [fs.ErrNotExist] if there is none.
-func ReadReceipt(path string) (Receipt, error) {
+func ReadManifest(path string) (Manifest, error) {
 	name := path + manifestSuffix
 	b, err := readSmall(name, maxManifestBytes)
 	if err != nil {
-		return Receipt{}, err
+		return Manifest{}, err
 	}
 	r, err := parseManifest(b)
 	if err != nil {
@@ -85,8 +85,8 @@ func ReadReceipt(path string) (Receipt, error) {
 var errNewerManifest = errors.New("invalid backup manifest: unknown type or version; a newer agentmbx may have written it")
 
 // parseManifest decodes and validates an untrusted manifest.
-func parseManifest(b []byte) (r Receipt, err error) {
-	bad := func(what string) (Receipt, error) { return Receipt{}, errors.New("invalid backup manifest: " + what) }
+func parseManifest(b []byte) (r Manifest, err error) {
+	bad := func(what string) (Manifest, error) { return Manifest{}, errors.New("invalid backup manifest: " + what) }
 	if len(b) > maxManifestBytes {
 		return bad("it is too large")
 	}
@@ -94,7 +94,7 @@ func parseManifest(b []byte) (r Receipt, err error) {
 		return bad("malformed JSON")
 	}
 	if r.Type != manifestType || r.V != 1 {
-		return Receipt{}, errNewerManifest
+		return Manifest{}, errNewerManifest
 	}
 	if r.key, err = wire.ParsePublicKey(r.RelayKey); err != nil || r.key.IsZero() || r.Fingerprint != r.key.Fingerprint() {
 		return bad("the relay key is missing or invalid")
@@ -115,7 +115,7 @@ func parseManifest(b []byte) (r Receipt, err error) {
 func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
 
 // encode returns the contents of the manifest file.
-func (r Receipt) encode() ([]byte, error) {
+func (r Manifest) encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -126,7 +126,7 @@ func (r Receipt) encode() ([]byte, error) {
 
 // checkEncoded checks that b, the encoding of r, will be accepted as the manifest of the
 // backup at path.
-func (r Receipt) checkEncoded(b []byte, path string) error {
+func (r Manifest) checkEncoded(b []byte, path string) error {
 	was, err := parseManifest(b)
 	switch base := filepath.Base(path); {
 	case err != nil:
@@ -148,6 +148,6 @@ func RestoreCommand(path, storeDir string, encrypted bool) string {
 
 // TakenFrom reports whether the backup is of a store in storeDir. Manifests record the
 // folder only as the --store-dir argument of their restore command.
-func (r Receipt) TakenFrom(storeDir string) bool {
+func (r Manifest) TakenFrom(storeDir string) bool {
 	return strings.Contains(r.Restore+" ", " --store-dir "+input.ShellQuote(storeDir)+" ")
 }

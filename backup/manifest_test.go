@@ -21,7 +21,7 @@ func TestTakenFrom(t *testing.T) {
 		{"start of a quoted folder", "agentmbx relay restore /b/r.db --store-dir '/my data'", "/my", false},
 		{"no manifest", "", "/data", false},
 	} {
-		if got := (Receipt{Restore: tt.command}).TakenFrom(tt.dir); got != tt.want {
+		if got := (Manifest{Restore: tt.command}).TakenFrom(tt.dir); got != tt.want {
 			t.Errorf("%s: got %v; want %v", tt.name, got, tt.want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestCreateValidatesItsManifest(t *testing.T) {
 }
 
 func FuzzReceipt(f *testing.F) {
-	r := Receipt{V: 1, Type: manifestType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
+	r := Manifest{V: 1, Type: manifestType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
 		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint(), Schema: 2, Verified: true}
 	b, err := r.encode()
 	if err != nil {

@@ -153,7 +153,7 @@ func (f *Folder) Prune(ctx context.Context) (done []Decision, err error) { retur
 
 // PruneAfter is like [Folder.Prune], but does not hash the backup r again, which
 // [Folder.Create] has just verified.
-func (f *Folder) PruneAfter(ctx context.Context, r Receipt) (done []Decision, err error) {
+func (f *Folder) PruneAfter(ctx context.Context, r Manifest) (done []Decision, err error) {
 	return f.applyPlan(ctx, r.N)
 }
 

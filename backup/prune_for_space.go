@@ -35,7 +35,7 @@ func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 
 // FreeForDrill removes old backups if that frees enough space to drill the newest good
 // one. If that backup is encrypted and haveIdentity is false, it also allows for the
-// copy from [Folder.Fresh].
+// copy from [Folder.CopyForDrill].
 func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	good := countedBackups(list)

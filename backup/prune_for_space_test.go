@@ -19,7 +19,7 @@ func volume(t *testing.T, n, size, free int64) *Folder {
 	f := fakeFolder(t, 7)
 	sum := wire.HashHex(make([]byte, size))
 	for i := range n {
-		path := f.addFake(t, i+1, func(r *Receipt) { r.Bytes, r.SHA256 = size, sum })
+		path := f.addFake(t, i+1, func(r *Manifest) { r.Bytes, r.SHA256 = size, sum })
 		mustWrite(t, path, nil)
 		if err := os.Truncate(path, size); err != nil {
 			t.Fatal(err)

@@ -23,14 +23,14 @@ func fakeFolder(t testing.TB, keep int) *Folder {
 }
 
 // addFake adds a fake backup with number n. change, if not nil, edits its manifest.
-func (f *Folder) addFake(t testing.TB, n int64, change func(r *Receipt)) string {
+func (f *Folder) addFake(t testing.TB, n int64, change func(r *Manifest)) string {
 	t.Helper()
 	return f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Duration(n)*time.Hour), n)), n, change)
 }
 
-func (f *Folder) addFakeAt(t testing.TB, path string, n int64, change func(r *Receipt)) string {
+func (f *Folder) addFakeAt(t testing.TB, path string, n int64, change func(r *Manifest)) string {
 	t.Helper()
-	r := Receipt{V: 1, Type: manifestType, At: day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
+	r := Manifest{V: 1, Type: manifestType, At: day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
 		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint()}
 	if change != nil {
 		change(&r)
@@ -73,21 +73,21 @@ func TestPlan(t *testing.T) {
 		}, []string{"9 keep: newest verified", "8 keep: one of the last 7", "7 keep: one of the last 7", "6 keep: one of the last 7", "5 keep: one of the last 7",
 			"4 keep: one of the last 7", "3 keep: one of the last 7", "2 remove: older than the last 7 verified", "1 remove: older than the last 7 verified"}, nil},
 		{"the number decides, not the clock", 1, func(t *testing.T, f *Folder) {
-			f.addFake(t, 1, func(r *Receipt) { r.At = day0.AddDate(10, 0, 0) })
-			f.addFake(t, 2, func(r *Receipt) { r.At = day0.AddDate(-10, 0, 0) })
+			f.addFake(t, 1, func(r *Manifest) { r.At = day0.AddDate(10, 0, 0) })
+			f.addFake(t, 2, func(r *Manifest) { r.At = day0.AddDate(-10, 0, 0) })
 		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified"}, nil},
 		{"what does not count takes no place", 2, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
 			f.addFake(t, 2, nil)
 			f.addFake(t, 3, nil)
-			f.addFake(t, 4, func(r *Receipt) { r.Verified = false })
-			f.addFake(t, 5, func(r *Receipt) { r.Bytes = 5 })
+			f.addFake(t, 4, func(r *Manifest) { r.Verified = false })
+			f.addFake(t, 5, func(r *Manifest) { r.Bytes = 5 })
 			if err := os.Remove(f.addFake(t, 6, nil)); err != nil {
 				t.Fatal(err)
 			}
-			f.addFake(t, 7, func(r *Receipt) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
+			f.addFake(t, 7, func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
 			mustWrite(t, f.addFake(t, 8, nil)+".json", []byte("{"))
-			f.addFake(t, 9, func(r *Receipt) { r.File = "/elsewhere/" + f.backupName(day0, 1) })
+			f.addFake(t, 9, func(r *Manifest) { r.File = "/elsewhere/" + f.backupName(day0, 1) })
 		}, []string{
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
 			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
@@ -104,8 +104,8 @@ func TestPlan(t *testing.T) {
 		{"numbers that are not those of their names", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
 			f.addFake(t, 2, nil)
-			f.addFake(t, 3, func(r *Receipt) { r.N = 0 })
-			f.addFake(t, 4, func(r *Receipt) { r.N = maxBackupNumber })
+			f.addFake(t, 3, func(r *Manifest) { r.N = 0 })
+			f.addFake(t, 4, func(r *Manifest) { r.N = maxBackupNumber })
 			f.addFakeAt(t, filepath.Join(f.Dir, "mine.db"), 5, nil)
 		}, []string{
 			"999999999999999 keep: its manifest has the number 999999999999999, which differs from its name: never pruned",
@@ -129,7 +129,7 @@ func TestPlan(t *testing.T) {
 			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify"}, ErrRefused},
 		{"no verified one would be left", 1, func(t *testing.T, f *Folder) {
-			f.addFake(t, 1, func(r *Receipt) { r.Verified = false })
+			f.addFake(t, 1, func(r *Manifest) { r.Verified = false })
 		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify"}, ErrRefused},
 		{"to keep none", 0, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, nil, ErrRefused},
 	} {

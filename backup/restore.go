@@ -328,7 +328,7 @@ func (w *restoreJob) explainFailure(err error) error {
 	case isInterrupted(err):
 		return interruptedError{err}
 	case isDiskFull(err):
-		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoRoom, w.StoreDir)
+		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoSpace, w.StoreDir)
 	case !w.beganWriting:
 		return err
 	}

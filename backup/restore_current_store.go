@@ -77,7 +77,7 @@ func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path str
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrNoRoom), isDiskFull(err), isInterrupted(err):
+	case errors.Is(err, ErrNoSpace), isDiskFull(err), isInterrupted(err):
 		return err
 	case sqlite.Damaged(err) && w.Force:
 		w.current.damage = err

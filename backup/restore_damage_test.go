@@ -138,7 +138,7 @@ func TestRestoreOverEachDamagedPage(t *testing.T) {
 				if err := errors.Join(got.Validate(), sqlite.Fold(filepath.Join(dir, sqlite.FileName))); err != nil {
 					t.Error(err)
 				}
-				if report, err := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), Want{}); err != nil || !report.Good {
+				if report, err := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), VerifyOptions{}); err != nil || !report.Good {
 					t.Errorf("the restored store would fail its next backup: %s, %v", report.Fault(), err)
 				}
 			})

@@ -63,8 +63,8 @@ func TestRestoreFaults(t *testing.T) {
 					case !isNew && s.name != "fold" && !strings.Contains(err.Error(), "the store was not changed"):
 						t.Errorf("got %v; want it to say that the store is as it was", err)
 					}
-					if !isNew && fault == store.ErrFull && s.name != "fold" && !errors.Is(err, ErrNoRoom) {
-						t.Errorf("got %v; want ErrNoRoom", err)
+					if !isNew && fault == store.ErrFull && s.name != "fold" && !errors.Is(err, ErrNoSpace) {
+						t.Errorf("got %v; want ErrNoSpace", err)
 					}
 					if !isNew && slices.ContainsFunc(sortedNames(snapshot(t, dir)), func(n string) bool { return strings.Contains(n, "/") }) {
 						t.Errorf("got %q; want nothing left", sortedNames(snapshot(t, dir)))

@@ -14,10 +14,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// CutRestore returns [sqlite.ErrCutOff] if storeDir has an interrupted restore and no
+// CheckInterruptedRestore returns [sqlite.ErrCutOff] if storeDir has an interrupted restore and no
 // store. Call it with the store's lock held, before [SweepRestore] removes the
 // restore's files.
-func CutRestore(storeDir string) error {
+func CheckInterruptedRestore(storeDir string) error {
 	exists, err := sqlite.Exists(storeDir)
 	if err != nil || exists {
 		return err

@@ -131,7 +131,7 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	}
 	former, err := sqlite.FormerKeys(t.Context(), dir, key.Public())
 	for path, good := range map[string]bool{file: true, other: false} {
-		r, err2 := Verify(t.Context(), path, Want{Key: key.Public(), FormerKeys: former})
+		r, err2 := Verify(t.Context(), path, VerifyOptions{Key: key.Public(), FormerKeys: former})
 		if err := errors.Join(err, err2); err != nil || r.Good != good || !good && !strings.Contains(r.Fault(), "another relay's") {
 			t.Errorf("verify %s: got %q, %v; want good %v", path, r.Fault(), err, good)
 		}

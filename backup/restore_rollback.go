@@ -113,7 +113,7 @@ func (w *restoreJob) saveRollback(ctx context.Context) error {
 // restored like a backup. The store has had an integrity check but no full verification.
 func (w *restoreJob) writeRollbackManifest(path string) error {
 	in := w.current.info
-	r := Receipt{
+	r := Manifest{
 		V: 1, Type: manifestType, At: w.startedAt, File: w.receipt.Rollback, Bytes: w.receipt.RollbackBytes, SHA256: w.receipt.RollbackSHA,
 		RelayKey: in.RelayKey.String(), Fingerprint: in.RelayKey.Fingerprint(), Epoch: in.Epoch, Schema: in.Schema, Version: w.Version,
 		Items: w.receipt.Before.Items, ItemBytes: w.receipt.Before.Bytes, Enrolments: w.receipt.Before.Enrolments, Restore: w.receipt.Undo, N: 1,
@@ -171,7 +171,7 @@ func (w *restoreJob) moveSidecars() error {
 }
 
 // listRollbacks returns the manifests of the replaced stores in storeDir, newest first.
-func listRollbacks(storeDir string) (list []Receipt, err error) {
+func listRollbacks(storeDir string) (list []Manifest, err error) {
 	dir := filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -181,14 +181,14 @@ func listRollbacks(storeDir string) (list []Receipt, err error) {
 		if !rollbackName.MatchString(e.Name()) || !e.Type().IsRegular() {
 			continue
 		}
-		r, err := ReadReceipt(filepath.Join(dir, e.Name()))
+		r, err := ReadManifest(filepath.Join(dir, e.Name()))
 		if err != nil || filepath.Base(r.File) != e.Name() {
 			continue // leave files without a matching manifest alone
 		}
 		r.File = filepath.Join(dir, e.Name())
 		list = append(list, r)
 	}
-	slices.SortFunc(list, func(a, b Receipt) int { return cmp.Or(cmp.Compare(b.N, a.N), strings.Compare(b.File, a.File)) })
+	slices.SortFunc(list, func(a, b Manifest) int { return cmp.Or(cmp.Compare(b.N, a.N), strings.Compare(b.File, a.File)) })
 	return list, nil
 }
 

@@ -39,7 +39,7 @@ func TestRestoreAndRollback(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want mode %o", path, st.Mode(), err, mode)
 		}
 	}
-	rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey})
+	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey})
 	if err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Bytes != r.RollbackBytes {
 		t.Errorf("rollback: got %v, %s, %v; want a good file with the hash that was told", rep.Fault(), rep.SHA256, err)
 	}
@@ -105,14 +105,14 @@ func TestRestoreWithoutLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
+	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
 		t.Errorf("got %v, %s; want the replaced store", err, rep.Fault())
 	}
 	// A restored store that no relay has opened also yields a good rollback copy.
 	if r, err = restoreInto(t, dir, file, nil); err != nil {
 		t.Fatal(err)
 	}
-	if rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey}); err != nil || !rep.Good {
+	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey}); err != nil || !rep.Good {
 		t.Errorf("got %v, %s; want a good file", err, rep.Fault())
 	}
 }

@@ -46,7 +46,7 @@ func (w *restoreJob) verifySource(ctx context.Context) (err error) {
 		w.report.File = w.Source
 		return nil
 	}
-	v := &verification{Want: Want{Name: w.Source, Identities: w.Identities, Scratch: w.workDir, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v := &verification{VerifyOptions: VerifyOptions{Name: w.Source, Identities: w.Identities, Scratch: w.workDir, Progress: w.Progress, Now: w.Now}, path: w.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
 		if err := w.requireFree(v.result.Bytes); err != nil {
 			return "", err

@@ -46,9 +46,9 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, backup := range []Receipt{plain, encrypted} {
+	for _, backup := range []Manifest{plain, encrypted} {
 		for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
-			for free, want := range map[int64]error{backup.Bytes - 1: ErrNoRoom, backup.Bytes + journalEstimate: nil} {
+			for free, want := range map[int64]error{backup.Bytes - 1: ErrNoSpace, backup.Bytes + journalEstimate: nil} {
 				dir := copyDir(t, base)
 				before, err := folderBytes(dir)
 				if err != nil {
@@ -85,13 +85,13 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 		`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
 		INSERT INTO dedup SELECT zeroblob(32), format('%026d', i), zeroblob(32), zeroblob(32), i, i FROM n`,
 		"DELETE FROM sender_lists; DELETE FROM listed_senders; DELETE FROM enc_ads; DELETE FROM enc_ad_records; DELETE FROM rotations") // unsigned
-	report, err := Verify(t.Context(), file, Want{})
+	report, err := Verify(t.Context(), file, VerifyOptions{})
 	if err != nil || !report.Good {
 		t.Fatal(err, report.Fault())
 	}
 	upgrade := sqlite.RenewSpace(report.Info.Schema, report.Rows)
 	plain := report.Bytes + journalEstimate + 1024 // with the lock file
-	for free, want := range map[int64]error{plain: ErrNoRoom, plain + upgrade: nil} {
+	for free, want := range map[int64]error{plain: ErrNoSpace, plain + upgrade: nil} {
 		dir := t.TempDir()
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Key = report.Info.RelayKey

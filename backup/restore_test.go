@@ -133,7 +133,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"encrypted, no identity", sealed, nil, ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{identity(t)} }, ErrBad, "with these identities"},
 		{"no lock", file, func(o *RestoreOptions) { o.Lock = nil }, ErrRefused, "lock"},
-		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoRoom, "free up space"},
+		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoSpace, "free up space"},
 		{"another relay's key", file, func(o *RestoreOptions) { o.Key = testKey("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
 		{"ended early", file, func(o *RestoreOptions) {
 			o.Progress = func(string, int64, int64) {}
@@ -340,7 +340,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 			continue
 		}
 		// The copy is what was verified, and what is restored.
-		if report, e := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), Want{}); err != nil || e != nil || !report.Good {
+		if report, e := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), VerifyOptions{}); err != nil || e != nil || !report.Good {
 			t.Errorf("changed after the copy: got %v, %v, %q; want an intact store", err, e, report.Fault())
 		}
 	}

@@ -69,7 +69,7 @@ func wantRollback(t *testing.T, dir string, r RestoreReceipt, old storeState) {
 	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve", name, name + manifestSuffix}) {
 		t.Errorf("got %q in the folder; want the store and the replaced one", got)
 	}
-	rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey})
+	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey})
 	if err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != old.epoch || Contents(rep.Read) != old.contents {
 		t.Errorf("rollback: got %v, %s; want the replaced store, whole", err, rep.Fault())
 	}
@@ -193,7 +193,7 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 						})(o)
 						o.Force = true
 					})
-					if err == nil || strings.Contains(err.Error(), "restore anyway") || !errors.Is(err, fault) && !errors.Is(err, ErrNoRoom) {
+					if err == nil || strings.Contains(err.Error(), "restore anyway") || !errors.Is(err, fault) && !errors.Is(err, ErrNoSpace) {
 						t.Errorf("got %v; want the fault, and no advice to go on", err)
 					}
 				}

@@ -13,7 +13,7 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 	t.Parallel()
 	_, file := storeWithNewerChanges(t)
 	verify := func() *Report {
-		report, err := Verify(t.Context(), file, Want{})
+		report, err := Verify(t.Context(), file, VerifyOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "backup.db")
 			mustWrite(t, path, mustRead(t, good.File))
 			c.spoil(t, path)
-			report, err := Verify(t.Context(), path, Want{})
+			report, err := Verify(t.Context(), path, VerifyOptions{})
 			if err != nil || report.Good {
 				t.Fatalf("got good %v, %v; want a bad file", report.Good, err)
 			}

@@ -125,7 +125,7 @@ func folderOf(t testing.TB, s *sqlite.Store) *Folder {
 }
 
 // takeBackup creates a numbered backup.
-func takeBackup(t testing.TB, f *Folder, s Source) Receipt {
+func takeBackup(t testing.TB, f *Folder, s Source) Manifest {
 	t.Helper()
 	r, err := f.Create(t.Context(), s, "", nil)
 	if err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// Fresh makes a temporary, unencrypted copy of the store for a drill that has no backup
+// CopyForDrill makes a temporary, unencrypted copy of the store for a drill that has no backup
 // it can decrypt. Call done to remove the copy. After a crash, [Folder.SweepPartials]
 // removes it.
-func (f *Folder) Fresh(ctx context.Context, src Source, progress func(stage string, done, total int64)) (path string, done func() error, err error) {
+func (f *Folder) CopyForDrill(ctx context.Context, src Source, progress func(stage string, done, total int64)) (path string, done func() error, err error) {
 	z, err := src.Size(ctx)
 	if err != nil {
 		return "", nil, err

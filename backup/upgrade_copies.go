@@ -18,7 +18,7 @@ func (f *Folder) UpgradeCopies() (list []Entry, err error) {
 	}
 	for _, file := range files {
 		if info, err := file.Info(); err == nil && strings.HasPrefix(file.Name(), prefix) {
-			list = append(list, Entry{Path: dir + file.Name(), Receipt: Receipt{At: info.ModTime().UTC()}})
+			list = append(list, Entry{Path: dir + file.Name(), Receipt: Manifest{At: info.ModTime().UTC()}})
 		}
 	}
 	return list, err

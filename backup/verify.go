@@ -21,8 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Want holds the expectations and options for [Verify].
-type Want struct {
+// VerifyOptions holds the expectations and options for [Verify].
+type VerifyOptions struct {
 	// Key is the relay key that the backup must belong to. Zero accepts any.
 	Key wire.PublicKey
 	// FormerKeys are the fingerprints of the keys that Key replaced. A backup from
@@ -47,8 +47,8 @@ type Want struct {
 //
 // Verify does not change the file or leave files next to it. Its memory use does not
 // grow with the size of the backup.
-func Verify(ctx context.Context, path string, w Want) (Report, error) {
-	return (&verification{Want: w, path: path}).runAndReport(ctx)
+func Verify(ctx context.Context, path string, w VerifyOptions) (Report, error) {
+	return (&verification{VerifyOptions: w, path: path}).runAndReport(ctx)
 }
 
 func (v *verification) runAndReport(ctx context.Context) (Report, error) {
@@ -75,7 +75,7 @@ func (v *verification) runAndReport(ctx context.Context) (Report, error) {
 }
 
 type verification struct {
-	Want
+	VerifyOptions
 	path      string // the path that the caller gave
 	result    Report
 	encrypted bool
@@ -172,19 +172,19 @@ func (v *verification) checkFile() error {
 }
 
 func (v *verification) checkManifest() error {
-	r, err := ReadReceipt(v.path)
+	r, err := ReadManifest(v.path)
 	switch {
 	case err == nil:
 		v.result.Receipt = &r
-		v.passCheck(CheckReceipt, "the manifest is dated %s, backup number %d", display.Time(r.At), r.N)
+		v.passCheck(CheckManifest, "the manifest is dated %s, backup number %d", display.Time(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
-		v.passCheck(CheckReceipt, "the file has no manifest")
+		v.passCheck(CheckManifest, "the file has no manifest")
 	case errors.As(err, new(*fs.PathError)):
 		return err
 	case errors.Is(err, errNewerManifest):
-		_ = v.failInconclusive(CheckReceipt, "%v", err)
+		_ = v.failInconclusive(CheckManifest, "%v", err)
 	default:
-		_ = v.failCheck(CheckReceipt, "%v", err)
+		_ = v.failCheck(CheckManifest, "%v", err)
 	}
 	return nil
 }
@@ -230,7 +230,7 @@ func (v *verification) checkHash(ctx context.Context) error {
 		v.passCheck(CheckSHA256, "%s, as the manifest says", v.result.SHA256)
 	}
 	if r != nil && r.Encrypted != v.encrypted {
-		_ = v.failCheck(CheckReceipt, "encrypted is %v in the manifest, but %v for the file", r.Encrypted, v.encrypted)
+		_ = v.failCheck(CheckManifest, "encrypted is %v in the manifest, but %v for the file", r.Encrypted, v.encrypted)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (f *Folder) Record(r Report, verifyErr error) error {
 	if r.Good {
 		return f.clearFailure(path)
 	}
-	m, err := ReadReceipt(path)
+	m, err := ReadManifest(path)
 	if st, statErr := os.Lstat(path); err != nil || statErr != nil || !st.Mode().IsRegular() || filepath.Base(m.File) != filepath.Base(path) {
 		return nil // List does not count it anyway
 	}

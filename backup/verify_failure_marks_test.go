@@ -20,7 +20,7 @@ func flipBit(t *testing.T, path string) {
 }
 
 // verifyAndRecord returns whether the newest backup is listed as verified afterwards.
-func verifyAndRecord(ctx context.Context, t *testing.T, f *Folder, path string, w Want) bool {
+func verifyAndRecord(ctx context.Context, t *testing.T, f *Folder, path string, w VerifyOptions) bool {
 	t.Helper()
 	if err := f.Record(Verify(ctx, path, w)); err != nil {
 		t.Fatal(err)
@@ -39,11 +39,11 @@ func TestFailureIsRecordedByAnyPath(t *testing.T) {
 	}
 	for _, path := range []string{file, f.Dir + "/../backups/" + filepath.Base(file), other + "/link/" + filepath.Base(file), other + "/hard.db"} {
 		flipBit(t, file)
-		if verifyAndRecord(t.Context(), t, f, path, Want{}) {
+		if verifyAndRecord(t.Context(), t, f, path, VerifyOptions{}) {
 			t.Errorf("%s: still verified after a failure", path)
 		}
 		flipBit(t, file)
-		if !verifyAndRecord(t.Context(), t, f, path, Want{}) {
+		if !verifyAndRecord(t.Context(), t, f, path, VerifyOptions{}) {
 			t.Errorf("%s: not verified after a good verification", path)
 		}
 	}
@@ -65,25 +65,25 @@ func TestInconclusiveVerificationMarksNothing(t *testing.T) {
 		name string
 		ctx  context.Context
 		path string
-		want Want
+		want VerifyOptions
 	}{
-		{"no identity", t.Context(), file, Want{}},
-		{"another identity", t.Context(), file, Want{Identities: []age.Identity{identity(t)}}},
-		{"another relay's key", t.Context(), file, Want{Identities: ids, Key: testKey("another").Public()}},
-		{"no scratch folder", t.Context(), file, Want{Identities: ids, Scratch: file}},
-		{"interrupted", cancelled, file, Want{Identities: ids}},
-		{"a damaged copy", t.Context(), damagedCopy, Want{Identities: ids}},
+		{"no identity", t.Context(), file, VerifyOptions{}},
+		{"another identity", t.Context(), file, VerifyOptions{Identities: []age.Identity{identity(t)}}},
+		{"another relay's key", t.Context(), file, VerifyOptions{Identities: ids, Key: testKey("another").Public()}},
+		{"no scratch folder", t.Context(), file, VerifyOptions{Identities: ids, Scratch: file}},
+		{"interrupted", cancelled, file, VerifyOptions{Identities: ids}},
+		{"a damaged copy", t.Context(), damagedCopy, VerifyOptions{Identities: ids}},
 	} {
 		if !verifyAndRecord(c.ctx, t, f, c.path, c.want) {
 			t.Fatalf("%s: got a failure; want no verdict", c.name)
 		}
 	}
 	flipBit(t, file)
-	if verifyAndRecord(t.Context(), t, f, file, Want{}) {
+	if verifyAndRecord(t.Context(), t, f, file, VerifyOptions{}) {
 		t.Error("a wrong checksum needs no identity: got verified; want failed")
 	}
 	flipBit(t, file)
-	if verifyAndRecord(t.Context(), t, f, file, Want{}) {
+	if verifyAndRecord(t.Context(), t, f, file, VerifyOptions{}) {
 		t.Error("without the identity: got the failure cleared; want it kept")
 	}
 }
@@ -115,7 +115,7 @@ func TestVerificationReportsAClearedMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []bool{true, false} {
-		r, err := Verify(t.Context(), m.File, Want{})
+		r, err := Verify(t.Context(), m.File, VerifyOptions{})
 		if err := f.RecordVerification(&r, err); err != nil || r.MarkCleared != want {
 			t.Errorf("got cleared %v, %v; want %v", r.MarkCleared, err, want)
 		}

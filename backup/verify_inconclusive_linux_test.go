@@ -71,7 +71,7 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 				if point == 0 {
 					undo = strike(cancel)
 				}
-				v := &verification{path: file, oneCore: true, Want: Want{Identities: []age.Identity{id}, Scratch: f.Dir, Progress: func(string, int64, int64) {
+				v := &verification{path: file, oneCore: true, VerifyOptions: VerifyOptions{Identities: []age.Identity{id}, Scratch: f.Dir, Progress: func(string, int64, int64) {
 					if calls++; calls == point {
 						undo = strike(cancel)
 					}

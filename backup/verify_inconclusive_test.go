@@ -28,7 +28,7 @@ func TestUnusableBackupIsNotDamaged(t *testing.T) {
 		f.Dir = t.TempDir()
 		file := takeBackup(t, f, s).File
 		change(file)
-		r, err := Verify(t.Context(), file, Want{})
+		r, err := Verify(t.Context(), file, VerifyOptions{})
 		if err != nil || r.Good || r.Damage() != "" || r.Verdict() != "could not be checked" {
 			t.Errorf("%s: got %v, damage %q, %q; want that it could not be checked", name, err, r.Damage(), r.Verdict())
 		}

@@ -20,7 +20,7 @@ type Check struct {
 // makes the rest of the file unreadable.
 const (
 	CheckFile      = "file"      // a regular, non-empty file that is not a live database
-	CheckReceipt   = "receipt"   // the manifest, if there is one, is readable
+	CheckManifest  = "receipt"   // the manifest, if there is one, is readable
 	CheckSHA256    = "sha256"    // the size and hash match the manifest
 	CheckDecrypt   = "decrypt"   // an encrypted backup decrypts
 	CheckStore     = "store"     // it is a relay store with a known schema
@@ -49,7 +49,7 @@ type Report struct {
 	SHA256    string           `json:"sha256"` // of the file as stored
 	Contents  string           `json:"contents_sha256,omitempty"`
 	Read      sqlite.Contents  `json:"-"`                 // row counts and digests of the content, by part
-	Receipt   *Receipt         `json:"receipt,omitempty"` // the backup's manifest, if any
+	Receipt   *Manifest        `json:"receipt,omitempty"` // the backup's manifest, if any
 	// MarkCleared is set by the caller that removed an earlier failure mark.
 	MarkCleared bool `json:"mark_cleared,omitempty"`
 	// Inconclusive lists the failed checks that found no fault in the backup's bytes.

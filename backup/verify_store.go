@@ -135,7 +135,7 @@ func (v *verification) failIfDamaged(ctx context.Context, check string, err erro
 	case sqlite.Damaged(err):
 		return v.failCheck(check, "%s", firstLine(err))
 	case errors.Is(err, store.ErrFull): // checks write only temporary files
-		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoRoom, mebibytes(max(sortSpace(v.result.Rows), 1)))
+		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoSpace, mebibytes(max(sortSpace(v.result.Rows), 1)))
 	}
 	return err
 }

@@ -277,7 +277,7 @@ func TestVerifyBadFiles(t *testing.T) {
 				}
 				c.spoil(t, path)
 				before := namesIn(t, filepath.Dir(path))
-				r, err := Verify(t.Context(), path, Want{Key: relayKey, Now: func() time.Time { return day0 }})
+				r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey, Now: func() time.Time { return day0 }})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -315,7 +315,7 @@ func TestVerifyFindsWhatIntegrityCheckMisses(t *testing.T) {
 		if got := integrityCheck(t, path); got != "ok" {
 			t.Errorf("%s: got %q from integrity_check; want ok, or this shows nothing", c.name, got)
 		}
-		if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || r.Good {
+		if r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey}); err != nil || r.Good {
 			t.Errorf("%s: got good %v, %v; want a bad file", c.name, r.Good, err)
 		}
 	}
@@ -356,7 +356,7 @@ func TestVerifyGoodFile(t *testing.T) {
 	mustWrite(t, alone, mustRead(t, good.File))
 	for _, path := range []string{good.File, alone} {
 		for _, key := range []wire.PublicKey{relayKey, {}} {
-			r, err := Verify(t.Context(), path, Want{Key: key})
+			r, err := Verify(t.Context(), path, VerifyOptions{Key: key})
 			var got []string
 			for _, c := range r.Checks {
 				got = append(got, c.Name)
@@ -366,12 +366,12 @@ func TestVerifyGoodFile(t *testing.T) {
 			}
 		}
 	}
-	if _, err := Verify(t.Context(), filepath.Join(f.Dir, "none.db"), Want{}); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := Verify(t.Context(), filepath.Join(f.Dir, "none.db"), VerifyOptions{}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing file: got %v; want that it does not exist", err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if r, err := Verify(ctx, good.File, Want{}); !errors.Is(err, context.Canceled) || r.Good {
+	if r, err := Verify(ctx, good.File, VerifyOptions{}); !errors.Is(err, context.Canceled) || r.Good {
 		t.Errorf("stopped: got good %v, %v; want no verdict", r.Good, err)
 	}
 }
@@ -380,7 +380,7 @@ func TestVerifyGoodFile(t *testing.T) {
 // release the process's locks on it.
 func TestVerifyLiveStore(t *testing.T) {
 	s := filledStore(t, t.TempDir())
-	r, err := Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
+	r, err := Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), VerifyOptions{Key: relayKey})
 	if err != nil || failedChecks(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "store that is in use") {
 		t.Errorf("got %+v, %v; want it refused unread", r, err)
 	}
@@ -388,7 +388,7 @@ func TestVerifyLiveStore(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, err = Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), Want{Key: relayKey})
+	r, err = Verify(t.Context(), filepath.Join(s.Dir(), sqlite.FileName), VerifyOptions{Key: relayKey})
 	if err != nil || !r.Good || !strings.Contains(fmt.Sprint(r.Checks), "none: the file was not written by") {
 		t.Errorf("at rest: got %+v, %v; want it good, without a checksum", r, err)
 	}
@@ -405,7 +405,7 @@ func TestVerifyStoreFromABackup(t *testing.T) {
 	if err := grown.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), Want{Key: relayKey}); err != nil || !r.Good {
+	if r, err := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), VerifyOptions{Key: relayKey}); err != nil || !r.Good {
 		t.Errorf("got %+v, %v; want it good", r, err)
 	}
 }
@@ -416,7 +416,7 @@ func TestVerifyFutureIsAWarning(t *testing.T) {
 	f := folderOf(t, s)
 	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
 	good := takeBackup(t, f, s)
-	r, err := Verify(t.Context(), good.File, Want{Key: relayKey, Now: func() time.Time { return day0 }})
+	r, err := Verify(t.Context(), good.File, VerifyOptions{Key: relayKey, Now: func() time.Time { return day0 }})
 	last := r.Checks[len(r.Checks)-1]
 	if err != nil || !r.Good || last.Name != CheckDate || !strings.Contains(last.Text, "WARNING") {
 		t.Errorf("got %+v, %v; want a good file with a warning", r, err)
@@ -444,7 +444,7 @@ func TestVerifyBadManifest(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "backup.db")
 		mustWrite(t, path, mustRead(t, good.File))
 		mustWrite(t, path+".json", []byte(receipt))
-		r, err := Verify(t.Context(), path, Want{Key: relayKey})
+		r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey})
 		if err != nil || failedChecks(r) != "receipt" {
 			t.Errorf("%s: got %q, %v; want a bad receipt alone: %+v", name, failedChecks(r), err, r.Checks)
 		}
@@ -454,7 +454,7 @@ func TestVerifyBadManifest(t *testing.T) {
 	if err := os.Mkdir(path+".json", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failedChecks(r) != "receipt" {
+	if r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey}); err != nil || failedChecks(r) != "receipt" {
 		t.Errorf("a folder: got %q, %v; want a bad receipt", failedChecks(r), err)
 	}
 }
@@ -464,21 +464,21 @@ func TestVerifyLyingReceipt(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	good := takeBackup(t, folderOf(t, s), s)
 	for name, c := range map[string]struct {
-		lie  func(*Receipt)
+		lie  func(*Manifest)
 		want string
 	}{
-		"the size":     {func(r *Receipt) { r.Bytes++ }, "sha256"},
-		"the hash":     {func(r *Receipt) { r.SHA256 = r.Contents }, "sha256"},
-		"the epoch":    {func(r *Receipt) { r.Epoch = "another" }, "facts"},
-		"the items":    {func(r *Receipt) { r.Items++ }, "facts"},
-		"the hosts":    {func(r *Receipt) { r.Enrolments-- }, "facts"},
-		"the schema":   {func(r *Receipt) { r.Schema = 1 }, "facts"},
-		"the contents": {func(r *Receipt) { r.Contents = r.SHA256 }, "items"},
-		"the key": {func(r *Receipt) {
+		"the size":     {func(r *Manifest) { r.Bytes++ }, "sha256"},
+		"the hash":     {func(r *Manifest) { r.SHA256 = r.Contents }, "sha256"},
+		"the epoch":    {func(r *Manifest) { r.Epoch = "another" }, "facts"},
+		"the items":    {func(r *Manifest) { r.Items++ }, "facts"},
+		"the hosts":    {func(r *Manifest) { r.Enrolments-- }, "facts"},
+		"the schema":   {func(r *Manifest) { r.Schema = 1 }, "facts"},
+		"the contents": {func(r *Manifest) { r.Contents = r.SHA256 }, "items"},
+		"the key": {func(r *Manifest) {
 			k := testKey("another").Public()
 			r.RelayKey, r.Fingerprint = k.String(), k.Fingerprint()
 		}, "facts"},
-		"encryption": {func(r *Receipt) { r.Encrypted, r.PlainSHA256 = true, r.SHA256 }, "receipt"},
+		"encryption": {func(r *Manifest) { r.Encrypted, r.PlainSHA256 = true, r.SHA256 }, "receipt"},
 	} {
 		path := filepath.Join(t.TempDir(), "backup.db")
 		mustWrite(t, path, mustRead(t, good.File))
@@ -489,7 +489,7 @@ func TestVerifyLyingReceipt(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustWrite(t, path+".json", b)
-		if r, err := Verify(t.Context(), path, Want{Key: relayKey}); err != nil || failedChecks(r) != c.want {
+		if r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey}); err != nil || failedChecks(r) != c.want {
 			t.Errorf("%s: got %q, %v; want %s", name, failedChecks(r), err, c.want)
 		}
 	}
@@ -501,12 +501,12 @@ func TestTakenAt(t *testing.T) {
 	beat := day0
 	for _, tt := range []struct {
 		name    string
-		receipt *Receipt
+		receipt *Manifest
 		want    time.Time
 	}{
 		{"no receipt", nil, beat},
-		{"taken later", &Receipt{At: beat.Add(72 * time.Hour)}, beat.Add(72 * time.Hour)},
-		{"by a clock that was behind", &Receipt{At: beat.Add(-time.Hour)}, beat},
+		{"taken later", &Manifest{At: beat.Add(72 * time.Hour)}, beat.Add(72 * time.Hour)},
+		{"by a clock that was behind", &Manifest{At: beat.Add(-time.Hour)}, beat},
 	} {
 		r := Report{Receipt: tt.receipt}
 		r.Info.Heartbeat = beat

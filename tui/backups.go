@@ -154,7 +154,7 @@ func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
 	if msg.started {
 		m.requestedRun = msg.run.ID
 	}
-	var manifest backup.Receipt
+	var manifest backup.Manifest
 	if r := m.tracker.run; ended && r.ID == m.requestedRun && r.Job == admin.JobBackup && json.Unmarshal(r.Result, &manifest) == nil {
 		m.newBackup = manifest.SHA256
 	}
@@ -315,7 +315,7 @@ func (m backupsScreen) drillLine(w int) string {
 	case m.lastDrill.Passed && m.lastDrill.Source == drill.FromOffsiteHash:
 		return m.theme.Warn(widget.Truncate("last drill "+formatAgo(m.now, m.lastDrill.At)+" checked only the off-site hash: no age identity is set", w))
 	case m.lastDrill.Passed:
-		return m.theme.Good(widget.Truncate(fmt.Sprintf("last drill passed %s: %s, restored in %s", formatAgo(m.now, m.lastDrill.At), countOf(len(m.lastDrill.Checks), "check"), drill.Span(m.lastDrill.RTO)), w))
+		return m.theme.Good(widget.Truncate(fmt.Sprintf("last drill passed %s: %s, restored in %s", formatAgo(m.now, m.lastDrill.At), countOf(len(m.lastDrill.Checks), "check"), drill.FormatSeconds(m.lastDrill.RTO)), w))
 	}
 	return m.theme.Alarm(widget.Truncate("LAST DRILL "+formatAgo(m.now, m.lastDrill.At)+" "+m.lastDrill.Verdict(), w))
 }

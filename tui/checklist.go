@@ -30,7 +30,7 @@ func newChecklist(p pane, title string, c checklist) screen {
 
 // newDrillChecklist returns a screen that displays a drill's report.
 func newDrillChecklist(p pane, r drill.Receipt) screen {
-	served := drill.Span(r.RTO) + "; the drill took " + drill.Span(r.Took)
+	served := drill.FormatSeconds(r.RTO) + "; the drill took " + drill.FormatSeconds(r.Took)
 	if r.Source == drill.FromOffsiteHash {
 		served = "not measured"
 	}
@@ -39,7 +39,7 @@ func newDrillChecklist(p pane, r drill.Receipt) screen {
 			{label: "backup", text: r.File},
 			{label: "taken", text: formatTimeAndAge(now, r.TakenAt)},
 			{label: "drill ran", text: formatTimeAndAge(now, r.At) + ", from " + r.Source},
-			{label: "age (RPO)", text: drill.Span(r.RPO)},
+			{label: "age (RPO)", text: drill.FormatSeconds(r.RPO)},
 			{label: "restore (RTO)", text: served},
 			{label: "contents", text: countOf(r.Items, "item")},
 		}

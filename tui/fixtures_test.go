@@ -189,7 +189,7 @@ func fullBackups() (list []backup.Entry) {
 		at := clock.Add(-12*time.Hour - time.Duration(i)*24*time.Hour)
 		path := "/data/backups/" + backupNamed(70-i)
 		e := backup.Entry{Path: path, Age: clock.Sub(at), Verified: i != 5, Ours: true,
-			Receipt: backup.Receipt{V: 1, Type: "relay-backup", At: at, File: path, N: int64(70 - i), Bytes: 43_000_000, SHA256: strings.Repeat("cd34", 16),
+			Receipt: backup.Manifest{V: 1, Type: "relay-backup", At: at, File: path, N: int64(70 - i), Bytes: 43_000_000, SHA256: strings.Repeat("cd34", 16),
 				Fingerprint: hostNamed(999, "").Fingerprint, Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Schema: 3, Version: "0.6.0", Items: 12345, ItemBytes: 41_000_000, Enrolments: 39, Took: 800 * time.Millisecond, Verified: i != 5,
 				Restore: "agentmbx relay restore " + path + " --store-dir /data"}}
 		if i == 5 {

@@ -217,7 +217,7 @@ func (m overview) drillText(w int) string {
 	case d.Source == drill.FromOffsiteHash:
 		return m.theme.Warn(widget.Truncate(fmt.Sprintf("only the hash was checked, %s%s", formatAgo(m.now, d.At), m.nextRunText(admin.JobDrill)), w))
 	}
-	return widget.Truncate(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.Span(d.RTO), m.nextRunText(admin.JobDrill)), w)
+	return widget.Truncate(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.FormatSeconds(d.RTO), m.nextRunText(admin.JobDrill)), w)
 }
 
 func (m overview) nextRunText(job string) string {

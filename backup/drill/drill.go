@@ -161,7 +161,7 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 			return false, context.Cause(ctx)
 		case errors.Is(err, backup.ErrUnchecked), errors.Is(err, backup.ErrEncrypted):
 			return false, err
-		case errors.Is(err, backup.ErrNoRoom), sqlite.Unwritable(err), errors.As(err, new(syscall.Errno)):
+		case errors.Is(err, backup.ErrNoSpace), sqlite.Unwritable(err), errors.As(err, new(syscall.Errno)):
 			return false, fmt.Errorf("the backup %w: %s: %w", backup.ErrUnchecked, s.name, err)
 		}
 		d.failCheck(s.name, "%v", err)
@@ -226,7 +226,7 @@ func (d *drill) createScratch() error {
 		return fmt.Errorf("check the free space in %s: %w", d.Scratch, err)
 	} else if left < need {
 		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; free up space there and run the drill again",
-			backup.ErrNoRoom, d.Scratch, left>>20, (need+1<<20-1)>>20)
+			backup.ErrNoSpace, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
 	d.scratchDir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
 	return err

@@ -62,7 +62,7 @@ func TestDrillOfARealBackup(t *testing.T) {
 	if got := names(r); !slices.Equal(got, afterVerify) {
 		t.Errorf("checks: got %q; want %q", got, afterVerify)
 	}
-	receipt := must(backup.ReadReceipt(file))
+	receipt := must(backup.ReadManifest(file))
 	if r.V != 1 || r.Type != "relay-drill" || !r.At.Equal(s.now) || r.File != file || r.SHA256 != receipt.SHA256 || r.Source != FromBackup ||
 		r.RPO != 3*60*60 || r.RTO <= 0 || r.Took < r.RTO || r.Items != receipt.Items || !r.TakenAt.Equal(t0) {
 		t.Errorf("receipt: got %+v", r)
@@ -192,7 +192,7 @@ func TestDrillReturnsErrorForUnrelatedProblems(t *testing.T) {
 		o := s.options(file)
 		o.Free = func(string) (int64, error) { return 3 << 20, nil }
 		r, err := s.drill(t.Context(), o)
-		if !errors.Is(err, backup.ErrNoRoom) || !strings.Contains(err.Error(), "3 MiB free") || r.Passed || len(r.Checks) > 0 {
+		if !errors.Is(err, backup.ErrNoSpace) || !strings.Contains(err.Error(), "3 MiB free") || r.Passed || len(r.Checks) > 0 {
 			t.Errorf("got %v, %+v", err, r)
 		}
 	})

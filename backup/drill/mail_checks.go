@@ -185,11 +185,11 @@ func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 func (d *drill) checkStaleEpoch(ctx context.Context) error {
 	h, old := d.hosts[0], d.report.Info.Epoch
 	_, err := d.client.Pull(ctx, h.caller, 0, 1, old, 0)
-	if err := d.wantEpochConflict("pull", err); err != nil {
+	if err := d.requireEpochConflict("pull", err); err != nil {
 		return err
 	}
 	_, err = d.client.Ack(ctx, h.caller, old, 0)
-	if err := d.wantEpochConflict("ack", err); err != nil {
+	if err := d.requireEpochConflict("ack", err); err != nil {
 		return err
 	}
 	d.passCheck("stale epoch", "a host that uses the backup's epoch receives the new one")

@@ -182,8 +182,8 @@ func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items 
 	}
 }
 
-// wantEpochConflict returns an error unless err is a 409 response that names the new epoch.
-func (d *drill) wantEpochConflict(call string, err error) error {
+// requireEpochConflict returns an error unless err is a 409 response that names the new epoch.
+func (d *drill) requireEpochConflict(call string, err error) error {
 	e, isStatus := errors.AsType[*relayclient.StatusError](err)
 	switch {
 	case !isStatus && err != nil:

@@ -61,11 +61,11 @@ func (r Receipt) Verdict() string {
 	if r.Source == FromOffsiteHash {
 		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
 	}
-	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), Span(r.RPO), Span(r.RTO))
+	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), FormatSeconds(r.RPO), FormatSeconds(r.RTO))
 }
 
-// Span formats a number of seconds for display.
-func Span(seconds float64) string {
+// FormatSeconds formats a number of seconds for display.
+func FormatSeconds(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
 	switch {
 	case d < 10*time.Second:

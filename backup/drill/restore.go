@@ -15,7 +15,7 @@ import (
 // verifyBackup verifies the backup in place, against this relay's key.
 func (d *drill) verifyBackup(ctx context.Context) error {
 	key := d.Key.Public()
-	rep, err := backup.Verify(ctx, d.File, backup.Want{
+	rep, err := backup.Verify(ctx, d.File, backup.VerifyOptions{
 		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.scratchDir, Progress: d.Progress, Now: d.Now,
 	})
 	if err != nil {
@@ -67,9 +67,9 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	d.receipt.Items = d.restored.After.Items
 	d.passCheck("restore", "%d items and %d hosts, into an empty folder", d.restored.After.Items, d.restored.After.Enrolments)
 	if age < -time.Minute {
-		d.passCheck("age", "the backup is dated %s in the future: a clock was or is wrong", Span(-age.Seconds()))
+		d.passCheck("age", "the backup is dated %s in the future: a clock was or is wrong", FormatSeconds(-age.Seconds()))
 	} else {
-		d.passCheck("age", "%s: senders would have to resend newer mail", Span(d.receipt.RPO))
+		d.passCheck("age", "%s: senders would have to resend newer mail", FormatSeconds(d.receipt.RPO))
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 		return d.failCheck("serve", "the restored relay reports key %s and epoch %s, expected %s and %s",
 			in.RelayKey.Fingerprint(), in.Epoch, d.Key.Public().Fingerprint(), d.restored.To)
 	}
-	d.passCheck("serve", "the restored relay responded %s after the drill started", Span(d.receipt.RTO))
+	d.passCheck("serve", "the restored relay responded %s after the drill started", FormatSeconds(d.receipt.RTO))
 	return nil
 }
 

@@ -87,7 +87,7 @@ func (x *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) 
 
 // pickRecords returns the records in a listing that s must read. Of an append-only bucket, these
 // are only the newest of each store, so that a start does not cost more as records accumulate.
-func (f *Folder) pickRecords(s *survey, objects []object) (picked []object) {
+func (f *Folder) pickRecords(s *folderScan, objects []object) (picked []object) {
 	slices.SortFunc(objects, func(a, b object) int { return strings.Compare(b.name, a.name) })
 	s.partlyRead = map[int64]bool{}
 	counts := map[int64]int64{}
@@ -109,7 +109,7 @@ func (f *Folder) pickRecords(s *survey, objects []object) (picked []object) {
 // needsOlderRecords reports whether s lacks a record that pruning would have kept. Any record may
 // matter if a marker is unreadable, or to a restore after 0.7.0 or beside another relay; see
 // legacyRefusals and ReviewRestore.
-func (s survey) needsOlderRecords(restoring bool) bool {
+func (s folderScan) needsOlderRecords(restoring bool) bool {
 	if restoring && len(s.partlyRead) > 0 && len(s.headWriters()) > 1 {
 		return true
 	}

@@ -35,11 +35,11 @@ func TestCopyIsNoticedWithoutOverwrites(t *testing.T) {
 
 // accumulate stores n backups and full records as r would, without its listings.
 func (r *rig) accumulate(n int, id int64) {
-	s := must(r.announceBeat(r.Context(), func(*survey) {}))
+	s := must(r.announceBeat(r.Context(), func(*folderScan) {}))
 	last := s.highestNumbers().max(s.self.Claimed).max(s.claimedByOthers())
 	e := must(newEnvelope(r.key, Record{Access: Access{V: 1, StoreCreated: created, LastDenial: id}}, []age.Recipient{identity.Recipient()}, created))
 	l, data := r.local(10)
-	m := manifest{Receipt: l.Manifest, StoreCreated: created, Writer: s.self.ID}
+	m := signedManifest{Manifest: l.Manifest, StoreCreated: created, Writer: s.self.ID}
 	for range n {
 		last = numbers{last.Backup + 1, last.Record + 1}
 		m.N, e.Writer, e.Name = last.Backup, s.self.ID, recordRef{n: last.Record, store: created.UnixMilli()}.objectName()
@@ -49,7 +49,7 @@ func (r *rig) accumulate(n int, id int64) {
 		r.server.Put(at.Key+manifestSuffix, must(signDocument(r.key, manifestContext, m)))
 		r.server.Put(r.recordAt(e.Name).Key, must(signDocument(r.key, recordContext, e)))
 	}
-	must(r.announceBeat(r.Context(), func(s *survey) { s.self.Claimed = last }))
+	must(r.announceBeat(r.Context(), func(s *folderScan) { s.self.Claimed = last }))
 }
 
 func TestAccumulatedObjectsAreNotReadAgain(t *testing.T) {

@@ -67,7 +67,7 @@ func TestListingOverALimitFails(t *testing.T) {
 		check("objects", len(objects), err)
 		versions, err := r.client.listVersions(t.Context(), r.at)
 		check("versions", len(versions), err)
-		check("uploads", 0, r.abortBelow(t.Context(), survey{}, "a/"))
+		check("uploads", 0, r.abortBelow(t.Context(), folderScan{}, "a/"))
 	}
 }
 
@@ -117,7 +117,7 @@ func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
 		}
 		next.ServeHTTP(w, q)
 	})
-	if err := r.scanRecords(t.Context(), new(survey)); err != nil || !reserved.Load() || !r.client.largeReads.TryAcquire(1) {
+	if err := r.scanRecords(t.Context(), new(folderScan)); err != nil || !reserved.Load() || !r.client.largeReads.TryAcquire(1) {
 		t.Errorf("got %v, reserved %t; want a reservation only during the read", err, reserved.Load())
 	}
 }
@@ -133,14 +133,14 @@ func TestStreamedRecordKeepsItsFormat(t *testing.T) {
 		Denials:   []sqlite.AccessDenial{{ID: 1}}, Lifted: []sqlite.LiftedDenial{{}}, DenyLists: []sqlite.AccessDenyList{{}},
 		Policies: []sqlite.AccessPolicy{{Value: `{"a":"&"}`}, {}},
 	}}
-	zipped, text := must(zip(record)), append(must(json.Marshal(record)), '\n')
+	zipped, text := must(compressJSON(record)), append(must(json.Marshal(record)), '\n')
 	text = bytes.ReplaceAll(text, []byte(`\ufffd`), []byte("\ufffd")) // the same character
 	if got := must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
 		t.Errorf("got %s; want %s", got, text)
 	}
 	var want Record
 	wantError(t, "decode", json.Unmarshal(text, &want), "")
-	if got := must(unzip[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
+	if got := must(decompressJSON[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v; want %+v", got, want)
 	}
 }

@@ -39,7 +39,7 @@ func ConflictIn(state []byte) Conflict { return parseMembership(state).Conflict 
 // check-in; see [ConflictIn]. Pass resumed if the store may have been stopped since then, or
 // served by 0.7.0.
 func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
-	_, err := f.announceBeat(ctx, func(s *survey) {
+	_, err := f.announceBeat(ctx, func(s *folderScan) {
 		m := &s.self
 		if m.hasUncheckedRival() && f.isFalseRival(ctx, *s) {
 			m.Conflict.Until = time.Time{}
@@ -76,7 +76,7 @@ func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error
 // Changed reports whether the last listing showed a write that calls for a CheckIn.
 func (f *Folder) Changed() bool { return f.changed.Load() }
 
-func (s survey) needsCheckIn() bool {
+func (s folderScan) needsCheckIn() bool {
 	legacy, _ := s.legacyExtent()
 	return s.self.Beat == 0 || !legacy.within(s.self.LegacySeen) ||
 		slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.readErr == nil && w.Beat != s.self.Beats[w.ID] })
@@ -85,7 +85,7 @@ func (s survey) needsCheckIn() bool {
 // TakeOver makes the Member the relay that a recovery restores, and dismisses the others
 // until they write again. It removes and merges nothing.
 func (f *Folder) TakeOver(ctx context.Context) error {
-	_, err := f.announceBeat(ctx, func(s *survey) {
+	_, err := f.announceBeat(ctx, func(s *folderScan) {
 		for _, w := range s.otherWriters() {
 			s.self.TakeOvers = max(s.self.TakeOvers, w.TakeOvers+1)
 		}
@@ -134,7 +134,7 @@ func describeMachines(a, b machine) (string, string) {
 
 // findRival returns the writer that a conflict concerns: the original if this store is a copy, and
 // otherwise the relay that wrote last. It returns the zero value if there is none.
-func (s survey) findRival() (rival writer) {
+func (s folderScan) findRival() (rival writer) {
 	heads := s.headWriters()
 	if s.isCopy() {
 		return heads[0]

@@ -11,7 +11,7 @@ import (
 
 // adoptOwnBackups finds the backups that the store took while it, or one of its replicas, ran
 // 0.7.0. It extends the lineage to them, because a recovery would otherwise pass over them.
-func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
+func (f *Folder) adoptOwnBackups(ctx context.Context, s *folderScan) error {
 	known := min(s.self.Legacy.Backup, s.self.LegacySeen.Backup)
 	if s.self.hasUncheckedRival() {
 		known = 0
@@ -39,7 +39,7 @@ func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
 }
 
 // withoutOwnLegacy returns s without the origins of the backups that adoptOwnBackups found.
-func (s survey) withoutOwnLegacy() survey {
+func (s folderScan) withoutOwnLegacy() folderScan {
 	s.origins = slices.DeleteFunc(slices.Clone(s.origins), func(o origin) bool { return slices.Contains(s.ownLegacy, o) })
 	return s
 }
@@ -52,7 +52,7 @@ func (m membership) hasUncheckedRival() bool {
 
 // isFalseRival reports whether the store's own backups explain the rival that 0.8.0 recorded, and
 // nothing else does. It returns false if that is unknown.
-func (f *Folder) isFalseRival(ctx context.Context, s survey) bool {
+func (f *Folder) isFalseRival(ctx context.Context, s folderScan) bool {
 	since := s.self.Conflict.Until.Add(-2 * legacyRivalFor) // no older object can have caused it
 	if began := s.self.began(); began.After(since) {
 		since = began

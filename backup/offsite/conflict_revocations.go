@@ -7,7 +7,7 @@ import (
 
 // wasReplaced reports whether a successor may have revoked hosts while this store was stopped or
 // could not reach the bucket. Call it before the next beat, which turns a successor into a copy.
-func (f *Folder) wasReplaced(ctx context.Context, s survey) bool {
+func (f *Folder) wasReplaced(ctx context.Context, s folderScan) bool {
 	own, listed := s.findWriter(s.self.ID)
 	if !listed { // the store may be one beat ahead of its lost marker
 		own = writer{ID: s.self.ID, Beat: s.self.Beat - 1}
@@ -35,7 +35,7 @@ func (f *Folder) wasReplaced(ctx context.Context, s survey) bool {
 
 // missedRefusals reports whether w, which the store knows as a copy, may have revoked hosts since
 // the last check-in. If this store was stopped meanwhile, w may be the relay that was in use.
-func (f *Folder) missedRefusals(ctx context.Context, s survey, w writer) bool {
+func (f *Folder) missedRefusals(ctx context.Context, s folderScan, w writer) bool {
 	wasKnown := slices.ContainsFunc(w.lineage(), func(a ancestor) bool {
 		_, seen := s.self.Beats[a.ID]
 		return seen && indexOf(s.self.lineage(), a.ID) < 0
@@ -52,14 +52,14 @@ func (f *Folder) missedRefusals(ctx context.Context, s survey, w writer) bool {
 // rollbackPassesOver reports whether a store that went back in time is about to continue one
 // relay's lineage, although another relay has restrictions that it lacks. A snapshot from before a
 // move continues the retired machine's, if that has booted since.
-func (f *Folder) rollbackPassesOver(ctx context.Context, s survey) (bool, error) {
+func (f *Folder) rollbackPassesOver(ctx context.Context, s folderScan) (bool, error) {
 	member, ok := f.member.(RecoveringMember)
 	line := s.self.Ancestors
 	if !ok || s.self.Beat > 0 || len(line) == 0 || line[len(line)-1].Moved {
 		return false, nil
 	}
 	lacksRestrictions := func(p passedOver) bool {
-		if p.ID == "" || p.unplaced || !p.hasRecords { // hasOrphans covers a writer without a marker
+		if p.ID == "" || p.unknownAncestors || !p.hasRecords { // hasOrphans covers a writer without a marker
 			return false
 		}
 		other := s
@@ -76,7 +76,7 @@ func (f *Folder) rollbackPassesOver(ctx context.Context, s survey) (bool, error)
 }
 
 // lacksRefusals reports whether w's records may refuse something that the store's do not.
-func (f *Folder) lacksRefusals(ctx context.Context, s survey, w writer) bool {
+func (f *Folder) lacksRefusals(ctx context.Context, s folderScan, w writer) bool {
 	ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
 	s.self = membership{writer: w}
 	theirs, err := f.readCombined(ctx, s)

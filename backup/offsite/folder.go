@@ -142,10 +142,10 @@ func (f *Folder) ListAll(ctx context.Context) ([]Backup, error) {
 	return s.backups, err
 }
 
-func (f *Folder) readBackups(ctx context.Context) (survey, error) {
-	s, err := f.readSurvey(ctx, false)
+func (f *Folder) readBackups(ctx context.Context) (folderScan, error) {
+	s, err := f.scan(ctx, false)
 	if err != nil {
-		return survey{}, err
+		return folderScan{}, err
 	}
 	f.changed.Store(s.needsCheckIn())
 	return s, nil

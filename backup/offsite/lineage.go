@@ -49,9 +49,9 @@ type writer struct {
 	// Dismissed is Listed as of the last take-over, in which the operator gave up the other writers' objects.
 	Dismissed numbers `json:"dismissed,omitzero"`
 
-	modified time.Time
-	readErr  error // the marker is unreadable; see inferWriters
-	unplaced bool  // and its ancestors are unknown
+	modified         time.Time
+	readErr          error // the marker is unreadable; see inferWriters
+	unknownAncestors bool  // and its ancestors are unknown
 }
 
 // ancestor is a writer as it was when the next in the line began. The oldest comes first.
@@ -110,7 +110,7 @@ func byPrecedence(a, b writer) int {
 	return cmp.Or(order, slices.CompareFunc(lineA, lineB, func(x, y ancestor) int { return cmp.Compare(x.ID, y.ID) }))
 }
 
-func (s survey) findWriter(id string) (writer, bool) {
+func (s folderScan) findWriter(id string) (writer, bool) {
 	if i := slices.IndexFunc(s.writers, func(w writer) bool { return w.ID == id }); i >= 0 {
 		return s.writers[i], true
 	}
@@ -119,27 +119,27 @@ func (s survey) findWriter(id string) (writer, bool) {
 
 // headWriters returns the writers without a successor, the original first. More than one means
 // that two relays have used the folder.
-func (s survey) headWriters() []writer {
+func (s folderScan) headWriters() []writer {
 	all := append(s.otherWriters(), s.self.writer)
 	heads := slices.DeleteFunc(slices.Clone(all), func(w writer) bool {
-		return w.ID == "" || w.unplaced || slices.ContainsFunc(all, func(next writer) bool { return next.succeeds(w) })
+		return w.ID == "" || w.unknownAncestors || slices.ContainsFunc(all, func(next writer) bool { return next.succeeds(w) })
 	})
 	slices.SortFunc(heads, byPrecedence)
 	return heads
 }
 
-func (s survey) otherWriters() []writer {
+func (s folderScan) otherWriters() []writer {
 	return slices.DeleteFunc(slices.Clone(s.writers), func(w writer) bool { return w.ID == s.self.ID })
 }
 
 // isCopy reports whether a recovery would pass over this store for another.
-func (s survey) isCopy() bool {
+func (s folderScan) isCopy() bool {
 	heads := s.headWriters()
 	return len(heads) > 0 && heads[0].ID != s.self.ID && !heads[0].succeeds(s.self.writer)
 }
 
 // inLineage reports whether w wrote or inherited an object.
-func (s survey) inLineage(w writer, o origin) bool {
+func (s folderScan) inLineage(w writer, o origin) bool {
 	if i := indexOf(w.Ancestors, o.writer); i >= 0 {
 		return o.number.within(w.Ancestors[i].Claimed)
 	}
@@ -148,7 +148,7 @@ func (s survey) inLineage(w writer, o origin) bool {
 }
 
 // legacyExtent returns the highest numbers and the latest time of the objects of no known writer.
-func (s survey) legacyExtent() (highest numbers, modified time.Time) {
+func (s folderScan) legacyExtent() (highest numbers, modified time.Time) {
 	for _, o := range s.origins {
 		if _, known := s.findWriter(o.writer); !known && indexOf(s.self.lineage(), o.writer) < 0 || o.writer == "" {
 			highest = highest.max(o.number)
@@ -161,7 +161,7 @@ func (s survey) legacyExtent() (highest numbers, modified time.Time) {
 }
 
 // mayChange reports whether this store may remove or mark the objects of a writer.
-func (s survey) mayChange(id string) bool {
+func (s folderScan) mayChange(id string) bool {
 	if id == s.self.ID {
 		return true
 	}
@@ -175,25 +175,25 @@ func (s survey) mayChange(id string) bool {
 	return s.isAbandoned(w.modified) && (known || s.isAbandoned(s.self.LegacySince)) && !s.isCopy() && !s.self.Conflict.Orphans
 }
 
-func (s survey) isAbandoned(since time.Time) bool {
+func (s folderScan) isAbandoned(since time.Time) bool {
 	return !since.IsZero() && s.now.Sub(since) > abandonedAfter
 }
 
 // continuesWriter reports whether the store in place is still the writer that it has saved:
 // it has not moved, and no other store has written under that ID. Until this process has written,
 // a successor in the same place also shows that the store is an old snapshot.
-func (s survey) continuesWriter(saved membership, place string, hasWritten bool) bool {
+func (s folderScan) continuesWriter(saved membership, place string, hasWritten bool) bool {
 	if place == "" || saved.Place != place {
 		return false
 	}
 	if own, ok := s.findWriter(saved.ID); ok {
 		replaced := !hasWritten && slices.ContainsFunc(s.writers, func(w writer) bool { return w.Place == place && w.succeeds(own) })
-		return own.Beat <= saved.Beat && !replaced && !own.unplaced
+		return own.Beat <= saved.Beat && !replaced && !own.unknownAncestors
 	}
 	return saved.Beat == 1 || s.hasObjects(saved.ID) // not uploaded yet, or damaged
 }
 
-func (s survey) hasObjects(id string) bool {
+func (s folderScan) hasObjects(id string) bool {
 	return slices.ContainsFunc(s.origins, func(o origin) bool { return o.writer == id })
 }
 
@@ -202,9 +202,9 @@ func (s survey) hasObjects(id string) bool {
 //
 // A store that has a place also follows a successor of the writer that it was. It is then
 // a snapshot from before that successor began, and must inherit its revocations.
-func (s survey) parentOf(saved writer, place string) (parent writer, moved bool) {
+func (s folderScan) parentOf(saved writer, place string) (parent writer, moved bool) {
 	heads := s.headWriters()
-	if own, ok := s.findWriter(saved.ID); ok && own.Beat <= saved.Beat && !own.unplaced {
+	if own, ok := s.findWriter(saved.ID); ok && own.Beat <= saved.Beat && !own.unknownAncestors {
 		if i := slices.IndexFunc(heads, func(w writer) bool { return w.succeeds(own) }); i >= 0 && place != "" {
 			return heads[i], false
 		}
@@ -224,7 +224,7 @@ func (s survey) parentOf(saved writer, place string) (parent writer, moved bool)
 }
 
 // forkWriter returns the new writer that a store becomes. The place is "" for a reader.
-func (s survey) forkWriter(saved membership, place string) membership {
+func (s folderScan) forkWriter(saved membership, place string) membership {
 	parent, moved := s.parentOf(saved.writer, place)
 	m := membership{writer: writer{Place: place, Listed: parent.Listed}, Beats: s.otherBeats(), Conflict: Conflict{Orphans: saved.Conflict.Orphans}}
 	m.ID = time.Now().UTC().Format(writerTime) + rand.Text()[:8]
@@ -251,7 +251,7 @@ func (s survey) forkWriter(saved membership, place string) membership {
 	return m
 }
 
-func (s survey) otherBeats() map[string]int64 {
+func (s folderScan) otherBeats() map[string]int64 {
 	beats := map[string]int64{}
 	for _, w := range s.otherWriters() {
 		beats[w.ID] = cmp.Or(w.Beat, s.self.Beats[w.ID]) // an unreadable marker has none

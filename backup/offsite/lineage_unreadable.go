@@ -7,7 +7,7 @@ import (
 
 // inferWriters fills in an unreadable marker if the store has saved its contents, or if it is
 // the only one and so has inherited everything.
-func (s survey) inferWriters(saved writer) {
+func (s folderScan) inferWriters(saved writer) {
 	for i := range s.writers {
 		switch w := &s.writers[i]; {
 		case w.readErr == nil:
@@ -17,13 +17,13 @@ func (s survey) inferWriters(saved writer) {
 		case len(s.writers) == 1:
 			w.Claimed, w.Legacy = s.highestNumbers(), s.highestNumbers()
 		default:
-			w.Claimed, w.unplaced = s.highestOf(w.ID), true
+			w.Claimed, w.unknownAncestors = s.highestOf(w.ID), true
 		}
 	}
 }
 
 // highestOf returns the highest numbers of a writer's objects.
-func (s survey) highestOf(id string) (n numbers) {
+func (s folderScan) highestOf(id string) (n numbers) {
 	for _, o := range s.origins {
 		if o.writer == id {
 			n = n.max(o.number)
@@ -34,7 +34,7 @@ func (s survey) highestOf(id string) (n numbers) {
 
 // hasOrphans reports whether another writer has records but no readable marker. It ignores records
 // that the store has already attributed to a copy, or that a take-over has dismissed.
-func (s survey) hasOrphans() bool {
+func (s folderScan) hasOrphans() bool {
 	m := s.self
 	return slices.ContainsFunc(s.records, func(r recordRef) bool {
 		if w, known := s.findWriter(r.writer); r.writer == "" || known && w.readErr == nil || s.inLineage(m.writer, r.origin) {
@@ -47,12 +47,12 @@ func (s survey) hasOrphans() bool {
 
 // checkLineage returns an error if an unreadable marker may be that of the relay to restore. It
 // is not if the store inherits all its objects, or if it is a copy that the original outlived.
-func (s survey) checkLineage(saved writer) error {
+func (s folderScan) checkLineage(saved writer) error {
 	for _, w := range s.writers {
 		outlived := func(original writer) bool {
 			return indexOf(s.self.lineage(), original.ID) >= 0 && (original.ID < w.ID || original.TakeOvers > 0) && w.Claimed.within(original.Listed)
 		}
-		if !w.unplaced || !s.hasObjects(w.ID) || s.inLineage(s.self.writer, origin{writer: w.ID, number: w.Claimed}) {
+		if !w.unknownAncestors || !s.hasObjects(w.ID) || s.inLineage(s.self.writer, origin{writer: w.ID, number: w.Claimed}) {
 			continue
 		}
 		if w.ID == saved.ID || !w.Claimed.within(s.self.Settled) && !slices.ContainsFunc(s.writers, outlived) {

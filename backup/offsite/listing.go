@@ -15,8 +15,8 @@ const (
 	maxWriter    = 1 << 20
 )
 
-// survey is a folder's contents as one store sees them.
-type survey struct {
+// folderScan is a folder's contents as one store sees them.
+type folderScan struct {
 	writers    []writer
 	backups    []Backup    // with a manifest, newest first by number
 	records    []recordRef // newest first
@@ -35,8 +35,8 @@ type survey struct {
 	saved []byte     // the state that the store has saved
 }
 
-// readSurvey reads the folder. Only a survey with the records is complete enough for a write.
-func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, err error) {
+// scan reads the folder. Only a scan with the records is complete enough for a write.
+func (f *Folder) scan(ctx context.Context, withRecords bool) (s folderScan, err error) {
 	if withRecords { // first, so that the writer of each is listed too
 		if err := f.scanRecords(ctx, &s); err != nil {
 			return s, err
@@ -68,7 +68,7 @@ func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, er
 	}
 	if s.needsOlderRecords(f.member == nil) {
 		f.extraRecords.Add(int64(len(s.records)))
-		return f.readSurvey(ctx, withRecords)
+		return f.scan(ctx, withRecords)
 	}
 	if f.client.appendOnly { // inherited records that are read later are not a rival's
 		s.self.LegacySeen = s.self.LegacySeen.max(s.self.Legacy)
@@ -86,7 +86,7 @@ func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, er
 }
 
 // noteSkipped adds a warning if the object could not be read or is not intact.
-func (s *survey) noteSkipped(at Location, readErr error, intact bool) {
+func (s *folderScan) noteSkipped(at Location, readErr error, intact bool) {
 	if readErr != nil {
 		s.skipped = append(s.skipped, "an unreadable object was skipped: "+readErr.Error())
 	} else if !intact {
@@ -103,7 +103,7 @@ func isManifestOrWriter(name string) bool {
 // signedObject is a manifest or a marker. It is cached parsed, because checking signatures is slow.
 type signedObject struct {
 	raw      []byte // of a manifest
-	manifest manifest
+	manifest signedManifest
 	writer   writer
 	damage   error
 }
@@ -115,14 +115,14 @@ func (f *Folder) readSigned(ctx context.Context, o object) (v signedObject, err 
 		return v, err
 	}
 	v.raw, err = f.client.readListed(ctx, f.at, o, maxManifest)
-	if v.manifest, v.damage = parseSigned[manifest](f, manifestContext, v.raw); v.damage != nil {
+	if v.manifest, v.damage = parseSigned[signedManifest](f, manifestContext, v.raw); v.damage != nil {
 		v.raw = nil // cache only what the relay signed
 	}
 	return v, err
 }
 
 // scanObjects adds the writers and backups to s.
-func (f *Folder) scanObjects(ctx context.Context, s *survey) error {
+func (f *Folder) scanObjects(ctx context.Context, s *folderScan) error {
 	pick := func(list []object) ([]object, error) {
 		list, err := f.beats.mergeInto(ctx, f, list)
 		return slices.DeleteFunc(list, func(o object) bool { return !isManifestOrWriter(o.name) }), err

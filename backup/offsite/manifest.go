@@ -23,17 +23,17 @@ const (
 	writerContext   = "agentmbx off-site writer v1\n"
 )
 
-// manifest extends the manifest of a local backup, so that a backup and its manifest
+// signedManifest extends the manifest of a local backup, so that a backup and its manifest
 // can be downloaded with any tool and restored as files.
-type manifest struct {
-	backup.Receipt
+type signedManifest struct {
+	backup.Manifest
 	// StoreCreated tells apart stores that were started with the same key.
 	StoreCreated time.Time `json:"store_created"`
 	Problem      string    `json:"problem,omitempty"` // why a later check failed
 	Writer       string    `json:"writer,omitempty"`
 }
 
-func (m manifest) objectName() string {
+func (m signedManifest) objectName() string {
 	name := fmt.Sprintf("relay-%s-%06d.db", m.At.UTC().Format("20060102T150405Z"), m.N)
 	if m.Encrypted {
 		name += ".age"
@@ -62,7 +62,7 @@ func (f *Folder) describeBackup(name string, signed readResult[signedObject], si
 		b.Receipt.N = numberOf(name)
 		return b
 	}
-	b.Receipt, b.StoreCreated, b.Ours = m.Receipt, m.StoreCreated, true
+	b.Receipt, b.StoreCreated, b.Ours = m.Manifest, m.StoreCreated, true
 	b.origin = origin{writer: m.Writer, number: numbers{Backup: m.N}}
 	switch size, ok := sizes[name]; {
 	case !ok:

@@ -68,11 +68,11 @@ func (f *Folder) ReadAs(state []byte) { f.reader = parseMembership(state) }
 func (f *Folder) ReadAsWriterOf(b Backup) { f.reader = membership{writer: writer{ID: b.origin.writer}} }
 
 // announceBeat lets edit change s.self, uploads the member's next beat and returns a new
-// survey. It precedes every write, so that a copy can see that this store is alive.
+// scan. It precedes every write, so that a copy can see that this store is alive.
 // Without a Member it writes nothing.
-func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey, error) {
+func (f *Folder) announceBeat(ctx context.Context, edit func(s *folderScan)) (folderScan, error) {
 	if f.member == nil {
-		s, err := f.readSurvey(ctx, true)
+		s, err := f.scan(ctx, true)
 		edit(&s)
 		return s, err
 	}
@@ -80,15 +80,15 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 	case f.announcing <- struct{}{}:
 		defer func() { <-f.announcing }()
 	case <-ctx.Done():
-		return survey{}, translateError(ctx, "update", f.at, ctx.Err())
+		return folderScan{}, translateError(ctx, "update", f.at, ctx.Err())
 	}
 	var next writer
 	for swapped := false; !swapped; { // only another replica's progress repeats this
 		before, _, err := f.member.Load(ctx)
 		if err != nil {
-			return survey{}, err
+			return folderScan{}, err
 		}
-		s, err := f.readSurvey(ctx, true)
+		s, err := f.scan(ctx, true)
 		if err := cmp.Or(err, s.lineageErr); err != nil {
 			return s, err
 		}
@@ -112,13 +112,13 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 	f.hasWritten.Store(true)
 	signed, err := signDocument(f.signer, writerContext, next)
 	if err != nil {
-		return survey{}, err
+		return folderScan{}, err
 	}
 	// Replicas may overwrite each other's beats, so the listing is the check, not the bytes.
 	if err := f.putMarker(ctx, next, signed); err != nil {
-		return survey{}, err
+		return folderScan{}, err
 	}
-	s, err := f.readSurvey(ctx, true)
+	s, err := f.scan(ctx, true)
 	if own, listed := s.findWriter(next.ID); err == nil && (!listed || s.self.ID != next.ID) {
 		err = notListedError(f.at)
 	} else if err == nil && own.readErr != nil { // upload nothing more unless new objects are readable
@@ -128,7 +128,7 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 }
 
 // advanceBeat makes s.self the next beat. Failed uploads leave it at most one ahead of the bucket.
-func (s *survey) advanceBeat(key wire.PublicKey) {
+func (s *folderScan) advanceBeat(key wire.PublicKey) {
 	own, _ := s.findWriter(s.self.ID)
 	m := &s.self
 	m.RelayKey, m.Beat, m.Listed = key, max(m.Beat, own.Beat+1), s.highestNumbers()
@@ -150,7 +150,7 @@ func (s *survey) advanceBeat(key wire.PublicKey) {
 	}
 }
 
-func (s survey) highestNumbers() (n numbers) {
+func (s folderScan) highestNumbers() (n numbers) {
 	for _, o := range s.origins {
 		n = n.max(o.number)
 	}
@@ -166,9 +166,9 @@ func (s survey) highestNumbers() (n numbers) {
 // claimNumber reserves the next number of the sequence that of selects, so that two writers
 // never use one name. Each uploads its claim before it reads the others', so at least one
 // of two rivals sees the collision.
-func (f *Folder) claimNumber(ctx context.Context, atLeast int64, of func(*numbers) *int64) (s survey, n int64, err error) {
+func (f *Folder) claimNumber(ctx context.Context, atLeast int64, of func(*numbers) *int64) (s folderScan, n int64, err error) {
 	for range maxAttempts {
-		s, err = f.announceBeat(ctx, func(s *survey) {
+		s, err = f.announceBeat(ctx, func(s *folderScan) {
 			taken := s.highestNumbers().max(s.self.Claimed).max(s.claimedByOthers())
 			n = max(atLeast, *of(&taken)+1)
 			*of(&s.self.Claimed) = n
@@ -180,7 +180,7 @@ func (f *Folder) claimNumber(ctx context.Context, atLeast int64, of func(*number
 	return s, 0, fmt.Errorf("upload to %s: %w: another relay keeps writing there", f.at, ErrUnavailable)
 }
 
-func (s survey) claimedByOthers() (n numbers) {
+func (s folderScan) claimedByOthers() (n numbers) {
 	for _, w := range s.otherWriters() {
 		n = n.max(w.Claimed)
 	}
@@ -189,9 +189,9 @@ func (s survey) claimedByOthers() (n numbers) {
 
 // Join makes the Member a writer of the folder now, if it is not one yet. Every write does.
 func (f *Folder) Join(ctx context.Context) error {
-	s, err := f.readSurvey(ctx, false)
+	s, err := f.scan(ctx, false)
 	if err == nil && s.self.Beat == 0 {
-		_, err = f.announceBeat(ctx, func(*survey) {})
+		_, err = f.announceBeat(ctx, func(*folderScan) {})
 	}
 	return err
 }

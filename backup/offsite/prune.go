@@ -27,7 +27,7 @@ type Retention struct {
 	SpareOthers bool
 }
 
-// uploadLifetime is longer than any upload. See [survey.isLeftover].
+// uploadLifetime is longer than any upload. See [folderScan.isLeftover].
 const uploadLifetime = 24 * time.Hour
 
 // maxFailedDeletes ends a prune during an outage. A refusal may concern one object, so it does not count.
@@ -46,11 +46,11 @@ func (f *Folder) Prune(ctx context.Context, r Retention) ([]backup.Decision, err
 // They are no error, because the rights to remove them are optional.
 func (f *Folder) PruneWithNotes(ctx context.Context, r Retention) (done []backup.Decision, notes []string, err error) {
 	r.DryRun = r.DryRun || f.client.appendOnly
-	var s survey
+	var s folderScan
 	if r.DryRun {
-		s, err = f.readSurvey(ctx, true)
+		s, err = f.scan(ctx, true)
 	} else {
-		s, err = f.announceBeat(ctx, func(*survey) {})
+		s, err = f.announceBeat(ctx, func(*folderScan) {})
 	}
 	if err != nil {
 		return nil, nil, err
@@ -103,7 +103,7 @@ func (f *Folder) checkNewest(ctx context.Context, b Backup, r *Retention) error 
 }
 
 // listLeftovers returns the unfinished backups, and the abandoned records and writers.
-func (f *Folder) listLeftovers(s survey, storeCreated time.Time) (list []Location) {
+func (f *Folder) listLeftovers(s folderScan, storeCreated time.Time) (list []Location) {
 	for _, o := range s.unfinished {
 		if s.isLeftover(o.name, o.modified) {
 			list = append(list, f.at.join(o.name))
@@ -129,8 +129,8 @@ func (f *Folder) listLeftovers(s survey, storeCreated time.Time) (list []Locatio
 }
 
 // isLeftover reports whether no other relay can be uploading an unfinished backup. One that
-// appeared after the survey uses a higher number than any in it.
-func (s survey) isLeftover(name string, began time.Time) bool {
+// appeared after the scan uses a higher number than any in it.
+func (s folderScan) isLeftover(name string, began time.Time) bool {
 	n := numberOf(name)
 	if !began.IsZero() && s.now.Sub(began) > uploadLifetime || s.self.ID == "" {
 		return true
@@ -139,7 +139,7 @@ func (s survey) isLeftover(name string, began time.Time) bool {
 }
 
 // neededByOthers returns the backups that other writers keep, if they are still running.
-func (s survey) neededByOthers(keep int) map[string]bool {
+func (s folderScan) neededByOthers(keep int) map[string]bool {
 	needed := map[string]bool{}
 	for _, w := range s.otherWriters() {
 		good := 0
@@ -153,7 +153,7 @@ func (s survey) neededByOthers(keep int) map[string]bool {
 }
 
 // planRetention returns one decision for each backup in s.
-func (f *Folder) planRetention(ctx context.Context, s survey, r *Retention) (plan []backup.Decision, err error) {
+func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) (plan []backup.Decision, err error) {
 	keep, good, newest := max(r.Keep, 1), 0, Backup{}
 	needed := s.neededByOthers(keep)
 	for _, b := range s.backups {
@@ -196,12 +196,12 @@ func (f *Folder) planRetention(ctx context.Context, s survey, r *Retention) (pla
 
 // abortUploads aborts the folder's multipart uploads, whose parts are billed but are not
 // in any listing of objects.
-func (f *Folder) abortUploads(ctx context.Context, s survey) error {
+func (f *Folder) abortUploads(ctx context.Context, s folderScan) error {
 	// MinIO matches a prefix only if it is a whole key or empty.
 	return translateError(ctx, "abort the uploads in", f.at, cmp.Or(f.abortBelow(ctx, s, ""), f.abortBelow(ctx, s, f.at.Key+"/")))
 }
 
-func (f *Folder) abortBelow(ctx context.Context, s survey, prefix string) (err error) {
+func (f *Folder) abortBelow(ctx context.Context, s folderScan, prefix string) (err error) {
 	for u := range f.client.s3.ListIncompleteUploads(withListing(ctx), f.at.Bucket, prefix, true) { // drained, to end its goroutine
 		if u.Err != nil && (prefix == "" || minio.ToErrorResponse(u.Err).StatusCode == http.StatusForbidden) {
 			continue // the right to list uploads is optional

@@ -74,7 +74,7 @@ func (c *Client) removeHistory(ctx context.Context, keys ...history) error {
 
 // pruneVersions removes the old versions of this store's marker, and of the deleted objects
 // that retention would not keep. The operator may need any other to undo a deletion.
-func (f *Folder) pruneVersions(ctx context.Context, s survey, r Retention) error {
+func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) error {
 	ctx, cancel := context.WithTimeout(ctx, versionsTimeout)
 	defer cancel()
 	keys, err := f.client.listVersions(ctx, f.at.join(""))
@@ -114,7 +114,7 @@ func (f *Folder) pruneVersions(ctx context.Context, s survey, r Retention) error
 
 // oldestKept returns the lowest numbers that retention keeps, each 0 while it would keep more
 // than there are, and the newest good backup.
-func (s survey) oldestKept(r Retention) (oldest numbers, newest Backup) {
+func (s folderScan) oldestKept(r Retention) (oldest numbers, newest Backup) {
 	good := slices.DeleteFunc(slices.Clone(s.backups), func(b Backup) bool {
 		return !b.Verified || b.Foreign || !b.StoreCreated.Equal(r.StoreCreated)
 	})
@@ -132,7 +132,7 @@ func (s survey) oldestKept(r Retention) (oldest numbers, newest Backup) {
 
 // removeIfOurs removes the histories of a deleted document and of the object that it describes,
 // if its last version shows that this store may. An unfinished backup has no document.
-func (f *Folder) removeIfOurs(ctx context.Context, s survey, r Retention, signedAs string, doc history, described ...history) error {
+func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, signedAs string, doc history, described ...history) error {
 	if len(doc.old) > 0 {
 		last := doc.old[len(doc.old)-1]
 		defer f.client.reserveRead(ctx, last.size)()

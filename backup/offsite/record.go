@@ -60,7 +60,7 @@ func parseRecordName(name string) (r recordRef) {
 func (f *Folder) recordAt(name string) Location { return f.at.join(recordFolder).join(name) }
 
 // scanRecords adds the records of all stores and writers to s.
-func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
+func (f *Folder) scanRecords(ctx context.Context, s *folderScan) error {
 	dir := f.at.join(recordFolder)
 	pick := func(list []object) ([]object, error) { return f.pickRecords(s, list), nil }
 	_, refs, err := f.records.readFolder(ctx, f.client, dir, pick, func(o object) (recordRef, error) {
@@ -83,7 +83,7 @@ func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
 }
 
 // ownRecords returns the records that the store wrote or inherited.
-func (s survey) ownRecords() []recordRef {
+func (s folderScan) ownRecords() []recordRef {
 	return slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool { return !s.inLineage(s.self.writer, r.origin) })
 }
 
@@ -103,7 +103,7 @@ type currentRecords struct {
 // readCurrentRecords reads the newest intact record in refs and those that it pins. If one of
 // these is damaged or unreadable, it adds older records until it has a complete set. It does
 // not need unreadable ones up to merged; see [PutOptions.Merged].
-func (f *Folder) readCurrentRecords(ctx context.Context, s survey, refs []recordRef, merged string) (c currentRecords) {
+func (f *Folder) readCurrentRecords(ctx context.Context, s folderScan, refs []recordRef, merged string) (c currentRecords) {
 	usable := map[string]bool{}
 	read := func(name string) bool {
 		if ok, seen := usable[name]; seen {
@@ -147,7 +147,7 @@ func (f *Folder) readCurrentRecords(ctx context.Context, s survey, refs []record
 }
 
 // findRecord returns the named record, or the zero value.
-func (s survey) findRecord(name string) recordRef {
+func (s folderScan) findRecord(name string) recordRef {
 	if i := slices.IndexFunc(s.records, func(r recordRef) bool { return r.listed.name == name }); i >= 0 {
 		return s.records[i]
 	}
@@ -169,7 +169,7 @@ func (f *Folder) NewestRecord(ctx context.Context) (name string, err error) {
 // not lack. Unlike [Folder.Records], it requires the relay's key instead of an age identity,
 // and only warns if all records are damaged.
 func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o PutOptions) (list []Access, warnings []string, err error) {
-	s, err := f.readSurvey(ctx, true)
+	s, err := f.scan(ctx, true)
 	if err := cmp.Or(err, s.lineageErr); err != nil {
 		return nil, nil, err
 	}
@@ -193,7 +193,7 @@ func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o Pu
 }
 
 // inheritedRecords returns the records that a store continues; see [PutOptions.NewStore].
-func (s survey) inheritedRecords(storeCreated time.Time, newStore bool) []recordRef {
+func (s folderScan) inheritedRecords(storeCreated time.Time, newStore bool) []recordRef {
 	if newStore {
 		return ofStore(s.ownRecords(), storeCreated)
 	}
@@ -213,7 +213,7 @@ func skippedWarnings(damaged []string) (warnings []string) {
 // that they pin. It passes over a damaged record with a warning, and returns
 // [ErrNoIntactRecord] if there is no intact one. It fails if a record that it needs is unreadable.
 func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.Identity) (records []Record, warnings []string, err error) {
-	s, err := f.readSurvey(ctx, true)
+	s, err := f.scan(ctx, true)
 	all := s.ownRecords()
 	if err := cmp.Or(err, s.lineageErr); err != nil || len(all) == 0 {
 		return nil, nil, err
@@ -248,7 +248,7 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 // legacyRefusals returns what 0.7.0 has revoked and denied, if it wrote both before and
 // beside this lineage. It may be the original or the copy, so nothing that it lifted or
 // approved is returned.
-func (f *Folder) legacyRefusals(ctx context.Context, s survey, ids []age.Identity) (records []Record, err error) {
+func (f *Folder) legacyRefusals(ctx context.Context, s folderScan, ids []age.Identity) (records []Record, err error) {
 	refs := slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool {
 		_, known := s.findWriter(r.writer)
 		return known || s.inLineage(s.self.writer, r.origin) || r.writer == "" && s.self.Legacy == numbers{}

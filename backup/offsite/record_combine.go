@@ -11,7 +11,7 @@ import (
 )
 
 // readCombined combines the current records of s.self.
-func (f *Folder) readCombined(ctx context.Context, s survey) (Access, error) {
+func (f *Folder) readCombined(ctx context.Context, s folderScan) (Access, error) {
 	return f.readCurrentRecords(ctx, s, s.ownRecords(), "").combine(f.openAccess)
 }
 

@@ -60,8 +60,8 @@ func newEnvelope(key wire.PrivateKey, r Record, to []age.Recipient, now time.Tim
 	if len(to) == 0 {
 		r.Config = nil
 	}
-	record, err := zip(r)
-	access, accessErr := zip(r.Access)
+	record, err := compressJSON(r)
+	access, accessErr := compressJSON(r.Access)
 	if err := errors.Join(err, accessErr); err != nil {
 		return envelope{}, err
 	}
@@ -83,11 +83,11 @@ func newEnvelope(key wire.PrivateKey, r Record, to []age.Recipient, now time.Tim
 	return e, err
 }
 
-// errOtherIdentity is backup.ErrOtherIdentity for a record.
-type errOtherIdentity struct{}
+// otherIdentityError is backup.ErrOtherIdentity for a record.
+type otherIdentityError struct{}
 
-func (errOtherIdentity) Error() string { return "it is encrypted to another age identity" }
-func (errOtherIdentity) Unwrap() error { return backup.ErrOtherIdentity }
+func (otherIdentityError) Error() string { return "it is encrypted to another age identity" }
+func (otherIdentityError) Unwrap() error { return backup.ErrOtherIdentity }
 
 func (e envelope) openRecord(ids []age.Identity) (r Record, err error) {
 	var in io.Reader = bytes.NewReader(e.Payload)
@@ -98,10 +98,10 @@ func (e envelope) openRecord(ids []age.Identity) (r Record, err error) {
 		return r, backup.ErrEncrypted
 	case e.Encrypted:
 		if in, err = age.Decrypt(in, ids...); err != nil {
-			return r, errOtherIdentity{}
+			return r, otherIdentityError{}
 		}
 	}
-	return unzip[Record](in)
+	return decompressJSON[Record](in)
 }
 
 func (e envelope) openAccess(key wire.PrivateKey) (Access, error) {
@@ -109,20 +109,20 @@ func (e envelope) openAccess(key wire.PrivateKey) (Access, error) {
 	if err != nil {
 		return Access{}, err
 	}
-	return unzip[Access](bytes.NewReader(zipped))
+	return decompressJSON[Access](bytes.NewReader(zipped))
 }
 
 // recordJSON is the format of encoding/json, but streamed: that package buffers the whole text.
 var recordJSON = json.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv1.ReportErrorsWithLegacySemantics(false))
 
-func zip[T any](v T) ([]byte, error) {
+func compressJSON[T any](v T) ([]byte, error) {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	err := errors.Join(json.MarshalEncode(jsontext.NewEncoder(z, recordJSON), v), z.Close())
 	return b.Bytes(), err
 }
 
-func unzip[T any](in io.Reader) (v T, err error) {
+func decompressJSON[T any](in io.Reader) (v T, err error) {
 	if in, err = gzip.NewReader(in); err == nil {
 		err = json.UnmarshalDecode(jsontext.NewDecoder(in, recordJSON), &v)
 	}

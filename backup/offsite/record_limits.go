@@ -106,7 +106,7 @@ func limitWithheld(policies []sqlite.AccessPolicy) (kept []sqlite.AccessPolicy, 
 	slices.SortStableFunc(withheld, func(p, q sqlite.AccessPolicy) int { return q.ChangedAt.Compare(p.ChangedAt) })
 	all := len(withheld)
 	for {
-		zipped, err := zip(withheld)
+		zipped, err := compressJSON(withheld)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -68,10 +68,10 @@ func TestLimitHistory(t *testing.T) {
 			}
 		}
 		random.Shuffle(len(a.Rotations), func(i, j int) { a.Rotations[i], a.Rotations[j] = a.Rotations[j], a.Rotations[i] })
-		before := must(zip(a))
+		before := must(compressJSON(a))
 
 		got, omitted := limitHistory(a, limit)
-		if err := got.Validate(); err != nil || omitted != len(a.Rotations)-len(got.Rotations) || !bytes.Equal(before, must(zip(a))) {
+		if err := got.Validate(); err != nil || omitted != len(a.Rotations)-len(got.Rotations) || !bytes.Equal(before, must(compressJSON(a))) {
 			t.Fatalf("seed %d: got %v and %d omitted, or the argument was changed", seed, err, omitted)
 		}
 		size, rotated := 0, map[wire.PublicKey]bool{}

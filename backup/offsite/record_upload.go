@@ -109,10 +109,10 @@ func (f *Folder) PutChanges(ctx context.Context, r Record, last Stored, o PutOpt
 }
 
 // prepareRecord encodes r and reserves its name.
-func (f *Folder) prepareRecord(ctx context.Context, r Record, o PutOptions) (envelope, survey, error) {
+func (f *Folder) prepareRecord(ctx context.Context, r Record, o PutOptions) (envelope, folderScan, error) {
 	e, err := newEnvelope(o.Key, r, o.Recipients, o.Now)
 	if err != nil {
-		return e, survey{}, err
+		return e, folderScan{}, err
 	}
 	s, number, err := f.claimNumber(ctx, 1, func(n *numbers) *int64 { return &n.Record })
 	if f.member != nil {
@@ -123,7 +123,7 @@ func (f *Folder) prepareRecord(ctx context.Context, r Record, o PutOptions) (env
 }
 
 // uploadRecord uploads e and removes some of the writer's old records.
-func (f *Folder) uploadRecord(ctx context.Context, s survey, e envelope, storeCreated time.Time, key wire.PrivateKey) error {
+func (f *Folder) uploadRecord(ctx context.Context, s folderScan, e envelope, storeCreated time.Time, key wire.PrivateKey) error {
 	signed, err := signDocument(key, recordContext, e)
 	if err != nil {
 		return err

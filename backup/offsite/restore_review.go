@@ -29,7 +29,7 @@ type Review struct {
 // ReviewRestore compares a restore with the rest of the folder. restored is the result of
 // [Folder.Records].
 func (f *Folder) ReviewRestore(ctx context.Context, restored []Record, ids []age.Identity) (r Review, err error) {
-	s, err := f.readSurvey(ctx, true)
+	s, err := f.scan(ctx, true)
 	if err != nil {
 		return Review{}, err
 	}
@@ -74,9 +74,9 @@ type passedOver struct {
 
 // findPassedOver returns the other relays, except those that a take-over has dismissed. One without
 // an ID stands for 0.7.0 and for writers whose marker is lost.
-func (s survey) findPassedOver() (list []passedOver) {
+func (s folderScan) findPassedOver() (list []passedOver) {
 	backupNumber, lastSeen := s.restoredPosition()
-	unplaced := slices.DeleteFunc(s.otherWriters(), func(w writer) bool { return !w.unplaced })
+	unplaced := slices.DeleteFunc(s.otherWriters(), func(w writer) bool { return !w.unknownAncestors })
 	for _, w := range slices.Concat(s.headWriters(), unplaced, []writer{{Legacy: s.highestNumbers()}}) {
 		var highest numbers
 		for _, o := range s.origins {
@@ -99,7 +99,7 @@ func (s survey) findPassedOver() (list []passedOver) {
 }
 
 // restoredWriter returns the writer whose lineage a restore continues, or the zero value.
-func (s survey) restoredWriter() (w writer) {
+func (s folderScan) restoredWriter() (w writer) {
 	if n := len(s.self.Ancestors); n > 0 {
 		w, _ = s.findWriter(s.self.Ancestors[n-1].ID)
 	}
@@ -109,7 +109,7 @@ func (s survey) restoredWriter() (w writer) {
 // restoredPosition returns the number of the lineage's newest backup, and when its writer last
 // wrote. A later writer without a backup does not count: it may be a degraded recovery, whose
 // losses only its store knew.
-func (s survey) restoredPosition() (backupNumber int64, lastSeen time.Time) {
+func (s folderScan) restoredPosition() (backupNumber int64, lastSeen time.Time) {
 	w := s.restoredWriter()
 	if i := slices.IndexFunc(s.backups, func(b Backup) bool { return b.Ours && !b.Foreign }); i >= 0 {
 		backupNumber = s.backups[i].Receipt.N
@@ -131,7 +131,7 @@ func (w writer) movedFrom(other writer) bool {
 }
 
 // compare reads p's records, and finds the restrictions in them that own lacks.
-func (p *passedOver) compare(ctx context.Context, f *Folder, s survey, own Access, ids []age.Identity) {
+func (p *passedOver) compare(ctx context.Context, f *Folder, s folderScan, own Access, ids []age.Identity) {
 	if !p.hasRecords {
 		return
 	}
@@ -201,7 +201,7 @@ func withoutPurges(a Access) Access {
 // more than one relay has written to, or that has unreadable objects. Unlike
 // [Folder.ReviewRestore], it does not compare the relays' revocations.
 func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err error) {
-	s, err := f.readSurvey(ctx, true)
+	s, err := f.scan(ctx, true)
 	if err != nil {
 		return s.skipped, err
 	}
@@ -209,7 +209,7 @@ func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err er
 }
 
 // listAdvice returns the warnings of LineageWarnings, except about the writers in reported.
-func (s survey) listAdvice(reported []string) (warnings []string) {
+func (s folderScan) listAdvice(reported []string) (warnings []string) {
 	line, parent := s.self.Ancestors, s.restoredWriter()
 	if len(line) == 0 {
 		return s.skipped

@@ -66,7 +66,7 @@ func (r *rig) local(size int) (Local, []byte) {
 	data := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(r.taken)}).Read(data)
 	sum, key := sha256.Sum256(data), r.key.Public()
-	return Local{File: bytes.NewReader(data), StoreDir: "/data", StoreCreated: r.store, Manifest: backup.Receipt{
+	return Local{File: bytes.NewReader(data), StoreDir: "/data", StoreCreated: r.store, Manifest: backup.Manifest{
 		V: 1, Type: "relay-backup", At: created, N: 1, Bytes: int64(size), SHA256: hex.EncodeToString(sum[:]), Schema: 7,
 		RelayKey: key.String(), Fingerprint: key.Fingerprint(), Verified: true,
 	}}, data

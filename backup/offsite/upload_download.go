@@ -33,7 +33,7 @@ func (p Progress) report(stage string, done, total int64) {
 // Local is a verified backup on disk.
 type Local struct {
 	File         io.ReaderAt
-	Manifest     backup.Receipt
+	Manifest     backup.Manifest
 	StoreDir     string
 	StoreCreated time.Time
 }
@@ -46,7 +46,7 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 	if err != nil {
 		return Backup{}, err
 	}
-	list, m := s.backups, manifest{Receipt: l.Manifest, StoreCreated: l.StoreCreated}
+	list, m := s.backups, signedManifest{Manifest: l.Manifest, StoreCreated: l.StoreCreated}
 	m.N = n
 	if f.member != nil {
 		m.Writer = s.self.ID
@@ -65,7 +65,7 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 	if err := f.client.putObject(ctx, at, uploadReader{l.File, m.Bytes, progress}); err != nil {
 		return Backup{}, err
 	}
-	if err := f.copyObject(ctx, name, m.Receipt, io.Discard, "check the upload", progress); errors.Is(err, backup.ErrBad) {
+	if err := f.copyObject(ctx, name, m.Manifest, io.Discard, "check the upload", progress); errors.Is(err, backup.ErrBad) {
 		return Backup{}, notStoredError(at)
 	} else if err != nil {
 		return Backup{}, err
@@ -127,7 +127,7 @@ func (e *badObjectError) Error() string {
 }
 func (e *badObjectError) Unwrap() error { return backup.ErrBad }
 
-func (f *Folder) copyObject(ctx context.Context, name string, m backup.Receipt, w io.Writer, stage string, progress Progress) error {
+func (f *Folder) copyObject(ctx context.Context, name string, m backup.Manifest, w io.Writer, stage string, progress Progress) error {
 	at, sum := f.at.join(name), sha256.New()
 	var n int64
 	count := writerFunc(func(p []byte) {
@@ -155,11 +155,11 @@ func (f writerFunc) Write(p []byte) (int, error) {
 }
 
 // Fetch downloads a backup and its manifest into dir, which the caller removes, and
-// returns the backup's path. It returns the errors of Download, and backup.ErrNoRoom.
+// returns the backup's path. It returns the errors of Download, and backup.ErrNoSpace.
 func (f *Folder) Fetch(ctx context.Context, b Backup, dir string, progress Progress) (string, error) {
 	if free, size, err := safefile.Space(dir); err == nil && free < b.Receipt.Bytes+store.LeastFree(size) {
 		return "", fmt.Errorf("%w in %s to download %s: %d MiB needed, %d MiB free",
-			backup.ErrNoRoom, filepath.Dir(dir), b.Path, (b.Receipt.Bytes+store.LeastFree(size))>>20+1, free>>20)
+			backup.ErrNoSpace, filepath.Dir(dir), b.Path, (b.Receipt.Bytes+store.LeastFree(size))>>20+1, free>>20)
 	}
 	path := filepath.Join(dir, b.Name)
 	file, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

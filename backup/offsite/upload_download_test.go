@@ -33,7 +33,7 @@ func TestRoundTrip(t *testing.T) {
 	b, data := r.upload(partSize + 1)
 	r.wantVerified(2, 1)
 	r.wantDownload(b, data)
-	m, err := backup.ReadReceipt(must(r.Fetch(t.Context(), b, t.TempDir(), nil)))
+	m, err := backup.ReadManifest(must(r.Fetch(t.Context(), b, t.TempDir(), nil)))
 	if err != nil || m.SHA256 != b.Receipt.SHA256 {
 		t.Errorf("the downloaded manifest is not a local one: %+v, %v", m, err)
 	}
@@ -279,13 +279,13 @@ func TestMark(t *testing.T) {
 func FuzzManifest(f *testing.F) {
 	key := must(wire.ParsePrivateKey("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE="))
 	folder := new(Client).Folder(prefix, key.Public())
-	m := manifest{Receipt: backup.Receipt{N: 1, At: created, Bytes: 5, RelayKey: key.Public().String(), Verified: true}}
+	m := signedManifest{Manifest: backup.Manifest{N: 1, At: created, Bytes: 5, RelayKey: key.Public().String(), Verified: true}}
 	m.File = folder.at.join(m.objectName()).String()
 	f.Add(must(signDocument(key, manifestContext, m)))
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, signed []byte) {
 		o := signedObject{raw: signed}
-		o.manifest, o.damage = parseSigned[manifest](folder, manifestContext, signed)
+		o.manifest, o.damage = parseSigned[signedManifest](folder, manifestContext, signed)
 		b := folder.describeBackup(m.objectName(), readResult[signedObject]{value: o}, map[string]int64{m.objectName(): 5})
 		if b.Ours && (b.Receipt.Bytes != 5 || b.Receipt.N != 1) || b.Verified != b.Ours {
 			t.Errorf("got %+v", b)
@@ -315,7 +315,7 @@ func TestIncompleteDownloadIsNotDamage(t *testing.T) {
 		if err := r.Download(t.Context(), b, io.Discard, nil); err == nil || errors.Is(err, backup.ErrBad) {
 			t.Errorf("%s: got %v; want an error of the bucket", name, err)
 		}
-		report, err := r.Verify(t.Context(), b, backup.Want{Scratch: t.TempDir()})
+		report, err := r.Verify(t.Context(), b, backup.VerifyOptions{Scratch: t.TempDir()})
 		if err := r.Mark(t.Context(), r.key, b, report, err); err != nil {
 			t.Fatal(err)
 		}

@@ -42,7 +42,7 @@ func failedDownload(b Backup, reason string) backup.Report {
 var passedDownload = backup.Check{Name: "download", OK: true, Text: "the object has the size and SHA-256 in its signed manifest"}
 
 // Verify is backup.Verify for a backup in the bucket. w.Scratch must be set.
-func (f *Folder) Verify(ctx context.Context, b Backup, w backup.Want) (r backup.Report, err error) {
+func (f *Folder) Verify(ctx context.Context, b Backup, w backup.VerifyOptions) (r backup.Report, err error) {
 	w.Name = b.Path
 	err = f.withCopy(ctx, b, w.Scratch, w.Progress, func(path string) (err error) {
 		r, err = backup.Verify(ctx, path, w)
@@ -144,7 +144,7 @@ func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r back
 	if b.Foreign || b.protected && !r.Good {
 		return nil
 	}
-	m, err := parseSigned[manifest](f, manifestContext, b.manifest)
+	m, err := parseSigned[signedManifest](f, manifestContext, b.manifest)
 	if err != nil || key.Public().String() != m.RelayKey || m.Verified == r.Good {
 		return nil
 	}

@@ -20,7 +20,7 @@ func TestVerifyReportsWhyADownloadIsBad(t *testing.T) {
 		"its object is missing":                  func() { r.server.Delete(r.keyOf(b)) },
 	} {
 		damage()
-		report, err := r.Verify(t.Context(), b, backup.Want{Scratch: t.TempDir()})
+		report, err := r.Verify(t.Context(), b, backup.VerifyOptions{Scratch: t.TempDir()})
 		if err != nil || report.File != b.Path || report.Fault() != "download: "+want {
 			t.Errorf("got %q for %s and error %v; want %q for %s", report.Fault(), report.File, err, want, b.Path)
 		}
@@ -32,7 +32,7 @@ func TestVerifyErrorNamesTheURL(t *testing.T) {
 	b, _ := r.upload(100)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err := r.Verify(ctx, b, backup.Want{Scratch: t.TempDir(), Progress: func(stage string, _, _ int64) {
+	_, err := r.Verify(ctx, b, backup.VerifyOptions{Scratch: t.TempDir(), Progress: func(stage string, _, _ int64) {
 		if stage == "read" {
 			cancel()
 		}

@@ -27,7 +27,7 @@ func (r *testRelay) folder() *backup.Folder {
 
 // backup backs up the running relay to file, or to its backup folder if file is "". It
 // writes a log entry, as the backup job does.
-func (r *testRelay) backup(file string) backup.Receipt {
+func (r *testRelay) backup(file string) backup.Manifest {
 	r.w.t.Helper()
 	receipt := testkit.Must(r.folder().Create(context.Background(), r.store, file, nil))
 	line := testkit.Must(json.Marshal(receipt))

@@ -38,7 +38,7 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 // hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
 func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
 	defer func() {
-		r, _ := o.result.(backup.Receipt) // zero after a failure
+		r, _ := o.result.(backup.Manifest) // zero after a failure
 		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: r.At})
 	}()
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
@@ -54,7 +54,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		if local, err = m.folder.runExclusive(ctx, take); err != nil {
 			return local, err
 		}
-		r = local.result.(backup.Receipt)
+		r = local.result.(backup.Manifest)
 	}
 	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, r, local) })
 	m.bucket.noteUpload(r, err)
@@ -127,7 +127,7 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 
 // createBackup takes a backup and logs its manifest. Later failures are only warnings,
 // because the scheduler would otherwise repeat a good backup again and again.
-func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, target *backup.Folder) (r backup.Receipt, o Outcome, err error) {
+func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, target *backup.Folder) (r backup.Manifest, o Outcome, err error) {
 	target.Redact = a.Redact
 	m.quarantineDamaged(ctx)
 	if r, err = target.Create(ctx, m.Source, a.File, m.throttleProgress(t.Progress)); err != nil {

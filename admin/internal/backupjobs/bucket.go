@@ -51,9 +51,9 @@ type bucket struct {
 	listed   int64     // its number
 	listings int64     // how many have begun
 	record   offsite.Stored
-	err      error           // the last sync's error
-	failures int             // consecutive failed syncs
-	unsent   *backup.Receipt // the local backup whose upload failed
+	err      error            // the last sync's error
+	failures int              // consecutive failed syncs
+	unsent   *backup.Manifest // the local backup whose upload failed
 
 	waitEpoch string    // the epoch in which hosts last had to wait for a merge
 	waitSince time.Time // when this process first saw that

@@ -67,12 +67,12 @@ func (b *bucket) checkNotReplaced(ctx context.Context) error {
 
 // unsentBackup returns the backup that a scheduled retry should upload. Taking another
 // for every retry would push the older ones out of the folder during an outage.
-func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Receipt, bool) {
+func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Manifest, bool) {
 	b.mu.Lock()
 	r := b.unsent
 	b.mu.Unlock()
 	if r == nil || t.AskedBy != jobs.BySchedule {
-		return backup.Receipt{}, false
+		return backup.Manifest{}, false
 	}
 	next := jobs.NextAfter(b.Policy().Backup.Spec, r.At)
 	retry := next.IsZero() || next.After(b.now())
@@ -84,7 +84,7 @@ func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Receipt
 }
 
 // noteUpload remembers a backup whose upload failed, for a retry, unless its file is gone.
-func (b *bucket) noteUpload(r backup.Receipt, err error) {
+func (b *bucket) noteUpload(r backup.Manifest, err error) {
 	b.mu.Lock()
 	b.unsent = &r
 	if err == nil || errors.Is(err, os.ErrNotExist) {
@@ -96,7 +96,7 @@ func (b *bucket) noteUpload(r backup.Receipt, err error) {
 
 // uploadBackup sends a backup to the bucket and prunes the older ones there. On success it
 // returns o, the outcome of taking the backup, with that of the upload added.
-func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receipt, o Outcome) (Outcome, error) {
+func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Manifest, o Outcome) (Outcome, error) {
 	file, err := os.Open(r.File)
 	if err != nil {
 		return Outcome{}, err

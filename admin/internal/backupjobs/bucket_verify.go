@@ -30,7 +30,7 @@ func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backu
 	return m.Bucket.Find(ctx, source)
 }
 
-func (m *Manager) verifyOffsite(ctx context.Context, source string, w backup.Want) (backup.Report, error) {
+func (m *Manager) verifyOffsite(ctx context.Context, source string, w backup.VerifyOptions) (backup.Report, error) {
 	b, err := m.findOffsite(ctx, source)
 	if err != nil {
 		return backup.Report{}, err

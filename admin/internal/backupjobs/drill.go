@@ -105,7 +105,7 @@ func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o d
 	removeCopy := func() error { return nil }
 	if o.File == "" {
 		m.quarantineDamaged(ctx)
-		if o.File, removeCopy, err = m.Folder.Fresh(ctx, m.Source, t.Progress); err != nil {
+		if o.File, removeCopy, err = m.Folder.CopyForDrill(ctx, m.Source, t.Progress); err != nil {
 			return r, err
 		}
 		o.TakenAt = t.Started

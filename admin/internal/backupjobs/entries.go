@@ -51,13 +51,13 @@ func putEntry(tx store.SharedTx, kind, key string, value any) error {
 // backupRecord is the last regular backup of a shared store. The file is in the folder of
 // the process that took it.
 type backupRecord struct {
-	Receipt backup.Receipt `json:"receipt"`
-	By      string         `json:"by"`
+	Receipt backup.Manifest `json:"receipt"`
+	By      string          `json:"by"`
 }
 
 const backupKey = "backup"
 
-func (m *Manager) publishBackup(ctx context.Context, r backup.Receipt) error {
+func (m *Manager) publishBackup(ctx context.Context, r backup.Manifest) error {
 	if m.Leader == nil {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (m *Manager) publishBackup(ctx context.Context, r backup.Receipt) error {
 
 // NewestBackup returns the newest verified backup that is known to exist, given this
 // process's folder and what each other live replica last reported of its own, by replica ID.
-func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[string]*backup.Receipt) (*backup.Entry, error) {
+func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[string]*backup.Manifest) (*backup.Entry, error) {
 	newest := NewestVerified(folder)
 	if m.Leader == nil {
 		return newest, nil

@@ -16,7 +16,7 @@ import (
 // The relay log entries of a backup and of a drill.
 type (
 	backupLogEntry struct {
-		backup.Receipt
+		backup.Manifest
 		AskedBy string `json:"asked_by"`
 	}
 	drillLogEntry struct {

@@ -44,7 +44,7 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 		verify = m.verifyOffsite
 	}
 	access, _ := m.exportAccess(ctx) // without it, only the current key is accepted
-	report, err := verify(ctx, path, backup.Want{Key: m.Folder.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: m.Now})
+	report, err := verify(ctx, path, backup.VerifyOptions{Key: m.Folder.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: m.Now})
 	if len(report.Checks) > 0 && !errors.Is(err, backup.ErrUnchecked) {
 		o.result = report
 	}
@@ -61,7 +61,7 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 	return o, nil
 }
 
-func (m *Manager) verifyFile(ctx context.Context, path string, w backup.Want) (backup.Report, error) {
+func (m *Manager) verifyFile(ctx context.Context, path string, w backup.VerifyOptions) (backup.Report, error) {
 	w.Scratch = m.scratchDir(path)
 	report, err := backup.Verify(ctx, path, w)
 	if err := m.Folder.RecordVerification(&report, err); err != nil {

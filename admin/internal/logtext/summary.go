@@ -70,7 +70,7 @@ func knownSummary(kind string, raw json.RawMessage) []string {
 			return []string{c.ID, c.Subject, c.Replica, c.Cause}
 		}
 	case "relay-backup":
-		var b backup.Receipt
+		var b backup.Manifest
 		if json.Unmarshal(raw, &b) == nil && b.File != "" {
 			return []string{display.Size(b.Bytes) + ", " + countItems(b.Items), path.Base(b.File)}
 		}

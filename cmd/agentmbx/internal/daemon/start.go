@@ -200,7 +200,7 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 			{backup.ErrNoKey, "the relay key is missing, and a backup cannot be restored without it"},
 			{sqlite.ErrOtherKey, "the backup to restore belongs to another relay key"},
 			{backup.ErrEncrypted, "the backup to restore is encrypted, and no age identity is set"},
-			{backup.ErrNoRoom, "there is not enough disk space to restore the backup"},
+			{backup.ErrNoSpace, "there is not enough disk space to restore the backup"},
 			{backup.ErrUnchecked, "the backup to restore could not be checked, and may be intact"},
 			{backup.ErrBad, "the backup to restore failed verification"},
 			{sqlite.ErrDamaged, "the store that the backup would replace is damaged"},

@@ -53,7 +53,7 @@ func TestShouldRetryStart(t *testing.T) {
 		{storage.RestoreError{Err: errkind.Usage(fmt.Errorf("%w: %w", storage.ErrIdentity, os.ErrNotExist))}, false, true, "identity", ""},
 		{errkind.Refused(storage.RestoreError{Err: errkind.Refused(backup.ErrNoKey)}), false, true, "key is missing", ""},
 		{storage.RestoreError{Err: errkind.Refused(sqlite.ErrOtherKey)}, false, true, "another relay key", ""},
-		{storage.RestoreError{Err: backup.ErrNoRoom}, false, true, "not enough disk space", ""},
+		{storage.RestoreError{Err: backup.ErrNoSpace}, false, true, "not enough disk space", ""},
 		{storage.RestoreError{Err: errkind.Refused(sqlite.ErrDamaged)}, false, true, "is damaged", ""},
 		{storage.RestoreError{Err: errors.New("anything else in /srv")}, false, true, "cannot be restored", "/srv"},
 		{storage.RestoreError{Err: syscall.ENOSPC}, true, true, "disk is full", ""},

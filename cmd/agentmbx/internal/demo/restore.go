@@ -43,7 +43,7 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if err := d.waitForState(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
-	var r backup.Receipt
+	var r backup.Manifest
 	if err := d.runCommand(ctx, &r, "relay", "backup", "--store-dir", d.relay.dir, "--json"); err != nil {
 		return err
 	}

@@ -175,11 +175,11 @@ func (d *modelRelay) offline(args ...string) commandResult {
 	return got
 }
 
-func (d *modelRelay) backUp(args ...string) backup.Receipt {
+func (d *modelRelay) backUp(args ...string) backup.Manifest {
 	d.awaitIdle()
 	got := d.online(append([]string{"backup", "--json"}, args...)...)
 	got.want(d.t, 0, "")
-	return decode[backup.Receipt](d.t, got)
+	return decode[backup.Manifest](d.t, got)
 }
 
 func (d *modelRelay) status() admin.Status {

@@ -43,7 +43,7 @@ func TestLostStoreIsNotReplacedByAnEmptyOne(t *testing.T) {
 				env = append(env, "MBX_BACKUP_DIR="+filepath.Join(t.TempDir(), "backups"))
 			}
 			serve(t, dir, env...).stop(t)
-			c.lose(t, dir, decode[backup.Receipt](t, runProgram(t, env, "relay", "backup", "--json")).File)
+			c.lose(t, dir, decode[backup.Manifest](t, runProgram(t, env, "relay", "backup", "--json")).File)
 			if !c.starts {
 				for _, command := range []string{"relay serve", "relay serve", "relay config check"} {
 					if got := runProgram(t, env, strings.Fields(command)...); got.code == 0 || command == "relay serve" && got.code != 3 {

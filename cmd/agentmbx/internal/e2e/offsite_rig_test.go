@@ -132,9 +132,9 @@ func (r *bucketRelay) push() {
 }
 
 // backup takes a backup and returns its manifest and its key in the bucket.
-func (r *bucketRelay) backup() (m backup.Receipt, key string) {
+func (r *bucketRelay) backup() (m backup.Manifest, key string) {
 	r.t.Helper()
-	m = decode[backup.Receipt](r.t, r.run("backup", "--json"))
+	m = decode[backup.Manifest](r.t, r.run("backup", "--json"))
 	return m, strings.TrimPrefix(m.Offsite, "s3://"+s3test.Bucket+"/")
 }
 

@@ -66,13 +66,13 @@ func TestPathsAreTheCallers(t *testing.T) {
 			}
 
 			for _, to := range []string{file, mine} {
-				var printed backup.Receipt
+				var printed backup.Manifest
 				r := relay("backup", to, "--json")
 				r.want(t, 0, "")
 				if err := json.Unmarshal([]byte(r.out), &printed); err != nil {
 					t.Fatal(err)
 				}
-				report, err := backup.Verify(t.Context(), printed.File, backup.Want{Identities: []age.Identity{id}})
+				report, err := backup.Verify(t.Context(), printed.File, backup.VerifyOptions{Identities: []age.Identity{id}})
 				if err != nil || !report.Good || !report.Encrypted || report.Receipt == nil || filepath.Dir(printed.File) != mine || report.Receipt.File != printed.File {
 					t.Fatalf("backup %s: got %s: %+v, %v; want a good encrypted backup there, with its manifest", to, printed.File, report, err)
 				}
@@ -98,7 +98,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 			relay("admin", "backups", "verify", file, "--identity", identity).want(t, 0, ": a good backup")
 
 			// The relay checks its own backup, with an identity that only the caller may have.
-			var own backup.Receipt
+			var own backup.Manifest
 			if err := json.Unmarshal([]byte(relay("backup", "--json").out), &own); err != nil {
 				t.Fatal(err)
 			}

@@ -148,7 +148,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Fatalf("snapshot: got code %d, %s", code, errw)
 	}
 	writeFile(t, before, snapshot)
-	var receipt backup.Receipt
+	var receipt backup.Manifest
 	if err := json.Unmarshal([]byte(first.ssh(0, "relay", "backup", "--json")), &receipt); err != nil {
 		t.Fatal(err)
 	}

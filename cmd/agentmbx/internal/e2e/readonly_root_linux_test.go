@@ -97,7 +97,7 @@ func TestOnlyTheVolumeIsWritable(t *testing.T) {
 	r.serve()
 	taken := r.run("backup", "--json")
 	taken.want(t, 0, "")
-	m := decode[backup.Receipt](t, taken)
+	m := decode[backup.Manifest](t, taken)
 	r.run("drill").want(t, 0, "drill passed")
 	r.run("verify", m.File).want(t, 0, "a good backup")
 	r.run("verify", m.Offsite).want(t, 0, "a good backup")

@@ -29,7 +29,7 @@ func newRobbedRelay(t *testing.T, env ...string) *robbedRelay {
 }
 
 func (r *robbedRelay) takeBackup() string {
-	return decode[backup.Receipt](r.t, r.run(r.dir, "relay", "backup", "--json")).File
+	return decode[backup.Manifest](r.t, r.run(r.dir, "relay", "backup", "--json")).File
 }
 
 func (d databaseRelay) emptyDatabase() {

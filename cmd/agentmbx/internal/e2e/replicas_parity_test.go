@@ -46,7 +46,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.run(followerDir, "relay", "admin", "alerts", "test", "ops").want(t, 0, "accepted")
-	name := filepath.Base(decode[backup.Receipt](t, d.run(followerDir, "relay", "admin", "backups", "run", "--json")).File)
+	name := filepath.Base(decode[backup.Manifest](t, d.run(followerDir, "relay", "admin", "backups", "run", "--json")).File)
 	d.run(leaderDir, "relay", "admin", "backups", "verify", name).want(t, 0, "a good backup")
 	d.run(leaderDir, "relay", "admin", "backups", "download", name, t.TempDir()).want(t, 0, "SHA-256 checked")
 
@@ -175,7 +175,7 @@ func TestPostgresBackupWithoutABucketNamesItsReplica(t *testing.T) {
 	t.Parallel()
 	d, dir, away := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir()
 	d.serve(dir, "RAILWAY_REPLICA_ID=far", "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String())
-	name := filepath.Base(decode[backup.Receipt](t, d.run(dir, "relay", "backup", "--json")).File)
+	name := filepath.Base(decode[backup.Manifest](t, d.run(dir, "relay", "backup", "--json")).File)
 	await(t, "the backup is listed", func() bool { return strings.Contains(d.run(away, "relay", "backups").out, name) })
 	d.run(away, "relay", "admin", "backups", "verify", name).want(t, cmdutil.CodeNotFound, "the replica far")
 	d.run(away, "relay", "admin", "backups", "download", name, away).want(t, cmdutil.CodeNotFound, "the replica far")

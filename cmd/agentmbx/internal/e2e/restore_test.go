@@ -163,7 +163,7 @@ func TestRestoreOnANewMachine(t *testing.T) {
 
 func relayFingerprint(t *testing.T, file string) string {
 	t.Helper()
-	r, err := backup.ReadReceipt(file)
+	r, err := backup.ReadManifest(file)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -114,7 +114,7 @@ func (m *migration) run(ctx context.Context) error {
 // verifySource refuses a store file that has another key, is damaged or could not be served
 // after the migration. name describes it.
 func (m *migration) verifySource(ctx context.Context, path, name string) (store.Info, error) {
-	report, err := backup.Verify(ctx, path, backup.Want{Progress: func(stage string, done, total int64) { m.progress("verify: "+stage, done, total) }})
+	report, err := backup.Verify(ctx, path, backup.VerifyOptions{Progress: func(stage string, done, total int64) { m.progress("verify: "+stage, done, total) }})
 	if err != nil {
 		return store.Info{}, err
 	}

@@ -171,7 +171,7 @@ func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ 
 	err = sqlite.CutImport(o.Dir)
 	if err == nil {
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
-		if err = backup.CutRestore(o.Dir); err == nil {
+		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
 			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
 		} else if !noRestorePending && errors.Is(err, sqlite.ErrCutOff) {
 			err = nil
@@ -226,5 +226,5 @@ func Files(dir, secret string) (list []railway.File) {
 // WasInterrupted reports whether an import or a restore in dir was interrupted. Opening the
 // store then returns an error that explains how to recover.
 func WasInterrupted(dir string) bool {
-	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CutRestore(dir)), sqlite.ErrCutOff)
+	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CheckInterruptedRestore(dir)), sqlite.ErrCutOff)
 }

@@ -153,7 +153,7 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	}
 	warned := len(r.warnings)
 	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
-	if !errors.Is(err, backup.ErrNoRoom) {
+	if !errors.Is(err, backup.ErrNoSpace) {
 		return receipt, err
 	}
 	// The backup folder's budget leaves space for a restore, but not for a download too.

@@ -80,7 +80,7 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	if restored, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
-	if err := backup.CutRestore(u.s.StoreDir); err != nil {
+	if err := backup.CheckInterruptedRestore(u.s.StoreDir); err != nil {
 		return false, errkind.FromStore(err)
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {

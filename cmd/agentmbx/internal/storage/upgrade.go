@@ -17,7 +17,7 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 		return sqlite.UpgradeOptions{}, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 	}
 	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, Verify: func(ctx context.Context, path string) error {
-		report, err := backup.Verify(ctx, path, backup.Want{Scratch: s.StoreDir})
+		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
 			return errkind.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore", sqlite.ErrDamaged, report.Fault()))
 		}

@@ -51,7 +51,7 @@ Over TCP this requires the full token. The download is recorded in the relay log
 }
 
 // downloadBackup returns the manifest that it wrote beside the file.
-func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DownloadAction, file string) (m backup.Receipt, err error) {
+func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DownloadAction, file string) (m backup.Manifest, err error) {
 	list, err := svc.Backups(ctx)
 	if err != nil {
 		return m, err

@@ -55,7 +55,7 @@ func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				if !r.Passed {
 					result, fault = "FAILED", r.FirstFault()
 				}
-				return []string{fmt.Sprint(d.ID), cmdutil.TimeOrDash(d.At), result, drill.Span(r.RPO), drill.Span(r.RTO),
+				return []string{fmt.Sprint(d.ID), cmdutil.TimeOrDash(d.At), result, drill.FormatSeconds(r.RPO), drill.FormatSeconds(r.RTO),
 					cmp.Or(filepath.Base(r.File), "-"), fault}
 			},
 			Page: func(p admin.Paging) (admin.Page[drillEntry], error) {

@@ -89,7 +89,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if *dryRun {
 			return connect.DryRun(ctx, svc, admin.Planner.PlanJob, backupRequest(a, newFolder))
 		}
-		var m backup.Receipt
+		var m backup.Manifest
 		s, err := at.LocalSettings()
 		if err != nil {
 			return nil, err
@@ -129,7 +129,7 @@ func backupRequest(a admin.BackupArgs, newFolder bool) jobs.Request {
 }
 
 // takeBackup runs a backup job. a.File is a path as svc sees it.
-func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Receipt, err error) {
+func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Manifest, err error) {
 	run, err := connect.QueueJob(ctx, e, svc, backupRequest(a, newFolder))
 	if err == nil && json.Unmarshal(run.Result, &r) != nil {
 		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
@@ -137,7 +137,7 @@ func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a adm
 	return r, err
 }
 
-func printManifest(e cmdutil.Streams, r backup.Receipt) error {
+func printManifest(e cmdutil.Streams, r backup.Manifest) error {
 	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
 	if r.Offsite != "" {

@@ -81,7 +81,7 @@ func (b remoteBackup) scratchFolder(s config.Settings) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(2 * b.Receipt.Bytes)
 }
 
-func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, want backup.Want) (backup.Report, error) {
+func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, want backup.VerifyOptions) (backup.Report, error) {
 	b, err := findRemote(ctx, s, url)
 	if err != nil {
 		return backup.Report{}, err

@@ -172,10 +172,10 @@ func printDrill(e cmdutil.Streams, r drill.Receipt) error {
 		return err
 	}
 	if !r.TakenAt.IsZero() {
-		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.Span(r.RPO))
+		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.FormatSeconds(r.RPO))
 	}
 	if r.RTO > 0 {
-		fmt.Fprintf(e.Out, "RTO %s: the time until the restored relay responded\n", drill.Span(r.RTO))
+		fmt.Fprintf(e.Out, "RTO %s: the time until the restored relay responded\n", drill.FormatSeconds(r.RTO))
 	}
 	_, err := fmt.Fprintf(e.Out, "drill %s\n", r.Verdict())
 	return err

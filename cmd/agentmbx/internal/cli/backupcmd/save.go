@@ -24,7 +24,7 @@ import (
 // backupToFile has the relay on the socket take a backup to a.File as this process sees
 // it. If the relay cannot write there, it writes into the store's folder, which both
 // can reach, and the command moves the backup.
-func backupToFile(ctx context.Context, e cmdutil.Streams, s config.Settings, c *api.Client, a admin.BackupArgs) (m backup.Receipt, err error) {
+func backupToFile(ctx context.Context, e cmdutil.Streams, s config.Settings, c *api.Client, a admin.BackupArgs) (m backup.Manifest, err error) {
 	dir, name := filepath.Split(a.File) // name is empty if the relay is to choose it
 	if shared, err := c.SharesPath(ctx, dir); shared {
 		return takeBackup(ctx, e, c, a, false)
@@ -76,7 +76,7 @@ func stagingFolder(ctx context.Context, c *api.Client) (path, relayPath string, 
 // SaveBackup stores the backup that fill writes as file, with a manifest like m, which it
 // returns. Both are private and durable, and replace nothing. The file appears only if
 // it has m's SHA-256. storeDir goes into the manifest's restore command.
-func SaveBackup(m backup.Receipt, file, storeDir string, fill func(io.Writer) error) (backup.Receipt, error) {
+func SaveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) error) (backup.Manifest, error) {
 	for _, path := range []string{file, file + ".json"} {
 		if _, err := os.Lstat(path); err == nil {
 			return m, fmt.Errorf("%w: %s: choose another name", backup.ErrExists, path)

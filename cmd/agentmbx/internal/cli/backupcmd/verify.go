@@ -124,7 +124,7 @@ func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.Se
 }
 
 func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
-	want := backup.Want{Scratch: s.StoreDir}
+	want := backup.VerifyOptions{Scratch: s.StoreDir}
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
