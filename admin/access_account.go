@@ -174,7 +174,7 @@ func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountRes
 	return l.changeAccount(ctx, a, reasonOptional, l.o.Relay.UnblockAccount)
 }
 
-func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason bool, change func(context.Context, string, relay.Deed) (bool, error)) (r AccountResult, err error) {
+func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason bool, change func(context.Context, string, relay.Action) (bool, error)) (r AccountResult, err error) {
 	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}

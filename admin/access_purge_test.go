@@ -45,7 +45,7 @@ func TestPurgeJobFinishesAPurge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.enrolIn("acme", "a1")
-	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann"}); err != nil {
+	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
 		t.Fatal(err)
 	}
 	run := r.run(admin.JobPurge, nil)
@@ -67,7 +67,7 @@ func TestStatusReportsAStuckPurge(t *testing.T) {
 		}
 	}
 	r.enrolIn("acme", "a1")
-	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann"}); err != nil {
+	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
 		t.Fatal(err)
 	}
 	wantReported(false)

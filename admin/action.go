@@ -44,8 +44,8 @@ func isControlChar(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 }
 
-func (a Action) toRelayAction(dry bool) relay.Deed {
-	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
+func (a Action) toRelayAction(dry bool) relay.Action {
+	return relay.Action{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
 // Planner has the dry runs of RotateEpoch, StartJob and Reload. Each makes the checks that

@@ -101,7 +101,7 @@ func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, 
 			return ApprovalResult{}, fmt.Errorf("%w: %.70q is not a host name", ErrRefused, name)
 		}
 	}
-	return l.decideAdmission(ctx, a, reasonOptional, func(ctx context.Context, keys []wire.PublicKey, d relay.Deed) ([]relay.Decision, error) {
+	return l.decideAdmission(ctx, a, reasonOptional, func(ctx context.Context, keys []wire.PublicKey, d relay.Action) ([]relay.Decision, error) {
 		return l.o.Relay.ApproveNamed(ctx, keys, a.Names, d)
 	})
 }
@@ -112,7 +112,7 @@ func (l *Local) Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, e
 }
 
 func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReason bool,
-	decide func(context.Context, []wire.PublicKey, relay.Deed) ([]relay.Decision, error),
+	decide func(context.Context, []wire.PublicKey, relay.Action) ([]relay.Decision, error),
 ) (ApprovalResult, error) {
 	if err := a.validate(needsReason); err != nil {
 		return ApprovalResult{}, err

@@ -131,7 +131,7 @@ func TestPendingHostsAlertOnce(t *testing.T) {
 
 func TestBadActionMatchesBothSentinels(t *testing.T) {
 	_, err := newApprovalRig(t).CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn, Uses: -1})
-	if !errors.Is(err, admin.ErrBadRequest) || !errors.Is(err, relay.ErrBadDeed) {
+	if !errors.Is(err, admin.ErrBadRequest) || !errors.Is(err, relay.ErrBadAction) {
 		t.Errorf("got %v; want it to match admin.ErrBadRequest and the relay's own error", err)
 	}
 }

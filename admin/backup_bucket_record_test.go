@@ -44,7 +44,7 @@ type recordRig struct {
 	uploaded atomic.Int64 // bytes of records
 }
 
-var testDeed = relay.Deed{Actor: "ann", Reason: "a test"}
+var testDeed = relay.Action{Actor: "ann", Reason: "a test"}
 
 func openSQLite(t testing.TB, key wire.PublicKey) accessStore {
 	st, err := testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key})

@@ -49,7 +49,7 @@ var errorKinds = []struct {
 	word string
 	errs []error // the first is the kind's sentinel error
 }{
-	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadDeed, backup.ErrEncrypted, delivery.ErrVerdict}},
+	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadAction, backup.ErrEncrypted, delivery.ErrVerdict}},
 	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, delivery.ErrSending, delivery.ErrResolved}},
 	{"NOT_FOUND", []error{ErrNotFound, jobs.ErrNoJob, jobs.ErrNoRun, fs.ErrNotExist, delivery.ErrNoChannel}},
 	{"UNHEALTHY", []error{ErrUnhealthy, backup.ErrBad}},
@@ -70,7 +70,7 @@ func (e *kindError) Unwrap() error { return e.kind }
 func translateError(err error) error {
 	var refusal *relay.Error
 	switch {
-	case errors.Is(err, relay.ErrBadDeed): // a Client returns it as ErrBadRequest
+	case errors.Is(err, relay.ErrBadAction): // a Client returns it as ErrBadRequest
 		return &kindError{errors.Join(ErrBadRequest, err), err.Error()}
 	case err == nil || Kind(err) != "":
 		return err

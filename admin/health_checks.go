@@ -76,7 +76,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	v.Ready = l.o.Relay.Fresh() && !l.o.Relay.Suspended()
+	v.Ready = l.o.Relay.Writable() && !l.o.Relay.Suspended()
 	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
 		v.add(health.BackupUnencrypted.When("backups are " + err.Error()))
 	}

@@ -73,7 +73,7 @@ func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
 	if err != nil || token == "" {
 		return "", err
 	}
-	r, err := i.o.Relay.Deny(ctx, relay.SourceIssuerList, token)
+	r, err := i.o.Relay.ApplyDenyList(ctx, relay.SourceIssuerList, token)
 	if err != nil {
 		return "", fmt.Errorf("apply the deny list: %w", err)
 	}

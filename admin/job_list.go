@@ -39,7 +39,7 @@ func (l *Local) jobList() []jobs.Job {
 		denyEvery = 4 * time.Minute
 	}
 	list := []jobs.Job{
-		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.runHeartbeat},
+		{Name: JobHeartbeat, Every: relay.HeartbeatInterval, EachReplica: true, Timeout: time.Minute, Do: l.runHeartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.runSweep},
 		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.guardBackup(backupjobs.Job(l.backups.Backup))},
 		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Drill)},
@@ -93,7 +93,7 @@ func JobNames(hosted bool) (names []string) {
 
 func (l *Local) runHeartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
 	// Sample the stats even if the heartbeat fails, so that their history has no gap.
-	beat := l.o.Relay.Beat(ctx)
+	beat := l.o.Relay.WriteHeartbeat(ctx)
 	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
 }
 

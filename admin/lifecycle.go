@@ -60,10 +60,10 @@ func (l *Local) Started(ctx context.Context) error {
 func (l *Local) Stopped(ctx context.Context) error {
 	if l.store.Shared != nil { // last, since the store may be replaced once it has no replicas
 		logged := l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
-		return errors.Join(logged, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
+		return errors.Join(logged, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}
 	err := l.store.Update(ctx, func(tx store.Tx) error { return errors.Join(tx.SetState(servingState, nil), l.logSelf(tx, "stop")) })
-	return errors.Join(err, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx))
+	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
 // describeCrash returns the alert text for a previous relay process that did not stop

@@ -52,7 +52,7 @@ func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 
 // applyToItems validates the action, calls apply on its items and counts the outcomes. The
 // relay validates the items themselves.
-func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
+func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply func(context.Context, []relay.ItemRef, relay.Action) ([]relay.Outcome, error)) (r ItemResult, err error) {
 	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}

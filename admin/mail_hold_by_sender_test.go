@@ -18,7 +18,7 @@ func newFlood(t *testing.T, target string) (*rig, admin.SenderMailPlan) {
 	r.enrol("laptop", target)
 	for i := range 3 {
 		r.write(func(tx store.Tx) error {
-			_, err := putLarge(tx, target, fmt.Sprint("m", i), "laptop", r.clock(), relay.MaxDeedBytes/3)
+			_, err := putLarge(tx, target, fmt.Sprint("m", i), "laptop", r.clock(), relay.MaxActionBytes/3)
 			return err
 		})
 	}

@@ -36,7 +36,7 @@ func (r *traceRig) search(f admin.MessageFilter) string {
 }
 
 func (r *traceRig) forgetHost(h *wiretest.Host) {
-	list, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, relay.Deed{Actor: "ann"})
+	list, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
 	if err != nil || !list[0].Done {
 		r.t.Fatalf("forget: got %+v, %v", list, err)
 	}

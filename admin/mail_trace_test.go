@@ -108,7 +108,7 @@ func (r *traceRig) rotate(h *wiretest.Host) *wiretest.Host {
 }
 
 func (r *traceRig) revoke(h *wiretest.Host) {
-	_, err := r.relay.RevokeHost(r.t.Context(), h.Pub(), relay.Deed{Actor: "ann"})
+	_, err := r.relay.RevokeHost(r.t.Context(), h.Pub(), relay.Action{Actor: "ann"})
 	r.check(err)
 }
 
@@ -182,7 +182,7 @@ func TestTrace(t *testing.T) {
 		{"queued for a revoked host", func(r *traceRig) { sent(r); r.revoke(r.beta) }, "alpha>beta queued", "is revoked and cannot fetch it"},
 		{"queued for a blocked host", func(r *traceRig) {
 			sent(r)
-			_, err := r.relay.Block(r.t.Context(), r.beta.Pub(), time.Time{}, relay.Deed{Actor: "ann"})
+			_, err := r.relay.Block(r.t.Context(), r.beta.Pub(), time.Time{}, relay.Action{Actor: "ann"})
 			r.check(err)
 		}, "alpha>beta queued", "is blocked and cannot fetch it"},
 		{"queued for a blocked account", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.BlockAccount, "acme") },
@@ -190,13 +190,13 @@ func TestTrace(t *testing.T) {
 		{"the target's account is purged", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.PurgeAccount, "acme") },
 			"", "dropped the message undelivered and notified alpha"},
 		{"refused in maintenance mode", func(r *traceRig) {
-			_, _, err := r.relay.SetMaintenance(r.t.Context(), true, relay.Deed{Actor: "ann"})
+			_, _, err := r.relay.SetMaintenance(r.t.Context(), true, relay.Action{Actor: "ann"})
 			r.check(err)
 		}, "", "maintenance mode has refused new mail since 2026-10-02T12:00:00"},
 		{"its target is forgotten and returns", func(r *traceRig) {
 			sent(r)
 			r.ackAll(r.beta)
-			_, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Deed{Actor: "ann"})
+			_, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
 			r.check(err)
 			r.joinAccount(r.beta)
 		}, "alpha>beta acked", "was acked by beta"},

@@ -20,7 +20,7 @@ func TestEveryCallHasAnAccess(t *testing.T) {
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := ReadPermission
 		for in := range method.Type.Ins() {
-			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Deed }]()) {
+			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Action }]()) {
 				want = WritePermission
 			}
 		}

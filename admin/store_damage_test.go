@@ -59,7 +59,7 @@ func TestDamagedPageShowsInStatusAndAlerts(t *testing.T) {
 	r.run(admin.JobAlerts, nil)
 	r.wantAlerts(t, "damage", "backup-failed", "store-damaged: "+relay.DamageProblem)
 	s, err := r.Status(t.Context())
-	if err != nil || !slices.Contains(s.Problems, relay.DamageProblem) || !slices.Contains(s.ForAnyone(), relay.DamageProblem) {
+	if err != nil || !slices.Contains(s.Problems, relay.DamageProblem) || !slices.Contains(s.PublicProblems(), relay.DamageProblem) {
 		t.Errorf("got %q, %v; want the damage listed", s.Problems, err)
 	}
 }

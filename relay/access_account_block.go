@@ -42,10 +42,10 @@ type accountEntry struct {
 	PurgeCounts
 }
 
-// CheckAccount returns [ErrBadDeed] unless account is 1 to 200 printable characters.
+// CheckAccount returns [ErrBadAction] unless account is 1 to 200 printable characters.
 func CheckAccount(account string) error {
 	if account == "" || wire.UTF16Len(account) > maxAccount || !utf8.ValidString(account) || !display.Printable(account) {
-		return fmt.Errorf("%w: an account must be 1 to %d printable characters", ErrBadDeed, maxAccount)
+		return fmt.Errorf("%w: an account must be 1 to %d printable characters", ErrBadAction, maxAccount)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func checkAccounts(v store.Reader, key wire.PublicKey, account string, kind Kind
 
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends
 // their long polls. Their mail stays queued. The account need not have a host yet.
-func (r *Relay) BlockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
+func (r *Relay) BlockAccount(ctx context.Context, account string, d Action) (changed bool, err error) {
 	return r.changeAccount(ctx, "block-account", account, d, func(c *txn, s *AccountState, entry *actionEntry) (bool, error) {
 		if s.Block != nil && s.Block.Reason == d.Reason {
 			return false, nil
@@ -143,7 +143,7 @@ func (r *Relay) BlockAccount(ctx context.Context, account string, d Deed) (chang
 }
 
 // UnblockAccount ends a block. The keys of a purged account stay revoked.
-func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
+func (r *Relay) UnblockAccount(ctx context.Context, account string, d Action) (changed bool, err error) {
 	return r.changeAccount(ctx, "unblock-account", account, d, func(_ *txn, s *AccountState, _ *actionEntry) (bool, error) {
 		if s.Purge != nil && s.Purge.FinishedAt.IsZero() {
 			return false, newError(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
@@ -156,7 +156,7 @@ func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (cha
 
 // changeAccount runs an admin action that applies edit to an account's state and stores the
 // result if edit reports a change.
-func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
+func (r *Relay) changeAccount(ctx context.Context, op, account string, d Action, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
 	if err := CheckAccount(account); err != nil {
 		return false, err
 	}

@@ -56,7 +56,7 @@ func TestBadAccountNames(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for _, name := range []string{"", "a\nb", "\x1b[2J", "\xff", strings.Repeat("a", 201)} {
-		if _, err := r.relay.BlockAccount(t.Context(), name, operator); !errors.Is(err, relay.ErrBadDeed) {
+		if _, err := r.relay.BlockAccount(t.Context(), name, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%q: got %v; want a bad request", name, err)
 		}
 	}

@@ -74,9 +74,9 @@ type DenialSpec struct {
 
 // Block denies a host until the given time, or until it is unblocked if that is zero,
 // and ends its long polls. changed is false if the same block already exists.
-func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, d Deed) (changed bool, err error) {
+func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, d Action) (changed bool, err error) {
 	if key.IsZero() {
-		return false, fmt.Errorf("%w: a host key is required", ErrBadDeed)
+		return false, fmt.Errorf("%w: a host key is required", ErrBadAction)
 	}
 	_, changed, err = r.denyHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, d)
 	return changed, err
@@ -84,17 +84,17 @@ func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, 
 
 // AddDenial denies the hosts that match s and ends their long polls. changed is false
 // if the same denial already exists.
-func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added store.Denial, changed bool, err error) {
+func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Action) (added store.Denial, changed bool, err error) {
 	if s.HostFP == "" && s.ClientID == "" {
-		return added, false, fmt.Errorf("%w: a host fingerprint or a client ID is required", ErrBadDeed)
+		return added, false, fmt.Errorf("%w: a host fingerprint or a client ID is required", ErrBadAction)
 	}
 	if s.HostFP != "" {
 		if s.HostFP, err = wire.ParseFingerprint(s.HostFP); err != nil {
-			return added, false, fmt.Errorf("%w: host_fp: %w", ErrBadDeed, err)
+			return added, false, fmt.Errorf("%w: host_fp: %w", ErrBadAction, err)
 		}
 	}
 	if !ValidClientID(s.ClientID) && s.ClientID != "" {
-		return added, false, fmt.Errorf("%w: a client ID must be 1 to %d printable characters", ErrBadDeed, MaxClientID)
+		return added, false, fmt.Errorf("%w: a client ID must be 1 to %d printable characters", ErrBadAction, MaxClientID)
 	}
 	return r.denyHosts(ctx, "deny", s, wire.PublicKey{}, d)
 }
@@ -103,11 +103,11 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 // host and credential, so that one Unblock lifts it. If the host has rotated, its new key
 // gets a separate denial. Denied hosts are sent d.Reason. key is the host's key, or zero if
 // it is unknown.
-func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
+func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Action) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
 		s.Until = storeio.Time(s.Until)
 		if !s.Until.After(r.now()) {
-			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadDeed)
+			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadAction)
 		}
 	}
 	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
@@ -218,7 +218,7 @@ func (ref DenialRef) matches(d store.Denial) bool {
 
 // Unblock removes a denial and returns it. It returns [store.ErrNotFound] if no denial
 // matches ref.
-func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Deed) (was store.Denial, err error) {
+func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Action) (was store.Denial, err error) {
 	id := ref.ID
 	if id <= 0 || id == math.MaxInt64 {
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
@@ -256,19 +256,19 @@ var (
 	errListOlder = newError(Conflict, "OLDER", "a newer deny list was taken before")
 )
 
-// DenyResult is the result of [Relay.Deny].
+// DenyResult is the result of [Relay.ApplyDenyList].
 type DenyResult struct {
 	Added int64 // number of new denials
 	Known bool  // the list had already been applied, and nothing changed
 }
 
-// Deny verifies an issuer's deny token and adds its entries. It never replaces existing
+// ApplyDenyList verifies an issuer's deny token and adds its entries. It never replaces existing
 // ones. It refuses a list that is older than the source's newest. A list that was
 // already applied is refused if it was pushed, and reported as Known if it was fetched.
 //
 // A long list takes several transactions and counts as applied after the last. Entries
 // are never added twice, so a failed call can be repeated.
-func (r *Relay) Deny(ctx context.Context, source, token string) (res DenyResult, err error) {
+func (r *Relay) ApplyDenyList(ctx context.Context, source, token string) (res DenyResult, err error) {
 	if r.issuer == nil {
 		return res, newError(NotFound, "NOT_FOUND", "this relay has no accounts issuer")
 	}

@@ -23,14 +23,14 @@ func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 }
 
 // block blocks a host and reports whether that changed anything.
-func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Deed) bool {
+func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Action) bool {
 	r.t.Helper()
 	changed, err := r.relay.Block(r.t.Context(), key, until, d)
 	testkit.Succeeds(r.t, "block", err)
 	return changed
 }
 
-func because(reason string) relay.Deed { return relay.Deed{Actor: operator.Actor, Reason: reason} }
+func because(reason string) relay.Action { return relay.Action{Actor: operator.Actor, Reason: reason} }
 
 // A block refuses a host with its reason until it ends. It neither removes the host's mail
 // nor revokes its key.
@@ -126,11 +126,11 @@ func TestInvalidHostActionsAreRefused(t *testing.T) {
 		do   func() error
 		want error
 	}{
-		{"a block that ends now", func() error { _, err := r.relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadDeed},
+		{"a block that ends now", func() error { _, err := r.relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadAction},
 		{"a block without a key", func() error {
 			_, err := r.relay.Block(t.Context(), relay.ItemRef{}.Target, time.Time{}, operator)
 			return err
-		}, relay.ErrBadDeed},
+		}, relay.ErrBadAction},
 		{"revoke an unknown key", func() error {
 			_, err := r.relay.RevokeHost(t.Context(), wiretest.NewHost("x").Pub(), operator)
 			return err

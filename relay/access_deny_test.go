@@ -24,7 +24,7 @@ func byKey(h *wiretest.Host) relay.DenyEntry {
 
 func (r *rig) deny(source, token string) relay.DenyResult {
 	r.t.Helper()
-	res, err := r.relay.Deny(r.t.Context(), source, token)
+	res, err := r.relay.ApplyDenyList(r.t.Context(), source, token)
 	testkit.Succeeds(r.t, "deny", err)
 	return res
 }
@@ -111,7 +111,7 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(h))).Added, 1)
 	again := func(what, token, code string) {
 		t.Helper()
-		_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, token)
+		_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, token)
 		refused(t, what, err, relay.Conflict, code)
 	}
 	before := r.dump()
@@ -120,14 +120,14 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	again("an older one", list("l-0", -time.Second, byKey(wiretest.NewHost("x"))), "OLDER")
 	testkit.Equal(t, "the store", r.dump(), before)
 	testkit.Equal(t, "of the same second", r.deny(relay.SourceIssuer, list("l-2", 0, byKey(h))).Added, 0)
-	_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, "junk")
+	_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, "junk")
 	refused(t, "junk", err, relay.Unauthorized, "TOKEN_SIGNATURE")
 
 	// Fetched lists are ordered separately, so one may be older than a pushed list.
 	pulled := list("l-3", -time.Hour, byKey(wiretest.NewHost("y")))
 	testkit.Equal(t, "pulled", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Added: 1})
 	testkit.Equal(t, "pulled again", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Known: true})
-	_, err = r.relay.Deny(t.Context(), relay.SourceIssuerList, list("l-4", -2*time.Hour))
+	_, err = r.relay.ApplyDenyList(t.Context(), relay.SourceIssuerList, list("l-4", -2*time.Hour))
 	refused(t, "an older one pulled", err, relay.Conflict, "OLDER")
 	r.restart()
 	again("after a restart", list("l-1", 0, byKey(h)), "SEEN")
@@ -386,7 +386,7 @@ func TestOperatorDenies(t *testing.T) {
 func TestDenyOnARelayWithoutIssuer(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, list("l-1", 0))
+	_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, list("l-1", 0))
 	refused(t, "deny", err, relay.NotFound, "NOT_FOUND")
 }
 

@@ -41,9 +41,9 @@ type HostOutcome struct {
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
 // Unless idleSince is zero, it skips the hosts that were seen since then. A former key
 // selects its host.
-func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Deed) (list []HostOutcome, err error) {
+func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Action) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
-		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadDeed, MaxForget, len(keys))
+		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
 	}
 	err = r.runAdminAction(ctx, "forget", d, func(c *txn, entry *actionEntry) (bool, error) {
 		list = make([]HostOutcome, len(keys))

@@ -30,7 +30,7 @@ func TestForgetKeepsNumbersAndDedup(t *testing.T) {
 	testkit.Equal(t, "idle", r.forget(ann), "")
 	testkit.Equal(t, "again", r.forget(ann), relay.ProblemNotEnrolled)
 	testkit.Equal(t, "enrolments", r.totals().Enrolments, 1)
-	testkit.Succeeds(t, "heartbeat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "heartbeat", r.relay.WriteHeartbeat(t.Context()))
 	known, _ := r.lastSeen(ann)
 	testkit.Equal(t, "last seen", known, "never")
 	r.pushed(bob, mail(bob, ann), "rejected:target not enrolled")

@@ -169,7 +169,7 @@ func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
 // StartPurge blocks an account and records that it is to be purged; ContinuePurge does
 // the work. It reports false if that purge has already started. It returns ErrDetached
 // without the relay's key, which signs the notices.
-func (r *Relay) StartPurge(ctx context.Context, account string, d Deed) (started bool, err error) {
+func (r *Relay) StartPurge(ctx context.Context, account string, d Action) (started bool, err error) {
 	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}

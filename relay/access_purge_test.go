@@ -71,7 +71,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 	r.pushAndHold(d.outsider, third, held)
 	r.pushAndHold(third, d.outsider, sent)
 	r.push(third, item("envelope", "junk", to(d.outsider, []byte("junk"))))
-	testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
 	testkit.Equal(r.t, "forget", r.forget(idle), "")
 	d.keys, d.unread = []*wiretest.Host{first, second, third, idle}, []string{queued.ID, held.ID}
 	return d
@@ -80,7 +80,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 // wantGone checks that only the log, policies and revocations still refer to the account.
 func (r *rig) wantGone(d purgeFixture) {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+	testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
 	var dump string
 	for line := range strings.Lines(r.dump()) {
 		removedPolicy := strings.Contains(line, "-quota") && strings.Contains(line, "<nil>")
@@ -106,7 +106,7 @@ func TestPurge(t *testing.T) {
 	r := newRig(t, withAccounts)
 	d := r.accountToPurge()
 	before := r.dump()
-	testkit.Must(r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann", Dry: true}))
+	testkit.Must(r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann", Dry: true}))
 	testkit.Equal(t, "store after a dry run", r.dump(), before)
 	r.view(func(v store.Reader) error {
 		testkit.Equal(t, "plan", testkit.Must(relay.PlanPurge(v, "acme")), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3})

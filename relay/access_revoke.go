@@ -12,7 +12,7 @@ import (
 // RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
 // none of them is enrolled, approved, revoked or forgotten.
-func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
+func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Action) (was bool, err error) {
 	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
 		_, was, err = c.revokeHost(key, entry)
 		return was, err
@@ -26,7 +26,7 @@ var errMailNotHeld = &Error{Kind: Unavailable, Code: codeStoreFull, fault: store
 // RevokeStolen is like [Relay.RevokeHost], and in the same transaction holds every queued
 // item that the host has sent, even if it was already revoked. If the disk is too full for
 // that, it only revokes the host, and returns an error that says so.
-func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Deed) (was bool, held int, err error) {
+func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Action) (was bool, held int, err error) {
 	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
 		var keys []wire.PublicKey
 		if keys, was, err = c.revokeHost(key, entry); err != nil {

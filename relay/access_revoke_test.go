@@ -132,12 +132,12 @@ func TestRevokeStolenHoldsSentMail(t *testing.T) {
 		r.push(thief, items...)
 	}
 	const sent = 4 + relay.MaxItems
-	revoke := func(d relay.Deed) string {
+	revoke := func(d relay.Action) string {
 		was, held, err := r.relay.RevokeStolen(t.Context(), old.Pub(), d)
 		return fmt.Sprint(was, held, err)
 	}
 
-	testkit.Equal(t, "dry run", revoke(relay.Deed{Actor: "ann", Dry: true}), fmt.Sprint(true, sent, nil))
+	testkit.Equal(t, "dry run", revoke(relay.Action{Actor: "ann", Dry: true}), fmt.Sprint(true, sent, nil))
 	testkit.Equal(t, "held after a dry run", r.totals().Held, 0)
 	r.caller(thief)
 

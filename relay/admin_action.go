@@ -5,9 +5,9 @@ import (
 	"errors"
 )
 
-// Deed is the actor and reason of an admin action. If Dry is set, the action runs and
+// Action is the actor and reason of an admin action. If Dry is set, the action runs and
 // is rolled back, so it reports exactly what would change.
-type Deed struct {
+type Action struct {
 	Actor, Reason string
 	Dry           bool
 }
@@ -15,12 +15,12 @@ type Deed struct {
 // MaxItems is the maximum number of items in one admin action.
 const MaxItems = 500
 
-// ErrBadDeed means that the arguments of an admin action are invalid.
-var ErrBadDeed = errors.New("bad request")
+// ErrBadAction means that the arguments of an admin action are invalid.
+var ErrBadAction = errors.New("bad request")
 
 // runAdminAction runs fn in one transaction. fn fills in the log entry, which is written
 // if fn returns true.
-func (r *Relay) runAdminAction(ctx context.Context, op string, d Deed, fn func(c *txn, entry *actionEntry) (done bool, err error)) error {
+func (r *Relay) runAdminAction(ctx context.Context, op string, d Action, fn func(c *txn, entry *actionEntry) (done bool, err error)) error {
 	now := r.now()
 	var done bool
 	err := r.update(ctx, func(c *txn) (err error) {

@@ -57,7 +57,7 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 			_, err := r.relay.ContinuePurge(ctx, "acme")
 			return errors.Join(startErr, err)
 		},
-		func(int) error { return errors.Join(r.relay.Beat(ctx), r.relay.RecordStats(ctx)) },
+		func(int) error { return errors.Join(r.relay.WriteHeartbeat(ctx), r.relay.RecordStats(ctx)) },
 		func(int) error {
 			_, statusErr := r.relay.Status(ctx)
 			_, statsErr := r.relay.Stats(ctx, t0, 0)

@@ -20,7 +20,7 @@ import (
 )
 
 // itemActionFunc is one of Hold, Release and Discard.
-type itemActionFunc func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)
+type itemActionFunc func(context.Context, []relay.ItemRef, relay.Action) ([]relay.Outcome, error)
 
 func ref(h *wiretest.Host, seq int64, it wire.PushItem) relay.ItemRef {
 	return relay.ItemRef{Target: h.Pub(), Seq: seq, ID: it.ID}
@@ -185,7 +185,7 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 			{"no target", []relay.ItemRef{{Seq: 1, ID: it.ID}}, "requires a target, seq and id"},
 		} {
 			_, err := do(t.Context(), tt.refs, operator)
-			if !errors.Is(err, relay.ErrBadDeed) {
+			if !errors.Is(err, relay.ErrBadAction) {
 				t.Fatalf("%s: got %v; want a bad request", tt.name, err)
 			}
 			testkit.Contains(t, tt.name, err.Error(), tt.want)
@@ -206,7 +206,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	r.push(alpha, one, two, held)
 	r.mustApply(r.relay.Hold, ref(beta, 3, held))
 	r.push(alpha, item("nonsense", "x")) // records a refusal to dismiss
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
 	denial := r.denials(alpha)[0].ID
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "x"}
@@ -216,21 +216,23 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		op string
-		do func(relay.Deed) string
+		do func(relay.Action) string
 	}{
-		{"hold", func(d relay.Deed) string {
+		{"hold", func(d relay.Action) string {
 			return output(r.relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), gone}, d))
 		}},
-		{"release", func(d relay.Deed) string {
+		{"release", func(d relay.Action) string {
 			return output(r.relay.Release(t.Context(), []relay.ItemRef{ref(beta, 1, one)}, d))
 		}},
-		{"discard", func(d relay.Deed) string {
+		{"discard", func(d relay.Action) string {
 			return output(r.relay.Discard(t.Context(), []relay.ItemRef{gone, ref(beta, 3, held)}, d))
 		}},
-		{"dismiss-refused", func(d relay.Deed) string { return output(r.relay.Dismiss(t.Context(), nil, d)) }},
-		{"block", func(d relay.Deed) string { return output(r.relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
-		{"unblock", func(d relay.Deed) string { return output(r.relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d)) }},
-		{"revoke", func(d relay.Deed) string { return output(r.relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
+		{"dismiss-refused", func(d relay.Action) string { return output(r.relay.Dismiss(t.Context(), nil, d)) }},
+		{"block", func(d relay.Action) string { return output(r.relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
+		{"unblock", func(d relay.Action) string {
+			return output(r.relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d))
+		}},
+		{"revoke", func(d relay.Action) string { return output(r.relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
 	} {
 		dry := operator
 		dry.Dry = true

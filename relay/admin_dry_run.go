@@ -35,7 +35,7 @@ func (r *Relay) PlanSweep(ctx context.Context, confirmed bool) (expire int64, er
 		return 0, fmt.Errorf("sweep: %w", ErrDetached)
 	}
 	err = r.view(ctx, func(v store.Reader) error {
-		now, timeErr := r.storeTime(v)
+		now, timeErr := r.databaseTime(v)
 		jump, jumpErr := r.clockWatch.currentJump(v)
 		n, of, err := countExpiring(v, now)
 		expire = min(n, sweepBatches*sweepBatch)

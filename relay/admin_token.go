@@ -54,8 +54,8 @@ type AdminToken struct {
 	subject string // of its policies
 }
 
-// Access returns "read-only" or "full".
-func (g TokenGrant) Access() string {
+// Permission returns "read-only" or "full".
+func (g TokenGrant) Permission() string {
 	if g.ReadOnly {
 		return "read-only"
 	}
@@ -89,7 +89,7 @@ func describeToken(v store.Reader, subject string, g TokenGrant, now time.Time) 
 
 // AdminTokens lists the named admin tokens, newest first.
 func (r *Relay) AdminTokens(v store.Reader) (list []AdminToken, err error) {
-	now, err := r.storeTime(v)
+	now, err := r.databaseTime(v)
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +115,12 @@ func (t AdminToken) Compare(u AdminToken) int {
 
 // CreateAdminToken stores the hash of secret, which must be random, under a name that no
 // active token has. If life is 0, the token never expires.
-func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, d Deed) (created AdminToken, err error) {
+func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, d Action) (created AdminToken, err error) {
 	if !tokenName.MatchString(name) {
-		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadDeed)
+		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadAction)
 	}
 	err = r.runAdminAction(ctx, "token-create", d, func(c *txn, entry *actionEntry) (bool, error) {
-		now, err := r.storeTime(c)
+		now, err := r.databaseTime(c)
 		if err != nil {
 			return false, err
 		}
@@ -169,7 +169,7 @@ func (c *txn) reserveTokenName(name string) error {
 // RevokeAdminToken revokes every token that has the name, and returns one of them. A merge
 // can leave several, and an expired one would work again if the clock went back. It also
 // returns the names of the active tokens that were created with them.
-func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Deed) (revoked AdminToken, created []string, changed bool, err error) {
+func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Action) (revoked AdminToken, created []string, changed bool, err error) {
 	err = r.runAdminAction(ctx, "token-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
 		list, err := r.AdminTokens(c)
 		if err != nil {
@@ -206,7 +206,7 @@ func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Deed) (revo
 func (r *Relay) VerifyAdminToken(ctx context.Context, secret string) (AdminToken, error) {
 	var now time.Time
 	t, err := storeio.View(ctx, r.store, func(v store.Reader) (t AdminToken, err error) {
-		if now, err = r.storeTime(v); err != nil {
+		if now, err = r.databaseTime(v); err != nil {
 			return t, err
 		}
 		if err := r.checkMerged(v); err != nil {

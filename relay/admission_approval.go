@@ -259,25 +259,25 @@ type Decision struct {
 // Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
 // their rejection. If one of them is revoked, it changes nothing. An approval covers the
 // name in the pending list. A former key selects its host.
-func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
+func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Action) ([]Decision, error) {
 	return r.ApproveNamed(ctx, keys, nil, d)
 }
 
 // ApproveNamed is like [Relay.Approve], but the approval of a key in names covers that
 // name, whatever the pending list has by now.
-func (r *Relay) ApproveNamed(ctx context.Context, keys []wire.PublicKey, names map[wire.PublicKey]string, d Deed) ([]Decision, error) {
+func (r *Relay) ApproveNamed(ctx context.Context, keys []wire.PublicKey, names map[wire.PublicKey]string, d Action) ([]Decision, error) {
 	return r.decideHosts(ctx, "approve", StateApproved, keys, names, d)
 }
 
 // Reject refuses up to MaxItems keys until they are approved. If one of them is enrolled
 // or revoked, it changes nothing.
-func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
+func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Action) ([]Decision, error) {
 	return r.decideHosts(ctx, "reject", StateRejected, keys, nil, d)
 }
 
-func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, names map[wire.PublicKey]string, d Deed) (list []Decision, err error) {
+func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, names map[wire.PublicKey]string, d Action) (list []Decision, err error) {
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
-		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadDeed, MaxItems)
+		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadAction, MaxItems)
 	}
 	waiting, err := r.pending.waitingNames(ctx)
 	if err != nil {

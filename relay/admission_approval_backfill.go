@@ -89,7 +89,7 @@ func unapprovedHosts(v store.Reader, hosts []store.Enrolment) (list []store.Enro
 }
 
 func (r *Relay) markUnreviewed(ctx context.Context, hosts []store.Enrolment) error {
-	d := Deed{Actor: ActorStart, Reason: "enrolled before approval was required"}
+	d := Action{Actor: ActorStart, Reason: "enrolled before approval was required"}
 	err := r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (bool, error) {
 		var approved hostsEntry
 		missing, err := unapprovedHosts(c, hosts) // a host may have been approved, revoked or forgotten since

@@ -73,7 +73,7 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 	testkit.Equal(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
 
-	dry := testkit.Must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
+	dry := testkit.Must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Action{Actor: "ann", Dry: true}))
 	testkit.Equal(t, "dry run", dry[0].Changed, true)
 	testkit.Equal(t, "pending after a dry run", len(r.pendingHosts()), 1)
 	r.wantRefusedJoin(h, "", wire.ReasonPending)

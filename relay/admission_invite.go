@@ -112,12 +112,12 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error)
 
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
 // retrieved later. A dry run returns neither a token nor an ID.
-func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, d Deed) (created Invite, token string, err error) {
+func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, d Action) (created Invite, token string, err error) {
 	switch {
 	case uses < 1 || uses > MaxInviteUses:
-		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadDeed, MaxInviteUses)
+		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadAction, MaxInviteUses)
 	case life < time.Second || life > MaxInviteLife:
-		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadDeed)
+		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadAction)
 	}
 	secret := wire.NewInvite()
 	err = r.runAdminAction(ctx, "invite-create", d, func(c *txn, entry *actionEntry) (bool, error) {
@@ -137,7 +137,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 
 // pruneInvites removes old invites, and fails if maxOpenInvites are already open.
 func (c *txn) pruneInvites() error {
-	now, err := c.r.storeTime(c)
+	now, err := c.r.databaseTime(c)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c *txn) pruneInvites() error {
 
 // RevokeInvite prevents further uses of an invite. Hosts that used it stay enrolled.
 // It returns store.ErrNotFound for an unknown ID.
-func (r *Relay) RevokeInvite(ctx context.Context, id string, d Deed) (revoked Invite, changed bool, err error) {
+func (r *Relay) RevokeInvite(ctx context.Context, id string, d Action) (revoked Invite, changed bool, err error) {
 	err = r.runAdminAction(ctx, "invite-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
 		i, ok, err := readPolicy[store.Invite](c, store.PolicyInvite, id)
 		if err != nil {

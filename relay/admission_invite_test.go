@@ -122,7 +122,7 @@ func TestInviteLimits(t *testing.T) {
 		uses int
 		life time.Duration
 	}{{0, day}, {relay.MaxInviteUses + 1, day}, {1, 0}, {1, relay.MaxInviteLife + 1}} {
-		if _, _, err := r.relay.CreateInvite(t.Context(), c.uses, c.life, operator); !errors.Is(err, relay.ErrBadDeed) {
+		if _, _, err := r.relay.CreateInvite(t.Context(), c.uses, c.life, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%+v: got %v; want a bad request", c, err)
 		}
 	}

@@ -179,7 +179,7 @@ func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pending
 	if err != nil {
 		return nil, err
 	}
-	now, err := p.r.storeTime(v)
+	now, err := p.r.databaseTime(v)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +260,7 @@ func (p *pendingList) mergeIntoStore(ctx context.Context) error {
 		return nil
 	}
 	err := p.r.update(ctx, func(c *txn) error {
-		now, err := p.r.storeTime(c)
+		now, err := p.r.databaseTime(c)
 		if err != nil {
 			return err
 		}

@@ -146,7 +146,7 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 	r.clockWatch.logClockJump(why)
 	s := &clockJump{Why: why, Since: r.now()}
 	err := r.update(ctx, func(c *txn) (err error) {
-		if s.Since, err = r.storeTime(c); err != nil {
+		if s.Since, err = r.databaseTime(c); err != nil {
 			return err
 		}
 		return c.putClockJump(s, s.Since, opClockJump, why)

@@ -20,7 +20,7 @@ import (
 func (r *rig) serve(span time.Duration) {
 	r.t.Helper()
 	for end := r.clock.Now().Add(span); ; r.clock.Add(relay.SweepEvery) {
-		testkit.Succeeds(r.t, "beat", r.relay.Beat(r.t.Context()))
+		testkit.Succeeds(r.t, "beat", r.relay.WriteHeartbeat(r.t.Context()))
 		testkit.Must(r.relay.PruneDenials(r.t.Context()))
 		if _, err := r.relay.Sweep(r.t.Context()); !errors.As(err, new(*relay.HeldSweepError)) {
 			testkit.Succeeds(r.t, "sweep", err)
@@ -141,7 +141,7 @@ func TestCorrectClockExpiresMailOnTime(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			r.queueMail(alpha, beta, 1, 0)
 			r.clock.Add(10 * day)
-			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 			r.clock.Add(4 * day)
 			start.do(r)
 			testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 1)
@@ -158,7 +158,7 @@ func TestHeartbeatSavesAnUnsavedClockJump(t *testing.T) {
 	hook.failing.Store(true)
 	testkit.Equal(t, "stored", r.relay.SuspectClock(t.Context(), "it moved") == nil, false)
 	hook.failing.Store(false)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	r.restart()
 	r.wantHeldSweep()
 }

@@ -50,7 +50,7 @@ func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	}
 	testkit.Equal(r.t, "items in a confirmed dry run", testkit.Must(r.relay.PlanSweep(r.t.Context(), true)), held.Expire)
 	testkit.Equal(r.t, "items after a held sweep", r.totals(), before)
-	testkit.Equal(r.t, "receipt of a held sweep", s, relay.SweepReceipt{At: s.At})
+	testkit.Equal(r.t, "receipt of a held sweep", s, relay.SweepResult{At: s.At})
 	return held
 }
 
@@ -102,7 +102,7 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			r.queueMail(alpha, beta, tt.expiring, tt.lasting)
 			r.clock.Add(40 * day)
-			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 			if tt.suspect {
 				r.recordClockJump()
 				testkit.Equal(t, "shown", r.status().Clock.Why, "it moved by 960h")
@@ -142,7 +142,7 @@ func newHeldSweepRig(t *testing.T) (*rig, *wiretest.Host) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.queueMail(alpha, beta, 150, 20)
 	r.clock.Add(40 * day)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	r.recordClockJump()
 	r.wantHeldSweep()
 	return r, beta
@@ -212,7 +212,7 @@ func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	t.Parallel()
 	r, _ := newHeldSweepRig(t)
 	r.clock.Add(-9 * time.Minute) // too small to count as a jump
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "hold that starts in the future", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	r.clock.Add(day)
 	r.recordClockJump()
@@ -306,7 +306,7 @@ func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 	r.clock.Add(10 * time.Minute)
 	hook.failing.Store(false)
 	testkit.Equal(t, "until", r.wantHeldSweep().Until, until)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	r.restart()
 	testkit.Equal(t, "until, after a restart", r.wantHeldSweep().Until, until)
 }
@@ -322,7 +322,7 @@ func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 	d := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
 	_, swept := d.Sweep(t.Context())
 	_, confirmed := d.SweepConfirmed(t.Context())
-	for i, err := range []error{swept, confirmed, d.Beat(t.Context())} {
+	for i, err := range []error{swept, confirmed, d.WriteHeartbeat(t.Context())} {
 		if !errors.Is(err, relay.ErrDetached) {
 			t.Errorf("%d: got %v; want ErrDetached", i, err)
 		}
@@ -340,7 +340,7 @@ func TestClockJumpKeepsDedupRows(t *testing.T) {
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
 	r.clock.Add(40 * day)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	r.recordClockJump()
 	testkit.Equal(t, "pruned", r.sweep().Pruned, int64(0))
 	testkit.Equal(t, "known", r.dedup(alpha, it), true)

@@ -28,7 +28,7 @@
 //
 // # Admin actions
 //
-// A method that takes a [Deed] is an admin action. It runs in one transaction
+// A method that takes an [Action] is an admin action. It runs in one transaction
 // together with its entry in the relay log. A dry run is the same transaction, rolled
 // back. Decisions such as quotas and approvals are stored as [store.Policy] values,
 // which every restore merges.
@@ -52,6 +52,6 @@
 //
 // Several relays may share a [store.Shared]. Challenges are then derived, and each commit
 // wakes the long polls of all replicas. Each replica keeps only its additions to the
-// state above, and [Relay.Beat] merges them into the store. Heartbeats and expiry use
+// state above, and [Relay.WriteHeartbeat] merges them into the store. Heartbeats and expiry use
 // the database's clock. Rate limits, long-poll limits and [Counts] are per replica.
 package relay

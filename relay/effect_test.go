@@ -137,7 +137,7 @@ func TestEffects(t *testing.T) {
 			[]string{"epoch-rotated seq 0 count 0"}},
 		{"revoke", func() error { _, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, []string{"revoked alpha seq 0 count 0"}},
 		{"revoke again", func() error { _, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, nil},
-		{"beat", func() error { return r.relay.Beat(t.Context()) }, nil},
+		{"beat", func() error { return r.relay.WriteHeartbeat(t.Context()) }, nil},
 	}
 	for _, tt := range steps {
 		before := len(r.lines())

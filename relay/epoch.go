@@ -50,7 +50,7 @@ func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch st
 
 // rotateEpochNow is rotateEpoch for a caller that has not checked the clock.
 func (c *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
-	now, err := c.r.storeTime(c)
+	now, err := c.r.databaseTime(c)
 	if err == nil && (c.r.detached || c.r.Shared()) { // otherwise the scheduler detects a jump
 		err = store.AdvanceHeartbeat(c, now)
 	}

@@ -63,7 +63,7 @@ func TestHeartbeatAtStart(t *testing.T) {
 		{"from the future", -time.Hour, true},
 	} {
 		r.clock.Add(time.Minute)
-		testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 		epoch, beaten, before := r.epoch(), r.clock.Now(), len(r.log("rotate-epoch"))
 		r.close()
 		r.clock.Add(tt.away)
@@ -83,7 +83,7 @@ func TestHeartbeatAtStart(t *testing.T) {
 			testkit.Equal(t, tt.name+": heartbeat", in.Heartbeat, beaten.Add(tt.away))
 			return err
 		})
-		testkit.Equal(t, tt.name+": fresh", r.relay.Fresh(), true)
+		testkit.Equal(t, tt.name+": fresh", r.relay.Writable(), true)
 	}
 }
 

@@ -33,7 +33,7 @@ func TestFullDisk(t *testing.T) {
 	next := r.rotated(beta)
 	testkit.Equal(t, "ack", r.ack(next, 1).Deleted, 1)
 	testkit.Succeeds(t, "list", r.publish(next, t0, alpha))
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 
 	r.full.Store(false)
 	r.pushed(alpha, mail(alpha, next), "accepted")

@@ -12,10 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// BeatEvery is the interval between heartbeats. The heartbeat distinguishes a restart
+// HeartbeatInterval is the interval between heartbeats. The heartbeat distinguishes a restart
 // from a restored copy of the store; see [New].
 const (
-	BeatEvery         = 30 * time.Second
+	HeartbeatInterval = 30 * time.Second
 	heartbeatMaxAge   = 10 * time.Minute
 	heartbeatMaxAhead = time.Minute // tolerated clock skew
 )
@@ -38,7 +38,7 @@ func (c *txn) writeHeartbeat(actor, reason string) (b heartbeatResult, err error
 	if err != nil {
 		return b, err
 	}
-	if b.at, err = c.r.storeTime(c); err != nil {
+	if b.at, err = c.r.databaseTime(c); err != nil {
 		return b, err
 	}
 	if b.clockJump, err = c.checkClock(in, b.at); err != nil {
@@ -79,13 +79,13 @@ func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.T
 	return b.at, nil
 }
 
-// Beat writes a heartbeat. If there is enough disk space, it also saves the last-seen
+// WriteHeartbeat writes a heartbeat. If there is enough disk space, it also saves the last-seen
 // times, rejections and refusals that are kept in memory. It returns [ErrDetached] on a
 // detached relay.
 //
-// Every replica of a shared store calls Beat. There it also checks the last heartbeat as
+// Every replica of a shared store calls it. There it also checks the last heartbeat as
 // [New] does, because the database may have been restored meanwhile.
-func (r *Relay) Beat(ctx context.Context) error {
+func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 	if r.detached {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
 	}
@@ -157,10 +157,10 @@ func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
 	return nil
 }
 
-// Fresh reports whether the store accepts writes: a heartbeat was stored within three times
-// [BeatEvery], the store has not been found moved or replaced, and there is no
-// [Relay.StoreProblem]. When such a problem ends, Fresh is true before the next heartbeat.
-func (r *Relay) Fresh() bool {
+// Writable reports whether the store accepts writes: a heartbeat was stored within three times
+// [HeartbeatInterval], the store has not been found moved or replaced, and there is no
+// [Relay.StoreProblem]. When such a problem ends, it is true before the next heartbeat.
+func (r *Relay) Writable() bool {
 	last := time.UnixMilli(max(r.heartbeat.Load(), r.outage.Load()))
-	return !r.storeLost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*BeatEvery
+	return !r.storeLost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*HeartbeatInterval
 }

@@ -15,14 +15,14 @@ import (
 func TestBeatKeepsTheRelayFresh(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	testkit.Equal(t, "at start", r.relay.Fresh(), true)
-	r.clock.Add(3 * relay.BeatEvery)
-	testkit.Equal(t, "without a heartbeat", r.relay.Fresh(), false)
+	testkit.Equal(t, "at start", r.relay.Writable(), true)
+	r.clock.Add(3 * relay.HeartbeatInterval)
+	testkit.Equal(t, "without a heartbeat", r.relay.Writable(), false)
 	s, err := r.relay.Status(t.Context())
 	testkit.Succeeds(t, "status", err)
 	testkit.Equal(t, "problems", len(s.Problems), 1)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
-	testkit.Equal(t, "after one", r.relay.Fresh(), true)
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Equal(t, "after one", r.relay.Writable(), true)
 	s, err = r.relay.Status(t.Context())
 	testkit.Succeeds(t, "status", err)
 	testkit.Equal(t, "problems after one", len(s.Problems), 0)
@@ -42,7 +42,7 @@ func TestLostStoreIsNotFresh(t *testing.T) {
 		return err
 	}
 	for name, look := range map[string]func() error{
-		"a heartbeat": func() error { return r.relay.Beat(t.Context()) },
+		"a heartbeat": func() error { return r.relay.WriteHeartbeat(t.Context()) },
 		"a push":      push,
 		"a status":    func() error { _, err := r.relay.Status(t.Context()); return err },
 	} {
@@ -50,12 +50,12 @@ func TestLostStoreIsNotFresh(t *testing.T) {
 		if err := look(); (err == nil) != (name == "a status") {
 			t.Errorf("%s: got %v", name, err)
 		}
-		testkit.Equal(t, "after "+name, r.relay.Fresh(), false)
+		testkit.Equal(t, "after "+name, r.relay.Writable(), false)
 		s, err := r.relay.Status(t.Context())
 		testkit.Succeeds(t, "status", err)
 		testkit.Equal(t, "problems", strings.Join(s.Problems, "; "), "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
 		testkit.Succeeds(t, "move back", os.Rename(path+".away", path))
 		testkit.Succeeds(t, name+" with the store back", look())
-		testkit.Equal(t, "fresh after "+name, r.relay.Fresh(), true)
+		testkit.Equal(t, "fresh after "+name, r.relay.Writable(), true)
 	}
 }

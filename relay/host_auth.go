@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Hop holds the authentication headers of a signed request.
-type Hop struct {
+// SignedHeaders holds the authentication headers of a signed request.
+type SignedHeaders struct {
 	Host, Key, TS, Sig string
 }
 
@@ -32,20 +32,20 @@ var (
 // Candidates returns the hosts that may have signed a request: the host with the key in
 // h, or else every live host with the name in h. Call it before reading the request
 // body, so that the body of an unknown host is never read.
-func (r *Relay) Candidates(ctx context.Context, h Hop) ([]Candidate, error) {
+func (r *Relay) Candidates(ctx context.Context, h SignedHeaders) ([]Candidate, error) {
 	return r.findCandidates(ctx, h, r.hostVersion)
 }
 
 // MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
 // again in their transaction. It may return a host that another replica has just revoked.
-func (r *Relay) MailCandidates(ctx context.Context, h Hop) ([]Candidate, error) {
+func (r *Relay) MailCandidates(ctx context.Context, h SignedHeaders) ([]Candidate, error) {
 	if r.store.RecentVersions != nil && h.Key != "" { // a lookup by name could miss a newly enrolled host
 		return r.findCandidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
 	}
 	return r.Candidates(ctx, h)
 }
 
-func (r *Relay) findCandidates(ctx context.Context, h Hop, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
+func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
 	now := r.now()
 	if wire.CheckHopTime(h.TS, now) != nil || h.Sig == "" {
 		return nil, errUnauthenticated
@@ -77,7 +77,7 @@ func (r *Relay) findCandidates(ctx context.Context, h Hop, hostVersion func() (u
 
 // cachedStillValid checks a cached list against what can change without a write to the store:
 // the time and the limit of hosts per name.
-func (r *Relay) cachedStillValid(h Hop, list []Candidate, now time.Time) bool {
+func (r *Relay) cachedStillValid(h SignedHeaders, list []Candidate, now time.Time) bool {
 	if len(list) == 0 || h.Key == "" && int64(len(list)) > r.limits.Load().PerName {
 		return false
 	}
@@ -121,7 +121,7 @@ func liveEnrolment(v store.Reader, key wire.PublicKey, errNotLive error) (store.
 	return e, err
 }
 
-func (r *Relay) hostsNamedBy(v store.Reader, h Hop) ([]store.Enrolment, error) {
+func (r *Relay) hostsNamedBy(v store.Reader, h SignedHeaders) ([]store.Enrolment, error) {
 	if h.Key != "" {
 		key, err := wire.ParsePublicKey(h.Key)
 		if err != nil {
@@ -144,7 +144,7 @@ func (r *Relay) hostsNamedBy(v store.Reader, h Hop) ([]store.Enrolment, error) {
 // Verify returns the candidate that signed the request. It returns an [*Error] if none
 // did, or if that host is denied or its session has ended. path includes the query for
 // v2 and omits it for v1.
-func (r *Relay) Verify(candidates []Candidate, h Hop, method, path string, body []byte) (Caller, error) {
+func (r *Relay) Verify(candidates []Candidate, h SignedHeaders, method, path string, body []byte) (Caller, error) {
 	payload := wire.HopPayload(method, path, h.TS, body)
 	for _, c := range candidates {
 		if c.Key.Verify(payload, h.Sig) {
@@ -162,7 +162,7 @@ func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 		return false
 	}
 	version, stable := r.hostVersion()
-	h, now := Hop{Key: key.String()}, r.now()
+	h, now := SignedHeaders{Key: key.String()}, r.now()
 	return stable && r.cachedStillValid(h, r.callers.get(version, h.callerName(), now), now)
 }
 

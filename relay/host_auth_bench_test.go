@@ -31,7 +31,7 @@ func BenchmarkAccountsHop(b *testing.B) {
 		})
 		h := r.enrol("beta", session{Account: "acme", Client: "c-1", For: time.Hour}.proof())
 		r.denyOthers(k.denials)
-		hop := relay.Hop{Host: h.Name, Key: h.Pub().String()}
+		hop := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
 		const path = "/v2/relay/items?after=0"
 		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.clock.Now())
 		k.hop = func() {

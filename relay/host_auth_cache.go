@@ -14,7 +14,7 @@ type callerCache struct {
 	entries map[callerName]cachedCallers
 }
 
-// callerName is the part of a Hop that names hosts. Only one field is set.
+// callerName is the part of SignedHeaders that names hosts. Only one field is set.
 type callerName struct{ key, host string }
 
 type cachedCallers struct {
@@ -25,7 +25,7 @@ type cachedCallers struct {
 // maxCachedCallers bounds the cache, which is cleared when it is full.
 const maxCachedCallers = 4096
 
-func (h Hop) callerName() callerName {
+func (h SignedHeaders) callerName() callerName {
 	if h.Key != "" {
 		return callerName{key: h.Key}
 	}

@@ -64,7 +64,7 @@ func (r *cacheRig) warm() {
 
 // byName authenticates a request that names its host but not its key.
 func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
-	headers := relay.Hop{Host: h.Name}
+	headers := relay.SignedHeaders{Host: h.Name}
 	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
 	list, err := r.relay.Candidates(r.t.Context(), headers)
 	if err != nil {
@@ -113,43 +113,43 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 	ctx := t.Context()
 	for _, tt := range []struct {
 		name       string
-		do         func(r *cacheRig, d relay.Deed) error
+		do         func(r *cacheRig, d relay.Action) error
 		auth, push string
 	}{
-		{"revoke", func(r *cacheRig, d relay.Deed) error {
+		{"revoke", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.RevokeHost(ctx, r.ann.Pub(), d))
 		}, unknownHost, unknownHost},
-		{"revoke the target", func(r *cacheRig, d relay.Deed) error {
+		{"revoke the target", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.RevokeHost(ctx, r.bob.Pub(), d))
 		}, "", "rejected:target not enrolled"},
-		{"deny the host", func(r *cacheRig, d relay.Deed) error {
+		{"deny the host", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.Block(ctx, r.ann.Pub(), time.Time{}, d))
 		}, "DENIED", "DENIED"},
-		{"deny the client", func(r *cacheRig, d relay.Deed) error {
+		{"deny the client", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.relay.AddDenial(ctx, relay.DenialSpec{ClientID: quarter.Client}, d)
 			return err
 		}, "DENIED", "DENIED"},
-		{"block the account", func(r *cacheRig, d relay.Deed) error {
+		{"block the account", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.BlockAccount(ctx, quarter.Account, d))
 		}, "DENIED", "DENIED"},
-		{"start a purge", func(r *cacheRig, d relay.Deed) error {
+		{"start a purge", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.StartPurge(ctx, quarter.Account, d))
 		}, "DENIED", "DENIED"},
-		{"finish a purge", func(r *cacheRig, d relay.Deed) error {
+		{"finish a purge", func(r *cacheRig, d relay.Action) error {
 			return errors.Join(errOf(r.relay.StartPurge(ctx, quarter.Account, d)), errOf(r.relay.ContinuePurge(ctx, quarter.Account)))
 		}, unknownHost, unknownHost},
-		{"forget", func(r *cacheRig, d relay.Deed) error {
+		{"forget", func(r *cacheRig, d relay.Action) error {
 			return errOf(r.relay.ForgetHosts(ctx, []wire.PublicKey{r.ann.Pub()}, t0.Add(day), d))
 		}, unknownHost, unknownHost},
-		{"host quota", func(r *cacheRig, d relay.Deed) error {
+		{"host quota", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, d)
 			return err
 		}, "", "rejected:quota:queue depth exceeded for bob"},
-		{"account quota", func(r *cacheRig, d relay.Deed) error {
+		{"account quota", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
 			return err
 		}, "", "rejected:quota:owner queue depth exceeded for bob"},
-		{"maintenance", func(r *cacheRig, d relay.Deed) error {
+		{"maintenance", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.relay.SetMaintenance(ctx, true, d)
 			return err
 		}, "", "MAINTENANCE"},
@@ -158,7 +158,7 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 			t.Parallel()
 			r := newCacheRig(t)
 			caller := r.caller(r.ann)
-			testkit.Succeeds(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
+			testkit.Succeeds(t, "dry run", tt.do(r, relay.Action{Actor: "ann", Reason: "a test", Dry: true}))
 			r.warm() // fails if the dry run had any effect
 			testkit.Succeeds(t, tt.name, tt.do(r, operator))
 			for range 2 { // the first round refills the caches

@@ -42,8 +42,8 @@ func (r *Relay) PutEncKey(ctx context.Context, caller Caller, encPub, sig string
 	})
 }
 
-// EncKeyAnswer holds the encryption keys that a host has published.
-type EncKeyAnswer struct {
+// EncKeyResult holds the encryption keys that a host has published.
+type EncKeyResult struct {
 	Host    string
 	HostKey wire.PublicKey
 	V1      store.EncKey // EncPub is "" when there is none
@@ -55,13 +55,13 @@ var errNoEncKey = newError(NotFound, "NOT_FOUND", "no encryption key known for t
 
 // EncKey returns a host's encryption keys. It finds the host by key or, if key is
 // empty, by a name that is unique on the relay or within the caller's account.
-func (r *Relay) EncKey(ctx context.Context, caller Caller, key, host string) (a EncKeyAnswer, err error) {
+func (r *Relay) EncKey(ctx context.Context, caller Caller, key, host string) (a EncKeyResult, err error) {
 	err = r.store.View(ctx, func(v store.Reader) error {
 		e, err := r.findHost(v, caller, key, host)
 		if err != nil {
 			return err
 		}
-		a = EncKeyAnswer{Host: e.Name, HostKey: e.Key}
+		a = EncKeyResult{Host: e.Name, HostKey: e.Key}
 		if a.V1, err = currentEncKey(v, e); err != nil {
 			return err
 		}
@@ -117,20 +117,20 @@ func (r *Relay) findHost(v store.Reader, caller Caller, key, host string) (store
 	return liveEnrolment(v, k, errNoEncKey)
 }
 
-// AdInfo describes the encryption keys that a host has published.
-type AdInfo struct {
+// EncKeyInfo describes the encryption keys that a host has published.
+type EncKeyInfo struct {
 	EncPub string // the v2 key, or ""
 	Exp    time.Time
 	V1     string // the v1 key, or ""
 }
 
-func readAdInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
+func readEncKeyInfo(v store.Reader, e store.Enrolment, now time.Time) (*EncKeyInfo, error) {
 	v1, errV1 := currentEncKey(v, e)
 	ad, parsed, errAd := currentAd(v, e, now)
 	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
 		return nil, err
 	}
-	a := &AdInfo{V1: v1.EncPub}
+	a := &EncKeyInfo{V1: v1.EncPub}
 	if ad != nil {
 		a.EncPub, a.Exp = parsed.EncPub.String(), parsed.Exp
 	}

@@ -17,7 +17,7 @@ func TestEncAds(t *testing.T) {
 	put := func(record []byte, sig string) error {
 		return r.relay.PutEncAd(t.Context(), r.caller(beta), record, sig)
 	}
-	look := func() relay.EncKeyAnswer {
+	look := func() relay.EncKeyResult {
 		t.Helper()
 		a, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
 		testkit.Succeeds(t, "look up", err)
@@ -42,7 +42,7 @@ func TestEncAds(t *testing.T) {
 	caller := r.caller(beta)
 	in, err := r.relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
-	want := relay.AdInfo{EncPub: beta.Enc.Public().String(), Exp: t0.Add(wire.EncAdLifetime), V1: beta.Enc.Public().String()}
+	want := relay.EncKeyInfo{EncPub: beta.Enc.Public().String(), Exp: t0.Add(wire.EncAdLifetime), V1: beta.Enc.Public().String()}
 	if in.You.Ad == nil || *in.You.Ad != want {
 		t.Errorf("info: got %+v; want %+v", in.You.Ad, want)
 	}
@@ -85,7 +85,7 @@ func TestEncAds(t *testing.T) {
 	}
 	in, err = r.relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
-	testkit.Equal(t, "info of an expired ad", *in.You.Ad, relay.AdInfo{V1: beta.Enc.Public().String()})
+	testkit.Equal(t, "info of an expired ad", *in.You.Ad, relay.EncKeyInfo{V1: beta.Enc.Public().String()})
 }
 
 // Keys published under a former name are not served, because their signatures cover that name.

@@ -271,7 +271,7 @@ func TestNameOverTheHostLimit(t *testing.T) {
 	alpha := r.enrol("alpha")
 	var hosts []*wiretest.Host
 	byName := func(h *wiretest.Host) error { // a v1 request has no key header or query
-		hop := relay.Hop{Host: "MacBook"}
+		hop := relay.SignedHeaders{Host: "MacBook"}
 		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/v1/relay/messages", nil, r.clock.Now())
 		list, err := r.relay.Candidates(t.Context(), hop)
 		if err != nil {
@@ -314,15 +314,15 @@ func TestSignedRequest(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	const path = "/v2/relay/items?after=0"
-	sign := func(at time.Time) relay.Hop {
-		h := relay.Hop{Host: "alpha", Key: alpha.Pub().String()}
+	sign := func(at time.Time) relay.SignedHeaders {
+		h := relay.SignedHeaders{Host: "alpha", Key: alpha.Pub().String()}
 		h.TS, h.Sig = wire.SignHop(alpha.Key, "GET", path, nil, at)
 		return h
 	}
-	set := func(f func(*relay.Hop)) relay.Hop { h := sign(t0); f(&h); return h }
+	set := func(f func(*relay.SignedHeaders)) relay.SignedHeaders { h := sign(t0); f(&h); return h }
 	tests := []struct {
 		name, path, body string
-		hop              relay.Hop
+		hop              relay.SignedHeaders
 		good             bool
 	}{
 		{"good", path, "", sign(t0), true},
@@ -330,17 +330,17 @@ func TestSignedRequest(t *testing.T) {
 		{"300 s ahead", path, "", sign(t0.Add(300 * time.Second)), true},
 		{"301 s ago", path, "", sign(t0.Add(-301 * time.Second)), false},
 		{"301 s ahead", path, "", sign(t0.Add(301 * time.Second)), false},
-		{"C13h: ts NaN", path, "", set(func(h *relay.Hop) { h.TS = "NaN" }), false},
-		{"ts with a sign", path, "", set(func(h *relay.Hop) { h.TS = "+" + h.TS }), false},
-		{"no ts", path, "", set(func(h *relay.Hop) { h.TS = "" }), false},
-		{"no signature", path, "", set(func(h *relay.Hop) { h.Sig = "" }), false},
+		{"C13h: ts NaN", path, "", set(func(h *relay.SignedHeaders) { h.TS = "NaN" }), false},
+		{"ts with a sign", path, "", set(func(h *relay.SignedHeaders) { h.TS = "+" + h.TS }), false},
+		{"no ts", path, "", set(func(h *relay.SignedHeaders) { h.TS = "" }), false},
+		{"no signature", path, "", set(func(h *relay.SignedHeaders) { h.Sig = "" }), false},
 		{"another query", "/v2/relay/items?after=1", "", sign(t0), false},
 		{"another body", path, "x", sign(t0), false},
-		{"another's key", path, "", set(func(h *relay.Hop) { h.Key = beta.Pub().String() }), false},
-		{"no key at all", path, "", set(func(h *relay.Hop) { h.Key = "x" }), false},
-		{"the key counts, not the name", path, "", set(func(h *relay.Hop) { h.Host = "beta" }), true},
-		{"by an unknown name", path, "", set(func(h *relay.Hop) { h.Key, h.Host = "", "nobody" }), false},
-		{"by no name", path, "", set(func(h *relay.Hop) { h.Key, h.Host = "", "" }), false},
+		{"another's key", path, "", set(func(h *relay.SignedHeaders) { h.Key = beta.Pub().String() }), false},
+		{"no key at all", path, "", set(func(h *relay.SignedHeaders) { h.Key = "x" }), false},
+		{"the key counts, not the name", path, "", set(func(h *relay.SignedHeaders) { h.Host = "beta" }), true},
+		{"by an unknown name", path, "", set(func(h *relay.SignedHeaders) { h.Key, h.Host = "", "nobody" }), false},
+		{"by no name", path, "", set(func(h *relay.SignedHeaders) { h.Key, h.Host = "", "" }), false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

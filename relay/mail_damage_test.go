@@ -77,10 +77,10 @@ func TestDamagedItemIsQuarantined(t *testing.T) {
 			r.full.Store(false)
 			r.pushed(a, bad, relay.StatusAccepted)
 			refs := []relay.ItemRef{{Target: b.Pub(), Seq: 2, ID: bad.ID}}
-			if o := testkit.Must(r.relay.Release(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; o.Problem != relay.ProblemDamaged {
+			if o := testkit.Must(r.relay.Release(t.Context(), refs, relay.Action{Actor: "test"}))[0]; o.Problem != relay.ProblemDamaged {
 				t.Errorf("release: got %+v; want it refused", o)
 			}
-			if o := testkit.Must(r.relay.Discard(t.Context(), refs, relay.Deed{Actor: "test"}))[0]; !o.Done {
+			if o := testkit.Must(r.relay.Discard(t.Context(), refs, relay.Action{Actor: "test"}))[0]; !o.Done {
 				t.Errorf("discard: got %+v; want it done", o)
 			}
 			r.wantNotice(a, bad.ID)
@@ -99,7 +99,7 @@ func TestDamagedHeldItemIsNotReleased(t *testing.T) {
 		a, b := r.enrol("alpha"), r.enrol("beta")
 		bad := mail(a, b)
 		r.push(a, bad)
-		refs, by := []relay.ItemRef{{Target: b.Pub(), Seq: 1, ID: bad.ID}}, relay.Deed{Actor: "test"}
+		refs, by := []relay.ItemRef{{Target: b.Pub(), Seq: 1, ID: bad.ID}}, relay.Action{Actor: "test"}
 		testkit.Must(r.relay.Hold(t.Context(), refs, by))
 		testdb.FlipBit(t, r.store, bad.Targets[0].Wire)
 		if scan {

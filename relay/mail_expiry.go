@@ -19,8 +19,8 @@ const (
 	dedupGrace   = 7 * 24 * time.Hour // added to the retention period to give the dedup horizon
 )
 
-// SweepReceipt is the result of a sweep.
-type SweepReceipt struct {
+// SweepResult is the result of a sweep.
+type SweepResult struct {
 	At      string         `json:"at"`
 	Expired ExpiredCounts  `json:"expired"`
 	Notices int64          `json:"notices"`
@@ -49,27 +49,27 @@ type SkippedNotices struct {
 //
 // Sweep returns a [*HeldSweepError] if it is postponed after a clock jump, and
 // [ErrDetached] on a detached relay.
-func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
+func (r *Relay) Sweep(ctx context.Context) (SweepResult, error) {
 	now, err := r.sweepTime(ctx)
 	var clockTrusted bool
 	if err == nil {
 		clockTrusted, err = r.clockWatch.mayExpire(ctx, now)
 	}
 	if err != nil {
-		return SweepReceipt{At: wire.FormatTime(now)}, err
+		return SweepResult{At: wire.FormatTime(now)}, err
 	}
 	return r.runSweep(ctx, now, clockTrusted)
 }
 
 // SweepConfirmed is like [Relay.Sweep], but clears a recorded clock jump and runs
 // however many items expire.
-func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
+func (r *Relay) SweepConfirmed(ctx context.Context) (SweepResult, error) {
 	now, err := r.sweepTime(ctx)
 	if err == nil {
 		err = r.clockWatch.confirmSweep(ctx, now)
 	}
 	if err != nil {
-		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
+		return SweepResult{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
 	}
 	return r.runSweep(ctx, now, true)
 }
@@ -84,8 +84,8 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 }
 
 // runSweep expires items. It prunes dedup rows, pairing slots and rejections only if clockTrusted is set.
-func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepReceipt, error) {
-	total := SweepReceipt{At: wire.FormatTime(now)}
+func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepResult, error) {
+	total := SweepResult{At: wire.FormatTime(now)}
 	if r.detached { // it may lack the key that signs the notices
 		return total, fmt.Errorf("sweep: %w", ErrDetached)
 	}
@@ -118,7 +118,7 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 			return total, fmt.Errorf("prune rejections: %w", err)
 		}
 	}
-	if total == (SweepReceipt{At: total.At}) {
+	if total == (SweepResult{At: total.At}) {
 		return total, nil
 	}
 	return total, r.update(ctx, func(c *txn) error {
@@ -130,8 +130,8 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 }
 
 // sweepBatch expires up to limit items in one transaction, and updates total after the commit.
-func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepReceipt) (found int, err error) {
-	var counts SweepReceipt
+func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepResult) (found int, err error) {
+	var counts SweepResult
 	err = r.update(ctx, func(c *txn) error {
 		counts = *total
 		in, err := c.Info()
@@ -159,7 +159,7 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 
 // expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
 // counts as a duplicate and is not delivered.
-func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) error {
+func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepResult) error {
 	sign := wire.MakeExpiryNotice
 	if discarded, err := c.wasDiscarded(it); err != nil {
 		return err
@@ -200,7 +200,7 @@ func (r *Relay) DedupHorizon() time.Duration { return r.retentionPeriod() + dedu
 
 // pruneDedup removes the dedup rows of items accepted before the dedup horizon. It finds
 // them in a read transaction, so that the search does not block writes.
-func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepReceipt) error {
+func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepResult) error {
 	before := now.Add(-r.DedupHorizon())
 	keys, err := storeio.View(ctx, r.store, func(v store.Reader) ([]store.DedupKey, error) { return v.Prunable(before, sweepBatch*sweepBatches) })
 	if err != nil {

@@ -46,7 +46,7 @@ func TestSweep(t *testing.T) {
 	r.clock.Set(t0.Add(16 * day))
 	testkit.Equal(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
 	first := r.sweep()
-	testkit.Equal(t, "sweep", first, relay.SweepReceipt{
+	testkit.Equal(t, "sweep", first, relay.SweepResult{
 		At: "2026-10-18T12:00:00.000Z", Expired: relay.ExpiredCounts{Envelopes: 2, Receipts: 1},
 		Notices: 1, Skipped: relay.SkippedNotices{NotEnrolled: 1},
 	})
@@ -77,12 +77,12 @@ func TestSweep(t *testing.T) {
 	testkit.Equal(t, "queue", r.queued(beta), "2:"+live.ID)
 
 	again := r.sweep()
-	testkit.Equal(t, "second sweep", again, relay.SweepReceipt{At: again.At})
+	testkit.Equal(t, "second sweep", again, relay.SweepResult{At: again.At})
 	testkit.Equal(t, "notices", len(r.queue(alpha)), 1)
 
 	r.clock.Set(t0.Add(22 * day)) // e2 and the receipt are 20 days old
 	pruned := r.sweep()
-	testkit.Equal(t, "sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
+	testkit.Equal(t, "sweep", pruned, relay.SweepResult{At: pruned.At, Pruned: 1})
 	testkit.Equal(t, "rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
 
 	r.ack(alpha, 2)
@@ -101,8 +101,8 @@ func TestSweep(t *testing.T) {
 	if len(log) != 3 {
 		t.Fatalf("log: got %d sweep receipts; want 3", len(log))
 	}
-	for i, want := range []relay.SweepReceipt{first, pruned, full} {
-		var s relay.SweepReceipt
+	for i, want := range []relay.SweepResult{first, pruned, full} {
+		var s relay.SweepResult
 		testkit.Succeeds(t, "decode", json.Unmarshal(log[i].Receipt, &s))
 		testkit.Equal(t, fmt.Sprintf("receipt %d", i+1), s, want)
 		testkit.Equal(t, "its time", wire.FormatTime(log[i].At), want.At)
@@ -265,13 +265,13 @@ func TestHeldItemExpires(t *testing.T) {
 
 	r.clock.Set(t0.Add(14*day - time.Millisecond))
 	early := r.sweep()
-	testkit.Equal(t, "1 ms early", early, relay.SweepReceipt{At: early.At})
+	testkit.Equal(t, "1 ms early", early, relay.SweepResult{At: early.At})
 	testkit.Equal(t, "held", len(quarantine()), 1)
 
 	beta2 := r.rotated(beta) // the held item moves to the new key
 	r.clock.Set(t0.Add(14 * day))
 	s := r.sweep()
-	testkit.Equal(t, "sweep", s, relay.SweepReceipt{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
+	testkit.Equal(t, "sweep", s, relay.SweepResult{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
 	testkit.Equal(t, "held after it", len(quarantine()), 0)
 	testkit.Equal(t, "queue", r.queued(beta2), "2:"+queued.ID)
 	testkit.Equal(t, "usage after the sweep", r.usage(beta2), store.Usage{Items: 1, Bytes: int64(len(queued.Targets[0].Wire))})
@@ -285,10 +285,10 @@ func TestHeldItemExpires(t *testing.T) {
 		t.Errorf("notice: got %+v; want the held item for beta, accepted at t0, expired 14 days later", n)
 	}
 	again := r.sweep()
-	testkit.Equal(t, "second sweep", again, relay.SweepReceipt{At: again.At})
+	testkit.Equal(t, "second sweep", again, relay.SweepResult{At: again.At})
 	r.clock.Set(t0.Add(21*day + time.Millisecond))
 	pruned := r.sweep()
-	testkit.Equal(t, "pruned, with the acked one", pruned, relay.SweepReceipt{
+	testkit.Equal(t, "pruned, with the acked one", pruned, relay.SweepResult{
 		At: pruned.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1, Pruned: 2, // the queued item has expired too
 	})
 }

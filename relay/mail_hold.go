@@ -43,23 +43,23 @@ const (
 	ProblemNoHost     = "its host is revoked: discard it, or let it expire"          // from Release
 	ProblemSenderFull = "its sender's queue is full: the notice of it finds no room" // from Discard
 	ProblemDamaged    = "damaged on disk: discard it; its sender has to send it again"
-	ProblemLater      = "left for another call: this one moves 8 MiB at most" // not attempted; see MaxDeedBytes
+	ProblemLater      = "left for another call: this one moves 8 MiB at most" // not attempted; see MaxActionBytes
 )
 
-// MaxDeedBytes limits the mail that one call of [Relay.Hold] or [Relay.Release] moves,
+// MaxActionBytes limits the mail that one call of [Relay.Hold] or [Relay.Release] moves,
 // because other writes wait meanwhile. The first item is moved whatever its size. The
 // item that would exceed the limit and all later ones get [ProblemLater].
 // [Relay.Discard] moves no data and is not limited.
-const MaxDeedBytes = 8 << 20
+const MaxActionBytes = 8 << 20
 
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
 // keep their dedup rows and sequence numbers. They still count against quotas and still
 // expire.
-func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
+func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
 	return r.applyToItems(ctx, refs, d, itemAction{"hold", true, (*txn).findQueuedItem, d.holdItem})
 }
 
-func (d Deed) holdItem(c *txn, now time.Time, _ *Outcome, it store.Item) error {
+func (d Action) holdItem(c *txn, now time.Time, _ *Outcome, it store.Item) error {
 	if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (d Deed) holdItem(c *txn, now time.Time, _ *Outcome, it store.Item) error {
 // Release moves held items to the end of their queues. Each gets a new seq, because its
 // host may have acknowledged the old one. An item that has expired is removed by the
 // next sweep. A damaged item stays held.
-func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
+func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
 	return r.applyToItems(ctx, refs, d, itemAction{"release", true, (*txn).findHeldItem, (*txn).releaseItem})
 }
 
@@ -97,7 +97,7 @@ func (c *txn) releaseItem(now time.Time, o *Outcome, it store.Item) error {
 // current time as expired_at. An item stays held if its sender's queue is too full for
 // the notice. Dedup rows are kept, so a retry is a duplicate. Discard returns
 // [ErrDetached] if the relay has no key.
-func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
+func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
 	if r.lacksKey() { // the notices must be signed
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
@@ -130,7 +130,7 @@ func discardItem(ignoreQuota bool) func(*txn, time.Time, *Outcome, store.Item) e
 // it. Either may set o.Problem to skip the item.
 type itemAction struct {
 	op    string
-	moves bool // apply copies items between tables, so MaxDeedBytes applies
+	moves bool // apply copies items between tables, so MaxActionBytes applies
 	find  func(c *txn, o *Outcome) (store.Item, error)
 	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
 }
@@ -138,7 +138,7 @@ type itemAction struct {
 // applyToItems applies an action to the items in one transaction. It works in order of
 // target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
 // in the order of refs.
-func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, action itemAction) ([]Outcome, error) {
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Action, action itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (c *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAct
 		o.ItemRef = refs[i]
 		it, err := action.find(c, o)
 		if err == nil && o.Problem == "" {
-			if action.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
+			if action.moves && moved > 0 && moved+it.Size > MaxActionBytes {
 				for _, i := range indexes[n:] {
 					list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
 				}
@@ -197,18 +197,18 @@ func sortedIndexes(refs []ItemRef) []int {
 func checkRefs(refs []ItemRef) error {
 	switch {
 	case len(refs) == 0:
-		return fmt.Errorf("%w: no items given", ErrBadDeed)
+		return fmt.Errorf("%w: no items given", ErrBadAction)
 	case len(refs) > MaxItems:
-		return fmt.Errorf("%w: too many items: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(refs))
+		return fmt.Errorf("%w: too many items: the limit is %d per request, got %d", ErrBadAction, MaxItems, len(refs))
 	}
 	seen := make(map[store.ItemMark]bool, len(refs))
 	for _, ref := range refs {
 		at := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
 		switch {
 		case ref.Target.IsZero() || ref.Seq <= 0 || ref.ID == "":
-			return fmt.Errorf("%w: each item requires a target, seq and id", ErrBadDeed)
+			return fmt.Errorf("%w: each item requires a target, seq and id", ErrBadAction)
 		case seen[at]:
-			return fmt.Errorf("%w: item %d of %s is listed twice", ErrBadDeed, ref.Seq, ref.Target.Fingerprint())
+			return fmt.Errorf("%w: item %d of %s is listed twice", ErrBadAction, ref.Seq, ref.Target.Fingerprint())
 		}
 		seen[at] = true
 	}

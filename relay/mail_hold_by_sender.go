@@ -42,12 +42,12 @@ const (
 )
 
 // ChangeSenderMail applies op to the next batch of the mail that a host has sent under any of
-// its keys. A batch is one transaction within [MaxItems] and [MaxDeedBytes]. It may be empty
+// its keys. A batch is one transaction within [MaxItems] and [MaxActionBytes]. It may be empty
 // without being the last. A dry run only counts items, so that it delays no write.
 //
 // Unlike [Relay.Discard], it queues notices beyond the sender's quota. A blocked sender cannot
 // pull them, so the quota would keep a large flood from being discarded.
-func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, d Deed) (MailBatch, error) {
+func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, d Action) (MailBatch, error) {
 	action, err := r.senderAction(op, d)
 	if err != nil {
 		return MailBatch{}, err
@@ -93,7 +93,7 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	return b, nil
 }
 
-func (r *Relay) senderAction(op MailOp, d Deed) (itemAction, error) {
+func (r *Relay) senderAction(op MailOp, d Action) (itemAction, error) {
 	discard := itemAction{"discard", false, (*txn).findHeldItem, discardItem(true)}
 	switch op {
 	case MailHold:
@@ -104,7 +104,7 @@ func (r *Relay) senderAction(op MailOp, d Deed) (itemAction, error) {
 		discard.find = (*txn).findItem
 	case MailDiscardHeld:
 	default:
-		return discard, fmt.Errorf("%w: op must be hold, release, discard or discard-held", ErrBadDeed)
+		return discard, fmt.Errorf("%w: op must be hold, release, discard or discard-held", ErrBadAction)
 	}
 	if r.lacksKey() { // the notices must be signed
 		return discard, fmt.Errorf("discard: %w", ErrDetached)
@@ -182,8 +182,8 @@ func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (
 }
 
 // holdSentMail holds the queued items of the senders. It logs them as [Relay.Hold] does,
-// but MaxDeedBytes does not apply.
-func (c *txn) holdSentMail(senders []wire.PublicKey, d Deed) (held int, err error) {
+// but MaxActionBytes does not apply.
+func (c *txn) holdSentMail(senders []wire.PublicKey, d Action) (held int, err error) {
 	targets := map[wire.PublicKey]bool{}
 	for _, sender := range senders {
 		err := c.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })

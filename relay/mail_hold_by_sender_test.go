@@ -13,7 +13,7 @@ import (
 )
 
 // changeSenderMail runs one pass, and returns the number of items in each batch.
-func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.Deed) string {
+func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.Action) string {
 	var sizes []int64
 	for b := (relay.MailBatch{}); sizes == nil || b.Next != (relay.ItemRef{}); {
 		b = testkit.Must(r.relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
@@ -53,7 +53,7 @@ func testSenderMail(t *testing.T, a, b *rig, batch int64) {
 		a.push(laptop, items...)
 	}
 
-	b.changeSenderMail(laptop, relay.MailDiscard, relay.Deed{Actor: "ann", Dry: true})
+	b.changeSenderMail(laptop, relay.MailDiscard, relay.Action{Actor: "ann", Dry: true})
 	testkit.Equal(t, "after a dry run", a.usage(server).Items, batch/2+1)
 	testkit.Equal(t, "discard with nothing held", b.changeSenderMail(laptop, relay.MailDiscardHeld, operator), "[0]")
 	testkit.Equal(t, "hold", b.changeSenderMail(laptop, relay.MailHold, operator), twoBatches)

@@ -160,7 +160,7 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	a, b := mail(alpha, beta), mail(alpha, beta)
 	r.push(alpha, a, b)
 	waiting := func(h *wiretest.Host) int64 {
-		n, err := r.relay.Waiting(t.Context(), r.caller(h))
+		n, err := r.relay.QueuedBytes(t.Context(), r.caller(h))
 		if err != nil {
 			t.Fatal(err)
 		}

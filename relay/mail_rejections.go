@@ -154,7 +154,7 @@ func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
 
 // Dismiss removes the refusals with the given IDs, or all of them if ids is empty. It
 // returns the number removed.
-func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
+func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Action) (int, error) {
 	if err := checkIDs(ids); err != nil {
 		return 0, err
 	}
@@ -176,11 +176,11 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 
 func checkIDs(ids []int64) error {
 	if len(ids) > MaxItems {
-		return fmt.Errorf("%w: too many IDs: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(ids))
+		return fmt.Errorf("%w: too many IDs: the limit is %d per request, got %d", ErrBadAction, MaxItems, len(ids))
 	}
 	sorted := slices.Sorted(slices.Values(ids))
 	if len(slices.Compact(sorted)) != len(ids) {
-		return fmt.Errorf("%w: an ID is listed twice", ErrBadDeed)
+		return fmt.Errorf("%w: an ID is listed twice", ErrBadAction)
 	}
 	return nil
 }

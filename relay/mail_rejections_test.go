@@ -48,18 +48,18 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	testkit.Equal(t, "commits for rejected pushes", updates.Load(), 0)
 
 	r.full.Store(true)
-	testkit.Succeeds(t, "beat on a full disk", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat on a full disk", r.relay.WriteHeartbeat(t.Context()))
 	r.full.Store(false)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	updates.Store(0)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "commits of a beat with nothing new", updates.Load(), 1)
 
 	r.restart()
 	testkit.Equal(t, "after a restart", fmt.Sprint(rejectionTotals(r.relay, alpha)), "5 1")
 	testkit.Equal(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
 	r.clock.Add(22 * day)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "past the horizon", fmt.Sprint(rejectionTotals(r.relay, alpha)), "0 0")
 }
 
@@ -117,7 +117,7 @@ func TestPurgeRemovesRejections(t *testing.T) {
 		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged", "acme")
 		r.push(alpha, item(wire.KindEnvelope, "1", to(beta, nil)), item(wire.KindEnvelope, "2", to(purged, nil), to(beta, nil)))
 		r.push(purged, item(wire.KindEnvelope, "3", to(beta, nil)))
-		testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 		if !running {
 			r.relay = relay.Detached(relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits()})
 		}
@@ -280,7 +280,7 @@ func TestRefusalLogIsBounded(t *testing.T) {
 	testkit.Equal(t, "kept", len(list), 200)
 	testkit.Equal(t, "the newest", list[0].Name, "h204")
 	testkit.Equal(t, "the oldest", list[199].Name, "h5")
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	r.restart()
 	testkit.Equal(t, "kept over a restart", fmt.Sprint(testkit.Must(r.relay.Refusals(t.Context()))), fmt.Sprint(list))
 }
@@ -294,18 +294,18 @@ func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	stored := func() int { return len(testkit.Must(detached.Refusals(t.Context()))) }
 	r.push(alpha, item("nonsense", "x"))
 	testkit.Equal(t, "before the heartbeat", stored(), 0)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "after it", stored(), 1)
 
 	testkit.Succeeds(t, "forget", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", nil) }))
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "unchanged, so not stored again", stored(), 0)
 	r.push(alpha, item("nonsense", "y"))
 	r.full.Store(true)
-	testkit.Succeeds(t, "beat on a full disk", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat on a full disk", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "stored on a full disk", stored(), 0)
 	r.full.Store(false)
-	testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "stored once there is free space", stored(), 1)
 
 	testkit.Succeeds(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))

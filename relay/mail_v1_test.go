@@ -317,7 +317,7 @@ func TestV1NeverExpires(t *testing.T) {
 	r.pushed(alpha, it, "duplicate")
 	r.clock.Add(5 * 365 * day)
 	s := r.sweep()
-	testkit.Equal(t, "sweep", s, relay.SweepReceipt{At: s.At})
+	testkit.Equal(t, "sweep", s, relay.SweepResult{At: s.At})
 	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
 	testkit.Equal(t, "known still", r.pushed(alpha, it, "duplicate").Targets[0].Seq, 1)
 	if at := r.queue(beta)[0].ExpiresAt; !at.Equal(time.Time{}) {

@@ -51,7 +51,7 @@ func checkNotInMaintenance(v store.Reader) error {
 
 // SetMaintenance turns maintenance mode on or off. It returns the resulting state,
 // nil for off, and whether it changed. No push is accepted after it is turned on.
-func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Maintenance, changed bool, err error) {
+func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Action) (m *Maintenance, changed bool, err error) {
 	err = r.runAdminAction(ctx, "maintenance", d, func(c *txn, entry *actionEntry) (bool, error) {
 		if m, err = ReadMaintenance(c); err != nil {
 			return false, err

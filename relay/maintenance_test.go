@@ -16,7 +16,7 @@ func TestMaintenanceRefusesOnlyPushes(t *testing.T) {
 	r.pushed(alpha, before, relay.StatusAccepted)
 	set := func(on bool) {
 		t.Helper()
-		if _, changed, err := r.relay.SetMaintenance(t.Context(), on, relay.Deed{Actor: "test", Reason: "moving"}); err != nil || !changed {
+		if _, changed, err := r.relay.SetMaintenance(t.Context(), on, relay.Action{Actor: "test", Reason: "moving"}); err != nil || !changed {
 			t.Fatalf("got changed %v, %v; want a change", changed, err)
 		}
 	}

@@ -75,10 +75,10 @@ type QuotaSubject struct {
 	Account string         `json:"account,omitempty"`
 }
 
-// Check returns [ErrBadDeed] unless s names one host or one valid account.
+// Check returns [ErrBadAction] unless s names one host or one valid account.
 func (s QuotaSubject) Check() error {
 	if s.Host.IsZero() == (s.Account == "") {
-		return fmt.Errorf("%w: specify either a host or an account", ErrBadDeed)
+		return fmt.Errorf("%w: specify either a host or an account", ErrBadAction)
 	}
 	if s.Account != "" {
 		return CheckAccount(s.Account)

@@ -31,11 +31,11 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 
 // SetQuota sets the non-zero fields of q for a host or an account, and keeps the others.
 // It applies from the next push and drops nothing that is queued. It returns
-// store.ErrNotFound for a host that is not enrolled, and ErrBadDeed for invalid input.
-func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (u QuotaUsage, changed bool, err error) {
+// store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
+func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Action) (u QuotaUsage, changed bool, err error) {
 	if q == (Quota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
 		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
-			ErrBadDeed, display.Count(maxQuotaItems), maxQuotaBytes/gib)
+			ErrBadAction, display.Count(maxQuotaItems), maxQuotaBytes/gib)
 	}
 	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
 		if !was.receivesMail() {
@@ -46,19 +46,19 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (
 		}
 		hosts, accounts, err := customQuotas(c)
 		if s.Account == "" && len(hosts) >= maxQuotas || s.Account != "" && len(accounts) >= maxQuotas {
-			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadDeed, maxQuotas, was.Kind)
+			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadAction, maxQuotas, was.Kind)
 		}
 		return q, err
 	})
 }
 
 // UnsetQuota returns a host or an account to the default limits.
-func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Deed) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Action) (u QuotaUsage, changed bool, err error) {
 	return r.changeQuota(ctx, "unset-quota", s, d, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
 }
 
 // changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Deed, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Action, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
 	if err := s.Check(); err != nil {
 		return u, false, err
 	}

@@ -106,7 +106,7 @@ func TestQuotaLifecycle(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
 
-	u, changed, err := r.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Deed{Actor: "ann", Dry: true})
+	u, changed, err := r.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Action{Actor: "ann", Dry: true})
 	testkit.Equal(t, "a dry run", fmt.Sprint(u.Percent, changed, err), "150 true <nil>")
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 
@@ -145,7 +145,7 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 		{relay.QuotaSubject{}, one}, {relay.QuotaSubject{Host: wire.PublicKey{1}, Account: "acme"}, one},
 		{relay.QuotaSubject{Account: "a\x1b[2J"}, one}, {relay.QuotaSubject{Account: "\xff"}, one}, {relay.QuotaSubject{Account: strings.Repeat("a", 1025)}, one},
 	} {
-		if _, _, err := r.relay.SetQuota(t.Context(), tt.subject, tt.quota, operator); !errors.Is(err, relay.ErrBadDeed) {
+		if _, _, err := r.relay.SetQuota(t.Context(), tt.subject, tt.quota, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%.40q, %+v: got %v; want a bad request", tt.subject.Account, tt.quota, err)
 		}
 	}

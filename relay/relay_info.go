@@ -32,7 +32,7 @@ type You struct {
 	Key          wire.PublicKey
 	HeadSeq      int64
 	AckedThrough int64
-	Ad           *AdInfo // nil if the host has no valid encryption key
+	Ad           *EncKeyInfo // nil if the host has no valid encryption key
 }
 
 // Info describes the relay, and also the caller if caller is not nil.
@@ -59,7 +59,7 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 		if you.AckedThrough, err = v.Acked(caller.Key); err != nil {
 			return err
 		}
-		if you.Ad, err = readAdInfo(v, caller.Enrolment, r.now()); err != nil {
+		if you.Ad, err = readEncKeyInfo(v, caller.Enrolment, r.now()); err != nil {
 			return err
 		}
 		in.You = you

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// NewKey is the suffix of the source that [LoadKey] returns for a generated key.
-const NewKey = " (new)"
+// NewKeySuffix is the suffix of the source that [LoadKey] returns for a generated key.
+const NewKeySuffix = " (new)"
 
 // KeyFile is the name of the relay's private key file in the store folder.
 const KeyFile = "relay.key"
@@ -60,7 +60,7 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 	if errors.Is(err, fs.ErrExist) { // another process created the key first
 		return LoadKey(dir, "", true)
 	}
-	return key, path + NewKey, err
+	return key, path + NewKeySuffix, err
 }
 
 // removePartialKeys removes the temporary key files that a crash left behind. It keeps

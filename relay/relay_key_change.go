@@ -15,8 +15,8 @@ import (
 // keyNext is the file that holds a new key until the store is bound to it.
 const keyNext = KeyFile + ".next"
 
-// ErrKeyThere means that the folder already contains a different relay key.
-var ErrKeyThere = errors.New("the file holds another relay key")
+// ErrKeyConflict means that the folder already contains a different relay key.
+var ErrKeyConflict = errors.New("the file holds another relay key")
 
 // ReadKey reads a key file without changing the file or its permissions.
 func ReadKey(path string) (key wire.PrivateKey, err error) {
@@ -30,7 +30,7 @@ func ReadKey(path string) (key wire.PrivateKey, err error) {
 	return key, nil
 }
 
-// PutKey writes key to [KeyFile] in dir. It returns [ErrKeyThere] if that file has a
+// PutKey writes key to [KeyFile] in dir. It returns [ErrKeyConflict] if that file has a
 // different key.
 func PutKey(dir string, key wire.PrivateKey) error {
 	path := filepath.Join(dir, KeyFile)
@@ -43,7 +43,7 @@ func PutKey(dir string, key wire.PrivateKey) error {
 		return err
 	}
 	if exists.Public() != key.Public() {
-		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyThere, exists.Public().Fingerprint(), key.Public().Fingerprint())
+		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyConflict, exists.Public().Fingerprint(), key.Public().Fingerprint())
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func TestFinishRekey(t *testing.T) {
 	dir := t.TempDir()
 	testkit.Succeeds(t, "put", relay.PutKey(dir, old))
 	testkit.Succeeds(t, "put again", relay.PutKey(dir, old))
-	if err := relay.PutKey(dir, next); !errors.Is(err, relay.ErrKeyThere) {
+	if err := relay.PutKey(dir, next); !errors.Is(err, relay.ErrKeyConflict) {
 		t.Errorf("another key: got %v; want ErrKeyThere", err)
 	}
 	load := func() wire.PublicKey {

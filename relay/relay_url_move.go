@@ -41,7 +41,7 @@ func ReadMove(v store.Reader) (*Move, error) {
 //
 // Announcing the same URL again renews its time. A restore can bring back an announcement
 // that hosts refuse, because they have followed a newer one.
-func (r *Relay) SetMove(ctx context.Context, url string, d Deed) (m *Move, changed bool, err error) {
+func (r *Relay) SetMove(ctx context.Context, url string, d Action) (m *Move, changed bool, err error) {
 	err = r.runAdminAction(ctx, "move", d, func(c *txn, entry *actionEntry) (bool, error) {
 		m, err = ReadMove(c)
 		changed = m != nil || url != ""

@@ -53,9 +53,9 @@ func (r *Relay) StoreProblem() error {
 	return r.store.Shared.Problem()
 }
 
-// storeTime returns the database's time on a shared store, and otherwise the relay's. Use
+// databaseTime returns the database's time on a shared store, and otherwise the relay's. Use
 // it to expire or remove shared data, so that one replica's wrong clock deletes nothing.
-func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
+func (r *Relay) databaseTime(v store.Reader) (time.Time, error) {
 	shared, err := r.sharedReader(v)
 	if shared == nil {
 		return r.now(), err

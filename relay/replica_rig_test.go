@@ -77,7 +77,7 @@ func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error 
 func beatAll(replicas ...*rig) {
 	for _, r := range replicas {
 		r.t.Helper()
-		testkit.Succeeds(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
+		testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
 		testkit.Succeeds(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
 	}
 }

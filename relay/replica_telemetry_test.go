@@ -91,7 +91,7 @@ func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
 			sent++
 		}
 		a.shared.loseIn.Store(sent / 2)
-		_, _ = a.relay.Beat(t.Context()), a.relay.RecordStats(t.Context())
+		_, _ = a.relay.WriteHeartbeat(t.Context()), a.relay.RecordStats(t.Context())
 		lost = a.shared.loseIn.Swap(0) <= 0
 		beatAll(b, a)
 	}

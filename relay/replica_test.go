@@ -165,7 +165,7 @@ func TestReplicaWithAWrongClock(t *testing.T) {
 	testkit.Equal(t, "epoch", a.epoch(), epoch)
 	testkit.Equal(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
 	testkit.Contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
-	testkit.Equal(t, "ready", b.relay.Fresh(), true)
+	testkit.Equal(t, "ready", b.relay.Writable(), true)
 }
 
 func TestReplicasHoldASweepAfterTheDatabaseClockJumps(t *testing.T) {
@@ -271,7 +271,7 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 		a.wantRefusedJoin(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
 	}
 	testkit.Equal(t, "writes are limited", len(b.pendingHosts()) < flood, true)
-	a.clock.Add(relay.BeatEvery * 2)
+	a.clock.Add(relay.HeartbeatInterval * 2)
 	beatAll(a)
 	testkit.Equal(t, "pending after a heartbeat", len(b.pendingHosts()), flood)
 }

@@ -26,7 +26,7 @@ var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 const day = 24 * time.Hour
 
 // operator is the actor and reason of the tests' admin actions.
-var operator = relay.Deed{Actor: "ann", Reason: "a test"}
+var operator = relay.Action{Actor: "ann", Reason: "a test"}
 
 // clock is a fake clock.
 type clock struct{ ms atomic.Int64 }
@@ -172,7 +172,7 @@ func withAccounts(s *setup) { s.Authority = accounts{} }
 
 // authenticate signs a v2 request and has the relay verify it.
 func (r *rig) authenticate(h *wiretest.Host) (relay.Caller, error) {
-	hop := relay.Hop{Host: h.Name, Key: h.Pub().String()}
+	hop := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
 	const path = "/v2/relay/items?after=0"
 	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.clock.Now())
 	list, err := r.relay.Candidates(context.Background(), hop)
@@ -284,7 +284,7 @@ func (r *rig) revoke(h *wiretest.Host) {
 	}
 }
 
-func (r *rig) sweep() relay.SweepReceipt {
+func (r *rig) sweep() relay.SweepResult {
 	r.t.Helper()
 	s, err := r.relay.Sweep(context.Background())
 	if err != nil {

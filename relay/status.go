@@ -42,7 +42,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
 		if r.detached && r.Shared() { // the replicas write the heartbeat, on the database's clock
-			now, err := r.storeTime(v)
+			now, err := r.databaseTime(v)
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func (r *Relay) Findings(s Status) (list []Finding) {
 		list = append(list, Finding{"database-unavailable", problem.Error()})
 	case r.storeLost.Load():
 		list = append(list, Finding{"store-gone", "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup"})
-	case !r.Fresh():
+	case !r.Writable():
 		list = append(list, Finding{"heartbeat-stale", "no recent heartbeat was written to the store: check the relay's log and the disk"})
 	}
 	if problem := r.skewProblem(); problem != "" {
@@ -114,9 +114,9 @@ func (r *Relay) Findings(s Status) (list []Finding) {
 	return list
 }
 
-// ForAnyone returns s.Problems in a form for public health checks, without counts or
+// PublicProblems returns s.Problems in a form for public health checks, without counts or
 // the command that confirms a sweep.
-func (s Status) ForAnyone() []string {
+func (s Status) PublicProblems() []string {
 	list := slices.Clone(s.Problems)
 	if s.Clock != nil && !s.Clock.HeldUntil.IsZero() && len(list) > 0 {
 		list[len(list)-1] = "the sweep is held after a clock jump: check the clock"

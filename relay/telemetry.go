@@ -92,9 +92,9 @@ func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 	return Activity(total), err
 }
 
-// Came counts an authenticated request for [EdgeStatus]. cloudflare is true if the
+// CountRequest counts an authenticated request for [EdgeStatus]. cloudflare is true if the
 // request had Cloudflare's client address header.
-func (r *Relay) Came(cloudflare bool) { r.proxy.Add(cloudflare) }
+func (r *Relay) CountRequest(cloudflare bool) { r.proxy.Add(cloudflare) }
 
 // LastSeen returns the time of a host's last authenticated request, or zero if there
 // was none. The time is saved about once an hour per host, so it may be an hour too

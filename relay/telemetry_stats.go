@@ -66,7 +66,7 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 
 // Stats returns the history from since until now in buckets of length step, including
 // samples that [Relay.RecordStats] has not stored yet. If step is 0, Stats picks one
-// that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
+// that gives at most about 30 buckets. It returns [ErrBadAction] for an invalid range or
 // step.
 func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
 	// Copy the samples before reading the rollups, so that the stored cursor shows which
@@ -124,13 +124,13 @@ func statsRange(since, now time.Time, step time.Duration) (_ time.Time, _, sourc
 	}
 	switch {
 	case span < -heartbeatMaxAhead:
-		err = fmt.Errorf("%w: since is in the future: the relay's time is %s", ErrBadDeed, now.Format(time.RFC3339))
+		err = fmt.Errorf("%w: since is in the future: the relay's time is %s", ErrBadAction, now.Format(time.RFC3339))
 	case step < time.Minute || step > day || day%step != 0 || step%time.Minute != 0:
-		err = fmt.Errorf("%w: the step must be whole minutes that divide a day, such as 5m, 1h or 1d", ErrBadDeed)
+		err = fmt.Errorf("%w: the step must be whole minutes that divide a day, such as 5m, 1h or 1d", ErrBadAction)
 	case step%source != 0:
-		err = fmt.Errorf("%w: history older than 49 hours is kept by the hour: use a step of whole hours", ErrBadDeed)
+		err = fmt.Errorf("%w: history older than 49 hours is kept by the hour: use a step of whole hours", ErrBadAction)
 	case span/step >= maxStatsBuckets:
-		err = fmt.Errorf("%w: the report would have more than %d rows: use a longer step or a later start", ErrBadDeed, maxStatsBuckets)
+		err = fmt.Errorf("%w: the report would have more than %d rows: use a longer step or a later start", ErrBadAction, maxStatsBuckets)
 	case span < 0:
 		since = now
 	}

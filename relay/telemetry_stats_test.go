@@ -146,7 +146,7 @@ func TestStatsRanges(t *testing.T) {
 	} {
 		report, err := r.relay.Stats(t.Context(), r.clock.Now().Add(-tt.age), tt.step)
 		got := fmt.Sprint(time.Duration(report.StepSeconds)*time.Second, len(report.Buckets))
-		if errors.Is(err, relay.ErrBadDeed) {
+		if errors.Is(err, relay.ErrBadAction) {
 			got = err.Error()
 		}
 		testkit.Contains(t, fmt.Sprint(tt.age, " in steps of ", tt.step), got, tt.want)

@@ -164,7 +164,7 @@ func TestLastSeen(t *testing.T) {
 		{"a forged hop", 4 * time.Hour, func() {
 			forged := *beta
 			forged.Key = testkit.Must(wire.GenerateKey())
-			hop := relay.Hop{Host: beta.Name, Key: beta.Pub().String()}
+			hop := relay.SignedHeaders{Host: beta.Name, Key: beta.Pub().String()}
 			hop.TS, hop.Sig = wire.SignHop(forged.Key, "GET", "/", nil, r.clock.Now())
 			list := testkit.Must(r.relay.Candidates(t.Context(), hop))
 			if _, err := r.relay.Verify(list, hop, "GET", "/", nil); err == nil {
@@ -176,7 +176,7 @@ func TestLastSeen(t *testing.T) {
 		tt.do()
 		known, kept := r.lastSeen(beta)
 		if tt.name == "a heartbeat" || tt.name == "within the hour" || tt.name == "the heartbeat after it" || tt.name == "its heartbeat" || tt.name == "a forged hop" {
-			testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+			testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 			known, kept = r.lastSeen(beta)
 		}
 		testkit.Equal(t, tt.name, known+" "+kept, tt.known+" "+tt.stored)
@@ -207,7 +207,7 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 		r.caller(h)
 	}
 	for beat, want := range []int{1000, n, n} {
-		testkit.Succeeds(t, "beat", r.relay.Beat(t.Context()))
+		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
 		kept := 0
 		r.view(func(v store.Reader) error {
 			for _, h := range hosts {

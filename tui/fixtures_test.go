@@ -109,7 +109,7 @@ func logEntryFixture(f *fakeService, i int, at time.Time, why string) (op string
 	h := f.queues[i%len(f.queues)].Target
 	switch i % 7 {
 	case 0:
-		return "sweep", relay.SweepReceipt{At: when, Expired: relay.ExpiredCounts{Envelopes: 3, Receipts: 1}, Notices: 3, Pruned: 12}
+		return "sweep", relay.SweepResult{At: when, Expired: relay.ExpiredCounts{Envelopes: 3, Receipts: 1}, Notices: 3, Pruned: 12}
 	case 1:
 		return "backup", f.backups[i%len(f.backups)].Receipt
 	case 2:

@@ -100,7 +100,7 @@ func (r *realRelay) requestEnrolment(h *wiretest.Host, addr string) error {
 }
 
 func (r *realRelay) authenticate(h *wiretest.Host) (relay.Caller, error) {
-	hop := relay.Hop{Host: h.Name, Key: h.Pub().String()}
+	hop := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
 	const path = "/v2/relay/items?after=0"
 	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.now)
 	list, err := r.relay.Candidates(r.t.Context(), hop)

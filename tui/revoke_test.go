@@ -42,7 +42,7 @@ func TestJourneyRevokeStolen(t *testing.T) {
 
 func TestRevokeStolenNamesTheInvite(t *testing.T) {
 	r := newApprovalRelay(t)
-	invite, token, errInvite := r.relay.CreateInvite(t.Context(), 3, time.Hour, relay.Deed{Actor: "ann"})
+	invite, token, errInvite := r.relay.CreateInvite(t.Context(), 3, time.Hour, relay.Action{Actor: "ann"})
 	h := wiretest.NewHost("laptop")
 	challenge, errChallenge := r.relay.Challenge(h.Name, h.Pub().String())
 	proof, errProof := json.Marshal(wire.InviteProof{Token: token})

@@ -23,13 +23,13 @@ func newTokens(p pane, filter string) screen {
 			{Title: "EXPIRES", Width: 11, Drop: 1}, {Title: "LAST USED", Width: 11}, {Title: "CREATED BY", IsActor: true, Drop: 2}},
 		id: func(t relay.AdminToken) string { return t.ID },
 		row: func(now time.Time, t relay.AdminToken) widget.Row {
-			return widget.Row{Faint: !isActive(t), Cells: []string{t.Name, t.Access(), t.State, formatAgo(now, t.ExpiresAt), formatAgo(now, t.LastUsedAt), t.CreatedBy}}
+			return widget.Row{Faint: !isActive(t), Cells: []string{t.Name, t.Permission(), t.State, formatAgo(now, t.ExpiresAt), formatAgo(now, t.LastUsedAt), t.CreatedBy}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.AdminToken], error) {
 			return callReader(ctx, p.svc, admin.TokenLister.Tokens, paging)
 		},
 		detail: func(now time.Time, t relay.AdminToken) []detailRow {
-			return []detailRow{{label: "token", text: t.Name}, {label: "access", text: t.Access()}, {label: "state", text: t.State},
+			return []detailRow{{label: "token", text: t.Name}, {label: "access", text: t.Permission()}, {label: "state", text: t.State},
 				{label: "created", text: formatTime(t.CreatedAt) + " by " + t.CreatedBy}, {label: "expires", text: formatTimeAndAge(now, t.ExpiresAt)},
 				{label: "last used", text: formatTimeAndAge(now, t.LastUsedAt)}, {label: "revoked", text: joinNonEmpty(" by ", formatTime(t.RevokedAt), t.RevokedBy)}}
 		},
@@ -51,7 +51,7 @@ func createTokenDialog(p pane, _ []relay.AdminToken) dialog {
 			create, _ := parseTokenForm(d) // already checked by validate
 			create.Action = a
 			r, err := callWriter(ctx, p.svc, admin.TokenWriter.CreateToken, create)
-			return result{text: "created token " + r.Name + " with " + r.Access() + " access", value: r.Token, created: r.ID,
+			return result{text: "created token " + r.Name + " with " + r.Permission() + " access", value: r.Token, created: r.ID,
 				lines: []string{"The token is shown only once. Its holder saves it in a private file and runs:", "agentmbx relay context add RELAY --url ADMIN_URL --token-file FILE"}}, err
 		}),
 	}

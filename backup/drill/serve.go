@@ -20,7 +20,7 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 		return err
 	}
 	// A backup may have been taken in maintenance mode, which would refuse the drill's mail.
-	if _, _, err := d.relay.SetMaintenance(ctx, false, relay.Deed{Actor: "drill"}); err != nil {
+	if _, _, err := d.relay.SetMaintenance(ctx, false, relay.Action{Actor: "drill"}); err != nil {
 		return err
 	}
 	l, err := net.Listen("tcp4", "127.0.0.1:0")

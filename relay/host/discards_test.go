@@ -12,7 +12,7 @@ import (
 )
 
 func (r *testRelay) changeMailOf(h *testHost, op relay.MailOp) relay.MailBatch {
-	return testkit.Must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Deed{Actor: "ann", Reason: "flood"}))
+	return testkit.Must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Action{Actor: "ann", Reason: "flood"}))
 }
 
 func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {

@@ -319,7 +319,7 @@ func enrolAndRevoke(w *world, h *testHost) {
 	waiting := h.outbox()
 	h.sql("UPDATE outbox SET next_at = next_at + 1000000")
 	h.tick() // enrols
-	testkit.Must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Deed{Actor: "test"}))
+	testkit.Must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Action{Actor: "test"}))
 	h.sql("UPDATE outbox SET next_at = next_at - 1000000")
 	h.relayPassOnly()
 	testkit.Equal(w.t, "outbox", h.outbox(), waiting)

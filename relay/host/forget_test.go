@@ -24,7 +24,7 @@ func TestForgottenHostRecovers(t *testing.T) {
 	alpha.sendByRelay(beta, "before")
 	tick()
 	beta.sendByRelay(alpha, "unconfirmed")
-	outcomes := testkit.Must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "ops"}))
+	outcomes := testkit.Must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "ops"}))
 	testkit.Equal(t, "forgotten", outcomes[0].Done, true)
 	alpha.send(beta, "meanwhile")
 	alpha.lanFailedTwice()

@@ -200,7 +200,7 @@ func TestLinkAdmitsNobodyToAPrivateRelay(t *testing.T) {
 }
 
 func TestRevokedHostCompletesNoPairing(t *testing.T) {
-	action := relay.Deed{Actor: "ann", Reason: "stolen"}
+	action := relay.Action{Actor: "ann", Reason: "stolen"}
 	for name, lockOut := range map[string]func(*relay.Relay, wire.PublicKey) error{
 		"revoked": func(r *relay.Relay, key wire.PublicKey) error {
 			_, err := r.RevokeHost(t.Context(), key, action)

@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var approver = relay.Deed{Actor: "ann"}
+var approver = relay.Action{Actor: "ann"}
 
 func newApprovalWorld(t *testing.T) *world {
 	w := newWorld(t)

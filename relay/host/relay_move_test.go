@@ -35,7 +35,7 @@ func (w *world) serve(h http.Handler) string {
 }
 
 func (r *testRelay) announce(url string) *relay.Move {
-	m, _, err := r.relay.SetMove(r.w.t.Context(), url, relay.Deed{Actor: "ann"})
+	m, _, err := r.relay.SetMove(r.w.t.Context(), url, relay.Action{Actor: "ann"})
 	testkit.NoError(r.w.t, err)
 	return m
 }

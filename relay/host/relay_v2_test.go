@@ -76,7 +76,7 @@ func TestInvalidAcceptAndRefusal(t *testing.T) {
 	testkit.Equal(t, "relay_sent", alpha.count("relay_sent"), 0)
 
 	w.relay.intercept(nil)
-	testkit.Must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Deed{Actor: "test"}))
+	testkit.Must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Action{Actor: "test"}))
 	r := alpha.relayPassOnly()
 	testkit.Equal(t, "accepted", r.Accepted, 0)
 	testkit.Equal(t, "rejected", r.Rejected, 1)

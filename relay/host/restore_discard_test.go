@@ -26,7 +26,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 
 	w.advance(time.Minute)
 	refs := w.relay.waiting(beta)[1:]
-	by := relay.Deed{Actor: "ops", Reason: "a loop"}
+	by := relay.Action{Actor: "ops", Reason: "a loop"}
 	testkit.Must(w.relay.relay.Hold(context.Background(), refs, by))
 	if out := testkit.Must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
 		t.Fatalf("discard: got %+v; want it done", out)

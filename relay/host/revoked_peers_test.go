@@ -60,10 +60,10 @@ func TestPeerLearnsOfARevocation(t *testing.T) {
 		{"rotated, then forgotten", false, func(w *world, _, beta *testHost) {
 			beta.rotateTimes(1)
 			beta.tick()
-			testkit.Equal(w.t, "forgotten", testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Deed{Actor: "test"}))[0].Done, true)
+			testkit.Equal(w.t, "forgotten", testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "test"}))[0].Done, true)
 		}},
 		{"blocked", false, func(w *world, _, beta *testHost) {
-			testkit.Must(w.relay.relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Deed{Actor: "test", Reason: "flooding"}))
+			testkit.Must(w.relay.relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Action{Actor: "test", Reason: "flooding"}))
 		}},
 		{"rotated at a TypeScript relay", false, func(w *world, alpha, beta *testHost) {
 			w.relay.revoke(beta)

@@ -10,7 +10,7 @@ import (
 
 // parseAuthHeaders reads the signature headers without verifying them. It rejects a
 // repeated header, because a proxy might read a different copy than the relay does.
-func parseAuthHeaders(h http.Header) (hop relay.Hop, ok bool) {
+func parseAuthHeaders(h http.Header) (hop relay.SignedHeaders, ok bool) {
 	for _, f := range [...]struct {
 		name string
 		to   *string
@@ -20,7 +20,7 @@ func parseAuthHeaders(h http.Header) (hop relay.Hop, ok bool) {
 		case 1:
 			*f.to = lines[0]
 		default:
-			return relay.Hop{}, false
+			return relay.SignedHeaders{}, false
 		}
 	}
 	return hop, true

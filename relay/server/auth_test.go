@@ -16,7 +16,7 @@ import (
 func TestForgedSignatures(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gone := r.enrol("alpha"), r.enrol("beta"), r.enrol("gone")
-	testkit.Must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Action{Actor: "test"}))
 	body := encode(m{"items": []any{mail(alpha, beta)}})
 	const path = "/v2/relay/items"
 	before := r.snapshot(alpha, beta, gone)

@@ -91,7 +91,7 @@ func endParkedPoll(r *rig, how int, sender *wiretest.Host, c *rawClient) {
 	case 1:
 		fill(r, sender, c.host, 1)
 	case 2:
-		testkit.Must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Deed{Actor: "test"}))
+		testkit.Must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Action{Actor: "test"}))
 		status = 401
 	case 3: // pipelining
 		testkit.Must(io.WriteString(c, next[:9]))

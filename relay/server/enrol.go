@@ -109,7 +109,7 @@ func (c *call) handleDeny() error {
 	if !ok || token == "" {
 		return errNoToken
 	}
-	res, err := c.relay.Deny(c.ctx, relay.SourceIssuer, token)
+	res, err := c.relay.ApplyDenyList(c.ctx, relay.SourceIssuer, token)
 	if err != nil {
 		return err
 	}

@@ -131,6 +131,6 @@ func TestAuthorityOverHTTP(t *testing.T) {
 	enrol(alpha, `{"n":1.50, "x":[]}`).wantStatus(200)
 	testkit.Equal(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
 	enrol(wiretest.NewHost("Alpha"), `{"n":1.50, "x":[]}`).wantStatus(409, "NAME_TAKEN")
-	testkit.Must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Action{Actor: "test"}))
 	enrol(alpha, `7`).wantStatus(403, "REVOKED")
 }

@@ -57,9 +57,9 @@ func (c *call) checkReadiness() (problems []string, ready bool) {
 			problems = append(problems, relay.DamageProblem)
 		}
 	default:
-		problems = h.status.ForAnyone()
+		problems = h.status.PublicProblems()
 	}
-	return append(problems, h.jobs...), h.err == nil && c.relay.Fresh() && !c.relay.Suspended()
+	return append(problems, h.jobs...), h.err == nil && c.relay.Writable() && !c.relay.Suspended()
 }
 
 // health is what /readyz reads from the store.

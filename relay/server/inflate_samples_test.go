@@ -75,7 +75,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	v1Key := m{"enc_pub": h.Enc.Public().String(), "sig": h.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc.Public()))}
 	r.call(h, "POST", "/v1/relay/enc-key", v1Key).wantStatus(200)
 	r.call(h, "POST", "/v2/relay/pairing/offers", offer).wantStatus(200)
-	_, _, err := r.relay.SetMove(r.t.Context(), "https://relay.example", relay.Deed{Actor: "test", Reason: "test"})
+	_, _, err := r.relay.SetMove(r.t.Context(), "https://relay.example", relay.Action{Actor: "test", Reason: "test"})
 	testkit.Must(0, err)
 
 	get := func(query ...string) []sample { return []sample{{query: strings.Join(query, "&"), body: fixed(m{})}} }

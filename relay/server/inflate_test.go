@@ -84,7 +84,7 @@ func (r *rig) storedBytes() func() int {
 		FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND c.name <> 'wire' GROUP BY t.name)`).Scan(&sum))
 	query := testkit.Must(db.Prepare("SELECT CAST(" + sum + " AS INTEGER)"))
 	return func() (n int) {
-		testkit.Must(0, r.relay.Beat(r.t.Context())) // saves the rejections
+		testkit.Must(0, r.relay.WriteHeartbeat(r.t.Context())) // saves the rejections
 		testkit.Must(0, query.QueryRow().Scan(&n))
 		return n
 	}

@@ -36,7 +36,7 @@ type site struct {
 	handlers atomic.Pointer[[]http.Handler]
 }
 
-var byOperator = relay.Deed{Actor: "test", Reason: "test"}
+var byOperator = relay.Action{Actor: "test", Reason: "test"}
 
 // onEachStore runs a test on SQLite and on replicas.
 func onEachStore(t *testing.T, change func(*relay.Options), test func(*testing.T, *site)) {

@@ -65,8 +65,8 @@ func TestDatabaseOutage(t *testing.T) {
 		retryable(alpha, "GET", target, nil)
 	}
 	testkit.Equal(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
-	r.now.Add(3 * relay.BeatEvery.Milliseconds())
-	testkit.Equal(t, "the heartbeat fails", r.relay.Beat(t.Context()) != nil, true)
+	r.now.Add(3 * relay.HeartbeatInterval.Milliseconds())
+	testkit.Equal(t, "the heartbeat fails", r.relay.WriteHeartbeat(t.Context()) != nil, true)
 	database.Resume(t)
 	ready(200) // without another heartbeat
 	r.mustPush(alpha, mail(alpha, beta))

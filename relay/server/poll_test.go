@@ -96,7 +96,7 @@ func TestRevokedWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
 	r.wantLongPolls(1)
-	testkit.Must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Action{Actor: "test"}))
 	(<-done).wantStatus(401)
 }
 
@@ -105,7 +105,7 @@ func TestBlockedWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
 	r.wantLongPolls(1)
-	if _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Deed{Actor: "test", Reason: "it floods the others"}); err != nil {
+	if _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Action{Actor: "test", Reason: "it floods the others"}); err != nil {
 		t.Fatal(err)
 	}
 	(<-done).wantStatus(401).wantBody(`{"error":"it floods the others","code":"DENIED"}`)

@@ -64,7 +64,7 @@ func (c *call) handleGetEncKey() error {
 	return nil
 }
 
-func appendEncKey(b []byte, a relay.EncKeyAnswer) []byte {
+func appendEncKey(b []byte, a relay.EncKeyResult) []byte {
 	b = wire.AppendString(append(b, `{"host":`...), a.Host)
 	b = wire.AppendString(append(b, `,"host_pubkey":`...), a.HostKey.String())
 	b = wire.AppendString(append(b, `,"enc_pub":`...), cmp.Or(a.V1.EncPub, a.AdKey))

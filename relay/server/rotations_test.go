@@ -34,7 +34,7 @@ func TestRotationRoutes(t *testing.T) {
 	r.call(b, "POST", publish, m{"rotations": make([]int, 1001)}).wantStatus(400, "BAD_BATCH")
 	r.call(c, "POST", publish, m{"rotations": []any{link(b, c)}}).wantStatus(401)
 
-	if _, err := r.relay.RevokeHost(t.Context(), b.Pub(), relay.Deed{Actor: "test"}); err != nil {
+	if _, err := r.relay.RevokeHost(t.Context(), b.Pub(), relay.Action{Actor: "test"}); err != nil {
 		t.Fatal(err)
 	}
 	r.call(r.enrol("peer"), "POST", lookup, m{"keys": []wire.PublicKey{b.Pub(), c.Pub()}, "former": keys[:1]}).

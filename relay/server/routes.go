@@ -72,7 +72,7 @@ func (c *call) findHandler() func(*call) error {
 }
 
 // findCandidates is relay.Relay.Candidates or MailCandidates.
-type findCandidates func(*relay.Relay, context.Context, relay.Hop) ([]relay.Candidate, error)
+type findCandidates func(*relay.Relay, context.Context, relay.SignedHeaders) ([]relay.Candidate, error)
 
 // requireSignature wraps an endpoint that requires a signed request.
 func requireSignature(e func(*call) error) func(*call) error {
@@ -90,7 +90,7 @@ func withAuthentication(find findCandidates, e func(*call) error) func(*call) er
 		if err := c.authenticate(find); err != nil {
 			return err
 		}
-		c.relay.Came(len(c.r.Header["Cf-Connecting-Ip"]) > 0)
+		c.relay.CountRequest(len(c.r.Header["Cf-Connecting-Ip"]) > 0)
 		return e(c)
 	}
 }

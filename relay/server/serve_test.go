@@ -80,10 +80,10 @@ func TestHealth(t *testing.T) {
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200).wantBody(`{"ok":true}`)
 	r.call(nil, "HEAD", "/healthz", nil).wantStatus(200).wantBody(``)
 	r.call(nil, "GET", "/readyz", nil).wantStatus(200).wantBody(`{"ok":true,"problems":[]}`)
-	r.now.Add((3 * relay.BeatEvery).Milliseconds())
+	r.now.Add((3 * relay.HeartbeatInterval).Milliseconds())
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-	testkit.Must(0, r.relay.Beat(t.Context()))
+	testkit.Must(0, r.relay.WriteHeartbeat(t.Context()))
 	r.call(nil, "GET", "/readyz?x=1", nil).wantStatus(200)
 }
 

@@ -39,7 +39,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 		"accounts":      {Authority: stubIssuer{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, operator := t.Context(), relay.Deed{Actor: "operator", Reason: "a test"}
+			ctx, operator := t.Context(), relay.Action{Actor: "operator", Reason: "a test"}
 			r := &rig{t: t, logs: &logLines{}, direct: true, key: testkit.Must(wire.GenerateKey())}
 			r.now.Store(time.Now().UnixMilli())
 			st := &writeCounter{Store: pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: r.key.Public()})}

@@ -47,7 +47,7 @@ func TestEffects(t *testing.T) {
 	r := newRig(t, withEvidence, func(o *relay.Options) { o.Now = func() time.Time { return now } })
 	ann, bob, eve := r.enrol("ann"), r.enrol("bob"), r.enrol("eve")
 	next := wiretest.NewHost("bob")
-	by := relay.Deed{Actor: "operator", Reason: "a secret reason"}
+	by := relay.Action{Actor: "operator", Reason: "a secret reason"}
 	self := r.key.Public().String()
 	var seqs []int64
 	for _, tt := range []struct {
@@ -123,7 +123,7 @@ func TestDryRunWritesNoEvent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
 	h := r.enrol("ann")
-	if _, err := r.relay.RevokeHost(t.Context(), h.Pub(), relay.Deed{Actor: "operator", Reason: "a try", Dry: true}); err != nil {
+	if _, err := r.relay.RevokeHost(t.Context(), h.Pub(), relay.Action{Actor: "operator", Reason: "a try", Dry: true}); err != nil {
 		t.Fatal(err)
 	}
 	if rows := r.claimAll(); len(rows) != 0 {
@@ -208,7 +208,7 @@ func TestFence(t *testing.T) {
 	look("the relay", r.key.Public().String(), 1, evidence.Alive)
 	look("nobody", wiretest.NewHost("x").Pub().String(), 1, evidence.NotFound)
 	look("no key", "x", 1, evidence.NotFound)
-	by := relay.Deed{Actor: "operator", Reason: "gone"}
+	by := relay.Action{Actor: "operator", Reason: "gone"}
 	_, err := r.relay.RevokeHost(t.Context(), last.Pub(), by)
 	_, err2 := r.relay.RevokeHost(t.Context(), a.Pub(), by)
 	if err := errors.Join(err, err2); err != nil {

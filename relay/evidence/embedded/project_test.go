@@ -73,7 +73,7 @@ func TestProject(t *testing.T) {
 	s.down = errors.New("away")
 	step("a sink that is away", true, "", "the evidence sink is not ready: away", map[string]int64{pending: 1, delivered: 2})
 	s.down = nil
-	if _, err := r.relay.RevokeHost(t.Context(), bob.Pub(), relay.Deed{Actor: "operator", Reason: "gone"}); err != nil {
+	if _, err := r.relay.RevokeHost(t.Context(), bob.Pub(), relay.Action{Actor: "operator", Reason: "gone"}); err != nil {
 		t.Fatal(err)
 	}
 	step("a host that was revoked", true, "2 delivered", "", map[string]int64{delivered: 4})

@@ -35,7 +35,7 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	by := relay.Deed{Actor: "test"}
+	by := relay.Action{Actor: "test"}
 	sender, purged, expired := r.enrol("sender"), r.enrol("purged"), r.enrol("forgotten")
 	r.push(sender, mail(sender, purged, "projected"))
 	check(p.Pass(t.Context()))

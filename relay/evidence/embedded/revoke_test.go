@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-var operator = relay.Deed{Actor: "operator", Reason: "test"}
+var operator = relay.Action{Actor: "operator", Reason: "test"}
 
 // fileRig is a relay that projects its evidence into a SQLite file.
 type fileRig struct {

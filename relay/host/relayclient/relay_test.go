@@ -80,7 +80,7 @@ func TestEnrolRefusals(t *testing.T) {
 
 	testkit.Must(r.client.Challenge(ctx, caller(alpha)))
 	alpha = r.enrol("alpha")
-	testkit.Must(r.relay.RevokeHost(ctx, alpha.Pub(), relay.Deed{Actor: "test"}))
+	testkit.Must(r.relay.RevokeHost(ctx, alpha.Pub(), relay.Action{Actor: "test"}))
 	c, err = r.client.Challenge(ctx, caller(alpha))
 	if err == nil {
 		err = r.client.Enrol(ctx, caller(alpha), "", c, nil)

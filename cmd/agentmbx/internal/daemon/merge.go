@@ -35,5 +35,5 @@ func (b *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.Pr
 	created := in.CreatedAt.UnixMilli() >= began.UnixMilli()
 	r := relay.Detached(relay.Options{Store: st, Key: key, Limits: b.s.Limits, Observers: observers(setting), Log: log})
 	return admin.MergeBucket(ctx, admin.MergeOptions{Relay: r, Store: st, Dir: b.s.StoreDir, Key: key, Log: log, Bucket: bucket,
-		Init: b.s.Platform.Init, ReadOnly: b.s.S3.ReadOnly, Replaced: created && !strings.HasSuffix(keySource, relay.NewKey)})
+		Init: b.s.Platform.Init, ReadOnly: b.s.S3.ReadOnly, Replaced: created && !strings.HasSuffix(keySource, relay.NewKeySuffix)})
 }

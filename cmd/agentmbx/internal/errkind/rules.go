@@ -34,7 +34,7 @@ var (
 	}
 	importRules = []rule{
 		{KindUnhealthy, isAnyOf(sqlite.ErrForeign, sqlite.ErrNewerSchema)},
-		{KindRefused, isAnyOf(sqlite.ErrStoreThere, sqlite.ErrInUse, relay.ErrKeyThere)},
+		{KindRefused, isAnyOf(sqlite.ErrStoreThere, sqlite.ErrInUse, relay.ErrKeyConflict)},
 	}
 	restoreRules = []rule{
 		{KindUsage, isAnyOf(backup.ErrEncrypted)},

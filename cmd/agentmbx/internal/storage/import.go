@@ -115,7 +115,7 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 		case source == "":
 			return found, path, nil
 		case found.Public() != key.Public():
-			return key, "", errkind.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", ownPath, relay.ErrKeyThere,
+			return key, "", errkind.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", ownPath, relay.ErrKeyConflict,
 				found.Public().Fingerprint(), key.Public().Fingerprint()))
 		}
 	}

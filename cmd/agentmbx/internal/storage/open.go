@@ -102,7 +102,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 	if err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	if !exists && !restored && !strings.HasSuffix(source, relay.NewKey) {
+	if !exists && !restored && !strings.HasSuffix(source, relay.NewKeySuffix) {
 		log.Warn("no store found for this key; created an empty one", "store", s.StoreDir)
 	}
 	return st, key, source, nil

@@ -150,7 +150,7 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.Service, d 
 	}
 	if f.DryRun && result.batches > 1 {
 		fmt.Fprintf(e.Err, "the dry run used %d batches of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
-			result.batches, relay.MaxItems, relay.MaxDeedBytes>>20)
+			result.batches, relay.MaxItems, relay.MaxActionBytes>>20)
 	}
 	total := len(refs) + len(gone)
 	if failed != nil && len(result.Outcomes) == 0 {

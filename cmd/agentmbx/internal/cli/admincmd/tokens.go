@@ -39,7 +39,7 @@ func listTokens(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "token", Many: "tokens",
 			Heading: "NAME\tACCESS\tSTATE\tEXPIRES\tLAST USED\tCREATED BY",
 			Cells: func(t relay.AdminToken) []string {
-				return []string{t.Name, t.Access(), t.State, timeOrNever(t.ExpiresAt), timeOrNever(t.LastUsedAt), t.CreatedBy}
+				return []string{t.Name, t.Permission(), t.State, timeOrNever(t.ExpiresAt), timeOrNever(t.LastUsedAt), t.CreatedBy}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.AdminToken], error) { return lister.Tokens(ctx, p) },
 		}, nil
@@ -79,7 +79,7 @@ including the creation of further tokens.`,
 	})
 	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, _ []string) (*cmdutil.Result, error) {
 		r, err := w.CreateToken(ctx, a)
-		text := fmt.Sprintf("%s the token %s with %s access (expires: %s)", f.Would("created", "create"), r.Name, r.Access(), timeOrNever(r.ExpiresAt))
+		text := fmt.Sprintf("%s the token %s with %s access (expires: %s)", f.Would("created", "create"), r.Name, r.Permission(), timeOrNever(r.ExpiresAt))
 		if err != nil || f.DryRun {
 			return cmdutil.Lines(r, text), err
 		}
@@ -127,7 +127,7 @@ what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
 	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, args []string) (*cmdutil.Result, error) {
 		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
 		r, err := w.RevokeToken(ctx, a)
-		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Access(), timeOrNever(r.LastUsedAt))
+		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
 		if r.DryRun = f.DryRun; err == nil && r.Changed && !f.DryRun {
 			if err := f.Confirm(e, "revoke"+what); err != nil {
 				return nil, err
