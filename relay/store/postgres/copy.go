@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -25,10 +26,13 @@ func (s *Store) Copy(ctx context.Context, path string, o sqlite.CopyOptions) err
 	})
 }
 
-// Access returns the store's access record, read from one snapshot.
-func (s *Store) Access(ctx context.Context) (a sqlite.Access, err error) {
-	err = s.withSnapshot(ctx, func(c *pgx.Conn) (err error) { a, err = sqlite.AccessOf(ctx, tableSource(c)); return err })
-	return a, err
+// RevocationRecord returns the store's revocation record, read from one snapshot.
+func (s *Store) RevocationRecord(ctx context.Context) (rec revocation.Record, err error) {
+	err = s.withSnapshot(ctx, func(c *pgx.Conn) (err error) {
+		rec, err = sqlite.RevocationRecordOf(ctx, tableSource(c))
+		return err
+	})
+	return rec, err
 }
 
 // RestoredPaths returns the values of MBX_RELAY_RESTORE_FROM that were restored, and when.

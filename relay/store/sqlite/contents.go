@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -178,7 +177,7 @@ func (c *Contents) checkWire(r row) {
 }
 
 // TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
-func TimeInRange(ms int64) bool { return dbfile.TimeInRange(ms) }
+func TimeInRange(ms int64) bool { return tables.TimeInRange(ms) }
 
 func (c *Contents) checkTimes(part string, r row, columns []int) {
 	for _, i := range columns {
@@ -207,7 +206,7 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 			if f.db.Info.Schema < check.since {
 				continue
 			}
-			found, err := f.db.Conn.Int("SELECT count(*) FROM "+check.table+" WHERE "+check.bad, int64(dbfile.MaxTime))
+			found, err := f.db.Conn.Int("SELECT count(*) FROM "+check.table+" WHERE "+check.bad, int64(tables.MaxTime))
 			if err != nil {
 				return err
 			}

@@ -15,7 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -109,15 +111,15 @@ func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table
 	return nil
 }
 
-// AccessOf returns the access record of src. It reads no mail and no live enrolments.
-func AccessOf(ctx context.Context, src dump.Source) (a Access, err error) {
+// RevocationRecordOf returns the revocation record of src. It reads no mail and no live enrolments.
+func RevocationRecordOf(ctx context.Context, src dump.Source) (rec revocation.Record, err error) {
 	err = readPart(ctx, src, map[string]string{
 		"meta": "", "rotations": "", "published_rotations": "", "deny": "", "deny_lists": "", "policies": "", dump.Sequences: "",
 		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
 		"state":      "name = '" + tables.StateLifted + "'",
 		"ops":        "op = 'rekey'",
-	}, func(r reader) (err error) { a, err = readAccess(r); return err })
-	return a, err
+	}, func(r reader) (err error) { rec, err = revrecord.Read(r); return err })
+	return rec, err
 }
 
 // InfoOf returns the key, epoch and heartbeat of src.

@@ -11,15 +11,16 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rekeyed is the result of a rekey, and its entry in the relay log. [rekey.Receipt]
+// Rekeyed is the result of a rekey, and its entry in the relay log. [revrecord.Rekey]
 // describes its fields.
-type Rekeyed rekey.Receipt
+type Rekeyed = revrecord.Rekey
 
 // Rekey binds the store to a new key. In one transaction it sets the key and a new epoch,
 // adds a log entry and an alert, and signs every waiting expiry notice again, because hosts
@@ -51,7 +52,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		result = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
 		if err := tables.InOrder(
-			func() error { return rekey.Bind(t, from, to, (*rekey.Receipt)(&result)) },
+			func() error { return rekey.Bind(t, from, to, &result) },
 			func() error { return t.SetEpoch(result.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
 			func() error { return t.SetJSON(dbfile.StateJobRequest+"backup", "a rekey") }, // existing backups have the old key
@@ -62,13 +63,13 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		if err != nil {
 			return err
 		}
-		return errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(result.newAlert()), then(tx, result))
+		return errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(rekeyAlert(result)), then(tx, result))
 	})
 	return result, err
 }
 
-// newAlert returns an alert for the operator, because hosts stop using the relay at once.
-func (result Rekeyed) newAlert() store.Alert {
+// rekeyAlert returns an alert for the operator, because hosts stop using the relay at once.
+func rekeyAlert(result Rekeyed) store.Alert {
 	why := ""
 	if result.Reason != "" {
 		why = ": " + result.Reason
@@ -86,7 +87,7 @@ func (s *Store) setTempStore(ctx context.Context, where string) error {
 
 // FormerKeys returns the fingerprints of the relay keys that the store in dir had
 // before key, according to its log. The store may be damaged or missing, and is not
-// changed. This process must not have it open; use Store.Access then.
+// changed. This process must not have it open; use Store.RevocationRecord then.
 func FormerKeys(ctx context.Context, dir string, key wire.PublicKey) ([]string, error) {
 	return rekey.FormerKeysInFile(ctx, filepath.Join(dir, FileName), key)
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
@@ -19,9 +21,9 @@ type Renewal struct {
 	// a fresh heartbeat however long the restore took. If nil, At is used.
 	Now     func() time.Time
 	Consume string // a path restored through MBX_RELAY_RESTORE_FROM, or ""
-	// Access are records to merge as well as the current store, oldest first. Each
-	// may be older or newer than the backup and the current store.
-	Access []Access
+	// Access lists the revocation records to merge as well as the current store, oldest first.
+	// Each may be older or newer than the backup and the current store.
+	Access []revocation.Record
 	// Salvage takes the place of a current store that is damaged. The caller closes it.
 	Salvage *Salvage
 	// Key, if set, becomes the key of a backup that has another. The caller has
@@ -42,7 +44,7 @@ type Renewal struct {
 
 // Carried counts what a restore merged from the replaced store. [merge.Result] describes
 // its fields.
-type Carried merge.Result
+type Carried = merge.Result
 
 // ErrReplaced marks an error of [Renew] that comes from the replaced store and not from
 // the new one. If the error is also [Damaged], a Renew without that store can succeed.
@@ -56,22 +58,20 @@ var ErrReplaced = merge.ErrReplaced
 // Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
 func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error) {
-	records, err := validateAll(r.Access)
-	if err != nil {
+	if err := revrecord.ValidateAll(r.Access); err != nil {
 		return Carried{}, err
 	}
-	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Access: records, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
+	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Records: r.Access, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
 	if r.Salvage != nil {
 		o.Salvage = r.Salvage.db
 	}
-	result, err := merge.Run(ctx, path, current, o)
-	return Carried(result), err
+	return merge.Run(ctx, path, current, o)
 }
 
 // recordRestore writes the log entry, the alert and the evidence of a restore.
-func (r Renewal) recordRestore(t *tx, result merge.Result) error {
+func (r Renewal) recordRestore(t *tx, result Carried) error {
 	if r.Finish != nil {
-		receipt, err := r.Finish(Carried(result))
+		receipt, err := r.Finish(result)
 		if err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (r Renewal) recordRestore(t *tx, result merge.Result) error {
 		}
 	}
 	if r.Alert != nil {
-		if err := t.AddAlert(r.Alert(Carried(result))); err != nil {
+		if err := t.AddAlert(r.Alert(result)); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (r Renewal) recordRestore(t *tx, result merge.Result) error {
 	if err != nil {
 		return err
 	}
-	e, err := r.Evidence(in.RelayKey, Carried(result))
+	e, err := r.Evidence(in.RelayKey, result)
 	if err != nil {
 		return err
 	}

@@ -1,40 +1,108 @@
-package merge
+package revrecord
 
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// revokeEscapedKeys revokes the keys that escapedKeys finds.
-func (m *merger) revokeEscapedKeys() error {
-	sources := append([]Access{m.own}, m.records...)
-	var links []store.Rotation
-	if m.replacedAccess != nil && m.opts.Salvage.Lost("enrolments", "rotations") { // its rotated keys may look revoked
-		links = m.replacedAccess.Rotations
-	} else if m.replacedAccess != nil {
-		sources = append(sources, *m.replacedAccess)
-	}
-	for _, r := range escapedKeys(sources, links) {
-		m.addWarning("revoked %s, because another key of that host is revoked", r.New.Fingerprint())
-		if err := m.applyRevocation(store.Enrolment{Key: r.New, Name: r.Name, EnrolledAt: r.At, RevokedAt: m.opts.At}); err != nil {
-			return err
+// Lacks counts what old has and rec is missing: the hosts and credentials that are refused at
+// the given time, and policy changes. It ignores denials that rec lifted. The result is 0 if
+// rec descends from old or has merged it.
+func (rec Record) Lacks(old Record, at time.Time) (n int) {
+	n = rec.countMissingRevocations(old) + len(escapedKeys([]Record{rec, old}, nil))
+	n += rec.countMissingDenials(old, at)
+	n += len(rec.Denials) - len(withoutLifted(rec.Denials, old.Lifted))
+	return n + rec.countMissingPolicies(old, at)
+}
+
+// countMissingRevocations counts the keys that only old has revoked or purged.
+func (rec Record) countMissingRevocations(old Record) (n int) {
+	revoked := rec.revokedByKey()
+	for _, e := range old.Revoked {
+		have, ok := revoked[e.Key]
+		lacksPurge := e.purged() && !have.purged()
+		if !ok || lacksPurge {
+			n++
 		}
 	}
-	return nil
+	return n
+}
+
+// countMissingDenials counts the denials in force that only old has.
+func (rec Record) countMissingDenials(old Record, at time.Time) (n int) {
+	if len(rec.Lifted) >= tables.KeepLifted && rec.LastDenial >= old.LastDenial {
+		return 0 // a bulk unblock can push its own tombstones out of the list
+	}
+	denied := map[[2]string]bool{}
+	for _, d := range rec.Denials {
+		denied[[2]string{d.HostFP, d.ClientID}] = true
+	}
+	for _, d := range withoutLifted(old.Denials, rec.Lifted) {
+		inForce := d.Until.IsZero() || d.Until.After(at)
+		if inForce && !denied[[2]string{d.HostFP, d.ClientID}] {
+			n++
+		}
+	}
+	return n
+}
+
+func (rec Record) revokedByKey() map[wire.PublicKey]Enrolment {
+	revoked := make(map[wire.PublicKey]Enrolment, len(rec.Revoked))
+	for _, e := range rec.Revoked {
+		revoked[e.Key] = e
+	}
+	return revoked
+}
+
+// policyName is a policy's kind and subject.
+type policyName [2]string
+
+func (rec Record) policiesByName() map[policyName]Policy {
+	have := make(map[policyName]Policy, len(rec.Policies))
+	for _, p := range rec.Policies {
+		have[policyName{p.Kind, p.Subject}] = p
+	}
+	return have
+}
+
+// countMissingPolicies counts the policies that merging old would change. It skips the holds
+// and discards that rec may have pruned by the given time.
+func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
+	have := rec.policiesByName()
+	for _, p := range old.Policies {
+		pruned := p.Kind == store.PolicyWithheld && at.Sub(p.ChangedAt) > store.WithheldFor
+		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
+			n++
+		}
+	}
+	return n
+}
+
+// withoutLifted returns the denials that no tombstone covers. A tombstone also
+// covers lower ids, because a merge may have renumbered the denial before it was
+// lifted. The same denial added again has a higher id.
+func withoutLifted(list []Denial, lifted []LiftedDenial) []Denial {
+	upTo := map[string]int64{}
+	for _, l := range lifted {
+		upTo[l.Digest] = max(upTo[l.Digest], l.ID)
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(d Denial) bool { return d.ID <= upTo[d.digest()] })
 }
 
 // escapedKeys returns a rotation to each key of a revoked host that no source has revoked.
 // Such a key exists if the host rotated any of its keys in a store that had lost the
 // revocation. The rotations in links are followed too.
-func escapedKeys(sources []Access, links []store.Rotation) []store.Rotation {
-	rotationsOf := map[wire.PublicKey][]store.Rotation{} // by old and by new key
+func escapedKeys(sources []Record, links []Rotation) []Rotation {
+	rotationsOf := map[wire.PublicKey][]Rotation{} // by old and by new key
 	revoked := map[wire.PublicKey]bool{}
-	for _, a := range sources {
-		links = slices.Concat(links, a.Rotations)
-		for _, e := range a.Revoked {
+	for _, rec := range sources {
+		links = slices.Concat(links, rec.Rotations)
+		for _, e := range rec.Revoked {
 			revoked[e.Key] = true
 		}
 	}
@@ -42,31 +110,32 @@ func escapedKeys(sources []Access, links []store.Rotation) []store.Rotation {
 		rotationsOf[r.Old], rotationsOf[r.New] = append(rotationsOf[r.Old], r), append(rotationsOf[r.New], r)
 	}
 	var todo []wire.PublicKey
-	for _, a := range sources {
-		for _, e := range a.withoutRotated() {
+	for _, rec := range sources {
+		for _, e := range rec.withoutRotated() {
 			// A source that has lost the rotation still has its time.
-			if !slices.ContainsFunc(rotationsOf[e.Key], func(r store.Rotation) bool { return r.Old == e.Key && r.At.Equal(e.RevokedAt) }) {
+			if !slices.ContainsFunc(rotationsOf[e.Key], func(r Rotation) bool { return r.Old == e.Key && r.At.Equal(e.RevokedAt) }) {
 				todo = append(todo, e.Key)
 			}
 		}
 	}
-	escaped := map[wire.PublicKey]store.Rotation{}
+	escaped := map[wire.PublicKey]Rotation{}
 	for ; len(todo) > 0; todo = todo[1:] {
 		for _, r := range rotationsOf[todo[0]] {
-			if todo = append(todo, r.Old, r.New); !revoked[r.New] {
+			todo = append(todo, r.Old, r.New)
+			if !revoked[r.New] {
 				escaped[r.New] = r
 			}
 		}
 		delete(rotationsOf, todo[0])
 	}
-	return slices.SortedFunc(maps.Values(escaped), func(a, b store.Rotation) int { return a.At.Compare(b.At) })
+	return slices.SortedFunc(maps.Values(escaped), func(a, b Rotation) int { return a.At.Compare(b.At) })
 }
 
-// withoutRotated returns the revoked keys that have no successor in a.
-func (a Access) withoutRotated() []store.Enrolment {
-	rotated := make(map[wire.PublicKey]bool, len(a.Rotations))
-	for _, r := range a.Rotations {
+// withoutRotated returns the revoked keys that have no successor in rec.
+func (rec Record) withoutRotated() []Enrolment {
+	rotated := make(map[wire.PublicKey]bool, len(rec.Rotations))
+	for _, r := range rec.Rotations {
 		rotated[r.Old] = true
 	}
-	return slices.DeleteFunc(slices.Clone(a.Revoked), func(e store.Enrolment) bool { return rotated[e.Key] })
+	return slices.DeleteFunc(slices.Clone(rec.Revoked), func(e Enrolment) bool { return rotated[e.Key] })
 }

@@ -1,33 +1,32 @@
-package merge
+package revrecord
 
 import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestAccessLacks(t *testing.T) {
 	now := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
-	block := store.Denial{ID: 1, HostFP: "a", Until: now.Add(time.Hour)}
-	revoked := func(host byte) []store.Enrolment { return []store.Enrolment{{Key: wire.PublicKey{host}}} }
-	old := Access{Revoked: revoked(1), Denials: []store.Denial{block}, LastDenial: 1}
+	block := Denial{ID: 1, HostFP: "a", Until: now.Add(time.Hour)}
+	revoked := func(host byte) []Enrolment { return []Enrolment{{Key: wire.PublicKey{host}}} }
+	old := Record{Revoked: revoked(1), Denials: []Denial{block}, LastDenial: 1}
 	for _, c := range []struct {
 		name  string
-		a     Access
+		a     Record
 		after time.Duration
 		want  int
 	}{
 		{"unchanged", old, 0, 0},
-		{"empty", Access{}, 0, 2},
-		{"another host revoked", Access{Revoked: revoked(2), Denials: old.Denials}, 0, 1},
-		{"block lost", Access{Revoked: revoked(1)}, 0, 1},
-		{"block expired", Access{Revoked: revoked(1)}, 2 * time.Hour, 0},
-		{"block lifted", Access{Revoked: revoked(1), Lifted: []tables.Tombstone{{ID: 1, Digest: tables.DenialDigest(block)}}}, 0, 0},
-		{"block renumbered", Access{Revoked: revoked(1), Denials: []store.Denial{{ID: 7, HostFP: "a"}}}, 0, 0},
-		{"bulk unblock", Access{Revoked: revoked(1), Lifted: make([]tables.Tombstone, tables.KeepLifted), LastDenial: 2000}, 0, 0},
+		{"empty", Record{}, 0, 2},
+		{"another host revoked", Record{Revoked: revoked(2), Denials: old.Denials}, 0, 1},
+		{"block lost", Record{Revoked: revoked(1)}, 0, 1},
+		{"block expired", Record{Revoked: revoked(1)}, 2 * time.Hour, 0},
+		{"block lifted", Record{Revoked: revoked(1), Lifted: []tables.Tombstone{{ID: 1, Digest: block.digest()}}}, 0, 0},
+		{"block renumbered", Record{Revoked: revoked(1), Denials: []Denial{{ID: 7, HostFP: "a"}}}, 0, 0},
+		{"bulk unblock", Record{Revoked: revoked(1), Lifted: make([]tables.Tombstone, tables.KeepLifted), LastDenial: 2000}, 0, 0},
 	} {
 		if got := c.a.Lacks(old, now.Add(c.after)); got != c.want {
 			t.Errorf("%s: got %d; want %d", c.name, got, c.want)

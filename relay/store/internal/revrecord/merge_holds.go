@@ -1,4 +1,4 @@
-package merge
+package revrecord
 
 import (
 	"cmp"
@@ -6,15 +6,42 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// holdWithheldItems holds the queued items that store.PolicyWithheld names. Unlike the steps
-// that read the replaced store, it also works after that store is lost.
-func (m *merger) holdWithheldItems() error {
+// A Hold is an operator's hold or discard of an item. A merge never discards: it holds the item,
+// and the operator discards it again or releases it.
+type Hold struct {
+	Discarded     bool
+	At            time.Time
+	Actor, Reason string
+}
+
+// ApplyHold applies h to an item of the store, and counts it. An item that is already held gets
+// the time, actor and reason of h. Every hold that survives a restore is applied here, whether
+// it is known from the replaced store or only from a record.
+func (m *Merger) ApplyHold(it store.ItemMark, alreadyHeld bool, h Hold) error {
+	switch {
+	case h.Discarded:
+		m.Counts.Discarded++
+	case !alreadyHeld:
+		m.Counts.Held++
+	}
+	if alreadyHeld {
+		return m.Tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
+			h.At, h.Actor, h.Reason, it.Target, it.Seq)
+	}
+	return m.Tx.Hold(it.Target, it.Seq, h.At, h.Actor, h.Reason)
+}
+
+// holdWithheldItems holds the queued items that store.PolicyWithheld names. The policy records
+// no actor or reason, so an item that is already held keeps its own.
+func (m *Merger) holdWithheldItems() error {
 	var list []store.Policy
-	if err := m.tx.Policies(store.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
+	if err := m.Tx.Policies(store.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
 		return err
 	}
 	for _, p := range list {
@@ -32,33 +59,34 @@ func (m *merger) holdWithheldItems() error {
 	return nil
 }
 
-// holdWithheld holds one copy if it is queued. If the store does not know the copy, its sender
-// will push it again, so the sender is marked.
-func (m *merger) holdWithheld(id string, c store.WithheldCopy) error {
-	sender, senderErr := m.tx.CurrentKey(c.Sender)
-	target, targetErr := m.tx.CurrentKey(c.Target)
+// holdWithheld holds one copy if it is queued.
+func (m *Merger) holdWithheld(id string, c store.WithheldCopy) error {
+	sender, senderErr := m.Tx.CurrentKey(c.Sender)
+	target, targetErr := m.Tx.CurrentKey(c.Target)
 	if err := errors.Join(senderErr, targetErr); err != nil {
 		return err
 	}
-	d, err := m.tx.Dedup(sender, id, target)
+	d, err := m.Tx.Dedup(sender, id, target)
+	if errors.Is(err, store.ErrNotFound) { // the store has lost the copy, so its sender will push it again
+		return m.markWithheldSender(sender)
+	} else if err != nil {
+		return err
+	}
+	it, err := m.Tx.Item(target, d.Seq)
 	if errors.Is(err, store.ErrNotFound) {
-		if _, err := m.tx.Policy(store.PolicyWithheldSender, sender.String()); !errors.Is(err, store.ErrNotFound) {
-			return err
-		}
-		return m.tx.SetPolicy(store.Policy{Kind: store.PolicyWithheldSender, Subject: sender.String(), Value: []byte("true"), ChangedAt: m.opts.At})
-	} else if err != nil {
-		return err
-	}
-	it, err := m.tx.Item(target, d.Seq)
-	if errors.Is(err, store.ErrNotFound) || err == nil && it.ID != id {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil || it.ID != id {
 		return err
 	}
-	if c.Discarded {
-		m.result.Discarded++
-	} else {
-		m.result.Held++
+	h := Hold{Discarded: c.Discarded, At: m.At, Actor: store.ActorRestore, Reason: c.Reason()}
+	return m.ApplyHold(store.ItemMark{Target: target, Seq: d.Seq}, false, h)
+}
+
+// markWithheldSender makes the relay compare the sender's pushes with store.PolicyWithheld.
+func (m *Merger) markWithheldSender(sender wire.PublicKey) error {
+	if _, err := m.Tx.Policy(store.PolicyWithheldSender, sender.String()); !errors.Is(err, store.ErrNotFound) {
+		return err
 	}
-	return m.tx.Hold(target, d.Seq, m.opts.At, store.ActorRestore, c.Reason())
+	return m.Tx.SetPolicy(store.Policy{Kind: store.PolicyWithheldSender, Subject: sender.String(), Value: []byte("true"), ChangedAt: m.At})
 }

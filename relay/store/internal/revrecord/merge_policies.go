@@ -1,34 +1,99 @@
-package merge
+package revrecord
 
 import (
 	"encoding/json"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-// revokeUnconfirmedTokens revokes the admin tokens that neither an access record nor an intact
+// mergePolicies keeps the newest change of each policy. In a tie the later source wins.
+func (m *Merger) mergePolicies() error {
+	have := m.own.policiesByName()
+	for _, rec := range m.sources() {
+		for _, p := range rec.Policies {
+			name := policyName{p.Kind, p.Subject}
+			was := have[name]
+			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
+			if unchanged || p.ChangedAt.Before(was.ChangedAt) {
+				continue
+			}
+			have[name] = p
+			if err := m.Tx.Conn.Send(tables.InsertPolicy+"changed_at = excluded.changed_at",
+				p.Kind, p.Subject, tables.Optional(p.Value), p.ChangedAt); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// closeUnconfirmedInvites closes each open invite whose latest state did not come from an intact
+// replaced store. A backup or a revocation record may predate its last use or its revocation.
+func (m *Merger) closeUnconfirmedInvites() error {
+	current := map[string]string{}
+	if m.Replaced != nil && !m.Replaced.Salvaged {
+		for _, p := range m.Replaced.Record.Policies {
+			if p.Kind == store.PolicyInvite {
+				current[p.Subject] = p.Value
+			}
+		}
+	}
+	var unconfirmed []store.Policy
+	err := m.Tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+		if current[p.Subject] != string(p.Value) {
+			unconfirmed = append(unconfirmed, p)
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	closed := 0
+	for _, p := range unconfirmed {
+		var invite store.Invite
+		if json.Unmarshal(p.Value, &invite) != nil || invite.State(m.At) != store.InviteOpen {
+			continue // a malformed invite admits nobody
+		}
+		invite.Ended, p.ChangedAt = store.InviteClosed, m.At
+		if p.Value, err = json.Marshal(invite); err != nil {
+			return err
+		}
+		if err := m.Tx.SetPolicy(p); err != nil {
+			return err
+		}
+		closed++
+	}
+	if closed > 0 {
+		m.Warn("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
+			display.Plural(closed, "open invite"))
+	}
+	return nil
+}
+
+// revokeUnconfirmedTokens revokes the admin tokens that neither a revocation record nor an intact
 // replaced store has. Nothing else could show that they were revoked after the backup.
-func (m *merger) revokeUnconfirmedTokens() error {
-	if m.backupSchema == 0 { // not a restore
+func (m *Merger) revokeUnconfirmedTokens() error {
+	if !m.IsRestore {
 		return nil
 	}
-	sources, settled := m.accessSources(), map[string]bool{}
-	if m.opts.Salvage != nil {
-		sources = m.records
+	sources, settled := m.sources(), map[string]bool{}
+	if m.Replaced != nil && m.Replaced.Salvaged {
+		sources = m.Records
 	}
-	for _, a := range sources {
-		for _, p := range a.Policies {
+	for _, rec := range sources {
+		for _, p := range rec.Policies {
 			if p.Kind == store.PolicyAdminToken {
 				settled[p.Subject] = true
 			}
 		}
 	}
-	if err := m.tx.Policies(store.PolicyTokenRevoked, "", func(p store.Policy) bool { settled[p.Subject] = true; return true }); err != nil {
+	if err := m.Tx.Policies(store.PolicyTokenRevoked, "", func(p store.Policy) bool { settled[p.Subject] = true; return true }); err != nil {
 		return err
 	}
 	var unconfirmed []string
-	if err := m.tx.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
+	if err := m.Tx.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
 		if !settled[p.Subject] {
 			unconfirmed = append(unconfirmed, p.Subject)
 		}
@@ -36,16 +101,16 @@ func (m *merger) revokeUnconfirmedTokens() error {
 	}); err != nil || len(unconfirmed) == 0 {
 		return err
 	}
-	value, err := json.Marshal(store.TokenRevocation{Actor: store.ActorRestore, At: m.opts.At})
+	value, err := json.Marshal(store.TokenRevocation{Actor: store.ActorRestore, At: m.At})
 	if err != nil {
 		return err
 	}
 	for _, subject := range unconfirmed {
-		if err := m.tx.SetPolicy(store.Policy{Kind: store.PolicyTokenRevoked, Subject: subject, Value: value, ChangedAt: m.opts.At}); err != nil {
+		if err := m.Tx.SetPolicy(store.Policy{Kind: store.PolicyTokenRevoked, Subject: subject, Value: value, ChangedAt: m.At}); err != nil {
 			return err
 		}
 	}
-	m.addWarning("revoked %s, because revocations since the backup are unknown: create new ones with agentmbx relay admin tokens create",
+	m.Warn("revoked %s, because revocations since the backup are unknown: create new ones with agentmbx relay admin tokens create",
 		display.Plural(len(unconfirmed), "admin token"))
 	return nil
 }

@@ -1,4 +1,4 @@
-package merge
+package revrecord
 
 import (
 	"errors"
@@ -12,16 +12,16 @@ import (
 // mergeRevocations keeps every revoked key revoked. It leaves a key that a rotation revoked
 // to mergeRotations, which moves its mail. If one source revoked a key outright and another
 // rotated it, the revocation wins.
-func (m *merger) mergeRevocations() error {
+func (m *Merger) mergeRevocations() error {
 	rotatedAt := map[wire.PublicKey][]time.Time{}
-	for _, a := range m.accessSources() {
-		for _, r := range a.Rotations {
+	for _, rec := range m.sources() {
+		for _, r := range rec.Rotations {
 			rotatedAt[r.Old] = append(rotatedAt[r.Old], r.At)
 		}
 	}
 	known := m.own.revokedByKey()
-	for _, a := range m.accessSources() {
-		for _, e := range a.Revoked {
+	for _, rec := range m.sources() {
+		for _, e := range rec.Revoked {
 			if _, ok := known[e.Key]; ok {
 				continue
 			}
@@ -29,7 +29,7 @@ func (m *merger) mergeRevocations() error {
 				m.retired[e.Key] = e
 				continue
 			}
-			if err := m.applyRevocation(e); err != nil {
+			if err := m.applyRevocation(store.Enrolment(e)); err != nil {
 				return err
 			}
 		}
@@ -37,44 +37,62 @@ func (m *merger) mergeRevocations() error {
 	return nil
 }
 
-func (m *merger) applyRevocation(e store.Enrolment) error {
-	was, err := m.tx.Enrolment(e.Key)
+func (m *Merger) applyRevocation(e store.Enrolment) error {
+	was, err := m.Tx.Enrolment(e.Key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		err = m.putRevoked(e)
 	case err != nil:
 		return err
 	case was.Live():
-		_, err = m.tx.Revoke(e.Key, e.RevokedAt)
+		_, err = m.Tx.Revoke(e.Key, e.RevokedAt)
 	default:
 		return nil
 	}
-	m.result.Revocations++
+	m.Counts.Revocations++
 	return err
 }
 
 // putRevoked records a revoked host that the backup does not know. The backup may
 // still have data of a purged key, if its host was forgotten at the time.
-func (m *merger) putRevoked(e store.Enrolment) error {
+func (m *Merger) putRevoked(e store.Enrolment) error {
 	if e.Purged() {
 		e.AuthorizedBy = store.AuthorizedPurging
 	}
-	return m.tx.PutRevoked(e)
+	return m.Tx.PutRevoked(e)
+}
+
+// revokeEscapedKeys revokes the keys that escapedKeys finds.
+func (m *Merger) revokeEscapedKeys() error {
+	sources := append([]Record{m.own}, m.Records...)
+	var links []Rotation
+	if m.Replaced != nil && m.Replaced.LostHosts { // its rotated keys may look revoked
+		links = m.Replaced.Record.Rotations
+	} else if m.Replaced != nil {
+		sources = append(sources, m.Replaced.Record)
+	}
+	for _, r := range escapedKeys(sources, links) {
+		m.Warn("revoked %s, because another key of that host is revoked", r.New.Fingerprint())
+		if err := m.applyRevocation(store.Enrolment{Key: r.New, Name: r.Name, EnrolledAt: r.At, RevokedAt: m.At}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mergeRotations applies the rotations that the backup lacks. It combines all sources
 // first, so that each chain is applied from its start even if its links come from different
 // sources.
-func (m *merger) mergeRotations() error {
+func (m *Merger) mergeRotations() error {
 	var todo []store.Rotation
 	seen := map[wire.PublicKey]bool{}
 	for _, r := range m.own.Rotations {
 		seen[r.Old] = true
 	}
-	for _, a := range slices.Backward(m.accessSources()) { // if two disagree, the newer one wins
-		for _, r := range a.Rotations {
+	for _, rec := range slices.Backward(m.sources()) { // if two disagree, the newer one wins
+		for _, r := range rec.Rotations {
 			if !seen[r.Old] {
-				todo, seen[r.Old] = append(todo, r), true
+				todo, seen[r.Old] = append(todo, store.Rotation(r)), true
 			}
 		}
 	}
@@ -96,43 +114,43 @@ func (m *merger) mergeRotations() error {
 		if err := m.applyRotation(r); err != nil {
 			return err
 		}
-		m.result.Rotations++
+		m.Counts.Rotations++
 	}
 	return nil
 }
 
 // applyRotation applies one rotation to the restored store. It enrols the new key only if
 // the old key is live there, because a restore does not merge enrolments.
-func (m *merger) applyRotation(r store.Rotation) error {
-	was, err := m.tx.Enrolment(r.Old)
+func (m *Merger) applyRotation(r store.Rotation) error {
+	was, err := m.Tx.Enrolment(r.Old)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		retired, ok := m.retired[r.Old]
 		if !ok {
-			retired = store.Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
+			retired = Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
 		}
-		if err := m.putRevoked(retired); err != nil {
+		if err := m.putRevoked(store.Enrolment(retired)); err != nil {
 			return err
 		}
-		if err := m.tx.MoveLists(r.Old, r.New); err != nil { // other hosts' sender lists may name it
+		if err := m.Tx.MoveLists(r.Old, r.New); err != nil { // other hosts' sender lists may name it
 			return err
 		}
-		return m.tx.RecordRotation(r)
+		return m.Tx.RecordRotation(r)
 	case err != nil:
 		return err
 	case !was.Live(): // the old key was revoked, not rotated
-		return m.tx.RecordRotation(r)
+		return m.Tx.RecordRotation(r)
 	}
-	current, err := m.tx.CurrentKey(r.New) // the backup may have later links of the chain
+	current, err := m.Tx.CurrentKey(r.New) // the backup may have later links of the chain
 	if err != nil {
 		return err
 	}
 	if current == r.Old { // a cycle, from stores that disagree
 		current = r.New
 	}
-	_, err = m.tx.RotateInto(current, r)
+	_, err = m.Tx.RotateInto(current, r)
 	if errors.Is(err, store.ErrNameTaken) { // RotateInto has only revoked the old key
-		m.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
+		m.Warn("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
 		err = m.rotateWithoutEnrolling(current, r, was)
 	}
@@ -140,25 +158,25 @@ func (m *merger) applyRotation(r store.Rotation) error {
 }
 
 // rotateWithoutEnrolling completes a rotation but leaves the new key's enrolment unchanged.
-func (m *merger) rotateWithoutEnrolling(current wire.PublicKey, r store.Rotation, was store.Enrolment) error {
-	account, err := m.tx.AccountOf(current)
+func (m *Merger) rotateWithoutEnrolling(current wire.PublicKey, r store.Rotation, was store.Enrolment) error {
+	account, err := m.Tx.AccountOf(current)
 	if err != nil {
 		return err
 	}
-	if _, err := m.tx.MoveQueue(r.Old, current, was.Account, account); err != nil {
+	if _, err := m.Tx.MoveQueue(r.Old, current, was.Account, account); err != nil {
 		return err
 	}
-	if err := m.tx.MoveLists(r.Old, current); err != nil {
+	if err := m.Tx.MoveLists(r.Old, current); err != nil {
 		return err
 	}
-	return m.tx.RecordRotation(r)
+	return m.Tx.RecordRotation(r)
 }
 
 // mergePublishedRotations merges the links that hosts published after the backup.
-func (m *merger) mergePublishedRotations() error {
-	for _, a := range m.accessSources() {
-		for _, p := range a.Published {
-			if err := m.tx.PublishRotations(p.Publisher, []store.Rotation{p.Rotation}); err != nil {
+func (m *Merger) mergePublishedRotations() error {
+	for _, rec := range m.sources() {
+		for _, p := range rec.Published {
+			if err := m.Tx.PublishRotations(p.Publisher, []store.Rotation{store.Rotation(p.AccessRotation)}); err != nil {
 				return err
 			}
 		}
@@ -170,12 +188,12 @@ func (m *merger) mergePublishedRotations() error {
 // live in the backup. A source has such links if its store did not know the host,
 // as when it started empty. They must be applied like recorded rotations: the host
 // cannot repeat a rotation once the merge has revoked the key it leads to.
-func (m *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
+func (m *Merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
 	all := slices.Clone(recorded)
-	for _, a := range m.accessSources() {
-		for _, p := range a.Published {
+	for _, rec := range m.sources() {
+		for _, p := range rec.Published {
 			if !p.OldEnrolled {
-				all = append(all, p.Rotation)
+				all = append(all, store.Rotation(p.AccessRotation))
 			}
 		}
 	}
@@ -185,7 +203,7 @@ func (m *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 		if _, ok := next[r.Old]; ok {
 			continue
 		}
-		e, err := m.tx.Enrolment(r.Old)
+		e, err := m.Tx.Enrolment(r.Old)
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return nil, err
 		}
@@ -206,9 +224,4 @@ func (m *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 		}
 	}
 	return links, nil
-}
-
-// hasSuccessor reports whether key has been rotated.
-func (m *merger) hasSuccessor(key wire.PublicKey) (bool, error) {
-	return m.tx.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }

@@ -127,6 +127,13 @@ func (t *Tx) ForgetDenyLists(before time.Time) (int64, error) {
 		AND iat < (SELECT max(iat) FROM deny_lists n WHERE n.source = deny_lists.source)`, before)
 }
 
+// MaxDenialID leaves ids for new denials: SQLite refuses inserts after the largest one.
+const MaxDenialID = 1 << 53
+
+// SourceRebuilt is the source of a denial that a restore rebuilt from an index of a
+// damaged store.
+const SourceRebuilt = "restore"
+
 // Tombstone records that a denial was removed. Its JSON is a stored format.
 type Tombstone struct {
 	ID     int64  `json:"id"`

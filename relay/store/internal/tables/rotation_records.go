@@ -168,3 +168,8 @@ func Memoize[V any](read func(wire.PublicKey) (V, error)) func(wire.PublicKey) (
 		return v, err
 	}
 }
+
+// HasSuccessor reports whether key has been rotated.
+func (r Reader) HasSuccessor(key wire.PublicKey) (bool, error) {
+	return r.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
+}

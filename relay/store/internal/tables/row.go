@@ -58,3 +58,9 @@ func Optional(s string) any {
 	}
 	return s
 }
+
+// MaxTime is the last millisecond of the year 9999, the latest time that a record can hold.
+const MaxTime = 253402300799999
+
+// TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
+func TimeInRange(ms int64) bool { return 0 <= ms && ms <= MaxTime }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -137,11 +138,11 @@ func CreateTables(c *tables.Conn, version int) error {
 // log records as such.
 func markLoggedDiscards(t *tables.Tx) error {
 	return t.Conn.Query(func(r tables.Row) error {
-		action, err := ParseItemsReceipt("discard", []byte(r.Text(0)))
-		if err != nil {
+		entry, err := holdlog.Parse(store.Op{Op: holdlog.Discard, Receipt: []byte(r.Text(0))})
+		if err != nil || entry.Validate() != nil {
 			return nil // An unreadable log line must not keep the store from opening.
 		}
-		for _, g := range action.Groups {
+		for _, g := range entry.Groups {
 			for _, it := range g.Items {
 				// A row with a different seq is another copy, such as one released after a restore.
 				if err := t.Conn.Run(`UPDATE dedup AS d SET dropped = 1, outcome = 'discarded', dropped_at = ?`+

@@ -4,128 +4,237 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// itemPosition locates an item in the restored store.
-type itemPosition struct {
+// discardedReasonPrefix starts the hold reason of an item that was discarded after the backup.
+const discardedReasonPrefix = "discarded before the restore: "
+
+// replacedHold is a hold or a discard in the replaced store.
+type replacedHold struct {
+	revrecord.Hold
+	// item has only a target, a sender and an ID if it was discarded. Otherwise it is complete.
+	item store.Item
+}
+
+// holdMerger finds the items of the replaced store's holds in the backup.
+type holdMerger struct {
+	*merger
+	keysOf  func(wire.PublicKey) ([]wire.PublicKey, error) // all keys of a host, newest first
+	queueOf func(target wire.PublicKey) (map[string][]itemCopy, error)
+	applied map[store.ItemMark]bool // the items that have got their hold
+}
+
+// itemCopy is a queued or held item in the backup.
+type itemCopy struct {
 	seq    int64
 	held   bool
 	sender wire.PublicKey
 	hash   [32]byte
 }
 
-// mergeHeldItems preserves the replaced store's quarantine. It holds items that the backup
-// still has queued, and inserts those that the backup lacks. Items that are held in the
-// backup stay held, whatever happened to them later.
-func (m *merger) mergeHeldItems() error {
-	keys, queue := m.tx.MemoizeAllKeys(math.MaxInt), tables.Memoize(m.itemPositions)
-	m.stillHeld = map[store.ItemMark]bool{}
-	before, err := tables.Collect(m.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
+// mergeHolds preserves the holds and discards of the replaced store. Its policies list them too,
+// but without their actors, reasons and items, and not at all before version 0.8.0. Items that
+// are held in the backup stay held, whatever happened to them later.
+func (m *merger) mergeHolds() error {
+	heldInBackup, err := tables.Collect(m.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
 		"SELECT target_pubkey, seq FROM quarantine")
 	if err != nil {
 		return err
 	}
-	var failed error
-	if err := m.replaced.Held(func(h store.HeldItem) bool {
-		failed = func() error {
-			targets, err := keys(h.Target)
-			if err != nil {
-				return err
-			}
-			h.Target = targets[0] // the newest key, to which rotations moved the queue
-			positions, err := queue(h.Target)
-			if err != nil {
-				return err
-			}
-			senders, err := keys(h.Sender)
-			if err != nil {
-				return err
-			}
-			for _, s := range positions[h.ID] {
-				if s.hash != h.Hash || !slices.Contains(senders, s.sender) {
-					continue
-				}
-				m.stillHeld[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
-				if s.held {
-					return m.updateHold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
-				}
-				m.result.Held++
-				return m.tx.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
-			}
-			if h.Actor == store.ActorIntegrity { // its dedup row would block an intact copy
-				return nil
-			}
-			m.result.Held++
-			if h.Seq, err = m.insertHeld(h); err == nil {
-				m.stillHeld[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true
-			}
-			return err
-		}()
-		return failed == nil
-	}); err != nil || failed != nil {
-		return errors.Join(err, failed)
+	hm := holdMerger{merger: m, keysOf: m.tx.MemoizeAllKeys(math.MaxInt), queueOf: tables.Memoize(m.readQueue), applied: map[store.ItemMark]bool{}}
+	if err := hm.mergeQuarantine(); err != nil {
+		return err
 	}
-	for _, b := range before {
-		if !m.stillHeld[b] {
+	if err := hm.mergeDiscards(); err != nil {
+		return err
+	}
+	for _, it := range heldInBackup {
+		if !hm.applied[it] {
 			m.result.HeldAgain++
 		}
 	}
 	return nil
 }
 
-// updateHold replaces the time, actor and reason of an item that is already held.
-func (m *merger) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
-	return m.tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
+// mergeQuarantine preserves the hold of each item in the replaced store's quarantine.
+func (hm holdMerger) mergeQuarantine() error {
+	var failed error
+	err := hm.replaced.Held(func(h store.HeldItem) bool {
+		failed = hm.preserve(replacedHold{revrecord.Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}, h.Item})
+		return failed == nil
+	})
+	return errors.Join(err, failed)
 }
 
-// itemPositions returns a target's queued and held items, by ID.
-func (m *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition, error) {
-	list := map[string][]itemPosition{}
+// mergeDiscards preserves each discard since the backup that no release has undone.
+func (hm holdMerger) mergeDiscards() error {
+	if hm.replacedSchema < 3 { // it cannot discard
+		return nil
+	}
+	if !hm.descends { // the order of the backup and the discards is unknown
+		return nil
+	}
+	entries, err := hm.readDiscardsAndReleases()
+	if err != nil {
+		return err
+	}
+	actions, err := holdlog.Replay(entries, hm.currentKey)
+	if err != nil {
+		return err
+	}
+	for _, a := range actions {
+		if a.Op != holdlog.Discard {
+			continue
+		}
+		h := revrecord.Hold{Discarded: true, At: a.At, Actor: a.Actor, Reason: discardedReasonPrefix + a.Reason}
+		if err := hm.preserve(replacedHold{h, store.Item{Target: a.Target, Sender: a.Sender, ID: a.ItemID}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readDiscardsAndReleases returns the replaced store's log entries of those kinds that are newer
+// than the backup.
+func (m *merger) readDiscardsAndReleases() (entries []holdlog.Entry, err error) {
+	inBackup, err := m.tx.WholeLog()
+	if err != nil {
+		return nil, err
+	}
+	inReplaced, err := m.replaced.WholeLog()
+	if err != nil {
+		return nil, err
+	}
+	last := int64(0)
+	if len(inBackup) > 0 {
+		last = inBackup[len(inBackup)-1].ID
+	}
+	unreadable := 0
+	for _, logged := range inReplaced {
+		relevant := logged.Op == holdlog.Discard || logged.Op == holdlog.Release
+		if !relevant || logged.ID <= last {
+			continue
+		}
+		entry, err := holdlog.Parse(logged)
+		if err != nil || entry.Validate() != nil {
+			unreadable++
+			continue
+		}
+		entries = append(entries, entry)
+	}
+	if unreadable > 0 {
+		m.addLoss("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", unreadable)
+	}
+	return entries, nil
+}
+
+// preserve applies h to its item in the backup, or inserts a held item that the backup lacks.
+func (hm holdMerger) preserve(h replacedHold) (err error) {
+	if h.item.Target, err = hm.currentKey(h.item.Target); err != nil { // rotations moved the queue
+		return err
+	}
+	copies, err := hm.findCopies(h)
+	if err != nil {
+		return err
+	}
+	for _, c := range copies {
+		it := store.ItemMark{Target: h.item.Target, Seq: c.seq}
+		hm.applied[it] = true
+		if err := hm.record.ApplyHold(it, c.held, h.Hold); err != nil {
+			return err
+		}
+	}
+	if len(copies) > 0 || h.Discarded {
+		return nil
+	}
+	if h.Actor == store.ActorIntegrity { // its dedup row would block an intact copy
+		return nil
+	}
+	hm.record.Counts.Held++
+	return hm.insertHeld(store.HeldItem{Item: h.item, HeldAt: h.At, Actor: h.Actor, Reason: h.Reason})
+}
+
+// findCopies returns the items in the backup that h applies to. A hold applies to the first copy
+// with its hash. The log has no hashes, so a discard applies to every copy that has no hold yet.
+func (hm holdMerger) findCopies(h replacedHold) (copies []itemCopy, err error) {
+	queue, err := hm.queueOf(h.item.Target)
+	if err != nil {
+		return nil, err
+	}
+	senders, err := hm.keysOf(h.item.Sender)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range queue[h.item.ID] {
+		if !slices.Contains(senders, c.sender) {
+			continue
+		}
+		if !h.Discarded && c.hash == h.item.Hash {
+			return []itemCopy{c}, nil
+		}
+		if h.Discarded && !hm.applied[store.ItemMark{Target: h.item.Target, Seq: c.seq}] {
+			copies = append(copies, c)
+		}
+	}
+	return copies, nil
+}
+
+func (hm holdMerger) currentKey(key wire.PublicKey) (wire.PublicKey, error) {
+	keys, err := hm.keysOf(key)
+	if err != nil {
+		return key, err
+	}
+	return keys[0], nil
+}
+
+// readQueue returns a target's queued and held items, by ID.
+func (m *merger) readQueue(target wire.PublicKey) (map[string][]itemCopy, error) {
+	queue := map[string][]itemCopy{}
 	err := m.tx.Conn.Query(func(r tables.Row) error {
-		list[r.Text(0)] = append(list[r.Text(0)], itemPosition{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
+		queue[r.Text(0)] = append(queue[r.Text(0)], itemCopy{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
 		return nil
 	}, `SELECT item_id, seq, 0, sender_pubkey, wire_hash FROM items WHERE target_pubkey = ?1
 		UNION ALL SELECT item_id, seq, 1, sender_pubkey, wire_hash FROM quarantine WHERE target_pubkey = ?1`, target)
-	return list, err
+	return queue, err
 }
 
 // insertHeld inserts a held item with its dedup row, and counts it against the quotas. The
-// item keeps its seq unless that is taken or beyond the queue's head. insertHeld returns
-// the seq used.
-func (m *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
+// item keeps its seq unless that is taken or beyond the queue's head.
+func (m *merger) insertHeld(h store.HeldItem) error {
 	taken, err := m.tx.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if head, err := m.tx.Head(h.Target); err != nil {
-		return 0, err
+		return err
 	} else if taken || h.Seq > head {
 		if h.Seq, err = m.tx.TakeSeq(h.Target); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	if err := m.tx.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
-		return 0, err
+		return err
 	}
 	// The held item may be a redelivery of one that the backup knows as acked.
 	if err := m.tx.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
-		return 0, err
+		return err
 	}
 	if err := m.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
-		return 0, err
+		return err
 	}
 	// If the backup has a dedup row for an earlier copy of this item, point it at this one.
 	// A row with a different hash is left unchanged.
 	if err := m.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
-		return 0, err
+		return err
 	}
-	return h.Seq, m.tx.Charge(h.Item)
+	return m.tx.Charge(h.Item)
 }

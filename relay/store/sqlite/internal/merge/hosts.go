@@ -15,7 +15,7 @@ import (
 func (m *merger) mergeSenderLists() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		l := store.SenderList{Target: r.Key(0), Senders: tables.UnpackKeys(r.Bytes(1)), IAT: r.Time(2), Record: r.Bytes(3), Sig: r.Text(4)}
-		if rotated, err := m.hasSuccessor(l.Target); rotated || err != nil {
+		if rotated, err := m.tx.HasSuccessor(l.Target); rotated || err != nil {
 			return err
 		}
 		was, err := m.tx.SenderList(l.Target)
@@ -35,7 +35,7 @@ func (m *merger) mergeSenderLists() error {
 func (m *merger) mergeEncKeys() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, k := r.Key(0), store.EncKey{EncPub: r.Text(2), Sig: r.Text(3), At: r.Time(4)}
-		if rotated, err := m.hasSuccessor(host); rotated || err != nil {
+		if rotated, err := m.tx.HasSuccessor(host); rotated || err != nil {
 			return err
 		}
 		was, err := m.tx.EncKey(host)
@@ -56,7 +56,7 @@ func (m *merger) mergeEncKeys() error {
 func (m *merger) mergeEncAds() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, ad := r.Key(0), store.EncAd{Record: r.Bytes(1), Sig: r.Text(2), At: r.Time(3)}
-		if rotated, err := m.hasSuccessor(host); rotated || err != nil {
+		if rotated, err := m.tx.HasSuccessor(host); rotated || err != nil {
 			return err
 		}
 		was, err := m.tx.EncAd(host)

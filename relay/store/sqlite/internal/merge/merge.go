@@ -1,5 +1,6 @@
-// Package merge turns a backup into the successor of a store. It preserves the revocations,
-// denials, rotations, held items and other changes that were made after the backup.
+// Package merge turns a backup file into the successor of a store. It preserves the held items,
+// sender lists, history and other changes that were made after the backup, and has package
+// revrecord merge the revocation records.
 package merge
 
 import (
@@ -15,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
@@ -27,7 +29,7 @@ type Options struct {
 	At         time.Time
 	Now        func() time.Time
 	Consume    string
-	Access     []Access
+	Records    []revrecord.Record
 	Salvage    *salvage.DB
 	Key        wire.PrivateKey
 	Disposable bool
@@ -67,10 +69,10 @@ var ErrReplaced = errors.New("error in the replaced store")
 var errBackup = errors.New("error in the backup")
 
 // Run merges the store in the file current into the backup at path, as sqlite.Renew describes.
-func Run(ctx context.Context, path, current string, r Options) (result Result, err error) {
+func Run(ctx context.Context, path, current string, o Options) (result Result, err error) {
 	var from *dbfile.File
-	if r.Salvage != nil {
-		from = &r.Salvage.File
+	if o.Salvage != nil {
+		from = &o.Salvage.File
 	} else if current != "" {
 		if from, err = dbfile.OpenFile(current, ""); err != nil {
 			return result, tables.Tag(err, ErrReplaced)
@@ -94,44 +96,42 @@ func Run(ctx context.Context, path, current string, r Options) (result Result, e
 	}()
 	backup, _ := (tables.Reader{Conn: c}).Info() // Migrate reports any error
 	c.Failed = nil
-	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Now: func() time.Time { return r.At }}); err != nil {
+	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Now: func() time.Time { return o.At }}); err != nil {
 		return result, err
 	}
-	m := newMerger(c, r, backup.Schema)
+	m := newMerger(c, o, backup.Schema)
 	if from == nil {
 		return m.run(ctx, path, current)
 	}
 	m.replaced, m.replacedSchema = tables.Reader{Conn: from.Conn}, from.Info.Schema
 	result, err = m.run(ctx, path, from.Path)
-	if r.Salvage == nil || m.replacedAccess == nil || !errors.Is(err, ErrReplaced) || !dbfile.Damaged(err) {
+	if o.Salvage == nil || m.replacedRecord == nil || !errors.Is(err, ErrReplaced) || !dbfile.Damaged(err) {
 		return result, err
 	}
 	// A bad salvaged row must not cause the revocations to be lost.
-	accessOnly := newMerger(c, r, backup.Schema)
-	accessOnly.replacedAccess = m.replacedAccess
-	accessOnly.addLoss("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
-	return accessOnly.run(ctx, path, from.Path)
+	recordOnly := newMerger(c, o, backup.Schema)
+	recordOnly.replacedRecord = m.replacedRecord
+	recordOnly.addLoss("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
+	return recordOnly.run(ctx, path, from.Path)
 }
 
-// IntoStore merges access records in a transaction of an open store of either backend, as
-// sqlite.MergeAccess describes.
-func IntoStore(ctx context.Context, t *tables.Tx, records []Access, at time.Time) (lacked int, warnings []string, err error) {
-	m := &merger{tx: t, opts: Options{At: at}, records: records, retired: map[wire.PublicKey]store.Enrolment{}}
-	if m.own, err = ReadAccess(t.Reader); err != nil {
-		return 0, nil, err
-	}
-	for _, a := range records {
-		lacked += m.own.Lacks(a, at)
-	}
-	if lacked > 0 {
-		err = m.runSteps(ctx)
-	}
-	return lacked, m.result.Warnings, err
+// merger holds the state of one Run.
+type merger struct {
+	tx             *tables.Tx        // writes to the copy of the backup
+	replaced       tables.Reader     // reads the replaced store
+	replacedSchema int               // 0 if there is no replaced store
+	replacedRecord *revrecord.Record // nil if there is no replaced store
+	backupSchema   int               // the backup's schema before migration
+	backupKey      wire.PublicKey    // the backup's key if rekey replaced it
+	descends       bool              // the replaced store is a continuation of the backup
+	record         *revrecord.Merger // merges the revocation records
+	opts           Options
+	result         Result
 }
 
-func newMerger(c *tables.Conn, r Options, backupSchema int) *merger {
-	t := tables.NewTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
-	return &merger{tx: t, opts: r, backupSchema: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
+func newMerger(c *tables.Conn, o Options, backupSchema int) *merger {
+	t := tables.NewTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return o.At.UnixMilli() })
+	return &merger{tx: t, opts: o, backupSchema: backupSchema}
 }
 
 // run merges into the file at path in one transaction, and checks the result. current
@@ -180,67 +180,38 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 	return errors.Join(store.AdvanceHeartbeat(m.tx, now), ctx.Err())
 }
 
-// merger holds the state of one Run.
-type merger struct {
-	tx             *tables.Tx              // writes to the copy of the backup
-	replaced       tables.Reader           // reads the replaced store
-	replacedSchema int                     // 0 if there is no replaced store
-	backupSchema   int                     // the backup's schema before migration
-	descends       bool                    // the replaced store is a continuation of the backup
-	stillHeld      map[store.ItemMark]bool // restored items that the replaced store also holds
-	own            Access                  // of tx before the merge
-	replacedAccess *Access                 // nil if there is no replaced store
-	records        []Access
-	retired        map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
-	backupKey      wire.PublicKey                     // the backup's key if rekey replaced it
-	opts           Options
-	result         Result
+// steps returns the steps of the merge. Their order matters: the seq floors must be raised
+// before any seq is assigned, and the record's rotations must precede the steps that look data
+// up by key.
+func (m *merger) steps() []revrecord.Step {
+	return slices.Concat(
+		m.stepSince(1, "sequence floors", m.raiseSeqFloors),
+		m.record.EntrySteps(),
+		m.stepSince(1, "sender lists", m.mergeSenderLists),
+		m.stepSince(1, "v1 encryption keys", m.mergeEncKeys),
+		m.stepSince(1, "v2 encryption keys", m.mergeEncAds),
+		m.stepSince(2, "held items", m.mergeHolds),
+		m.record.HoldSteps(),
+		m.stepSince(1, "newer mail", m.countNewerMail),
+		m.record.RemovalSteps(),
+		m.stepSince(5, "alerts", m.mergeAlerts),
+		m.stepSince(5, "deliveries", m.mergeDeliveries),
+		m.stepSince(6, "evidence", m.mergeEvidence),
+		m.stepSince(8, "rollups", m.mergeRollups),
+		m.stepSince(2, "runs", m.mergeRuns),
+		m.stepSince(2, "state", m.mergeState),
+		m.stepSince(1, "log", m.mergeLog),
+		m.record.LogSteps(),
+	)
 }
 
-// accessSources returns the access records, followed by the replaced store's.
-func (m *merger) accessSources() []Access {
-	if m.replacedAccess == nil {
-		return m.records
+// stepSince returns a step that reads the replaced store, or none if there is no such store or
+// its schema is older than the given one.
+func (m *merger) stepSince(schema int, what string, merge func() error) []revrecord.Step {
+	if m.replacedSchema < schema {
+		return nil
 	}
-	return append(slices.Clone(m.records), *m.replacedAccess)
-}
-
-// mergeSteps each merge one kind of data. Their order matters. The seq floors must be
-// raised before any seq is assigned, a host must be revoked before its name is reused, and
-// rotations must precede the steps that look data up by key. since is the schema that the
-// replaced store needs for a step, or 0 if the step merges from every source.
-var mergeSteps = []struct {
-	what  string
-	since int
-	run   func(*merger) error
-}{
-	{"sequence floors", 1, (*merger).raiseSeqFloors},
-	{"revocations", 0, (*merger).mergeRevocations},
-	{"rotations", 0, (*merger).mergeRotations},
-	{"keys of revoked hosts", 0, (*merger).revokeEscapedKeys},
-	{"published rotations", 0, (*merger).mergePublishedRotations},
-	{"denials", 0, (*merger).mergeDenials},
-	{"deny lists", 0, (*merger).mergeDenyLists},
-	{"policies", 0, (*merger).mergePolicies},
-	{"invites", 0, (*merger).closeUnconfirmedInvites},
-	{"admin tokens", 0, (*merger).revokeUnconfirmedTokens},
-	{"sender lists", 1, (*merger).mergeSenderLists},
-	{"v1 encryption keys", 1, (*merger).mergeEncKeys},
-	{"v2 encryption keys", 1, (*merger).mergeEncAds},
-	{"held items", 2, (*merger).mergeHeldItems},
-	{"discarded items", 3, (*merger).holdDiscardedItems},
-	{"holds and discards", 0, (*merger).holdWithheldItems},
-	{"newer mail", 1, (*merger).countNewerMail},
-	{"forgotten hosts", 0, (*merger).removeForgottenHosts},
-	{"purged keys", 0, (*merger).repeatPurges},
-	{"alerts", 5, (*merger).mergeAlerts},
-	{"deliveries", 5, (*merger).mergeDeliveries},
-	{"evidence", 6, (*merger).mergeEvidence},
-	{"rollups", 8, (*merger).mergeRollups},
-	{"runs", 2, (*merger).mergeRuns},
-	{"state", 2, (*merger).mergeState},
-	{"log", 1, (*merger).mergeLog},
-	{"rekeys", 0, (*merger).logMissingRekeys},
+	return []revrecord.Step{{What: what, Merge: merge}}
 }
 
 // withContext runs fn, interrupting its queries on both stores when ctx ends.
@@ -251,27 +222,43 @@ func (m *merger) withContext(ctx context.Context, fn func() error) error {
 	return m.tx.Conn.During(ctx, func() error { return m.replaced.Conn.During(ctx, fn) })
 }
 
-// readReplacedAccess reads the replaced store's access state and its relation to the backup.
-func (m *merger) readReplacedAccess() (err error) {
+// readReplacedRecord reads the replaced store's revocation record and its relation to the backup.
+func (m *merger) readReplacedRecord() (err error) {
 	if m.replacedSchema == 0 {
 		return nil
 	}
-	a, err := ReadAccess(m.replaced)
+	rec, err := revrecord.Read(m.replaced)
 	if err != nil {
 		return err
 	}
 	if m.opts.Salvage.Lost("deny") {
 		// A lost denial may have replaced a lifted one, or come from a deny list that must be
 		// applied again.
-		a.Lifted, a.DenyLists = nil, nil
+		rec.Lifted, rec.DenyLists = nil, nil
 	}
-	m.replacedAccess = &a
+	m.replacedRecord = &rec
 	m.descends, err = m.descendsFromBackup()
 	return err
 }
 
-// replacedSupersedes reports whether a row that these tables of the replaced store lack was
-// deleted after the backup.
+// recordOptions returns the options for merging the revocation records.
+func (m *merger) recordOptions() revrecord.Options {
+	o := revrecord.Options{Tx: m.tx, At: m.opts.At, Records: m.opts.Records, Warn: m.addWarning,
+		IsRestore: true, Epoch: m.opts.Epoch, BackupKey: m.backupKey}
+	if m.replacedRecord != nil {
+		o.Replaced = &revrecord.ReplacedStore{
+			Record:      *m.replacedRecord,
+			Descends:    m.descends,
+			Salvaged:    m.opts.Salvage != nil,
+			LostDenials: m.opts.Salvage.Lost("deny"),
+			LostHosts:   m.opts.Salvage.Lost("enrolments", "rotations"),
+		}
+	}
+	return o
+}
+
+// replacedSupersedes reports whether these tables of the replaced store are newer than the
+// backup's and complete. If so, a row that only the backup has was deleted since.
 func (m *merger) replacedSupersedes(tables ...string) bool {
 	return m.descends && !m.opts.Salvage.Lost(tables...)
 }
@@ -280,13 +267,13 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	if err := m.rebindBackup(); err != nil {
 		return err
 	}
-	if err := m.readReplacedAccess(); err != nil {
+	if err := m.readReplacedRecord(); err != nil {
 		return err
 	}
 	if err := m.dropStaleRows(); err != nil {
 		return err
 	}
-	if m.own, err = ReadAccess(m.tx.Reader); err != nil {
+	if m.record, err = revrecord.NewMerger(m.recordOptions()); err != nil {
 		return err
 	}
 	if err := m.runSteps(ctx); err != nil {
@@ -311,17 +298,18 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 }
 
 func (m *merger) runSteps(ctx context.Context) error {
-	for _, step := range mergeSteps {
+	for _, step := range m.steps() {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if m.replacedSchema < step.since {
-			continue
-		}
-		if err := step.run(m); err != nil {
-			return m.attributeError(fmt.Errorf("merge %s: %w", step.what, err))
+		if err := step.Run(); err != nil {
+			return m.attributeError(err)
 		}
 	}
+	n := m.record.Counts
+	m.result.Revocations, m.result.Rotations = n.Revocations, n.Rotations
+	m.result.Denials, m.result.DenyLists = n.Denials, n.DenyLists
+	m.result.Held, m.result.Discarded = n.Held, n.Discarded
 	return nil
 }
 

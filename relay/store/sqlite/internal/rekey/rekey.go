@@ -3,42 +3,21 @@ package rekey
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Receipt describes a rekey. It is stored in the relay log under "rekey".
-type Receipt struct {
-	V         int       `json:"v"`    // 1
-	Type      string    `json:"type"` // "relay-rekey"
-	At        time.Time `json:"at"`
-	Actor     string    `json:"actor"`
-	Reason    string    `json:"reason,omitempty"`
-	From      string    `json:"from"` // fingerprints
-	To        string    `json:"to"`
-	ToKey     string    `json:"relay_pubkey"`
-	FromEpoch string    `json:"from_epoch"`
-	Epoch     string    `json:"epoch"`
-	// Notices counts the waiting expiry notices that were signed again with the new key.
-	// NoticesLeft counts unreadable ones, which are left unchanged and which their hosts
-	// will quarantine.
-	Notices     int64 `json:"notices_signed_again"`
-	NoticesLeft int64 `json:"notices_left,omitempty"`
-}
-
 // Bind replaces the store's key from with to. It signs the queued and held expiry notices
 // again, keeping their IDs and seqs, and counts them in result. All dedup rows of notices
 // move to the new key, so that no sender gets a notice twice.
-func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
+func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *revrecord.Rekey) error {
 	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
@@ -68,7 +47,7 @@ func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)
 }
 
-func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
+func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *revrecord.Rekey) error {
 	body := it.Wire
 	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
 		sign := wire.MakeExpiryNotice
@@ -99,7 +78,7 @@ func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to 
 	return t.Charge(it) // it keeps its seq, and Uncharge has marked the queue's oldest time as stale
 }
 
-// FormerKeysInFile is like FormerKeys, but reads the pages of the store at path, which may
+// FormerKeysInFile is like revrecord.FormerKeys, but reads the pages of the store at path, which may
 // be damaged or missing. This process must not have it open.
 func FormerKeysInFile(ctx context.Context, path string, key wire.PublicKey) ([]string, error) {
 	var receipts []string
@@ -117,29 +96,5 @@ func FormerKeysInFile(ctx context.Context, path string, key wire.PublicKey) ([]s
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the rekeys in the store's log: %w", err)
 	}
-	return formerKeysIn(receipts, key), nil
-}
-
-// FormerKeys returns the fingerprints of the relay keys that a store had before key,
-// according to its log.
-func FormerKeys(r tables.Reader, key wire.PublicKey) ([]string, error) {
-	receipts, err := tables.Collect(r.Conn, tables.TextOf, "SELECT receipt FROM ops WHERE op = 'rekey'")
-	return formerKeysIn(receipts, key), err
-}
-
-// formerKeysIn returns the sorted fingerprints that the rekeys replaced, or none if
-// no rekey led to key: the log is then another relay's.
-func formerKeysIn(receipts []string, key wire.PublicKey) (list []string) {
-	ledToKey := false
-	for _, receipt := range receipts {
-		var result Receipt
-		if json.Unmarshal([]byte(receipt), &result) == nil && result.From != "" {
-			list, ledToKey = append(list, result.From), ledToKey || result.ToKey == key.String()
-		}
-	}
-	if !ledToKey {
-		return nil
-	}
-	slices.Sort(list)
-	return slices.Compact(list)
+	return revrecord.FormerKeysIn(receipts, key), nil
 }

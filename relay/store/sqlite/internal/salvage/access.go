@@ -6,13 +6,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// SourceRebuilt is the source of a denial that was rebuilt from an index.
-const SourceRebuilt = "restore"
 
 // recoverAccess looks elsewhere for revocations, denials and rotations that their
 // tables did not yield: on pages that no b-tree leads to, in the log and in indexes.
@@ -128,14 +124,14 @@ func (s *DB) recoverDenials(p *pagefile.File, now time.Time) {
 			return
 		}
 		var newID, until any = id, end
-		if id < 1 || id > dbfile.MaxDenialID || s.hasRow("SELECT 1 FROM deny WHERE id = ?", id) {
+		if id < 1 || id > tables.MaxDenialID || s.hasRow("SELECT 1 FROM deny WHERE id = ?", id) {
 			newID = nil
 		}
-		if !dbfile.TimeInRange(end) {
+		if !tables.TimeInRange(end) {
 			until = nil
 		}
 		s.exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
-			newID, tables.Optional(hostFP), tables.Optional(clientID), SourceRebuilt, now, until)
+			newID, tables.Optional(hostFP), tables.Optional(clientID), tables.SourceRebuilt, now, until)
 		s.rowCount++
 		s.recordLoss("deny").recovered++
 	}

@@ -167,7 +167,7 @@ func (s *DB) newInserter(table string) func(pagefile.Row) bool {
 			return false
 		}
 		for i := range v {
-			if isTimeColumn(columns[i]) && !dbfile.TimeInRange(v.Int(i)) {
+			if isTimeColumn(columns[i]) && !tables.TimeInRange(v.Int(i)) {
 				return false
 			}
 		}
@@ -210,7 +210,7 @@ func isConsistentRow(table string, v tables.Row) bool {
 	case "quarantine":
 		return len(v) == 14 && wire.Hash(v.Bytes(13)) == v.Hash(6) && int64(len(v.Bytes(13))) == v.Int(7)
 	case "sqlite_sequence":
-		return len(v) == 2 && v.Int(1) <= dbfile.MaxDenialID
+		return len(v) == 2 && v.Int(1) <= tables.MaxDenialID
 	case "state":
 		if len(v) == 2 && v.Text(0) == dbfile.StateRestoredPaths {
 			_, err := dbfile.DecodeRestoredPaths([]byte(v.Text(1)))
