@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,7 +45,7 @@ type RestoreOptions struct {
 	PrivateKey wire.PrivateKey
 	// Access returns the access records to merge, oldest first. It is called once,
 	// after the backup is verified, and its error fails the restore. May be nil.
-	Access func(ctx context.Context, backup store.Info) ([]sqlite.Access, error)
+	Access func(ctx context.Context, backup store.Info) ([]revocation.Record, error)
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string
@@ -119,7 +120,7 @@ type restoreJob struct {
 	dbPath, newPath string // the store's database and its replacement
 	report          Report // the backup's verification
 	current         currentStore
-	accessRecords   []sqlite.Access
+	accessRecords   []revocation.Record
 	config          []byte   // the backup's configuration file
 	callerWarnings  []string // from RestoreOptions.Warnings
 	receipt         RestoreReceipt

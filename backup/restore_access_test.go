@@ -9,17 +9,18 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // restoredStore returns a stopped store's access record and the text of its last alert.
-func restoredStore(t *testing.T, dir string) (a sqlite.Access, alert string) {
+func restoredStore(t *testing.T, dir string) (a revocation.Record, alert string) {
 	t.Helper()
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err = s.Access(t.Context())
+	a, err = s.RevocationRecord(t.Context())
 	if err := errors.Join(err, s.View(t.Context(), func(r store.Reader) error {
 		list, err := r.Alerts(100)
 		for _, a := range list {
@@ -42,12 +43,12 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 		options := func(o *RestoreOptions) {
 			o.Source, o.Consume = url, true
 			o.Warnings = func() []string { return []string{skipped} }
-			o.Access = func(_ context.Context, in store.Info) ([]sqlite.Access, error) {
+			o.Access = func(_ context.Context, in store.Info) ([]revocation.Record, error) {
 				calls++
 				if !in.CreatedAt.Equal(record.StoreCreated) {
 					t.Errorf("got %+v; want the backup's info", in)
 				}
-				return []sqlite.Access{record}, nil
+				return []revocation.Record{record}, nil
 			}
 		}
 		if junk {
@@ -80,7 +81,7 @@ func TestRestoreStopsWithoutItsAccessRecords(t *testing.T) {
 	for _, fail := range []error{unreachable, nil} { // nil: a malformed record
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Force = true
-			o.Access = func(context.Context, store.Info) ([]sqlite.Access, error) { return []sqlite.Access{{}}, fail }
+			o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return []revocation.Record{{}}, fail }
 		})
 		if err == nil || fail != nil && !errors.Is(err, fail) || readState(t, dir) != was {
 			t.Errorf("got %v; want an error and an unchanged store", err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -23,7 +24,7 @@ const pageBytes = 8192
 type refusals struct {
 	db     []byte
 	backup string
-	want   sqlite.Access
+	want   revocation.Record
 	live   int64
 }
 
@@ -65,7 +66,7 @@ func manyRefusals(t *testing.T) refusals {
 		return errors.Join(err, e, e2,
 			tx.AppendLog(later, "revoke", fmt.Appendf(nil, `{"host":{"key":%q,"fingerprint":%q}}`, alpha, alpha.Fingerprint())))
 	})
-	r.want, err = s.Access(t.Context())
+	r.want, err = s.RevocationRecord(t.Context())
 	if err := errors.Join(err, s.Close(), sqlite.Fold(filepath.Join(dir, sqlite.FileName))); err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func manyRefusals(t *testing.T) refusals {
 }
 
 // restore restores over db with --force and returns the result's access record.
-func (r refusals) restore(t *testing.T, db []byte) (receipt RestoreReceipt, got sqlite.Access, dir string) {
+func (r refusals) restore(t *testing.T, db []byte) (receipt RestoreReceipt, got revocation.Record, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	mustWrite(t, filepath.Join(dir, sqlite.FileName), db)
@@ -87,14 +88,14 @@ func (r refusals) restore(t *testing.T, db []byte) (receipt RestoreReceipt, got 
 }
 
 // readmitted lists the refusals that got lacks.
-func (r refusals) readmitted(got sqlite.Access) (list []string) {
+func (r refusals) readmitted(got revocation.Record) (list []string) {
 	for _, want := range r.want.Revoked {
-		if !slices.ContainsFunc(got.Revoked, func(e sqlite.RevokedEnrolment) bool { return e.Key == want.Key }) {
+		if !slices.ContainsFunc(got.Revoked, func(e revocation.Enrolment) bool { return e.Key == want.Key }) {
 			list = append(list, want.Name)
 		}
 	}
 	for _, want := range r.want.Denials {
-		if !slices.ContainsFunc(got.Denials, func(d sqlite.AccessDenial) bool {
+		if !slices.ContainsFunc(got.Denials, func(d revocation.Denial) bool {
 			return d.HostFP == want.HostFP && d.ClientID == want.ClientID && (d.Until.IsZero() || !want.Until.IsZero() && !d.Until.Before(want.Until))
 		}) {
 			list = append(list, fmt.Sprint("denial ", want.ID))

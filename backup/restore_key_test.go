@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -70,7 +71,9 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 		{"in place", copyDir(t, base), func(*RestoreOptions) {}, 1},
 		{"over a damaged store", damaged, func(o *RestoreOptions) { o.Force = true }, 1},
 		{"with an access record alone", t.TempDir(), func(o *RestoreOptions) {
-			o.Access = func(context.Context, store.Info) ([]sqlite.Access, error) { return []sqlite.Access{record}, nil }
+			o.Access = func(context.Context, store.Info) ([]revocation.Record, error) {
+				return []revocation.Record{record}, nil
+			}
 		}, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -35,7 +36,7 @@ func (r *rig) snapshot() (path string) {
 
 // restore restarts the relay on a copy of a snapshot, and returns the warnings of the
 // restore. It merges the source and any older records.
-func (r *rig) restore(snapshot, source string, records ...sqlite.Access) string {
+func (r *rig) restore(snapshot, source string, records ...revocation.Record) string {
 	r.t.Helper()
 	ctx, current := r.t.Context(), ""
 	renewal := sqlite.Renewal{Epoch: r.epoch() + "+", At: r.clock.Now(), Access: records}
@@ -46,7 +47,7 @@ func (r *rig) restore(snapshot, source string, records ...sqlite.Access) string 
 		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.clock.Now(), func(sqlite.Signed) error { return nil }))
 		defer renewal.Salvage.Close()
 	case withRecord:
-		renewal.Access = append(records, testkit.Must(r.store.Access(ctx)))
+		renewal.Access = append(records, testkit.Must(r.store.RevocationRecord(ctx)))
 	}
 	r.close()
 	r.dir = r.t.TempDir()
@@ -117,7 +118,7 @@ func TestRevocationAlsoEndsTheKeysRotatedMeanwhile(t *testing.T) {
 	stolen := r.admitted("laptop")
 	backup := r.snapshot()
 	r.revoke(stolen)
-	record := testkit.Must(r.store.Access(t.Context()))
+	record := testkit.Must(r.store.RevocationRecord(t.Context()))
 	r.restore(backup, withNothing)
 	r.clock.Add(time.Minute)
 	next := r.rotated(r.rotated(stolen))

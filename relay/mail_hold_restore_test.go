@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -34,7 +34,7 @@ func TestEarlierHoldsBecomePolicies(t *testing.T) {
 		return fmt.Sprintf(`[{"sender":%q,"target":%q%s}]`, sender, target, more)
 	}
 	got := map[string]string{}
-	for _, p := range testkit.Must(r.store.Access(t.Context())).Policies {
+	for _, p := range testkit.Must(r.store.RevocationRecord(t.Context())).Policies {
 		got[p.Subject] = p.Value
 	}
 	testkit.Equal(t, "held", got["item held"], value(sender, target, ""))
@@ -58,7 +58,7 @@ func manyHosts(s *setup) { s.Limits.EnrolPerMinute, s.Limits.PushesPerMinute = 1
 
 // withheldRows returns the copies in each row of store.PolicyWithheld.
 func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
-	for _, p := range testkit.Must(r.store.Access(r.t.Context())).Policies {
+	for _, p := range testkit.Must(r.store.RevocationRecord(r.t.Context())).Policies {
 		if p.Kind == store.PolicyWithheld && p.Value != "" {
 			var copies []store.WithheldCopy
 			testkit.Succeeds(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
@@ -70,7 +70,7 @@ func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
 
 // joinWithheldRows stores all copies of an item in one row, as version 0.8.0 did.
 func (r *rig) joinWithheldRows(id string) {
-	all, policies := slices.Concat(r.withheldRows()...), testkit.Must(r.store.Access(r.t.Context())).Policies
+	all, policies := slices.Concat(r.withheldRows()...), testkit.Must(r.store.RevocationRecord(r.t.Context())).Policies
 	for i := range all {
 		all[i].ItemID = ""
 	}
@@ -161,9 +161,9 @@ func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 		}
 	}
 	older.pushed(sender, sealed(sender, draft, first...), "accepted")
-	record := testkit.Must(r.store.Access(t.Context()))
+	record := testkit.Must(r.store.RevocationRecord(t.Context()))
 	testkit.Succeeds(t, "merge", older.store.Update(t.Context(), func(tx store.Tx) error {
-		_, _, err := sqlite.MergeAccess(t.Context(), tx, []sqlite.Access{record}, older.clock.Now())
+		_, _, err := revocation.Merge(t.Context(), tx, []revocation.Record{record}, older.clock.Now())
 		return err
 	}))
 	older.pushed(sender, sealed(sender, draft, second...), "accepted")

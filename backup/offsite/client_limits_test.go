@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -125,13 +125,13 @@ func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
 // Released versions write and read records with encoding/json.
 func TestStreamedRecordKeepsItsFormat(t *testing.T) {
 	key := must(wire.GenerateKey()).Public()
-	rotation := sqlite.AccessRotation{Old: key, New: key, Record: []byte(`{"a": 1}`), At: created}
+	rotation := revocation.Rotation{Old: key, New: key, Record: []byte(`{"a": 1}`), At: created}
 	record := Record{Config: []byte{0xff}, Access: Access{
-		Revoked:   []sqlite.RevokedEnrolment{{Key: key, Name: "<\u2028\xff", RevokedAt: created}},
-		Rotations: []sqlite.AccessRotation{rotation},
-		Published: []sqlite.PublishedLink{{AccessRotation: rotation, Publisher: key}},
-		Denials:   []sqlite.AccessDenial{{ID: 1}}, Lifted: []sqlite.LiftedDenial{{}}, DenyLists: []sqlite.AccessDenyList{{}},
-		Policies: []sqlite.AccessPolicy{{Value: `{"a":"&"}`}, {}},
+		Revoked:   []revocation.Enrolment{{Key: key, Name: "<\u2028\xff", RevokedAt: created}},
+		Rotations: []revocation.Rotation{rotation},
+		Published: []revocation.PublishedLink{{AccessRotation: rotation, Publisher: key}},
+		Denials:   []revocation.Denial{{ID: 1}}, Lifted: []revocation.LiftedDenial{{}}, DenyLists: []revocation.DenyList{{}},
+		Policies: []revocation.Policy{{Value: `{"a":"&"}`}, {}},
 	}}
 	zipped, text := must(compressJSON(record)), append(must(json.Marshal(record)), '\n')
 	text = bytes.ReplaceAll(text, []byte(`\ufffd`), []byte("\ufffd")) // the same character

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -136,7 +136,7 @@ func (m *model) sync(r *modelRelay) Conflict {
 	m.actor = r
 	access := Access{V: 1, StoreCreated: created}
 	for _, host := range r.revoked {
-		access.Revoked = append(access.Revoked, sqlite.RevokedEnrolment{Key: wire.PublicKey{host}})
+		access.Revoked = append(access.Revoked, revocation.Enrolment{Key: wire.PublicKey{host}})
 	}
 	if got, err := r.PutRecord(m.Context(), Record{Access: access}, PutOptions{Key: m.key}); err != nil || got.Missing > 0 {
 		m.Fatalf("got %+v, %v; want a record that lacks nothing", got, err)

@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 var ErrNoIntactRecord = errors.New("no older one is intact")
 
 // Access is a store's revocations, denials, key rotations and policies.
-type Access = sqlite.Access
+type Access = revocation.Record
 
 // Record is the state that must survive the loss of a store even if it is newer than
 // the last backup.

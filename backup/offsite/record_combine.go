@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,20 +34,20 @@ func (c currentRecords) combine(open func(envelope) (Access, error)) (Access, er
 // combineAccess joins records, oldest first, into one with each entry once. It omits deny lists and
 // published rotations.
 func combineAccess(list []Access) Access {
-	all := Access{V: sqlite.AccessVersion}
+	all := Access{V: revocation.Version}
 	for _, a := range list {
 		all.StoreCreated, all.LastDenial = a.StoreCreated, max(all.LastDenial, a.LastDenial)
 		all.Revoked, all.Rotations = append(all.Revoked, a.Revoked...), append(all.Rotations, a.Rotations...)
 		all.Denials, all.Lifted = append(all.Denials, a.Denials...), append(all.Lifted, a.Lifted...)
 		all.Policies = append(all.Policies, a.Policies...)
 	}
-	all.Revoked = keepLast(all.Revoked, func(e sqlite.RevokedEnrolment) wire.PublicKey { return e.Key })
-	all.Rotations = keepLast(all.Rotations, func(r sqlite.AccessRotation) wire.PublicKey { return r.Old })
-	all.Policies = keepLast(all.Policies, func(p sqlite.AccessPolicy) [2]string { return [2]string{p.Kind, p.Subject} })
-	all.Denials = keepLast(all.Denials, func(d sqlite.AccessDenial) [4]string {
+	all.Revoked = keepLast(all.Revoked, func(e revocation.Enrolment) wire.PublicKey { return e.Key })
+	all.Rotations = keepLast(all.Rotations, func(r revocation.Rotation) wire.PublicKey { return r.Old })
+	all.Policies = keepLast(all.Policies, func(p revocation.Policy) [2]string { return [2]string{p.Kind, p.Subject} })
+	all.Denials = keepLast(all.Denials, func(d revocation.Denial) [4]string {
 		return [4]string{d.HostFP, d.ClientID, wire.FormatTime(d.AddedAt), wire.FormatTime(d.Until)}
 	})
-	slices.SortStableFunc(all.Denials, func(a, b sqlite.AccessDenial) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(all.Denials, func(a, b revocation.Denial) int { return cmp.Compare(a.ID, b.ID) })
 	last := int64(0)
 	for i := range all.Denials { // a store that was rolled back may have used an ID twice
 		last = max(last+1, all.Denials[i].ID)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,10 +59,10 @@ func limitHistory(a Access, limit int) (_ Access, omitted int) {
 			dropped[r.Old.String()] = true
 		}
 	}
-	a.Rotations = slices.DeleteFunc(a.Rotations, func(r sqlite.AccessRotation) bool { return dropped[r.Old.String()] })
-	a.Revoked = slices.DeleteFunc(slices.Clone(a.Revoked), func(e sqlite.RevokedEnrolment) bool { return dropped[e.Key.String()] })
-	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool { return p.Value == "" && dropped[p.Subject] })
-	a.Published = slices.DeleteFunc(slices.Clone(a.Published), func(p sqlite.PublishedLink) bool { return historyOf[p.Publisher].omitted })
+	a.Rotations = slices.DeleteFunc(a.Rotations, func(r revocation.Rotation) bool { return dropped[r.Old.String()] })
+	a.Revoked = slices.DeleteFunc(slices.Clone(a.Revoked), func(e revocation.Enrolment) bool { return dropped[e.Key.String()] })
+	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p revocation.Policy) bool { return p.Value == "" && dropped[p.Subject] })
+	a.Published = slices.DeleteFunc(slices.Clone(a.Published), func(p revocation.PublishedLink) bool { return historyOf[p.Publisher].omitted })
 	return a, before - len(a.Rotations) - len(a.Published)
 }
 
@@ -72,7 +72,7 @@ func groupRotations(a Access) map[wire.PublicKey]*hostHistory {
 	for _, r := range a.Rotations {
 		next[r.Old] = r.New
 	}
-	add := func(key wire.PublicKey, r sqlite.AccessRotation) {
+	add := func(key wire.PublicKey, r revocation.Rotation) {
 		var path []wire.PublicKey
 		for historyOf[key] == nil {
 			historyOf[key], path = &hostHistory{current: key}, append(path, key)
@@ -101,9 +101,9 @@ const maxWithheld = 5 << 20
 
 // limitWithheld returns the policies without the holds and discards that exceed maxWithheld, and
 // how many it left out. It keeps the most recent, which backups lack.
-func limitWithheld(policies []sqlite.AccessPolicy) (kept []sqlite.AccessPolicy, omitted int, err error) {
-	withheld := slices.DeleteFunc(slices.Clone(policies), func(p sqlite.AccessPolicy) bool { return p.Kind != store.PolicyWithheld })
-	slices.SortStableFunc(withheld, func(p, q sqlite.AccessPolicy) int { return q.ChangedAt.Compare(p.ChangedAt) })
+func limitWithheld(policies []revocation.Policy) (kept []revocation.Policy, omitted int, err error) {
+	withheld := slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind != store.PolicyWithheld })
+	slices.SortStableFunc(withheld, func(p, q revocation.Policy) int { return q.ChangedAt.Compare(p.ChangedAt) })
 	all := len(withheld)
 	for {
 		zipped, err := compressJSON(withheld)
@@ -122,6 +122,6 @@ func limitWithheld(policies []sqlite.AccessPolicy) (kept []sqlite.AccessPolicy, 
 	for _, p := range withheld {
 		fits[p.Subject] = true
 	}
-	kept = slices.DeleteFunc(slices.Clone(policies), func(p sqlite.AccessPolicy) bool { return p.Kind == store.PolicyWithheld && !fits[p.Subject] })
+	kept = slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind == store.PolicyWithheld && !fits[p.Subject] })
 	return kept, len(policies) - len(kept), nil
 }

@@ -9,20 +9,20 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // However much mail is discarded, the record can be uploaded, with every other decision.
 func TestDiscardedFloodDoesNotFillTheRecord(t *testing.T) {
 	r := newRig(t)
-	revocation := sqlite.AccessPolicy{Kind: store.PolicyTokenRevoked, Subject: "token", Value: "{}", ChangedAt: created}
-	a := Access{V: 1, StoreCreated: r.store, Policies: []sqlite.AccessPolicy{revocation}}
+	revoked := revocation.Policy{Kind: store.PolicyTokenRevoked, Subject: "token", Value: "{}", ChangedAt: created}
+	a := Access{V: 1, StoreCreated: r.store, Policies: []revocation.Policy{revoked}}
 	copies := fmt.Sprintf(`[{"sender":"%s","target":"%[1]s","discarded":true}]`, r.key.Public())
 	random, id := rand.NewChaCha8([32]byte{}), make([]byte, 140) // a sender chooses its IDs
 	for i := range 180_000 {
 		must(random.Read(id))
-		a.Policies = append(a.Policies, sqlite.AccessPolicy{Kind: store.PolicyWithheld, Subject: store.WithheldPrefix + wire.EncodeBase64(id),
+		a.Policies = append(a.Policies, revocation.Policy{Kind: store.PolicyWithheld, Subject: store.WithheldPrefix + wire.EncodeBase64(id),
 			Value: copies, ChangedAt: created.Add(time.Duration(i) * time.Second)})
 	}
 	o := PutOptions{Key: r.key, Now: created}
@@ -35,7 +35,7 @@ func TestDiscardedFloodDoesNotFillTheRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, want := records[0].Policies, slices.Delete(a.Policies, 1, 1+stored.OmittedItems)
-	if len(got) < 1000 || !slices.EqualFunc(got, want, func(p, q sqlite.AccessPolicy) bool { return p.Subject == q.Subject }) {
+	if len(got) < 1000 || !slices.EqualFunc(got, want, func(p, q revocation.Policy) bool { return p.Subject == q.Subject }) {
 		t.Errorf("got %d policies; want the revocation and the newest %d discards", len(got), len(want)-1)
 	}
 }
@@ -50,7 +50,7 @@ func TestLimitHistory(t *testing.T) {
 		}
 		a, mustStay := Access{V: 1, StoreCreated: created}, map[wire.PublicKey]bool{}
 		revoke := func(key wire.PublicKey) {
-			a.Revoked = append(a.Revoked, sqlite.RevokedEnrolment{Key: key, EnrolledAt: created, RevokedAt: created})
+			a.Revoked = append(a.Revoked, revocation.Enrolment{Key: key, EnrolledAt: created, RevokedAt: created})
 		}
 		for host := range 1 + random.IntN(20) {
 			key, revoked, rotations, size := newKey(), random.IntN(3) == 0, random.IntN(30), 500+random.IntN(7000)
@@ -58,7 +58,7 @@ func TestLimitHistory(t *testing.T) {
 				rotations, size = 1, 500
 			}
 			for range rotations {
-				r := sqlite.AccessRotation{Old: key, New: newKey(), Record: bytes.Repeat([]byte("x"), size), At: created.Add(time.Duration(random.IntN(100)) * time.Hour)}
+				r := revocation.Rotation{Old: key, New: newKey(), Record: bytes.Repeat([]byte("x"), size), At: created.Add(time.Duration(random.IntN(100)) * time.Hour)}
 				revoke(key)
 				a.Rotations, mustStay[key], key = append(a.Rotations, r), revoked || host == 0, r.New
 			}
@@ -89,7 +89,7 @@ func TestLimitHistory(t *testing.T) {
 			}
 		}
 		for _, e := range a.Revoked {
-			wasRotated := slices.ContainsFunc(a.Rotations, func(r sqlite.AccessRotation) bool { return r.Old == e.Key })
+			wasRotated := slices.ContainsFunc(a.Rotations, func(r revocation.Rotation) bool { return r.Old == e.Key })
 			if kept := slices.Contains(got.Revoked, e); kept != (rotated[e.Key] || !wasRotated) {
 				t.Fatalf("seed %d: a key was kept: %t; want every revoked key, and former keys only with their rotations", seed, kept)
 			}

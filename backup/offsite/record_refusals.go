@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 // Refusals returns the revocations, denials, rejections, holds, discards and private authority in
@@ -13,11 +13,11 @@ import (
 func (r Record) Refusals() Access {
 	a, _ := limitHistory(r.Access, 0) // a live host's rotation would give its place to another key
 	a.Lifted, a.DenyLists = nil, nil
-	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool { return !refuses(p) })
+	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p revocation.Policy) bool { return !refuses(p) })
 	return a
 }
 
-func refuses(p sqlite.AccessPolicy) bool {
+func refuses(p revocation.Policy) bool {
 	var value struct{ Name, State string }
 	decoded := json.Unmarshal([]byte(p.Value), &value) == nil
 	switch p.Kind {
@@ -36,7 +36,7 @@ const policyAccount = "account"
 // that a refuses. Unlike [Record.Refusals], they are not all safe to merge.
 func onlyRestrictions(a Access) Access {
 	a.Lifted = nil
-	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool {
+	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p revocation.Policy) bool {
 		if p.Kind == policyAccount || p.Kind == store.PolicyForgotten {
 			return p.Value == ""
 		}
@@ -49,7 +49,7 @@ func onlyRestrictions(a Access) Access {
 }
 
 // isUsedOrRevoked reports whether an earlier state of an invite may admit more hosts than this one.
-func isUsedOrRevoked(p sqlite.AccessPolicy) bool {
+func isUsedOrRevoked(p revocation.Policy) bool {
 	var invite store.Invite
 	if json.Unmarshal([]byte(p.Value), &invite) != nil { // it was removed after it had expired
 		return false
@@ -61,5 +61,5 @@ func isUsedOrRevoked(p sqlite.AccessPolicy) bool {
 // behind: starting empty does not open a private relay.
 func onlyAuthority(a Access) Access {
 	return Access{V: a.V, StoreCreated: a.StoreCreated,
-		Policies: slices.DeleteFunc(a.Policies, func(p sqlite.AccessPolicy) bool { return p.Kind != store.PolicyAuthority })}
+		Policies: slices.DeleteFunc(a.Policies, func(p revocation.Policy) bool { return p.Kind != store.PolicyAuthority })}
 }

@@ -10,7 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,7 +22,7 @@ func (r *rig) record(id int64, revoked string, wantMissing int) {
 	r.Helper()
 	access := Access{V: 1, StoreCreated: r.store, LastDenial: id}
 	for _, host := range []byte(revoked) {
-		access.Revoked = append(access.Revoked, sqlite.RevokedEnrolment{Key: wire.PublicKey{host}})
+		access.Revoked = append(access.Revoked, revocation.Enrolment{Key: wire.PublicKey{host}})
 	}
 	o := PutOptions{Key: r.key, Recipients: []age.Recipient{identity.Recipient()}, Now: created, NewStore: r.init}
 	if got, err := r.PutRecord(r.Context(), Record{access, []byte("port: 1")}, o); err != nil || got.Missing != wantMissing {

@@ -9,7 +9,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -47,8 +47,8 @@ func (x twoRelays) revoke(relay *rig, hosts string) {
 	}
 }
 
-func revocationOf(host byte) sqlite.RevokedEnrolment {
-	return sqlite.RevokedEnrolment{Key: wire.PublicKey{host}, Name: "host-" + string(host), EnrolledAt: created, RevokedAt: created}
+func revocationOf(host byte) revocation.Enrolment {
+	return revocation.Enrolment{Key: wire.PublicKey{host}, Name: "host-" + string(host), EnrolledAt: created, RevokedAt: created}
 }
 
 func (x twoRelays) takeOver(relay *rig) {
@@ -70,8 +70,8 @@ func (r *rig) review() Review {
 // revokeInvite makes relay upload a record in which "a" and an invite are revoked.
 func (x twoRelays) revokeInvite(relay *rig) {
 	x.clock.advance(time.Minute)
-	invite := sqlite.AccessPolicy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
-	access := Access{V: 1, StoreCreated: created, Revoked: []sqlite.RevokedEnrolment{revocationOf('a')}, Policies: []sqlite.AccessPolicy{invite}}
+	invite := revocation.Policy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
+	access := Access{V: 1, StoreCreated: created, Revoked: []revocation.Enrolment{revocationOf('a')}, Policies: []revocation.Policy{invite}}
 	must(relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}))
 }
 
@@ -178,15 +178,15 @@ func TestMergeFromAReplacementAdmitsAndDeletesNothing(t *testing.T) {
 	purged := revocationOf('p')
 	purged.AuthorizedBy = store.AuthorizedPurged
 	full := Access{V: 1, StoreCreated: created, LastDenial: 1,
-		Revoked:   []sqlite.RevokedEnrolment{revocationOf('a'), revocationOf('r'), purged},
-		Rotations: []sqlite.AccessRotation{{Old: wire.PublicKey{'r'}, New: wire.PublicKey{'s'}, Record: []byte("{}"), At: created}},
-		Denials:   []sqlite.AccessDenial{{ID: 1, HostFP: "blocked", AddedAt: created}},
-		Lifted:    []sqlite.LiftedDenial{{ID: 1, Digest: "of another denial"}},
-		Policies:  []sqlite.AccessPolicy{{Kind: store.PolicyAdmission, Subject: "stranger", Value: `{"state":"approved"}`, ChangedAt: created}},
+		Revoked:   []revocation.Enrolment{revocationOf('a'), revocationOf('r'), purged},
+		Rotations: []revocation.Rotation{{Old: wire.PublicKey{'r'}, New: wire.PublicKey{'s'}, Record: []byte("{}"), At: created}},
+		Denials:   []revocation.Denial{{ID: 1, HostFP: "blocked", AddedAt: created}},
+		Lifted:    []revocation.LiftedDenial{{ID: 1, Digest: "of another denial"}},
+		Policies:  []revocation.Policy{{Kind: store.PolicyAdmission, Subject: "stranger", Value: `{"state":"approved"}`, ChangedAt: created}},
 	}
 	o := PutOptions{Key: x.key, Now: created}
 	last := must(x.other.PutRecord(t.Context(), Record{Access: full}, o))
-	changes := Access{V: 1, StoreCreated: created, LastDenial: 1, Revoked: []sqlite.RevokedEnrolment{revocationOf('s')}}
+	changes := Access{V: 1, StoreCreated: created, LastDenial: 1, Revoked: []revocation.Enrolment{revocationOf('s')}}
 	must(x.other.PutChanges(t.Context(), Record{Access: changes}, last, o))
 
 	got := x.review().Merge
@@ -197,7 +197,7 @@ func TestMergeFromAReplacementAdmitsAndDeletesNothing(t *testing.T) {
 	if len(a.Revoked) != 4 || len(a.Rotations) != 1 || len(a.Denials) != 1 {
 		t.Errorf("got %+v; want the denial, and every key of the revoked hosts", a)
 	}
-	purges := slices.ContainsFunc(a.Revoked, func(e sqlite.RevokedEnrolment) bool { return store.Enrolment(e).Purged() })
+	purges := slices.ContainsFunc(a.Revoked, func(e revocation.Enrolment) bool { return store.Enrolment(e).Purged() })
 	if purges || len(a.Lifted) > 0 || len(a.Policies) > 0 {
 		t.Errorf("got %+v; want no purge, lifted denial or approval", a)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -79,7 +79,7 @@ func (b *bucket) mergeRecord(ctx context.Context) error {
 				return 0, nil, err
 			}
 		}
-		lacked, warnings, err := sqlite.MergeAccess(ctx, tx, records, b.now())
+		lacked, warnings, err := revocation.Merge(ctx, tx, records, b.now())
 		return lacked, append(warnings, damaged...), err
 	})
 }

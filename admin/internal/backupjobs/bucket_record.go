@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -72,7 +72,7 @@ func (b *bucket) uploadChanges(ctx context.Context) error {
 			return offsite.ErrNeedsFullRecord
 		}
 		next.subjects = slices.Compact(slices.Sorted(slices.Values(slices.Concat(next.subjects, subjects))))
-		u.Access, err = sqlite.ChangedAccess(r, next.subjects, next.lastDenial)
+		u.Access, err = revocation.ReadChanges(r, next.subjects, next.lastDenial)
 		return err
 	})
 	if err == nil {

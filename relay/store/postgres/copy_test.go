@@ -171,9 +171,9 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 		}
 	}
 
-	want, err := lite.Access(t.Context())
+	want, err := lite.RevocationRecord(t.Context())
 	testkit.NoError(t, err)
-	got, err := pg.Access(t.Context())
+	got, err := pg.RevocationRecord(t.Context())
 	if err != nil || !reflect.DeepEqual(got, want) || len(got.FormerKeys) != 1 {
 		t.Errorf("access: got %+v, %v\nwant %+v", got, err, want)
 	}

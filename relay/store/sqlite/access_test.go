@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 // accessOf returns a store's record after a round trip through its stored format.
-func accessOf(t *testing.T, s *Store) (a Access) {
+func accessOf(t *testing.T, s *Store) (a revocation.Record) {
 	t.Helper()
-	exported, err := s.Access(t.Context())
+	exported, err := s.RevocationRecord(t.Context())
 	b, err2 := json.Marshal(exported)
 	if err := errors.Join(err, err2, json.Unmarshal(b, &a)); err != nil {
 		t.Fatal(err)
@@ -24,7 +25,7 @@ func accessOf(t *testing.T, s *Store) (a Access) {
 }
 
 // backupsAndRecords applies the steps to one store. After each it takes a backup and a record.
-func backupsAndRecords(t *testing.T, steps ...storeChange) (backups []string, records []Access) {
+func backupsAndRecords(t *testing.T, steps ...storeChange) (backups []string, records []revocation.Record) {
 	t.Helper()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	for _, step := range steps {
@@ -130,10 +131,10 @@ func TestAccessOfDivergedStores(t *testing.T) {
 	backups, lost := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(blockHost("aa"), blockHost("bb"), unblockHost(1), revokeHost("beta", early)))
 	s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{})
 	applyChanges(t, s, blockHost("cc"), rotateKey("beta", "thief", late))
-	records := []Access{lost[1], accessOf(t, s)}
+	records := []revocation.Record{lost[1], accessOf(t, s)}
 	for range 2 {
 		s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: records})
-		again, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: []Access{accessOf(t, s)}})
+		again, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: []revocation.Record{accessOf(t, s)}})
 		for _, s := range []*Store{s, again} {
 			mustView(t, s, func(r store.Reader) error {
 				wantDenied(t, r, "bb", "cc")
@@ -151,7 +152,7 @@ func TestAccessChainAcrossSources(t *testing.T) {
 	t.Parallel()
 	backups, first := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), rotateKey("beta", "beta2", late))
 	_, second := backupsAndRecords(t, inSequence(enrolHost("beta2"), rotateKey("beta2", "beta3", early)))
-	s, _ := mustRenew(t, backups[0], "", Renewal{Access: []Access{second[0], first[1]}})
+	s, _ := mustRenew(t, backups[0], "", Renewal{Access: []revocation.Record{second[0], first[1]}})
 	mustView(t, s, func(r store.Reader) error {
 		wantLive(t, r, "beta3", true)
 		wantQueue(t, r, "beta3", "m1")
@@ -164,27 +165,27 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 	backups, records := backupsAndRecords(t, enrolThreeHosts, inSequence(revokeHost("gamma", late), rotateKey("beta", "beta2", late), putDenyList("one", early)))
 	was := readFile(t, backups[0])
 	good, _ := json.Marshal(records[1])
-	for name, change := range map[string]func(*Access){
-		"empty":                      func(a *Access) { *a = Access{} },
-		"a later version":            func(a *Access) { a.V++ },
-		"no revocation time":         func(a *Access) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
-		"no rotation record":         func(a *Access) { a.Rotations[0].Record = nil },
-		"a key rotated twice":        func(a *Access) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
-		"no publisher":               func(a *Access) { a.Published = []PublishedLink{{AccessRotation: a.Rotations[0]}} },
-		"a denial without a subject": func(a *Access) { a.Denials[0].HostFP = "" },
-		"a repeated denial id":       func(a *Access) { a.Denials[1].ID = a.Denials[0].ID },
-		"a low last denial id":       func(a *Access) { a.LastDenial = 1 },
-		"a list without its id":      func(a *Access) { a.DenyLists[0].ID = "" },
-		"a cycle": func(a *Access) {
-			a.Rotations = append(a.Rotations, AccessRotation{Old: key("beta2"), New: key("beta"), Record: []byte("x"), At: late})
+	for name, change := range map[string]func(*revocation.Record){
+		"empty":                      func(a *revocation.Record) { *a = revocation.Record{} },
+		"a later version":            func(a *revocation.Record) { a.V++ },
+		"no revocation time":         func(a *revocation.Record) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
+		"no rotation record":         func(a *revocation.Record) { a.Rotations[0].Record = nil },
+		"a key rotated twice":        func(a *revocation.Record) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
+		"no publisher":               func(a *revocation.Record) { a.Published = []revocation.PublishedLink{{AccessRotation: a.Rotations[0]}} },
+		"a denial without a subject": func(a *revocation.Record) { a.Denials[0].HostFP = "" },
+		"a repeated denial id":       func(a *revocation.Record) { a.Denials[1].ID = a.Denials[0].ID },
+		"a low last denial id":       func(a *revocation.Record) { a.LastDenial = 1 },
+		"a list without its id":      func(a *revocation.Record) { a.DenyLists[0].ID = "" },
+		"a cycle": func(a *revocation.Record) {
+			a.Rotations = append(a.Rotations, revocation.Rotation{Old: key("beta2"), New: key("beta"), Record: []byte("x"), At: late})
 		},
 	} {
-		var a Access
+		var a revocation.Record
 		if err := json.Unmarshal(good, &a); err != nil {
 			t.Fatal(err)
 		}
 		change(&a)
-		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restoreTime, Access: []Access{records[1], a}})
+		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restoreTime, Access: []revocation.Record{records[1], a}})
 		if err == nil || !strings.Contains(err.Error(), "revocation record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
 			t.Errorf("%s: got %v; want an error about the record and an unchanged file", name, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 // setPolicy sets a policy, or removes it if value is "". The clock never advances.
@@ -26,11 +27,11 @@ func TestNewestPolicyChangeSurvivesARestore(t *testing.T) {
 		inSequence(setPolicy("removed", ""), setPolicy("back", "5"), setPolicy("new", "6")))
 	for _, tt := range []struct {
 		name, backup, current string
-		records               []Access
+		records               []revocation.Record
 	}{
 		{"from the replaced store", backups[0], backups[2], nil},
 		{"from a record", backups[0], "", records[2:]},
-		{"from misordered records", backups[0], backups[1], []Access{records[2], records[0]}},
+		{"from misordered records", backups[0], backups[1], []revocation.Record{records[2], records[0]}},
 		{"from the backup", backups[2], backups[0], records[:2]},
 	} {
 		s, _ := mustRenew(t, copyOfFile(t, tt.backup), tt.current, Renewal{Access: tt.records})

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -46,7 +46,7 @@ func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 		for _, r := range records {
 			refusals = append(refusals, r.Refusals())
 		}
-		err = st.Update(ctx, func(tx store.Tx) error { _, _, err := sqlite.MergeAccess(ctx, tx, refusals, time.Now()); return err })
+		err = st.Update(ctx, func(tx store.Tx) error { _, _, err := revocation.Merge(ctx, tx, refusals, time.Now()); return err })
 		warnings = append(warnings, "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail; "+
 			"unless a thief of the old key could have written the others, merge them before you start the relay: agentmbx relay restore "+folder.URL())
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -248,7 +249,7 @@ func (r *restorer) backupFits() bool {
 
 // readRevocations reads the revocation records. They are required only if no store is being
 // replaced: an outage of the bucket must not block the restore of a local backup.
-func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []sqlite.Access, err error) {
+func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []revocation.Record, err error) {
 	folders := slices.Clone(r.folders)
 	key := r.o.Key
 	if key.IsZero() {
