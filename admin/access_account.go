@@ -10,26 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// AccountReader is implemented by a Service that lists accounts.
-type AccountReader interface {
-	// Accounts lists, by name, the accounts that have an enrolment, a block or a purge.
-	Accounts(ctx context.Context, f AccountFilter) (Page[Account], error)
-	// Account returns one account, including what its purge has left behind.
-	Account(ctx context.Context, name string) (Account, error)
-}
-
-// AccountWriter is implemented by a Service that manages accounts.
-type AccountWriter interface {
-	// BlockAccount refuses all hosts of an account, including future ones. It requires a reason.
-	BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
-	// UnblockAccount ends a block. The keys of a purged account stay revoked.
-	UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
-	// PurgeAccount starts or continues a purge and returns after part of the work. A
-	// running relay finishes it in the background; otherwise call it again while the
-	// state is AccountPurging. It requires a reason.
-	PurgeAccount(ctx context.Context, a AccountAction) (AccountResult, error)
-}
-
 // States of an Account.
 const (
 	AccountActive  = "active"

@@ -8,13 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Forgetter is implemented by a Service that can remove enrolments.
-type Forgetter interface {
-	// Forget removes up to relay.MaxForget enrolments without banning their keys. It
-	// requires a reason.
-	Forget(ctx context.Context, a ForgetAction) (HostsResult, error)
-}
-
 // ForgetAction removes enrolments.
 type ForgetAction struct {
 	Action

@@ -13,13 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// StolenRevoker is implemented by a Service that can revoke a stolen host.
-type StolenRevoker interface {
-	// RevokeStolen is like [Service.Revoke], and in the same transaction holds the queued
-	// mail that the host has sent. It also applies to a host that is already revoked.
-	RevokeStolen(ctx context.Context, a HostAction) (StolenResult, error)
-}
-
 // StolenResult is the result of revoking a stolen host.
 type StolenResult struct {
 	HostResult

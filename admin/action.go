@@ -1,13 +1,11 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -46,14 +44,6 @@ func isControlChar(r rune) bool {
 
 func (a Action) toRelayAction(dry bool) relay.Action {
 	return relay.Action{Actor: a.Actor, Reason: a.Reason, Dry: dry}
-}
-
-// Planner has the dry runs of RotateEpoch, StartJob and Reload. Each makes the checks that
-// the call starts with, and changes nothing.
-type Planner interface {
-	PlanEpoch(ctx context.Context, a Action) (Plan, error)
-	PlanJob(ctx context.Context, q jobs.Request) (Plan, error)
-	PlanReload(ctx context.Context, a Action) (ReloadResult, error)
 }
 
 // Plan describes what a call would do.

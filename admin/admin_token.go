@@ -12,18 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// TokenLister is implemented by a Service that has named admin tokens.
-type TokenLister interface {
-	// Tokens lists the named tokens, newest first.
-	Tokens(ctx context.Context, p Paging) (Page[relay.AdminToken], error)
-}
-
-// TokenWriter creates and revokes named admin tokens. Neither requires a reason.
-type TokenWriter interface {
-	CreateToken(ctx context.Context, a CreateTokenAction) (TokenResult, error)
-	RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error)
-}
-
 const (
 	// TokenPrefix starts every token that NewToken returns.
 	TokenPrefix = "mbxa_"

@@ -17,27 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ApprovalReader is implemented by a Service that can list who may enrol.
-type ApprovalReader interface {
-	// JoinRequests lists the hosts that are not enrolled and are pending, approved or rejected,
-	// or the enrolled hosts that are unreviewed.
-	JoinRequests(ctx context.Context, f JoinFilter) (Page[relay.JoinRequest], error)
-	// Invites lists invites, newest first.
-	Invites(ctx context.Context, p Paging) (Page[relay.Invite], error)
-}
-
-// ApprovalWriter is implemented by a Service that can decide who may enrol.
-type ApprovalWriter interface {
-	// Approve approves all of the hosts or none.
-	Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error)
-	// Reject rejects all of the hosts or none. It requires a reason.
-	Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, error)
-	// CreateInvite creates an invite and returns its token.
-	CreateInvite(ctx context.Context, a CreateInviteAction) (InviteResult, error)
-	// RevokeInvite prevents further uses of an invite. It requires a reason.
-	RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error)
-}
-
 // JoinFilter selects join requests.
 type JoinFilter struct {
 	Paging

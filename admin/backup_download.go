@@ -11,14 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 )
 
-// Downloader is implemented by a Service that can send a backup.
-type Downloader interface {
-	// DownloadBackup writes a backup to w as it is stored. The caller compares it with
-	// the size and SHA-256 that Backups lists. A read-only Service refuses it, because a
-	// backup contains every host's sealed mail and metadata.
-	DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error
-}
-
 // DownloadAction selects a backup to download.
 type DownloadAction struct {
 	Action

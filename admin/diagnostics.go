@@ -6,12 +6,6 @@ import (
 	"fmt"
 )
 
-// Diagnoser is implemented by a Service that can describe its process. It changes nothing,
-// but requires full access, because it shows the settings.
-type Diagnoser interface {
-	Diagnostics(ctx context.Context, a Action) (Diagnostics, error)
-}
-
 // Diagnostics describes a serving process, without secrets.
 type Diagnostics struct {
 	Version  json.RawMessage `json:"version"`  // as from "agentmbx version --json"

@@ -10,13 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// EvidenceRebuilder is implemented by a Service that can refill its evidence sink.
-type EvidenceRebuilder interface {
-	// RebuildEvidence queues the delivered events that are still in the store for
-	// projection again. Status then stops reporting the events that the sink has lost.
-	RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildResult, error)
-}
-
 // RebuildAction is the request of RebuildEvidence.
 type RebuildAction struct {
 	Action

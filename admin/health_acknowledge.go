@@ -9,13 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Acknowledger is implemented by a Service with conditions that only the operator can end.
-type Acknowledger interface {
-	// Acknowledge ends a condition and returns it. It returns ErrNotFound if the condition is
-	// not active, and ErrRefused if it ends by itself.
-	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
-}
-
 // AcknowledgeAction names the condition to acknowledge.
 type AcknowledgeAction struct {
 	Action

@@ -34,13 +34,6 @@ func (c Condition) SameAs(other Condition) bool {
 	return c.ID == other.ID && c.Subject == other.Subject && c.Replica == other.Replica
 }
 
-// ConditionLister is implemented by a Service that can list the relay's conditions.
-type ConditionLister interface {
-	// Conditions returns Status.Conditions. Unlike Status, it works while the store fails or
-	// hangs, and then returns what this process knows.
-	Conditions(ctx context.Context) ([]Condition, error)
-}
-
 // ConditionSeverities returns the severity of every condition, by ID.
 func ConditionSeverities() map[string]string {
 	all := map[string]string{}

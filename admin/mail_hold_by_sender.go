@@ -13,12 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// SenderMailWriter is implemented by a Service that can change mail by its sender.
-type SenderMailWriter interface {
-	// ChangeMailBatch changes one batch in one transaction. [ChangeSenderMail] calls it in a loop.
-	ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error)
-}
-
 // MailBatchAction applies Op to a batch of the mail that a host has sent.
 type MailBatchAction struct {
 	HostAction

@@ -12,12 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// RejectionLister is implemented by a Service that counts rejected pushes.
-type RejectionLister interface {
-	// Rejections lists the counts by sender, target and reason, last rejected first.
-	Rejections(ctx context.Context, f RejectionFilter) (Page[Rejection], error)
-}
-
 // Rejection counts rejected items. Its target has the key that the sender used, which
 // may be a former one.
 type Rejection struct {

@@ -15,13 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Tracer is implemented by a Service that can find a message by its ID.
-type Tracer interface {
-	// Trace reports what happened to a message. An ID that the relay has no record of
-	// is not an error: the result has only a diagnosis.
-	Trace(ctx context.Context, q TraceQuery) (Trace, error)
-}
-
 // TraceQuery names a message, a receipt or an expiry notice.
 type TraceQuery struct {
 	ID string `json:"id"`

@@ -13,13 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// MessageLister is implemented by a Service that can find messages without their IDs.
-type MessageLister interface {
-	// Messages lists accepted and rejected messages for each target, newest first. It omits
-	// receipts and notices, and sets neither Position nor Notice: Trace reports those.
-	Messages(ctx context.Context, f MessageFilter) (Page[TracedItem], error)
-}
-
 // MessageFilter selects messages. Sender and Target are like [LogFilter.Host]. The period
 // applies to the time of acceptance, or to the span from the first rejection to the last.
 type MessageFilter struct {

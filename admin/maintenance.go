@@ -6,13 +6,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// MaintenanceSetter is implemented by a Service that has a maintenance mode.
-// Status reports whether it is on.
-type MaintenanceSetter interface {
-	// SetMaintenance turns maintenance mode on, which requires a reason, or off.
-	SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error)
-}
-
 // MaintenanceAction turns maintenance mode on or off.
 type MaintenanceAction struct {
 	Action

@@ -10,21 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// QuotaLister is implemented by a Service that has quotas.
-type QuotaLister interface {
-	// Quotas returns the quota of a subject, followed by that of a host's account. For
-	// the zero subject it lists all custom quotas and what is nearly full.
-	Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error)
-}
-
-// QuotaSetter is implemented by a Service whose quotas can be changed.
-type QuotaSetter interface {
-	// SetQuota sets the non-zero limits and keeps the others. It requires a reason.
-	SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error)
-	// UnsetQuota restores the default limits.
-	UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error)
-}
-
 // Quotas is a list of limits with their usage.
 type Quotas struct {
 	Defaults relay.QuotaDefaults `json:"defaults"`

@@ -9,13 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// MoveSetter is implemented by a Service that can announce a new URL to its hosts. Status
-// reports the announcement.
-type MoveSetter interface {
-	// SetMove announces a URL, which requires a reason, or withdraws the announcement.
-	SetMove(ctx context.Context, a MoveAction) (MoveResult, error)
-}
-
 // MoveAction announces URL, or withdraws the announcement if Withdraw is set.
 type MoveAction struct {
 	Action

@@ -9,13 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// Reloader is implemented by a Service that can reload the relay's configuration.
-type Reloader interface {
-	// Reload reads the configuration again and applies it. If the configuration is
-	// invalid, it changes nothing and returns ErrBadRequest.
-	Reload(ctx context.Context, a Action) (ReloadResult, error)
-}
-
 // ReloadResult lists the keys of changed settings. It never contains their values.
 type ReloadResult struct {
 	Applied     []string `json:"applied"`

@@ -24,13 +24,6 @@ const (
 	BackendPostgreSQL = "postgresql"
 )
 
-// ReplicaLister is implemented by a Service that can list the relay's processes.
-type ReplicaLister interface {
-	// Replicas lists the processes that serve the store, oldest first. A running relay on
-	// SQLite lists only itself, and a stopped one lists none.
-	Replicas(ctx context.Context) ([]Replica, error)
-}
-
 // Replica is a process that serves the store.
 type Replica struct {
 	ID        string    `json:"id"` // changes at each start

@@ -8,11 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// StatsReader is implemented by a Service that keeps a history of traffic and size.
-type StatsReader interface {
-	Stats(ctx context.Context, f StatsFilter) (relay.StatsReport, error)
-}
-
 // StatsFilter selects the period and resolution of a report, which ends now.
 type StatsFilter struct {
 	Since time.Time `json:"since,omitzero"`
