@@ -59,3 +59,33 @@ func OfKind(word, text string) error { return ErrorOfKind(word, text) }
 func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
 	return RecordKeyMismatch(ctx, st, given, own, now)
 }
+
+// ListReplicas lists the replicas of s.
+//
+// Deprecated: Use AsAPI(s).Replicas.
+func ListReplicas(ctx context.Context, s Service) ([]Replica, error) { return AsAPI(s).Replicas(ctx) }
+
+// Reading returns s as T, an optional interface whose methods change nothing. It returns
+// ErrRefused if s does not implement T, or if s is read-only and T requires WritePermission.
+//
+// Deprecated: Use [AsAPI], whose result has every call.
+func Reading[T any](s Service) (t T, err error) {
+	wrapper, ok := withoutAdapter(s).(readOnly)
+	if !ok || PermissionFor[T]() == WritePermission {
+		return asWriter[T](s)
+	}
+	var wrapped ServiceReader = wrapper.APIReader
+	if fallback, ok := wrapped.(readFallback); ok {
+		wrapped = fallback.ServiceReader
+	}
+	if _, err := asOptional[T](wrapped); err != nil {
+		return t, err
+	}
+	return asOptional[T](onlyReads{wrapper})
+}
+
+// Writing returns s as T, an optional interface whose methods may change the relay.
+// It returns ErrRefused if s is read-only or does not implement T.
+//
+// Deprecated: Use [AsAPI], whose result has every call.
+func Writing[T any](s Service) (t T, err error) { return asWriter[T](s) }

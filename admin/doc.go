@@ -1,20 +1,22 @@
 // Package admin implements the operations that an operator performs on a relay, and
 // the relay's background jobs.
 //
-// The admin CLI, the TUI and both admin listeners use [Service]. [Local] implements
+// The admin CLI, the TUI and both admin listeners use [API]. [Local] implements
 // it in the process that has the store open, and package admin/api serves it to other
 // processes. A command calls the running relay, or opens the store under its lock if
-// no relay is running. [ReadOnly] wraps a Service and refuses every change.
+// no relay is running. [ReadOnly] wraps a [Service] and refuses every change.
 //
 // Errors that callers can act on match [ErrBadRequest], [ErrRefused], [ErrNotFound] or
 // [ErrUnhealthy], or have the same [Kind].
 //
-// # Optional interfaces
+// # Calls
 //
-// Service is released and gains no methods. Later features are separate interfaces,
-// such as [MaintenanceSetter] and [Tracer]. Obtain one with [Reading] or [Writing],
-// which respect ReadOnly. The interface that declares a call decides its access; see
-// [AccessFor].
+// API has every call, and grows with the relay. A call is declared in [APIReader] if
+// read-only callers may use it, and otherwise in [APIWriter].
+//
+// Another program implements [Service], which gains no methods, and any of the optional
+// interfaces, such as [Tracer]. [AsAPI] turns a Service into an API that refuses the calls
+// which the Service lacks.
 //
 // # Lists
 //

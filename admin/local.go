@@ -120,9 +120,11 @@ type Options struct {
 	Since func() time.Duration
 }
 
-// Local implements [Service] in the process that has the store open. It validates
+// Local implements [API] in the process that has the store open. It validates
 // requests and hands them to the relay or to one of its components.
 type Local struct {
+	seal
+
 	o        Options
 	log      *slog.Logger
 	store    *capability.Store // o.Store, for transactions
@@ -200,7 +202,7 @@ func (o *Options) setDefaults() {
 // now reads this process's clock, not the database's, at the precision of stored times.
 func (l *Local) now() time.Time { return storeio.Time(l.o.Now()) }
 
-var _ Service = (*Local)(nil)
+var _ API = (*Local)(nil)
 
 // RunJobs runs the scheduled jobs, the health checks and the other background work until
 // ctx is done. In a shared store, most of it runs only while this replica is the leader.

@@ -57,7 +57,7 @@ func (r SenderMailResult) Summary() string {
 // only the confirmed batches, and the call is safe to repeat.
 func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
 	r := SenderMailResult{DryRun: p.DryRun}
-	w, err := Writing[SenderMailWriter](svc)
+	w, err := asWriter[SenderMailWriter](svc) // first, so that a refusal precedes the block
 	if err != nil {
 		return r, err
 	}

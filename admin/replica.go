@@ -155,15 +155,6 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 	return nil
 }
 
-// ListReplicas calls the [ReplicaLister] of s.
-func ListReplicas(ctx context.Context, s Service) ([]Replica, error) {
-	lister, err := Reading[ReplicaLister](s)
-	if err != nil {
-		return nil, err
-	}
-	return lister.Replicas(ctx)
-}
-
 // Role returns "leader", "follower", or "silent" for a replica that is not live.
 func (r Replica) Role() string {
 	switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Service is the admin API of a relay.
+// Service is the part of [API] that every implementation must have. It gains no methods.
 //
 // An admin action is one transaction, recorded in the relay log with its actor and
 // reason. The cost of a page does not depend on the size of the store. No method

@@ -63,6 +63,8 @@ func checkAccess[T any](t *testing.T, want Permission) (methods []string) {
 // A read-only service yields every read interface, and no way to reach any other method.
 func TestReadingYieldsOnlyReads(t *testing.T) {
 	covered := slices.Concat(
+		checkAccess[APIReader](t, ReadPermission), checkAccess[APIWriter](t, WritePermission),
+
 		checkAccess[ServiceReader](t, ReadPermission), checkAccess[AccountReader](t, ReadPermission), checkAccess[ApprovalReader](t, ReadPermission), checkAccess[MessageLister](t, ReadPermission),
 		checkAccess[QuotaLister](t, ReadPermission), checkAccess[RejectionLister](t, ReadPermission), checkAccess[ReplicaLister](t, ReadPermission),
 		checkAccess[StatsReader](t, ReadPermission), checkAccess[Tracer](t, ReadPermission), checkAccess[ConditionLister](t, ReadPermission),

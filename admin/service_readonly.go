@@ -10,30 +10,30 @@ import (
 )
 
 // ReadOnly returns a Service that passes reads to s and refuses every change, including
-// dry runs, with ErrRefused.
+// dry runs, with ErrRefused. Use [AsAPI] on the result for the calls that Service lacks.
 func ReadOnly(s Service) Service {
 	if _, ok := s.(readOnly); ok {
 		return s
 	}
-	return readOnly{s}
+	return readOnly{asAPIReader(s)}
 }
 
 // readOnly holds only the reads of a Service, so it cannot forward a write. The methods
 // below supply the text of each refusal.
-type readOnly struct{ ServiceReader }
+type readOnly struct{ APIReader }
 
 func refuseWrite(what string) error {
 	return fmt.Errorf("%w: read-only access may not %s", ErrRefused, what)
 }
 
 func (r readOnly) Status(ctx context.Context) (Status, error) {
-	s, err := r.ServiceReader.Status(ctx)
+	s, err := r.APIReader.Status(ctx)
 	s.ReadOnly = err == nil
 	return s, err
 }
 
 func (r readOnly) Overview(ctx context.Context) (Overview, error) {
-	o, err := r.ServiceReader.Overview(ctx)
+	o, err := r.APIReader.Overview(ctx)
 	o.ReadOnly = err == nil
 	return o, err
 }

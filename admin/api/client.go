@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/sealed"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -32,16 +33,21 @@ func Unsent(err error) bool {
 	return errors.Is(err, ErrNotRunning) && !errors.As(err, &unreachable)
 }
 
-// Client implements admin.Service by calling a running relay. It keeps working after the
+// Client implements admin.API by calling a running relay. It keeps working after the
 // relay restarts, and is safe for concurrent use.
 type Client struct {
+	seal
+
 	http     http.Client
 	base     string // URL prefix for request paths
 	token    string
 	location string
 }
 
-var _ admin.Service = (*Client)(nil)
+// seal lets Client implement admin.API. The alias keeps the field private.
+type seal = sealed.Marker
+
+var _ admin.API = (*Client)(nil)
 
 // At returns a client for the relay that serves the store in dir. It does not connect until
 // a call is made.

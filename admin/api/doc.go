@@ -1,6 +1,5 @@
-// Package api serves an [admin.Service] over HTTP. [Client] implements the same
-// interface for other processes, so that no command writes to the store of a running
-// relay.
+// Package api serves an [admin.Service] over HTTP. [Client] implements [admin.API] for
+// other processes, so that no command writes to the store of a running relay.
 //
 // The API is served on a Unix socket in the store's folder and, through [TCPServer], over
 // TCP to callers with a token.

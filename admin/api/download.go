@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -19,15 +18,10 @@ func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 		h.writeResult(w, nil, err)
 		return
 	}
-	d, ok := h.service.(admin.Downloader)
-	if !ok {
-		h.writeResult(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
-		return
-	}
 	prefixActor(&a, h.actorPrefix)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the deadline would cancel a long download
 	out := &downloadWriter{ctx: r.Context(), w: w, timeout: h.timeouts.response}
-	err := d.DownloadBackup(r.Context(), a, out)
+	err := h.service.DownloadBackup(r.Context(), a, out)
 	if err != nil && out.began {
 		h.log.Warn("backup download failed; the client must download it again", "err", err)
 		panic(http.ErrAbortHandler) // so that the client does not accept a partial file

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -106,4 +107,11 @@ func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length t
 func (c *Client) Profile(ctx context.Context, kind string, length time.Duration, w io.Writer) error {
 	q := url.Values{"seconds": {strconv.Itoa(int(length / time.Second))}}
 	return c.copyResponse(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)
+}
+
+// Metrics returns the relay's metrics in the Prometheus text format.
+func (c *Client) Metrics(ctx context.Context) ([]byte, error) {
+	var text bytes.Buffer
+	err := c.copyResponse(ctx, http.MethodGet, metricsPath, nil, &text)
+	return text.Bytes(), err
 }

@@ -19,14 +19,14 @@ type route[Q, A any] struct {
 	path      string
 	bodyLimit int64
 	noTimeout bool // the client waits for as long as the call takes
-	serve     func(admin.Service, context.Context, Q) (A, error)
+	serve     func(admin.API, context.Context, Q) (A, error)
 }
 
 // endpoint is the server's side of a route of any type.
 type endpoint interface {
 	callName() string
 	// handleRequest decodes a request, prefixes its actor with from, and calls s.
-	handleRequest(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error)
+	handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error)
 }
 
 // endpoints holds every route by "METHOD path". It does not change after initialisation.
@@ -40,24 +40,19 @@ const (
 	maxBodyValues = 20_000
 )
 
-// newRoute registers the route for a method of the interface S. The access that S
-// requires decides whether the route is a read or a write.
-func newRoute[S, Q, A any](call, path string, serve func(S, context.Context, Q) (A, error)) *route[Q, A] {
-	rt := &route[Q, A]{call: call, method: http.MethodGet, path: path, bodyLimit: maxBody}
-	convert := admin.Reading[S]
-	if admin.PermissionFor[S]() == admin.WritePermission {
-		rt.method, convert = http.MethodPost, admin.Writing[S]
-	}
-	rt.serve = func(svc admin.Service, ctx context.Context, q Q) (a A, err error) {
-		s, ok := svc.(S) // a read-only Service refuses its own writes, with a specific message
-		if !ok {
-			if s, err = convert(svc); err != nil {
-				return a, err
-			}
-		}
-		return serve(s, ctx, q)
-	}
-	endpoints[rt.method+" "+path] = rt
+// readRoute registers the route of a call that read-only callers may use.
+func readRoute[Q, A any](call, path string, read func(admin.APIReader, context.Context, Q) (A, error)) *route[Q, A] {
+	return newRoute(call, http.MethodGet, path, func(s admin.API, ctx context.Context, q Q) (A, error) { return read(s, ctx, q) })
+}
+
+// writeRoute registers the route of a call that requires full access.
+func writeRoute[Q, A any](call, path string, write func(admin.APIWriter, context.Context, Q) (A, error)) *route[Q, A] {
+	return newRoute(call, http.MethodPost, path, func(s admin.API, ctx context.Context, q Q) (A, error) { return write(s, ctx, q) })
+}
+
+func newRoute[Q, A any](call, method, path string, serve func(admin.API, context.Context, Q) (A, error)) *route[Q, A] {
+	rt := &route[Q, A]{call: call, method: method, path: path, bodyLimit: maxBody, serve: serve}
+	endpoints[method+" "+path] = rt
 	return rt
 }
 
@@ -71,14 +66,14 @@ func (rt *route[Q, A]) withoutTimeout() *route[Q, A] {
 	return rt
 }
 
-// withoutArgs adapts a method that has no arguments to newRoute.
-func withoutArgs[S, A any](serve func(S, context.Context) (A, error)) func(S, context.Context, noArgs) (A, error) {
-	return func(s S, ctx context.Context, _ noArgs) (A, error) { return serve(s, ctx) }
+// withoutArgs adapts a read that has no arguments to readRoute.
+func withoutArgs[A any](read func(admin.APIReader, context.Context) (A, error)) func(admin.APIReader, context.Context, noArgs) (A, error) {
+	return func(s admin.APIReader, ctx context.Context, _ noArgs) (A, error) { return read(s, ctx) }
 }
 
 func (rt *route[Q, A]) callName() string { return rt.call }
 
-func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error) {
+func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error) {
 	var q Q
 	if rt.method == http.MethodGet {
 		if err := decodeQuery(r.URL.RawQuery, &q); err != nil {

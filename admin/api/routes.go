@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -37,100 +36,149 @@ type (
 	}
 )
 
-// The routes of admin.Service.
+// The relay's state.
 var (
-	status         = newRoute("Status", "/v1/status", withoutArgs(admin.ServiceReader.Status))
-	overview       = newRoute("Overview", "/v1/overview", withoutArgs(admin.ServiceReader.Overview))
-	log            = newRoute("Log", "/v1/log", admin.ServiceReader.Log)
-	queues         = newRoute("Queues", "/v1/queues", admin.ServiceReader.Queues)
-	shares         = newRoute("Shares", "/v1/shares", admin.ServiceReader.Shares)
-	items          = newRoute("Items", "/v1/items", admin.ServiceReader.Items)
-	item           = newRoute("Item", "/v1/item", admin.ServiceReader.Item)
-	enrolments     = newRoute("Enrolments", "/v1/enrolments", admin.ServiceReader.Enrolments)
-	senderLists    = newRoute("SenderLists", "/v1/sender-lists", admin.ServiceReader.SenderLists)
-	denials        = newRoute("Denials", "/v1/denials", admin.ServiceReader.Denials)
-	quarantine     = newRoute("Quarantine", "/v1/quarantine", admin.ServiceReader.Quarantine)
-	deliveries     = newRoute("Deliveries", "/v1/deliveries", admin.ServiceReader.Deliveries)
-	poisonEvidence = newRoute("Evidence", "/v1/evidence", admin.ServiceReader.Evidence)
-	jobStates      = newRoute("Jobs", "/v1/jobs", withoutArgs(admin.ServiceReader.Jobs))
-	runs           = newRoute("Runs", "/v1/runs", admin.ServiceReader.Runs)
-	backups        = newRoute("Backups", "/v1/backups", withoutArgs(admin.ServiceReader.Backups))
+	status      = readRoute("Status", "/v1/status", withoutArgs(admin.APIReader.Status))
+	overview    = readRoute("Overview", "/v1/overview", withoutArgs(admin.APIReader.Overview))
+	conditions  = readRoute("Conditions", "/v1/conditions", withoutArgs(admin.APIReader.Conditions))
+	acknowledge = writeRoute("Acknowledge", "/v1/conditions/acknowledge", admin.APIWriter.Acknowledge)
+	stats       = readRoute("Stats", "/v1/stats", admin.APIReader.Stats)
+	replicas    = readRoute("Replicas", "/v1/replicas", withoutArgs(admin.APIReader.Replicas))
+	log         = readRoute("Log", "/v1/log", admin.APIReader.Log)
+	diagnostics = writeRoute("Diagnostics", "/v1/diagnostics", admin.APIWriter.Diagnostics)
+)
 
-	enrolment = newRoute("Enrolment", "/v1/enrolment", func(s admin.ServiceReader, ctx context.Context, q keyQuery) (admin.Enrolment, error) {
-		return s.Enrolment(ctx, q.Key)
-	})
-	resolve = newRoute("Resolve", "/v1/resolve", func(s admin.ServiceReader, ctx context.Context, q textQuery) ([]admin.Enrolment, error) {
-		return s.Resolve(ctx, q.Text)
-	})
-	senderList = newRoute("SenderList", "/v1/sender-list", func(s admin.ServiceReader, ctx context.Context, q keyQuery) (admin.SenderList, error) {
-		return s.SenderList(ctx, q.Key)
-	})
-	deliveryByID = newRoute("Delivery", "/v1/delivery", func(s admin.ServiceReader, ctx context.Context, q deliveryQuery) (admin.Delivery, error) {
-		return s.Delivery(ctx, q.ID)
-	})
-	run = newRoute("Run", "/v1/run", func(s admin.ServiceReader, ctx context.Context, q runQuery) (jobs.Run, error) {
-		return s.Run(ctx, q.ID)
-	})
+// The relay as a whole.
+var (
+	setMaintenance = writeRoute("SetMaintenance", "/v1/maintenance", admin.APIWriter.SetMaintenance)
+	setMove        = writeRoute("SetMove", "/v1/move", admin.APIWriter.SetMove)
+	reload         = writeRoute("Reload", "/v1/config/reload", admin.APIWriter.Reload)
+	planReload     = writeRoute("PlanReload", "/v1/config/reload/dry-run", admin.APIWriter.PlanReload)
+	planEpoch      = writeRoute("PlanEpoch", "/v1/rotate-epoch/dry-run", admin.APIWriter.PlanEpoch)
 
-	hold            = newRoute("Hold", "/v1/hold", admin.ServiceWriter.Hold).withBodyLimit(maxItemsBody)
-	release         = newRoute("Release", "/v1/release", admin.ServiceWriter.Release).withBodyLimit(maxItemsBody)
-	discard         = newRoute("Discard", "/v1/discard", admin.ServiceWriter.Discard).withBodyLimit(maxItemsBody)
-	dismiss         = newRoute("Dismiss", "/v1/dismiss", admin.ServiceWriter.Dismiss)
-	revoke          = newRoute("Revoke", "/v1/revoke", admin.ServiceWriter.Revoke)
-	block           = newRoute("Block", "/v1/block", admin.ServiceWriter.Block)
-	deny            = newRoute("Deny", "/v1/deny", admin.ServiceWriter.Deny)
-	unblock         = newRoute("Unblock", "/v1/unblock", admin.ServiceWriter.Unblock)
-	resolveDelivery = newRoute("ResolveDelivery", "/v1/deliveries/resolve", admin.ServiceWriter.ResolveDelivery)
-	testChannel     = newRoute("TestChannel", "/v1/deliveries/test", admin.ServiceWriter.TestChannel)
-	resolveEvidence = newRoute("ResolveEvidence", "/v1/evidence/resolve", admin.ServiceWriter.ResolveEvidence)
-	startJob        = newRoute("StartJob", "/v1/runs", admin.ServiceWriter.StartJob)
-
-	rotateEpoch = newRoute("RotateEpoch", "/v1/rotate-epoch", func(s admin.ServiceWriter, ctx context.Context, a admin.Action) (epochResponse, error) {
+	rotateEpoch = writeRoute("RotateEpoch", "/v1/rotate-epoch", func(s admin.APIWriter, ctx context.Context, a admin.Action) (epochResponse, error) {
 		epoch, err := s.RotateEpoch(ctx, a)
 		return epochResponse{epoch}, err
 	})
-	pruneBackups = newRoute("PruneBackups", "/v1/backups/prune", func(s admin.ServiceWriter, ctx context.Context, q pruneRequest) ([]backup.Decision, error) {
-		return s.PruneBackups(ctx, q.DryRun, q.Action)
-	}).withoutTimeout()
 )
 
-// The routes of the optional interfaces.
+// Mail.
 var (
-	reload = newRoute("Reload", "/v1/config/reload", func(s admin.ServiceWriter, ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
-		r, ok := s.(admin.Reloader)
-		if !ok {
-			return admin.ReloadResult{}, fmt.Errorf("%w: this relay cannot reload its configuration", admin.ErrRefused)
-		}
-		return r.Reload(ctx, a)
+	queues          = readRoute("Queues", "/v1/queues", admin.APIReader.Queues)
+	shares          = readRoute("Shares", "/v1/shares", admin.APIReader.Shares)
+	items           = readRoute("Items", "/v1/items", admin.APIReader.Items)
+	item            = readRoute("Item", "/v1/item", admin.APIReader.Item)
+	quarantine      = readRoute("Quarantine", "/v1/quarantine", admin.APIReader.Quarantine)
+	hold            = writeRoute("Hold", "/v1/hold", admin.APIWriter.Hold).withBodyLimit(maxItemsBody)
+	release         = writeRoute("Release", "/v1/release", admin.APIWriter.Release).withBodyLimit(maxItemsBody)
+	discard         = writeRoute("Discard", "/v1/discard", admin.APIWriter.Discard).withBodyLimit(maxItemsBody)
+	dismiss         = writeRoute("Dismiss", "/v1/dismiss", admin.APIWriter.Dismiss)
+	changeMailBatch = writeRoute("ChangeMailBatch", "/v1/sender-mail", admin.APIWriter.ChangeMailBatch)
+	rejections      = readRoute("Rejections", "/v1/rejections", admin.APIReader.Rejections)
+	traceRoute      = readRoute("Trace", "/v1/trace", admin.APIReader.Trace)
+	messages        = readRoute("Messages", "/v1/messages", admin.APIReader.Messages)
+)
+
+// Quotas.
+var (
+	quotas     = readRoute("Quotas", "/v1/quotas", admin.APIReader.Quotas)
+	setQuota   = writeRoute("SetQuota", "/v1/quotas/set", admin.APIWriter.SetQuota)
+	unsetQuota = writeRoute("UnsetQuota", "/v1/quotas/unset", admin.APIWriter.UnsetQuota)
+)
+
+// Hosts.
+var (
+	enrolments  = readRoute("Enrolments", "/v1/enrolments", admin.APIReader.Enrolments)
+	senderLists = readRoute("SenderLists", "/v1/sender-lists", admin.APIReader.SenderLists)
+
+	enrolment = readRoute("Enrolment", "/v1/enrolment", func(s admin.APIReader, ctx context.Context, q keyQuery) (admin.Enrolment, error) {
+		return s.Enrolment(ctx, q.Key)
 	})
-	setMaintenance  = newRoute("SetMaintenance", "/v1/maintenance", admin.MaintenanceSetter.SetMaintenance)
-	setMove         = newRoute("SetMove", "/v1/move", admin.MoveSetter.SetMove)
-	rebuildEvidence = newRoute("RebuildEvidence", "/v1/evidence/rebuild", admin.EvidenceRebuilder.RebuildEvidence)
-	replicas        = newRoute("Replicas", "/v1/replicas", withoutArgs(admin.ReplicaLister.Replicas))
-	conditions      = newRoute("Conditions", "/v1/conditions", withoutArgs(admin.ConditionLister.Conditions))
-	acknowledge     = newRoute("Acknowledge", "/v1/conditions/acknowledge", admin.Acknowledger.Acknowledge)
-	traceRoute      = newRoute("Trace", "/v1/trace", admin.Tracer.Trace)
-	rejections      = newRoute("Rejections", "/v1/rejections", admin.RejectionLister.Rejections)
-	stats           = newRoute("Stats", "/v1/stats", admin.StatsReader.Stats)
 
-	quotas     = newRoute("Quotas", "/v1/quotas", admin.QuotaLister.Quotas)
-	setQuota   = newRoute("SetQuota", "/v1/quotas/set", admin.QuotaSetter.SetQuota)
-	unsetQuota = newRoute("UnsetQuota", "/v1/quotas/unset", admin.QuotaSetter.UnsetQuota)
+	resolve = readRoute("Resolve", "/v1/resolve", func(s admin.APIReader, ctx context.Context, q textQuery) ([]admin.Enrolment, error) {
+		return s.Resolve(ctx, q.Text)
+	})
 
-	joinRequests = newRoute("JoinRequests", "/v1/enrolments/pending", admin.ApprovalReader.JoinRequests)
-	invites      = newRoute("Invites", "/v1/invites", admin.ApprovalReader.Invites)
-	approve      = newRoute("Approve", "/v1/enrolments/approve", admin.ApprovalWriter.Approve).withBodyLimit(maxItemsBody)
-	reject       = newRoute("Reject", "/v1/enrolments/reject", admin.ApprovalWriter.Reject)
-	createInvite = newRoute("CreateInvite", "/v1/invites/create", admin.ApprovalWriter.CreateInvite)
-	revokeInvite = newRoute("RevokeInvite", "/v1/invites/revoke", admin.ApprovalWriter.RevokeInvite)
+	senderList = readRoute("SenderList", "/v1/sender-list", func(s admin.APIReader, ctx context.Context, q keyQuery) (admin.SenderList, error) {
+		return s.SenderList(ctx, q.Key)
+	})
+)
 
-	accounts = newRoute("Accounts", "/v1/accounts", admin.AccountReader.Accounts)
-	account  = newRoute("Account", "/v1/account", func(s admin.AccountReader, ctx context.Context, q accountQuery) (admin.Account, error) {
+// Admission.
+var (
+	joinRequests = readRoute("JoinRequests", "/v1/enrolments/pending", admin.APIReader.JoinRequests)
+	approve      = writeRoute("Approve", "/v1/enrolments/approve", admin.APIWriter.Approve).withBodyLimit(maxItemsBody)
+	reject       = writeRoute("Reject", "/v1/enrolments/reject", admin.APIWriter.Reject)
+	invites      = readRoute("Invites", "/v1/invites", admin.APIReader.Invites)
+	createInvite = writeRoute("CreateInvite", "/v1/invites/create", admin.APIWriter.CreateInvite)
+	revokeInvite = writeRoute("RevokeInvite", "/v1/invites/revoke", admin.APIWriter.RevokeInvite)
+)
+
+// Revocations and denials.
+var (
+	revoke       = writeRoute("Revoke", "/v1/revoke", admin.APIWriter.Revoke)
+	revokeStolen = writeRoute("RevokeStolen", "/v1/revoke-stolen", admin.APIWriter.RevokeStolen)
+	forget       = writeRoute("Forget", "/v1/forget", admin.APIWriter.Forget)
+	denials      = readRoute("Denials", "/v1/denials", admin.APIReader.Denials)
+	block        = writeRoute("Block", "/v1/block", admin.APIWriter.Block)
+	deny         = writeRoute("Deny", "/v1/deny", admin.APIWriter.Deny)
+	unblock      = writeRoute("Unblock", "/v1/unblock", admin.APIWriter.Unblock)
+)
+
+// Accounts.
+var (
+	accounts       = readRoute("Accounts", "/v1/accounts", admin.APIReader.Accounts)
+	blockAccount   = writeRoute("BlockAccount", "/v1/accounts/block", admin.APIWriter.BlockAccount)
+	unblockAccount = writeRoute("UnblockAccount", "/v1/accounts/unblock", admin.APIWriter.UnblockAccount)
+	purgeAccount   = writeRoute("PurgeAccount", "/v1/accounts/purge", admin.APIWriter.PurgeAccount)
+
+	account = readRoute("Account", "/v1/account", func(s admin.APIReader, ctx context.Context, q accountQuery) (admin.Account, error) {
 		return s.Account(ctx, q.Account)
 	})
-	blockAccount   = newRoute("BlockAccount", "/v1/accounts/block", admin.AccountWriter.BlockAccount)
-	unblockAccount = newRoute("UnblockAccount", "/v1/accounts/unblock", admin.AccountWriter.UnblockAccount)
-	purgeAccount   = newRoute("PurgeAccount", "/v1/accounts/purge", admin.AccountWriter.PurgeAccount)
-	forget         = newRoute("Forget", "/v1/forget", admin.Forgetter.Forget)
-	revokeStolen   = newRoute("RevokeStolen", "/v1/revoke-stolen", admin.StolenRevoker.RevokeStolen)
+)
+
+// Admin tokens.
+var (
+	listTokens  = readRoute("Tokens", "/v1/tokens", admin.APIReader.Tokens)
+	createToken = writeRoute("CreateToken", "/v1/tokens/create", admin.APIWriter.CreateToken)
+	revokeToken = writeRoute("RevokeToken", "/v1/tokens/revoke", admin.APIWriter.RevokeToken)
+)
+
+// Alert deliveries.
+var (
+	deliveries      = readRoute("Deliveries", "/v1/deliveries", admin.APIReader.Deliveries)
+	resolveDelivery = writeRoute("ResolveDelivery", "/v1/deliveries/resolve", admin.APIWriter.ResolveDelivery)
+	testChannel     = writeRoute("TestChannel", "/v1/deliveries/test", admin.APIWriter.TestChannel)
+
+	deliveryByID = readRoute("Delivery", "/v1/delivery", func(s admin.APIReader, ctx context.Context, q deliveryQuery) (admin.Delivery, error) {
+		return s.Delivery(ctx, q.ID)
+	})
+)
+
+// Evidence.
+var (
+	poisonEvidence  = readRoute("Evidence", "/v1/evidence", admin.APIReader.Evidence)
+	resolveEvidence = writeRoute("ResolveEvidence", "/v1/evidence/resolve", admin.APIWriter.ResolveEvidence)
+	rebuildEvidence = writeRoute("RebuildEvidence", "/v1/evidence/rebuild", admin.APIWriter.RebuildEvidence)
+)
+
+// Jobs.
+var (
+	jobStates = readRoute("Jobs", "/v1/jobs", withoutArgs(admin.APIReader.Jobs))
+	runs      = readRoute("Runs", "/v1/runs", admin.APIReader.Runs)
+	startJob  = writeRoute("StartJob", "/v1/runs", admin.APIWriter.StartJob)
+	planJob   = writeRoute("PlanJob", "/v1/runs/dry-run", admin.APIWriter.PlanJob)
+
+	run = readRoute("Run", "/v1/run", func(s admin.APIReader, ctx context.Context, q runQuery) (jobs.Run, error) {
+		return s.Run(ctx, q.ID)
+	})
+)
+
+// Backups.
+var (
+	backups = readRoute("Backups", "/v1/backups", withoutArgs(admin.APIReader.Backups))
+
+	pruneBackups = writeRoute("PruneBackups", "/v1/backups/prune", func(s admin.APIWriter, ctx context.Context, q pruneRequest) ([]backup.Decision, error) {
+		return s.PruneBackups(ctx, q.DryRun, q.Action)
+	}).withoutTimeout()
 )

@@ -65,7 +65,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 
 // handler serves a Service.
 type handler struct {
-	service  admin.Service
+	service  admin.API
 	log      *slog.Logger
 	timeouts timeouts
 	// actorPrefix is the origin of a request, which is prepended to the actor that it names.
@@ -76,7 +76,7 @@ type handler struct {
 }
 
 func newHandler(s admin.Service, log *slog.Logger, t timeouts) *handler {
-	return &handler{service: s, log: log, timeouts: t}
+	return &handler{service: admin.AsAPI(s), log: log, timeouts: t}
 }
 
 var errPanicked = errors.New("internal error: see the relay's log")

@@ -143,7 +143,9 @@ func (d *TCPServer) Listen() (net.Listener, error) {
 func (d *TCPServer) Serve(ctx context.Context, l net.Listener) error {
 	t := cmp.Or(d.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {
-		return &handler{service: s, log: d.Log, timeouts: t, metrics: d.Metrics}
+		h := newHandler(s, d.Log, t)
+		h.metrics = d.Metrics
+		return h
 	}
 	g := &authenticator{
 		full: handlerFor(d.Service), readOnly: handlerFor(admin.ReadOnly(d.Service)),

@@ -1,0 +1,64 @@
+package admin
+
+import "github.com/agentmbx/agentmbx/admin/internal/sealed"
+
+// API has every admin call. [Local] and the client in package admin/api implement it, and
+// [AsAPI] adapts any other [Service].
+//
+// API gains methods with each release, so do not implement it in another program. Implement
+// Service and the optional interfaces instead, or embed an API to replace some of its calls.
+type API interface {
+	APIReader
+	APIWriter
+}
+
+// APIReader has the calls of [API] that change nothing. Read-only callers may use every one of
+// them, and nothing else.
+type APIReader interface {
+	sealed.Interface
+	ServiceReader
+	AccountReader
+	ApprovalReader
+	ConditionLister
+	MessageLister
+	QuotaLister
+	RejectionLister
+	ReplicaLister
+	StatsReader
+	TokenLister
+	Tracer
+}
+
+// APIWriter has the calls of [API] that require full access. That includes dry runs, and reads
+// of data that read-only callers must not see.
+type APIWriter interface {
+	sealed.Interface
+	ServiceWriter
+	AccountWriter
+	Acknowledger
+	ApprovalWriter
+	Diagnoser
+	Downloader
+	EvidenceRebuilder
+	Forgetter
+	MaintenanceSetter
+	MoveSetter
+	Planner
+	QuotaSetter
+	Reloader
+	SenderMailWriter
+	StolenRevoker
+	TokenWriter
+}
+
+// seal is embedded by the implementations of API. The alias keeps the field private.
+type seal = sealed.Marker
+
+// AsAPI returns s with every call. It returns s itself if that is already an API. Otherwise, a
+// call that s lacks returns ErrRefused, as does every write if s is from [ReadOnly].
+func AsAPI(s Service) API {
+	if all, ok := s.(API); ok {
+		return all
+	}
+	return adapted{asAPIReader(s), writeFallback{s}}
+}
