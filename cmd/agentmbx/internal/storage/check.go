@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -40,21 +41,6 @@ func Check(ctx context.Context, s config.Settings) error {
 	return errors.Join(keyErr, err)
 }
 
-// peekKey returns the relay's key, or zero if it has none yet.
-func peekKey(s config.Settings, required bool) (wire.PublicKey, error) {
-	key, err := relay.ReadKey(filepath.Join(s.StoreDir, relay.KeyFile))
-	if s.Key != "" {
-		key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
-	}
-	switch {
-	case !errors.Is(err, fs.ErrNotExist):
-		return key.Public(), err
-	case required:
-		return wire.PublicKey{}, fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
-	}
-	return wire.PublicKey{}, nil
-}
-
 // peekFingerprint returns the key that a store is bound to, or "" if it is unknown.
 func peekFingerprint(ctx context.Context, dir string) (string, error) {
 	if c, err := api.Dial(ctx, dir); err == nil {
@@ -69,4 +55,46 @@ func peekFingerprint(ctx context.Context, dir string) (string, error) {
 		return "", err
 	}
 	return f.Info().RelayKey.Fingerprint(), f.Close()
+}
+
+// CheckDatabase reports why Open would refuse the key or the database.
+func CheckDatabase(ctx context.Context, s config.Settings) error {
+	var key wire.PublicKey
+	if s.Key != "" { // Settings.CheckDatabase reports a missing key
+		var err error
+		if key, err = peekKey(s, true); err != nil {
+			return err
+		}
+	}
+	in, err := InfoOf(ctx, s)
+	switch {
+	case errors.Is(err, sqlite.ErrNoStore):
+		return nil
+	case err == nil && !key.IsZero() && in.RelayKey != key:
+		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
+	}
+	return err
+}
+
+// optionalTimeout limits a query of the database that a command can do without.
+const optionalTimeout = 5 * time.Second
+
+// Available reports whether there is a store for the backup commands to use. They must
+// work after a database is lost, so one that cannot be reached counts as none.
+func Available(ctx context.Context, s config.Settings) (bool, error) {
+	if s.DatabaseURL == "" {
+		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
+			return exists, err
+		}
+		_, err := api.Dial(ctx, s.StoreDir) // a replica's folder has no store
+		return err == nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
+	defer cancel()
+	exists, err := postgres.Exists(ctx, s.DatabaseURL)
+	if err == nil {
+		return exists, nil
+	}
+	c, err := api.Dial(ctx, s.StoreDir) // the server may have no connection to spare
+	return err == nil && UsesDatabase(ReplicaOn(ctx, c), s), nil
 }

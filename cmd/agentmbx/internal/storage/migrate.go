@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -65,7 +69,7 @@ type migration struct {
 }
 
 // Migrate moves a stopped relay's store between SQLite and PostgreSQL, and sets the source
-// aside. At no point can both be served; migrate_files.go lists the states in between.
+// aside. At no point can both be served; see outgoingFile for the states in between.
 func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o MigrateOptions) (MigrateResult, error) {
 	if s.DatabaseURL == "" {
 		return MigrateResult{}, errkind.Usage(fmt.Errorf("a migration requires the PostgreSQL database: set %s", config.EnvDatabaseURL))
@@ -154,4 +158,40 @@ func mayExist(path string) bool {
 
 func (m *migration) addWarning(format string, args ...any) {
 	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
+}
+
+// A file and a database cannot change atomically. So the file has a name that no relay
+// serves while the database commits, and the next run asks the database what happened.
+const (
+	outgoingFile = sqlite.FileName + ".to-postgres" // was relay.db, and becomes migratedFile
+	migratedFile = sqlite.FileName + ".migrated"
+	incomingFile = sqlite.FileName + ".from-postgres" // becomes relay.db
+	// incomingSource has the name that the run which wrote incomingFile gave the schema.
+	// Only if that schema exists did the run commit.
+	incomingSource = incomingFile + ".source"
+)
+
+// renameDurably durably moves a file within the store's folder. It syncs first too, so that a
+// power cut can neither take a new target folder nor bring back another store's WAL.
+func (m *migration) renameDurably(from, to string) error {
+	if err := safefile.Sync(m.s.StoreDir); err != nil {
+		return err
+	}
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return errors.Join(safefile.Sync(filepath.Dir(to)), safefile.Sync(m.s.StoreDir))
+}
+
+// archiveMigrated moves the source of an earlier migration to the rollback folder.
+func (m *migration) archiveMigrated() error {
+	if !m.hasFile(migratedFile) {
+		return nil
+	}
+	if err := owner.Mkdir(m.path("rollback"), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	to := filepath.Join(m.path("rollback"), "migrated-"+time.Now().UTC().Format("20060102T150405.000Z")+".db")
+	m.addWarning("the source of an earlier migration is now %s: delete it when you no longer need it", to)
+	return m.renameDurably(m.path(migratedFile), to)
 }

@@ -124,19 +124,6 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	return f, nil
 }
 
-// planRekey runs the transaction of a rekey and rolls it back.
-func planRekey(ctx context.Context, st *sqlite.Store, from wire.PublicKey, to wire.PrivateKey) (plan sqlite.Rekeyed, err error) {
-	rollBack := errors.New("dry run")
-	_, err = st.RekeyThen(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r sqlite.Rekeyed) error {
-		plan = r
-		return rollBack
-	})
-	if errors.Is(err, rollBack) {
-		return plan, nil
-	}
-	return plan, err
-}
-
 // confirmCommand returns the command that makes a host accept the new key.
 func confirmCommand(s config.Settings, fingerprint string) string {
 	return fmt.Sprintf("agentmbx relay set %s --key %s", cmp.Or(s.PublicURL, "URL"), fingerprint)
@@ -150,25 +137,6 @@ func recordRekey(s config.Settings) func(store.Tx, sqlite.Rekeyed) error {
 		}
 		return embedded.Producer{}.Observe(tx, relay.Effect{Kind: relay.EpochRotated, At: outcome.At, Epoch: outcome.Epoch, Actor: outcome.Actor})
 	}
-}
-
-func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err error) {
-	err = st.View(ctx, func(r store.Reader) error {
-		in, err := r.Info()
-		key = in.RelayKey
-		return err
-	})
-	return key, err
-}
-
-// undoStagedKey withdraws the staged key, unless the store was bound to it despite the error.
-func undoStagedKey(st *sqlite.Store, dir string) error {
-	bound, err := BoundTo(context.Background(), st)
-	if err != nil {
-		return err
-	}
-	_, _, err = relay.FinishRekey(dir, bound)
-	return err
 }
 
 // sameKeyError is the error for an MBX_RELAY_KEY that the store has. Either the operator has
@@ -219,18 +187,4 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 		return key, "", errkind.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", current.Fingerprint()))
 	}
 	return key, source, nil
-}
-
-// readKeyFlag reads the key file given with --key.
-func readKeyFlag(file string) (key wire.PrivateKey, err error) {
-	key, err = relay.ReadKey(file)
-	switch {
-	case err == nil:
-		return key, nil
-	case isMissing(err):
-		return key, errkind.NotFound(fmt.Errorf("--key: %w", err))
-	case errors.Is(err, relay.ErrKeyFile):
-		return key, errkind.Usage(fmt.Errorf("--key: %w", err))
-	}
-	return key, err
 }

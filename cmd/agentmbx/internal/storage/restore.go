@@ -4,20 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
-	"time"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -98,16 +92,6 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	return nil
 }
 
-// releaseLock releases lock after a failed restore or a dry run, and removes a lock file
-// that it created. If err shows that the store was replaced anyway, the file stays, because
-// the undo command that err suggests needs it.
-func releaseLock(lock *sqlite.Lock, err error) error {
-	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
-		return lock.Release()
-	}
-	return lock.Undo()
-}
-
 // restoredError wraps the error of a later step to say that the restore itself succeeded.
 func restoredError(r backup.RestoreReceipt, err error) error {
 	err = fmt.Errorf("%s was restored with the new epoch %s, but a later step failed: %w", r.Source, r.To, err)
@@ -115,63 +99,6 @@ func restoredError(r backup.RestoreReceipt, err error) error {
 		err = fmt.Errorf("%w; to go back: %s", err, r.Undo)
 	}
 	return err
-}
-
-// loadRestoreKey returns the relay's key. If the key is missing it returns zero, and the
-// current store must identify the relay.
-func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
-	key, _, err := relay.LoadKey(dir, secret, true)
-	if errors.Is(err, relay.ErrKeyLost) {
-		return wire.PrivateKey{}, nil
-	}
-	return key, WithKeyExitCode(secret, errkind.FromStore(err))
-}
-
-// WithKeyExitCode makes err a usage error if secret, the key from the environment, is
-// malformed. The error does not quote the key.
-func WithKeyExitCode(secret string, err error) error {
-	if secret != "" && errors.Is(err, relay.ErrKeyFile) {
-		return errkind.Usage(err)
-	}
-	return err
-}
-
-// lockStoppedStore locks a store. It fails if a relay is running on it.
-func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
-	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
-	if _, ok := errors.AsType[*sqlite.LockedError](err); ok {
-		return nil, errkind.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
-	}
-	if err != nil && ctx.Err() != nil {
-		return nil, errors.New("interrupted; the store was not changed")
-	}
-	if err != nil {
-		return nil, err
-	}
-	if _, err := api.Dial(ctx, dir); err == nil {
-		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
-	}
-	return lock, nil
-}
-
-// makeFolder creates dir and its parents. undo removes the folders that it created, if they
-// are still empty.
-func makeFolder(dir string) (undo func() error, err error) {
-	var created []string
-	for d := dir; ; d = filepath.Dir(d) {
-		if _, err := os.Lstat(d); !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-		created = append(created, d)
-	}
-	return func() error {
-		for _, d := range created {
-			if os.Remove(d) != nil { // not empty
-				break
-			}
-		}
-		return nil
-	}, sqlite.MakeFolder(dir)
 }
 
 // explainRestoreError classifies a restore's error. identity names the flag or variable that

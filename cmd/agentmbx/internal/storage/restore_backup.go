@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -98,24 +97,6 @@ func (r *restorer) readLineage(ctx context.Context) {
 	}
 }
 
-// restoreNewest falls back only past backups that are damaged. Any other failure, such
-// as a broken connection or the wrong identity, says nothing about the backup.
-func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
-	list, err := folder.List(ctx)
-	if err != nil {
-		return backup.RestoreReceipt{}, err
-	}
-	if len(list) == 0 {
-		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
-	}
-	for _, b := range list {
-		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipIfDamaged(b.Path, err) {
-			return receipt, err
-		}
-	}
-	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify on each for details", folder.URL(), backup.ErrBad, len(list))
-}
-
 // skipIfDamaged reports whether err says that a backup is damaged, and if so warns about it.
 func (r *restorer) skipIfDamaged(path string, err error) bool {
 	if !backup.Damaged(err) {
@@ -141,64 +122,6 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 		}
 		return unusable
 	})
-}
-
-func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
-	switch newest, err := sqlite.NewestSchema(); {
-	case err != nil:
-		return backup.RestoreReceipt{}, err
-	case b.Receipt.Schema > newest:
-		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
-	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
-		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
-	}
-	warned := len(r.warnings)
-	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
-	if !errors.Is(err, backup.ErrNoSpace) {
-		return receipt, err
-	}
-	// The backup folder's budget leaves space for a restore, but not for a download too.
-	for _, e := range r.localBackups(ctx) {
-		if e.Receipt.SHA256 == b.Receipt.SHA256 {
-			r.warnings = r.warnings[:warned]
-			if receipt, localErr := r.restoreFile(ctx, e.Path, e.Path); !errors.Is(localErr, backup.ErrBad) {
-				return receipt, localErr
-			}
-		}
-	}
-	return receipt, fmt.Errorf("%w (a restore from a bucket needs space for the download and for the store)", err)
-}
-
-// restoreRecords makes a store that has only the revocations in the bucket, for a relay
-// that lost its volume before its first backup.
-func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
-	r.noBackup = true
-	r.warnings = append(r.warnings, "the bucket has revocations but no backup: the store starts without mail, and hosts enrol and send again")
-	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
-		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
-		if err != nil {
-			return "", err
-		}
-		path := filepath.Join(dir, "empty.db")
-		return path, errors.Join(st.Copy(ctx, path, sqlite.CopyOptions{}), st.Close())
-	})
-}
-
-// restoreTemporary restores the file that write makes in a temporary folder.
-func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
-	dir := filepath.Join(r.s.StoreDir, downloadFolder)
-	if r.db != nil {
-		dir = filepath.Join(r.db.scratch, downloadFolder)
-	}
-	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
-		return backup.RestoreReceipt{}, err
-	}
-	defer os.RemoveAll(dir) // lockStore removes any leftovers
-	path, err := write(dir)
-	if err != nil {
-		return backup.RestoreReceipt{}, err
-	}
-	return r.restoreFile(ctx, path, source)
 }
 
 func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ backup.RestoreReceipt, err error) {

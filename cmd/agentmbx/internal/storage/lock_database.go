@@ -5,21 +5,16 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"time"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // scratchFolder, in the store's folder, holds temporary SQLite copies of the store.
@@ -125,106 +120,9 @@ func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions
 	return nil
 }
 
-func checkKey(bound, key wire.PublicKey) error {
-	if bound != key {
-		return fmt.Errorf("%w: it has %s, not %s: check MBX_RELAY_KEY and relay.key", sqlite.ErrOtherKey, bound.Fingerprint(), key.Fingerprint())
-	}
-	return nil
-}
-
 // progressFunc updates a progress bar.
 type progressFunc func(stage string, done, total int64)
 
 func (show progressFunc) forStage(name string) func(done, total int64) {
 	return func(done, total int64) { show(name, done, total) }
-}
-
-// prepareDatabase does the restore that the settings ask for, or refuses to replace a
-// lost store with an empty one. Of several concurrent starts, only one restores. It
-// reports whether the caller may create a store.
-func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, reportProgress func(string), log *slog.Logger) (create bool, err error) {
-	// The lock below blocks all writes, so a start that has nothing to do must not take it.
-	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
-		return false, err
-	}
-	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
-		return false, err
-	}
-	err = inDatabase(ctx, s, func(db *database) (err error) {
-		if !db.Exists() {
-			if err := checkEmptyDatabase(ctx, s, db); err != nil {
-				return err
-			}
-		}
-		_, err = startup{e: e, s: s, key: key, db: db, reportProgress: reportProgress, log: log}.prepareStore(ctx, db.Exists())
-		if create = !db.Exists(); create && err == nil {
-			return db.CheckFinished(ctx)
-		}
-		return err
-	})
-	if !errors.Is(err, postgres.ErrLive) {
-		return create, err
-	}
-	// Another replica may have created or restored the store meanwhile.
-	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
-		return false, err
-	}
-	return false, fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", err)
-}
-
-// isPrepared reports whether the database has a store, and no restore is pending.
-func isPrepared(ctx context.Context, s config.Settings, log *slog.Logger) (bool, error) {
-	if exists, err := postgres.Exists(ctx, s.DatabaseURL); !exists || s.RestoreFrom == "" {
-		return exists, err
-	}
-	var done map[string]time.Time
-	err := viewDatabase(ctx, s, func(st *postgres.Store) (err error) { done, err = st.RestoredPaths(ctx); return err })
-	return err == nil && restoredBefore(done, s.RestoreFrom, log), err
-}
-
-// viewDatabase runs fn on the store in PostgreSQL, whatever its key.
-func viewDatabase(ctx context.Context, s config.Settings, fn func(*postgres.Store) error) error {
-	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs})
-	if err != nil {
-		return err
-	}
-	return errors.Join(fn(st), st.Close())
-}
-
-// optionalTimeout limits a query of the database that a command can do without.
-const optionalTimeout = 5 * time.Second
-
-// Available reports whether there is a store for the backup commands to use. They must
-// work after a database is lost, so one that cannot be reached counts as none.
-func Available(ctx context.Context, s config.Settings) (bool, error) {
-	if s.DatabaseURL == "" {
-		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
-			return exists, err
-		}
-		_, err := api.Dial(ctx, s.StoreDir) // a replica's folder has no store
-		return err == nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
-	defer cancel()
-	exists, err := postgres.Exists(ctx, s.DatabaseURL)
-	if err == nil {
-		return exists, nil
-	}
-	c, err := api.Dial(ctx, s.StoreDir) // the server may have no connection to spare
-	return err == nil && UsesDatabase(ReplicaOn(ctx, c), s), nil
-}
-
-// FormerKeys returns the fingerprints of the relay keys that the store had before key.
-func FormerKeys(ctx context.Context, s config.Settings, key wire.PublicKey) (list []string, err error) {
-	if s.DatabaseURL == "" {
-		return sqlite.FormerKeys(ctx, s.StoreDir, key)
-	}
-	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
-	defer cancel()
-	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs, Key: key})
-	if err != nil {
-		return nil, err
-	}
-	a, err := st.Access(ctx)
-	return a.FormerKeys, errors.Join(err, st.Close())
 }

@@ -1,0 +1,94 @@
+package daemon
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// flushRevocations makes a last attempt before the store is closed.
+func flushRevocations(l *admin.Local) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return l.FlushRevocations(ctx)
+}
+
+// servingOptions holds the parts of admin.Options that only a serving relay has.
+type servingOptions struct {
+	issuer     admin.Issuer // nil without accounts
+	dispatcher admin.Dispatcher
+	projector  admin.Projector // nil without evidence
+	jobEnded   func(jobs.Run)
+	live       *liveRelay // nil in a command
+
+	certificateProblem func() string // nil without TLS
+	replicaName        string        // in the list of replicas
+	agreedSettings     func() map[string]string
+	probes             admin.Probes
+	faults             *fault.Hub
+}
+
+// newLocal returns the admin service for a store that this process has open.
+func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
+	var err error
+	if s.AgeRecipient != "" {
+		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {
+			return nil, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
+		}
+	}
+	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
+		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
+	if x := serve.live; x != nil {
+		o.Reload = func() ([]string, []string, error) { return x.reload(false) }
+		o.PlanReload = func() ([]string, []string, error) { return x.reload(true) }
+		o.Diagnostics = x.diagnostics
+		o.StoreTraces, o.NewStore = storage.FindStoreTraces(x.configured, pub, log), s.Platform.Init
+		o.BackupSettings = func() map[string]string { return BackupSettings(x.currentSettings()) }
+	}
+	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
+	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
+	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
+	o.DatabaseDigest = postgres.URLDigest(s.DatabaseURL)
+	o.PublicURL, o.InviteLinks = s.PublicURL, s.InviteLinks
+	if s.AgeIdentityFile == "" { // an identity file is read only when needed
+		if o.Identities, err = s.Identities(""); err != nil {
+			return nil, err
+		}
+	}
+	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
+		o.ReadOnlyBucket = bucket.URL()
+	} else if bucket != nil {
+		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil}
+	}
+	return admin.NewLocal(o)
+}
+
+// BackupSettings returns admin.Status.BackupSettings for s.
+func BackupSettings(s config.Settings) map[string]string {
+	digest := func(v any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, v))) }
+	return map[string]string{"backup.dir": digest(s.BackupDir), "backup.keep": digest(s.BackupKeep), "backup.age_recipient": digest(s.AgeRecipient)}
+}
+
+// adminSchedule converts a schedule for admin.Options, where "" means off.
+func adminSchedule(s string) string {
+	if s == "off" {
+		return ""
+	}
+	return s
+}

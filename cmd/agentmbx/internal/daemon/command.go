@@ -1,0 +1,136 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// WithService runs fn with the Service of the store in the settings. That is the relay
+// on the admin socket, or else the store itself. Replicas elsewhere may
+// be serving a database meanwhile.
+func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.Service) error) error {
+	c, err := dialSocket(ctx, s.StoreDir)
+	if s.DatabaseURL == "" { // a database needs no socket
+		if err != nil {
+			return err
+		}
+		if c != nil {
+			return fn(c)
+		}
+	}
+	// The socket in a default folder may be that of another relay, or of a frozen process.
+	replica := storage.ReplicaOn(ctx, c)
+	if storage.UsesDatabase(replica, s) && !postgres.RejectsLogin(ctx, s.DatabaseURL) { // works even at the server's connection limit
+		return fn(c)
+	}
+	return WithStore(ctx, e, s, func(local *admin.Local) error {
+		if replica.ID != "" && hasReplica(ctx, local, replica.ID) {
+			return fn(c)
+		}
+		err := fn(local)
+		if !errors.Is(err, relay.ErrDetached) {
+			return err
+		}
+		err = fmt.Errorf("%w: start one with %s", err, s.StartCommand())
+		if s.DatabaseURL != "" {
+			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
+		}
+		return err
+	})
+}
+
+// WithStore is like WithService, but never uses the admin socket.
+func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(*admin.Local) error) error {
+	local, done, err := openLocal(ctx, e, s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(local), done())
+}
+
+// dialSocket returns the client of the relay that has the admin socket, or nil.
+func dialSocket(ctx context.Context, dir string) (*api.Client, error) {
+	c, err := api.Dial(ctx, dir)
+	if errors.Is(err, api.ErrNotRunning) {
+		return nil, nil
+	}
+	return c, errkind.FromAdmin(err)
+}
+
+// hasReplica reports whether a replica serves local's database, perhaps through another URL.
+func hasReplica(ctx context.Context, local *admin.Local, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	stored, _ := local.Replicas(ctx) // after an error, the command uses local and reports its own
+	return slices.ContainsFunc(stored, func(r admin.Replica) bool { return r.ID == id })
+}
+
+// openLocal opens the store for a command. An SQLite store stays locked until close.
+func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *admin.Local, close func() error, err error) {
+	st, err := storage.OpenForCommand(ctx, s)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, st.Close())
+		}
+	}()
+	var in store.Info
+	var setting embedded.Setting
+	if err := st.View(ctx, func(r store.Reader) (err error) {
+		if in, err = r.Info(); err == nil {
+			setting, err = offlineEvidence(r, s)
+		}
+		agreed, errAgreed := admin.ReplicaSettings(r)
+		return cmp.Or(err, errAgreed, s.Adopt(agreed))
+	}); err != nil {
+		return nil, nil, err
+	}
+	// Only drills and discards sign anything, so a missing key is not an error.
+	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
+	if err != nil || key.Public() != in.RelayKey {
+		key = wire.PrivateKey{}
+	}
+	log := cmdutil.NewLog(s.LogFormat, io.Discard, io.Discard)
+	// This process holds the store's lock, so any delivery in progress was left by a relay
+	// that crashed, and the operator must resolve it. If Recover fails, the next start
+	// retries.
+	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
+	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
+	local, err := newLocal(s, st, r, in.RelayKey, key, setting, servingOptions{}, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	if s.DatabaseURL == "" { // Begin would remove the files of a replica's running backup
+		local.Begin()
+	}
+	return local, func() error {
+		err := local.Close()
+		if warning := local.BackupWarning(); warning != "" {
+			fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(warning))
+		}
+		if err := flushRevocations(local); err != nil {
+			fmt.Fprintf(e.Err, "agentmbx: warning: cannot upload revocations to the bucket; the relay will retry at its next start: %s\n", cmdutil.Printable(err.Error()))
+		}
+		return errors.Join(err, st.Close())
+	}, nil
+}

@@ -1,0 +1,88 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
+// interrupted import or restore left no store, it fails, because a new empty store would
+// replace the one that hosts know. An interrupted restore is tolerated if noRestorePending
+// is false, as the caller is about to restore again.
+func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ *sqlite.Lock, err error) {
+	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
+	if err != nil {
+		return nil, err
+	}
+	err = sqlite.CutImport(o.Dir)
+	if err == nil {
+		// Without a store, keep the interrupted restore's files until a restore succeeds.
+		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
+			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
+		} else if !noRestorePending && errors.Is(err, sqlite.ErrCutOff) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, lock.Release())
+	}
+	return lock, nil
+}
+
+// lockStoppedStore locks a store. It fails if a relay is running on it.
+func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
+	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
+	if _, ok := errors.AsType[*sqlite.LockedError](err); ok {
+		return nil, errkind.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
+	}
+	if err != nil && ctx.Err() != nil {
+		return nil, errors.New("interrupted; the store was not changed")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := api.Dial(ctx, dir); err == nil {
+		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
+	}
+	return lock, nil
+}
+
+// releaseLock releases lock after a failed restore or a dry run, and removes a lock file
+// that it created. If err shows that the store was replaced anyway, the file stays, because
+// the undo command that err suggests needs it.
+func releaseLock(lock *sqlite.Lock, err error) error {
+	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
+		return lock.Release()
+	}
+	return lock.Undo()
+}
+
+// makeFolder creates dir and its parents. undo removes the folders that it created, if they
+// are still empty.
+func makeFolder(dir string) (undo func() error, err error) {
+	var created []string
+	for d := dir; ; d = filepath.Dir(d) {
+		if _, err := os.Lstat(d); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		created = append(created, d)
+	}
+	return func() error {
+		for _, d := range created {
+			if os.Remove(d) != nil { // not empty
+				break
+			}
+		}
+		return nil
+	}, sqlite.MakeFolder(dir)
+}

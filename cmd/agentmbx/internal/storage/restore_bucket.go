@@ -1,0 +1,206 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Resolve returns the folder that an s3:// URL refers to, and the backup's name if the
+// URL has one. The key may be zero.
+func Resolve(ctx context.Context, s config.Settings, url string, key wire.PublicKey) (*offsite.Folder, string, error) {
+	at, err := offsite.ParseURL(url)
+	if err != nil {
+		return nil, "", errkind.Usage(fmt.Errorf("invalid backup URL: %w", err))
+	}
+	client := offsite.NewClient(s.S3)
+	if err := client.Err(); err != nil {
+		return nil, "", errkind.Usage(err)
+	}
+	return client.Resolve(ctx, at, key)
+}
+
+// restoreIfEmpty restores the bucket's newest good backup. It returns false only if
+// the bucket provably has nothing to restore.
+func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
+	at, _ := r.s.Bucket()
+	client := offsite.NewClient(r.s.S3)
+	if !r.o.Key.IsZero() {
+		own := client.Folder(at, r.o.Key)
+		list, err := own.List(ctx)
+		if err != nil {
+			return receipt, false, err
+		}
+		if len(list) > 0 {
+			if receipt, restored, err = r.restoreNewerLocal(ctx, list); !restored {
+				receipt, err = r.restoreNewest(ctx, own)
+			}
+			return receipt, true, err
+		}
+		records, _, err := own.Records(ctx, time.Time{}, r.o.Identities) // the restore reports warnings
+		if err != nil {
+			return receipt, false, err
+		}
+		if len(records) > 0 {
+			receipt, err = r.restoreWithoutBackups(ctx, own, records[len(records)-1].Access.FormerKeys)
+			return receipt, true, err
+		}
+		foreign, err := own.ListAll(ctx)
+		if err != nil {
+			return receipt, false, err
+		}
+		if len(foreign) > 0 { // only another relay with this key has backups, which the restore reports
+			receipt, err = r.restoreWithoutBackups(ctx, own, nil)
+			return receipt, true, err
+		}
+	}
+	others, err := client.Folders(ctx, at)
+	if err != nil {
+		return receipt, false, err
+	}
+	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
+	if len(others) > 0 && !r.s.Platform.Init {
+		return receipt, false, refuseOtherKeys(at, r.o.Key, others)
+	}
+	switch {
+	case !r.s.S3.ReadOnly:
+		err = client.Probe(ctx, at)
+	case !r.s.Platform.Init: // without a write, an empty listing proves nothing
+		err = refuseEmpty(r.s, "the read-only bucket "+at.String()+" lists nothing to restore", "check MBX_BACKUP_URL and AWS_ENDPOINT_URL")
+	}
+	return receipt, false, err
+}
+
+// restoreNewerLocal restores a local backup that is newer than all in the bucket. If its
+// upload failed, that of the revocations in it may have failed too.
+func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backup) (receipt backup.RestoreReceipt, restored bool, err error) {
+	for _, e := range r.localBackups(ctx) {
+		if slices.ContainsFunc(remote, func(b offsite.Backup) bool { return !b.Receipt.At.Before(e.Receipt.At) }) {
+			continue
+		}
+		if receipt, err = r.restoreFile(ctx, e.Path, e.Path); !r.skipIfDamaged(e.Path, err) {
+			return receipt, true, err
+		}
+	}
+	return receipt, false, nil
+}
+
+// restoreWithoutBackups handles a folder that has only revocation records. It starts
+// without mail only if there is no backup under an earlier key or on disk either.
+func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folder, formerKeys []string) (backup.RestoreReceipt, error) {
+	at, _ := r.s.Bucket()
+	folders, err := own.Client().Folders(ctx, at)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	var newest *offsite.Folder
+	var taken time.Time
+	for _, f := range folders {
+		if !slices.Contains(formerKeys, f.Fingerprint()) {
+			continue
+		}
+		list, err := f.List(ctx)
+		if err != nil {
+			return backup.RestoreReceipt{}, err
+		}
+		if len(list) > 0 && (newest == nil || list[0].Receipt.At.After(taken)) {
+			newest, taken = f, list[0].Receipt.At
+		}
+	}
+	if newest != nil {
+		return r.restoreNewest(ctx, newest)
+	}
+	if err := checkLostStore(ctx, r.s, r.o.Key); err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	return r.restoreRecords(ctx, own)
+}
+
+// restoreNewest falls back only past backups that are damaged. Any other failure, such
+// as a broken connection or the wrong identity, says nothing about the backup.
+func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+	list, err := folder.List(ctx)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	if len(list) == 0 {
+		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
+	}
+	for _, b := range list {
+		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipIfDamaged(b.Path, err) {
+			return receipt, err
+		}
+	}
+	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify on each for details", folder.URL(), backup.ErrBad, len(list))
+}
+
+func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
+	switch newest, err := sqlite.NewestSchema(); {
+	case err != nil:
+		return backup.RestoreReceipt{}, err
+	case b.Receipt.Schema > newest:
+		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
+	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
+		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
+	}
+	warned := len(r.warnings)
+	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
+	if !errors.Is(err, backup.ErrNoSpace) {
+		return receipt, err
+	}
+	// The backup folder's budget leaves space for a restore, but not for a download too.
+	for _, e := range r.localBackups(ctx) {
+		if e.Receipt.SHA256 == b.Receipt.SHA256 {
+			r.warnings = r.warnings[:warned]
+			if receipt, localErr := r.restoreFile(ctx, e.Path, e.Path); !errors.Is(localErr, backup.ErrBad) {
+				return receipt, localErr
+			}
+		}
+	}
+	return receipt, fmt.Errorf("%w (a restore from a bucket needs space for the download and for the store)", err)
+}
+
+// restoreRecords makes a store that has only the revocations in the bucket, for a relay
+// that lost its volume before its first backup.
+func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+	r.noBackup = true
+	r.warnings = append(r.warnings, "the bucket has revocations but no backup: the store starts without mail, and hosts enrol and send again")
+	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
+		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
+		if err != nil {
+			return "", err
+		}
+		path := filepath.Join(dir, "empty.db")
+		return path, errors.Join(st.Copy(ctx, path, sqlite.CopyOptions{}), st.Close())
+	})
+}
+
+// restoreTemporary restores the file that write makes in a temporary folder.
+func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
+	dir := filepath.Join(r.s.StoreDir, downloadFolder)
+	if r.db != nil {
+		dir = filepath.Join(r.db.scratch, downloadFolder)
+	}
+	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	defer os.RemoveAll(dir) // lockStore removes any leftovers
+	path, err := write(dir)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	return r.restoreFile(ctx, path, source)
+}
