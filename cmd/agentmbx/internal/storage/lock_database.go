@@ -20,9 +20,9 @@ import (
 // scratchFolder, in the store's folder, holds temporary SQLite copies of the store.
 const scratchFolder = "transfer.partial"
 
-// database is exclusive access to the store in PostgreSQL. Restores, rekeys and migrations
+// lockedDatabase is exclusive access to the store in PostgreSQL. Restores, rekeys and migrations
 // export it to the scratch folder, work on that file, and load the result.
-type database struct {
+type lockedDatabase struct {
 	*postgres.Transfer
 	scratch string
 	lock    *sqlite.Lock // of the scratch folder
@@ -30,13 +30,13 @@ type database struct {
 
 // inDatabase runs fn in one transaction while no replica is live. The store's folder
 // must exist. The transaction's lock also guards the scratch folder.
-func inDatabase(ctx context.Context, s config.Settings, fn func(*database) error) error {
+func inDatabase(ctx context.Context, s config.Settings, fn func(*lockedDatabase) error) error {
 	return transferDatabase(ctx, s, false, fn)
 }
 
 // transferDatabase is inDatabase. If mayCreate is set, no replica creates an empty store after
 // an interrupted run.
-func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn func(*database) error) error {
+func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn func(*lockedDatabase) error) error {
 	exclusive := postgres.Exclusive
 	if mayCreate {
 		exclusive = postgres.ExclusiveLoad
@@ -44,7 +44,7 @@ func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn
 	err := exclusive(ctx, s.DatabaseURL, func(t *postgres.Transfer) (err error) {
 		// A frozen run loses the lock and may resume later, so each run has its own subfolder.
 		parent := filepath.Join(s.StoreDir, scratchFolder)
-		db := &database{Transfer: t, scratch: filepath.Join(parent, rand.Text())}
+		db := &lockedDatabase{Transfer: t, scratch: filepath.Join(parent, rand.Text())}
 		if err := errors.Join(os.RemoveAll(parent), owner.Mkdir(parent, 0o700), owner.Mkdir(db.scratch, 0o700)); err != nil {
 			return err
 		}
@@ -68,10 +68,10 @@ func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn
 }
 
 // copyPath is the path of the copy in the scratch folder.
-func (db *database) copyPath() string { return filepath.Join(db.scratch, sqlite.FileName) }
+func (db *lockedDatabase) copyPath() string { return filepath.Join(db.scratch, sqlite.FileName) }
 
 // exportCopy writes the store to db.file.
-func (db *database) exportCopy(ctx context.Context, show progressFunc) error {
+func (db *lockedDatabase) exportCopy(ctx context.Context, show progressFunc) error {
 	if err := os.Remove(db.copyPath()); err != nil && !isMissing(err) {
 		return err
 	}
@@ -79,7 +79,7 @@ func (db *database) exportCopy(ctx context.Context, show progressFunc) error {
 }
 
 // editCopy runs fn on the copy in the scratch folder.
-func (db *database) editCopy(ctx context.Context, fn func(*sqlite.Store) error) error {
+func (db *lockedDatabase) editCopy(ctx context.Context, fn func(*sqlite.Store) error) error {
 	// Closing the store releases the lock. A restore, which needs it, does not follow.
 	st, err := sqlite.Open(ctx, sqlite.Options{Dir: db.scratch, Lock: db.lock})
 	if err != nil {
@@ -92,7 +92,7 @@ func (db *database) editCopy(ctx context.Context, fn func(*sqlite.Store) error) 
 }
 
 // replaceStore loads a store that has a new epoch, which the next start must keep.
-func (db *database) replaceStore(ctx context.Context, path string, show progressFunc) error {
+func (db *lockedDatabase) replaceStore(ctx context.Context, path string, show progressFunc) error {
 	if err := db.Load(ctx, path, show.forStage("load")); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (db *database) replaceStore(ctx context.Context, path string, show progress
 }
 
 // prepareRestore makes o replace the store in the database.
-func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions) error {
+func (db *lockedDatabase) prepareRestore(ctx context.Context, o *backup.RestoreOptions) error {
 	if db.Exists() {
 		in, err := db.Info(ctx)
 		if err == nil && !o.Key.IsZero() {

@@ -23,7 +23,7 @@ func (m *migration) toPostgres(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	if err := transferDatabase(ctx, m.s, !m.DryRun, func(db *database) error { return m.loadDatabase(ctx, db, source, began) }); err != nil {
+	if err := transferDatabase(ctx, m.s, !m.DryRun, func(db *lockedDatabase) error { return m.loadDatabase(ctx, db, source, began) }); err != nil {
 		return err
 	}
 	if m.hasFile(backup.ConfigFile) {
@@ -64,7 +64,7 @@ func (m *migration) findSource() (string, error) {
 }
 
 // loadDatabase copies source into the database and renames it. The caller commits.
-func (m *migration) loadDatabase(ctx context.Context, db *database, source string, began time.Time) error {
+func (m *migration) loadDatabase(ctx context.Context, db *lockedDatabase, source string, began time.Time) error {
 	if db.Exists() && source != m.path(outgoingFile) {
 		return errkind.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database; a replica creates a store when it starts, so migrate first", source, config.EnvDatabaseURL))
 	}
@@ -114,7 +114,7 @@ func (m *migration) loadDatabase(ctx context.Context, db *database, source strin
 // readableSource returns a file of the newest schema, without a WAL, that has the rows of
 // source. That is a temporary copy if source would have to change for it, except that a
 // real run checkpoints the WAL in place.
-func (m *migration) readableSource(db *database, source string) (string, error) {
+func (m *migration) readableSource(db *lockedDatabase, source string) (string, error) {
 	sidecars, err := sqlite.Sidecars(source)
 	if err == nil && len(sidecars) > 0 && !m.DryRun {
 		sidecars, err = nil, sqlite.Fold(source)

@@ -30,7 +30,7 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	if exists || mayExist(target+"-wal") || mayExist(target+"-journal") { // SQLite would apply those to the new file
 		return errkind.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
 	}
-	if err := inDatabase(ctx, m.s, func(db *database) error {
+	if err := inDatabase(ctx, m.s, func(db *lockedDatabase) error {
 		if db.Exists() {
 			return m.exportDatabase(ctx, db)
 		}
@@ -48,7 +48,7 @@ func (m *migration) toSQLite(ctx context.Context) error {
 }
 
 // exportDatabase copies the store to incomingFile and sets it aside. The caller commits.
-func (m *migration) exportDatabase(ctx context.Context, db *database) error {
+func (m *migration) exportDatabase(ctx context.Context, db *lockedDatabase) error {
 	if rewound, err := db.Rewound(ctx); err != nil {
 		return err
 	} else if rewound {
@@ -107,7 +107,7 @@ func (m *migration) exportDatabase(ctx context.Context, db *database) error {
 }
 
 // resumeExport accepts the file of a run that was interrupted after its commit.
-func (m *migration) resumeExport(ctx context.Context, db *database) (err error) {
+func (m *migration) resumeExport(ctx context.Context, db *lockedDatabase) (err error) {
 	if m.result.SetAside, err = db.SetAsideSchema(ctx); err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 		}
 		return st, nil
 	}
-	st, err := OpenExisting(ctx, s)
+	st, err := openExisting(ctx, s)
 	if err != nil {
 		return nil, err
 	}

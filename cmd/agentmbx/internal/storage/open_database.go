@@ -57,7 +57,7 @@ func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
 		return false, err
 	}
-	err = inDatabase(ctx, s, func(db *database) (err error) {
+	err = inDatabase(ctx, s, func(db *lockedDatabase) (err error) {
 		if !db.Exists() {
 			if err := checkEmptyDatabase(ctx, s, db); err != nil {
 				return err

@@ -83,8 +83,8 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 	return st, key, source, nil
 }
 
-// OpenExisting opens the store in a folder, whatever its key. It waits only briefly for the lock.
-func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error) {
+// openExisting opens the store in a folder, whatever its key. It waits only briefly for the lock.
+func openExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error) {
 	upgrade, err := upgradeOptions(s)
 	if err != nil {
 		return nil, err

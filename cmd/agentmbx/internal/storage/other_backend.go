@@ -37,7 +37,7 @@ func checkMigrated(dir string) error {
 
 // checkEmptyDatabase refuses to create a store in PostgreSQL if the relay may have one
 // elsewhere.
-func checkEmptyDatabase(ctx context.Context, s config.Settings, db *database) error {
+func checkEmptyDatabase(ctx context.Context, s config.Settings, db *lockedDatabase) error {
 	if err := checkOtherBackend(ctx, s, db); err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
 		return err
 	}
@@ -69,7 +69,7 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 
 // checkOtherBackend refuses a backend without a store if the other one has the relay's
 // store. db is nil for SQLite.
-func checkOtherBackend(ctx context.Context, s config.Settings, db *database) error {
+func checkOtherBackend(ctx context.Context, s config.Settings, db *lockedDatabase) error {
 	if db == nil {
 		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
 			return nil // the caller reports a store that cannot be examined

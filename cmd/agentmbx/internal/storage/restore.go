@@ -48,7 +48,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	defer finish()
 	r.o.Progress = show
 	var receipt backup.RestoreReceipt
-	restore := func(db *database) (err error) {
+	restore := func(db *lockedDatabase) (err error) {
 		r.db = db
 		if !o.Force {
 			if err := checkOtherBackend(ctx, s, db); errkind.Of(err) == errkind.KindRefused {

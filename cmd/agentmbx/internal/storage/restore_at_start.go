@@ -40,7 +40,7 @@ type startup struct {
 	s              config.Settings
 	key            wire.PrivateKey // zero if there is none yet
 	lock           *sqlite.Lock    // for SQLite
-	db             *database       // for PostgreSQL
+	db             *lockedDatabase // for PostgreSQL
 	reportProgress func(string)
 	log            *slog.Logger
 

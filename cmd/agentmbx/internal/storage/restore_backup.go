@@ -30,7 +30,7 @@ type restorer struct {
 	s      config.Settings
 	o      backup.RestoreOptions
 	dryRun bool
-	db     *database // nil for SQLite
+	db     *lockedDatabase // nil for SQLite
 
 	hadStore bool
 	folders  []*offsite.Folder // bucket folders that may have revocation records
@@ -62,7 +62,7 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 	if !offsite.IsURL(source) {
 		return r.restoreFile(ctx, source, source)
 	}
-	folder, name, err := Resolve(ctx, r.s, source, r.o.Key)
+	folder, name, err := ResolveBackupURL(ctx, r.s, source, r.o.Key)
 	if err != nil {
 		return backup.RestoreReceipt{}, err
 	}

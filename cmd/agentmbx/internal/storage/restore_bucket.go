@@ -19,9 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Resolve returns the folder that an s3:// URL refers to, and the backup's name if the
+// ResolveBackupURL returns the folder that an s3:// URL refers to, and the backup's name if the
 // URL has one. The key may be zero.
-func Resolve(ctx context.Context, s config.Settings, url string, key wire.PublicKey) (*offsite.Folder, string, error) {
+func ResolveBackupURL(ctx context.Context, s config.Settings, url string, key wire.PublicKey) (*offsite.Folder, string, error) {
 	at, err := offsite.ParseURL(url)
 	if err != nil {
 		return nil, "", errkind.Usage(fmt.Errorf("invalid backup URL: %w", err))

@@ -62,7 +62,7 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 	if b.key, _, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil && !errors.Is(err, relay.ErrKeyLost) {
 		return b, storage.WithKeyExitCode(s.Key, err)
 	}
-	folder, name, err := storage.Resolve(ctx, s, url, b.key.Public())
+	folder, name, err := storage.ResolveBackupURL(ctx, s, url, b.key.Public())
 	b.folder = folder
 	if err == nil {
 		b.Backup, err = folder.Find(ctx, name)
