@@ -38,7 +38,8 @@ func bufferSize(n int) int {
 // growBody moves the body to a larger buffer. expect is the most bytes that can arrive.
 func (c *call) growBody(expect int) error {
 	size, final := bufferSize(min(expect, 8*cap(c.body))), bufferSize(expect)
-	if final <= budget.Small && c.r.ContentLength >= 0 || bodyBuffers[size] == nil {
+	isKnownSmall := c.r.ContentLength >= 0 && final <= budget.Small
+	if isKnownSmall || bodyBuffers[size] == nil {
 		size = final
 	} else if size <= budget.Small && c.r.ContentLength < 0 {
 		final = size // a body of unknown length counts as small until it is not
@@ -85,7 +86,8 @@ func (c *call) readBody(limit int) (err error) {
 	body := c.slowBodies.Body(c.rc, c.r.Body, c.times.Body, c.bodyClaim.Held)
 	defer body.Release()
 	defer func() {
-		if c.conn.Working(); c.bodyClaim.Held() > 0 && c.uploads.remove(c) {
+		c.conn.Working()
+		if c.bodyClaim.Held() > 0 && c.uploads.remove(c) {
 			err, c.bodyUnread = errBusy, true
 			c.relay.RecordShortage()
 		}
@@ -105,7 +107,7 @@ func (c *call) readBody(limit int) (err error) {
 		switch {
 		case len(c.body) > limit:
 			return errTooLarge
-		case err == io.EOF || err == nil && len(c.body) >= expect:
+		case err == io.EOF, err == nil && len(c.body) >= expect:
 			c.bodyUnread = false
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):

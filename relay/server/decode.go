@@ -53,7 +53,11 @@ func stringOrEmpty(m jsonField) string {
 // numberField decodes a number field. It returns NaN for any other type.
 func numberField(m jsonField) float64 {
 	f, err := strconv.ParseFloat(string(m), 64)
-	if err != nil || m[0] != '-' && (m[0] < '0' || m[0] > '9') {
+	if err != nil {
+		return math.NaN()
+	}
+	isDigit := '0' <= m[0] && m[0] <= '9'
+	if !isDigit && m[0] != '-' {
 		return math.NaN()
 	}
 	return f

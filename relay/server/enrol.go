@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -32,7 +31,10 @@ func (c *call) readApplicant(into any, pubkey *jsonField) error {
 		err = c.decodeBody(into)
 	}
 	if err != nil {
-		return cmp.Or(c.relay.AllowAddress(addr), err)
+		if limitErr := c.relay.AllowAddress(addr); limitErr != nil {
+			return limitErr
+		}
+		return err
 	}
 	return c.relay.AllowApplicant(c.ctx, addr, stringOrEmpty(*pubkey))
 }

@@ -10,10 +10,11 @@ import (
 // reportOutcome reports a failure of the relay, or a success, for the request's endpoint. A
 // refusal is neither.
 func (c *call) reportOutcome() {
+	succeeded := c.status < 300 && !c.truncated
 	switch {
 	case c.failure != nil && c.path == "/readyz": // it reads nothing but the store's general state
 		fault.Report(c.log, fault.Store, "", c.failure)
-	case c.failure != nil || c.status < 300 && !c.truncated:
+	case c.failure != nil || succeeded:
 		fault.Report(c.log, fault.Request, c.endpoint().label, c.failure)
 	}
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -49,7 +48,10 @@ func (c *call) handleUnreadBody(from []relay.Candidate, cause error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), 10*time.Second) // the client may have given up
 	defer cancel()
-	return cmp.Or(c.relay.ShrinkBatch(ctx, from[0], safeBatch(c.relay.Limits())), cause)
+	if err := c.relay.ShrinkBatch(ctx, from[0], safeBatch(c.relay.Limits())); err != nil {
+		return err
+	}
+	return cause
 }
 
 // growBatch raises a lowered batch to as many items of this push's size as fill three quarters

@@ -41,7 +41,8 @@ var endpointNames = func() map[string]endpointName {
 
 func (c *call) endpoint() endpointName {
 	name, ok := endpointNames[c.r.Method+" "+c.path]
-	if !ok || c.metrics == nil && name.route == "/metrics" {
+	isDisabled := name.route == "/metrics" && c.metrics == nil
+	if !ok || isDisabled {
 		return endpointName{OtherRoute, OtherRoute, OtherRoute}
 	}
 	return name

@@ -45,7 +45,10 @@ func (c *call) readPage(poll *relay.Poll) (page relay.Page, done bool, err error
 		page, done, err = poll.Read(c.ctx, func(size int64) bool {
 			need += size + itemOverhead
 			c.hasPageSlot = c.hasPageSlot || c.pages.acquireSlot(c.caller.Key)
-			return c.hasPageSlot && (need <= max(reserved, pageBufferSize+uncounted) || c.responseClaim.GrowIfAmple(need))
+			if !c.hasPageSlot {
+				return false
+			}
+			return need <= max(reserved, pageBufferSize+uncounted) || c.responseClaim.GrowIfAmple(need)
 		})
 		if err != nil || len(page.Items) > 0 || !page.More {
 			return page, done, err

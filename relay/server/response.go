@@ -54,7 +54,8 @@ func (c *call) sendFailure(err error) {
 	case errors.As(err, &httpErr):
 		c.sendError(httpErr.status, httpErr.code, "", httpErr.text, nil)
 	case errors.As(err, &refusal):
-		if c.failure = refusal.Fault(); refusal.Code == relay.CodeStoreUnavailable {
+		c.failure = refusal.Fault()
+		if refusal.Code == relay.CodeStoreUnavailable {
 			c.logOutage(err)
 		} else if c.failure != nil && !errors.Is(c.failure, store.ErrFull) { // the store logs a full disk
 			c.logFailure(c.failure)

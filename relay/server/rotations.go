@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"cmp"
 	"net/http"
 	"strconv"
 
@@ -22,8 +21,11 @@ func (c *call) handleLookUpRotations() error {
 		return err
 	}
 	keys, err := keyArray(q.Keys)
-	former, formerErr := keyArray(q.Former)
-	if err := cmp.Or(err, formerErr); err != nil {
+	if err != nil {
+		return err
+	}
+	former, err := keyArray(q.Former)
+	if err != nil {
 		return err
 	}
 	records, more, revoked, err := c.relay.LookUpPeers(c.ctx, keys, former)

@@ -62,7 +62,8 @@ func bodyLimit(method, path string) int {
 var handleUnknownPath = requireSignature(func(*call) error { return errPath })
 
 func (c *call) findHandler() func(*call) error {
-	if c.metrics != nil && c.path == "/metrics" && (c.r.Method == http.MethodGet || c.r.Method == http.MethodHead) {
+	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
+	if c.metrics != nil && c.path == "/metrics" && isRead {
 		return (*call).handleMetrics
 	}
 	if e, ok := routes[c.r.Method+" "+c.path]; ok {

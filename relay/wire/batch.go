@@ -135,7 +135,7 @@ func (c *cursor) readEmbedded() ([]byte, error) {
 		case !c.skipScalar():
 			return nil, ErrNotJSON
 		}
-		for depth > 0 && (inObject() && c.takeDelimiter('}') || !inObject() && c.takeDelimiter(']')) {
+		for depth > 0 && c.takeDelimiter(closingDelimiter(inObject())) {
 			depth--
 		}
 		if depth == 0 {
@@ -145,6 +145,13 @@ func (c *cursor) readEmbedded() ([]byte, error) {
 			return nil, ErrNotJSON
 		}
 	}
+}
+
+func closingDelimiter(inObject bool) byte {
+	if inObject {
+		return '}'
+	}
+	return ']'
 }
 
 // skipScalar reads a string, number or literal and reports whether its syntax is valid.

@@ -34,7 +34,7 @@ func (w *canonicalWriter) writeValue() error {
 	switch {
 	case kind == '"' && bytes.IndexByte(raw, '\\') >= 0:
 		w.out = appendExact(w.out, unescape(raw[1:len(raw)-1], appendWTF8))
-	case kind == '0' && (len(raw) > 15 || bytes.ContainsAny(raw, "-.eE")):
+	case kind == '0' && !isShortNatural(raw):
 		number := jsontext.Value(raw).Clone()
 		err = number.Canonicalize()
 		w.out = append(w.out, number...)
@@ -42,6 +42,12 @@ func (w *canonicalWriter) writeValue() error {
 		w.out = append(w.out, raw...)
 	}
 	return err
+}
+
+// isShortNatural reports whether a JSON number is at most 15 digits and nothing else. Such a
+// number is already canonical.
+func isShortNatural(number []byte) bool {
+	return len(number) <= 15 && !bytes.ContainsAny(number, "-.eE")
 }
 
 // writeElement writes a value followed by a comma.

@@ -189,7 +189,8 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 			c.pos++
 			c.depth--
 			if names := c.names[base:]; len(names) > smallObject {
-				if slices.Sort(names); len(slices.Compact(names)) < len(names) {
+				slices.Sort(names)
+				if len(slices.Compact(names)) < len(names) {
 					return errDuplicate
 				}
 			}

@@ -203,9 +203,9 @@ func (c *cursor) readNumber() ([]byte, error) {
 		}
 	}
 	mantissa := b[start:i]
-	if i < len(b) && (b[i] == 'e' || b[i] == 'E') {
+	if hasEitherAt(b, i, 'e', 'E') {
 		i++
-		if i < len(b) && (b[i] == '+' || b[i] == '-') {
+		if hasEitherAt(b, i, '+', '-') {
 			i++
 		}
 		if !digits() {
@@ -214,10 +214,20 @@ func (c *cursor) readNumber() ([]byte, error) {
 	}
 	c.pos = i
 	raw := b[start:i:i]
-	if exponent := raw[len(mantissa):]; (len(exponent) > 0 || len(raw) > 300) && overflows(mantissa, exponent) {
+	exponent := raw[len(mantissa):]
+	mayOverflow := len(exponent) > 0 || len(raw) > 300
+	if mayOverflow && overflows(mantissa, exponent) {
 		return nil, errNumber
 	}
 	return raw, nil
+}
+
+// hasEitherAt reports whether b[i] exists and is x or y.
+func hasEitherAt(b []byte, i int, x, y byte) bool {
+	if i >= len(b) {
+		return false
+	}
+	return b[i] == x || b[i] == y
 }
 
 // firstOverflow is 2^1024 - 2^970, the smallest number that float64 rounds to infinity.

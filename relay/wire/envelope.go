@@ -278,8 +278,10 @@ func hasControl(s []byte) bool {
 			return true
 		case ch == 0xC2 && s[i+1] == 0x85: // s is valid UTF-8, so the continuation bytes exist
 			return true
-		case ch == 0xE2 && s[i+1] == 0x80 && (s[i+2] == 0xA8 || s[i+2] == 0xA9):
-			return true
+		case ch == 0xE2 && s[i+1] == 0x80:
+			if s[i+2] == 0xA8 || s[i+2] == 0xA9 {
+				return true
+			}
 		}
 	}
 	return false

@@ -65,7 +65,8 @@ func VerifyHop(key PublicKey, sig, method, path, ts string, body []byte) bool {
 // CheckHopTime returns ErrHopTime unless ts is a plain decimal count of Unix
 // milliseconds within HopSkew of now.
 func CheckHopTime(ts string, now time.Time) error {
-	if len(ts) > 16 || !allDigits(ts) || ts[0] == '0' && len(ts) > 1 {
+	hasLeadingZero := len(ts) > 1 && ts[0] == '0'
+	if len(ts) > 16 || !allDigits(ts) || hasLeadingZero {
 		return ErrHopTime
 	}
 	ms, err := strconv.ParseInt(ts, 10, 64)

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // LinkPrefix starts every link, and base32 text follows. A link is not a URL, because a
@@ -92,7 +93,7 @@ func ParseLink(text string) (Link, error) {
 		return Link{}, errors.New("the text is too long to be a link")
 	}
 	text = strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+		if r < utf8.RuneSelf && isAlphanumeric(byte(r)) {
 			return r
 		}
 		return -1
@@ -133,7 +134,9 @@ func decodeLinkFields(text string) (fields [4]string, ok bool) {
 func linkOf(fields [4]string) (Link, error) {
 	const nameAt = 32 + 16 + 4 // after the key, the secret and the expiry time
 	url, fingerprint, invite, host := fields[0], []byte(fields[1]), []byte(fields[2]), []byte(fields[3])
-	if len(fingerprint) != 8 || len(invite) != 0 && len(invite) != 24 || len(host) != 0 && len(host) <= nameAt {
+	badInvite := len(invite) != 0 && len(invite) != 24
+	badHost := len(host) != 0 && len(host) <= nameAt
+	if len(fingerprint) != 8 || badInvite || badHost {
 		return Link{}, ErrDamagedLink
 	}
 	l := Link{RelayURL: url, Fingerprint: groupFingerprint(hex.EncodeToString(fingerprint))}

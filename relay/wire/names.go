@@ -27,7 +27,7 @@ func ValidAgentName[T string | []byte](s T) bool {
 		return false
 	}
 	for i := range len(s) {
-		if ch := s[i]; ch != '-' && (ch < 'a' || ch > 'z') && (ch < '0' || ch > '9') {
+		if ch := s[i]; ch != '-' && !isLower(ch) && !isDigit(ch) {
 			return false
 		}
 	}
@@ -109,13 +109,17 @@ func ValidID[T string | []byte](s T) bool {
 }
 
 func isCrockford(ch byte) bool {
-	return '0' <= ch && ch <= '9' ||
-		'A' <= ch && ch <= 'Z' && ch != 'I' && ch != 'L' && ch != 'O' && ch != 'U'
+	if isDigit(ch) {
+		return true
+	}
+	return isUpper(ch) && ch != 'I' && ch != 'L' && ch != 'O' && ch != 'U'
 }
 
-func isAlphanumeric(ch byte) bool {
-	return '0' <= ch && ch <= '9' || 'a' <= ch && ch <= 'z' || 'A' <= ch && ch <= 'Z'
-}
+func isDigit(ch byte) bool { return '0' <= ch && ch <= '9' }
+func isLower(ch byte) bool { return 'a' <= ch && ch <= 'z' }
+func isUpper(ch byte) bool { return 'A' <= ch && ch <= 'Z' }
+
+func isAlphanumeric(ch byte) bool { return isDigit(ch) || isLower(ch) || isUpper(ch) }
 
 func hasOnlyHostChars[T string | []byte](s T) bool {
 	for i := range len(s) {

@@ -83,7 +83,10 @@ func ParseExpiryNotice(wire []byte, relay PublicKey) (ExpiryNotice, error) {
 		return ExpiryNotice{}, malformed("bad expired_at")
 	}
 	n.Discarded = d.DiscardSig != ""
-	if !relay.Verify(canonical, d.Sig) || n.Discarded && !relay.Verify(discardPayload(n.ItemID, n.Target, n.ExpiredAt), d.DiscardSig) {
+	if !relay.Verify(canonical, d.Sig) {
+		return ExpiryNotice{}, ErrBadSignature
+	}
+	if n.Discarded && !relay.Verify(discardPayload(n.ItemID, n.Target, n.ExpiredAt), d.DiscardSig) {
 		return ExpiryNotice{}, ErrBadSignature
 	}
 	return n, nil

@@ -50,7 +50,7 @@ type PairReply struct {
 }
 
 // IsZero reports whether there is no request.
-func (q PairRequest) IsZero() bool { return q == PairRequest{} }
+func (r PairRequest) IsZero() bool { return r == PairRequest{} }
 
 // IsZero reports whether there is no reply.
 func (r PairReply) IsZero() bool { return r == PairReply{} }
@@ -60,12 +60,22 @@ var pairingMACForm = regexp.MustCompile(`^[A-Za-z0-9_-]{43}$`)
 // WellFormed checks the form of every field, which also bounds the slot's size. It does not
 // verify the MACs.
 func (s PairSlot) WellFormed() bool {
-	request := func(q PairRequest) bool {
-		return ValidHostName(q.Host) && !q.HostKey.IsZero() && pairingMACForm.MatchString(q.MAC)
+	if !pairingMACForm.MatchString(s.ID) || s.Expires < 0 {
+		return false
 	}
-	r := s.Reply
-	return pairingMACForm.MatchString(s.ID) && s.Expires >= 0 && (s.Request.IsZero() || request(s.Request)) &&
-		(r.IsZero() || request(r.Request) && pairingMACForm.MatchString(r.MAC) && (r.Result == PairAccepted || r.Result == PairTaken || r.Result == PairExpired))
+	if !s.Request.IsZero() && !s.Request.wellFormed() {
+		return false
+	}
+	return s.Reply.IsZero() || s.Reply.wellFormed()
+}
+
+func (r PairRequest) wellFormed() bool {
+	return ValidHostName(r.Host) && !r.HostKey.IsZero() && pairingMACForm.MatchString(r.MAC)
+}
+
+func (r PairReply) wellFormed() bool {
+	isKnownResult := r.Result == PairAccepted || r.Result == PairTaken || r.Result == PairExpired
+	return isKnownResult && r.Request.wellFormed() && pairingMACForm.MatchString(r.MAC)
 }
 
 // LinkKey authenticates the messages for one link. Both hosts derive it from the link.

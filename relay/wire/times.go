@@ -20,8 +20,10 @@ func ParseTime(s string) (time.Time, error) {
 	if !digitsAt(s, "0000-00-00T00:00:00") {
 		return time.Time{}, ErrTime
 	}
-	if frac := s[19 : len(s)-1]; frac != "" && (frac[0] != '.' || len(frac) < 2 || !allDigits(frac[1:])) {
-		return time.Time{}, ErrTime
+	if fraction := s[19 : len(s)-1]; fraction != "" {
+		if fraction[0] != '.' || !allDigits(fraction[1:]) {
+			return time.Time{}, ErrTime
+		}
 	}
 	t, err := time.Parse(time.RFC3339Nano, s)
 	if err != nil {
@@ -108,8 +110,9 @@ func isDate(s []byte) bool {
 		return true
 	case len(s) == 1:
 		return s[0] == 'Z'
-	case len(s) == 6 && (s[0] == '+' || s[0] == '-'):
-		return digitsAt(s[1:], "00:00") && digitsInRange(s[1:3], 0, 23) && digitsInRange(s[4:6], 0, 59)
+	case len(s) == 6:
+		hasSign := s[0] == '+' || s[0] == '-'
+		return hasSign && digitsAt(s[1:], "00:00") && digitsInRange(s[1:3], 0, 23) && digitsInRange(s[4:6], 0, 59)
 	}
 	return false
 }

@@ -127,8 +127,9 @@ func (s state) findHosts(who string) (found []int, err error) {
 	active := []int{}
 	keys := map[string]bool{}
 	for j, h := range s.Hosts {
-		matches := h.ClientID == who || h.HostID == who || wire.FoldName(h.Name) == wire.FoldName(who) || notFP == nil && h.HostFP == fp
-		if !matches {
+		hasName := h.ClientID == who || h.HostID == who || wire.FoldName(h.Name) == wire.FoldName(who)
+		hasFingerprint := notFP == nil && h.HostFP == fp
+		if !hasName && !hasFingerprint {
 			continue
 		}
 		found = append(found, j)

@@ -141,15 +141,24 @@ func (o *Options) applyDefaults() error {
 // such URLs are compared as strings.
 func normaliseURL(s string) (string, error) {
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") || len(s) > 500 {
+	if err != nil || !isPlainWebURL(u) || strings.ContainsAny(s, "?#") || len(s) > 500 {
 		return "", errors.New("is invalid: use an http or https URL without a user name, query or fragment")
 	}
 	return strings.TrimRight(s, "/"), nil
+}
+
+// isPlainWebURL reports whether u is an http or https URL with a host and no user name.
+func isPlainWebURL(u *url.URL) bool {
+	isWeb := u.Scheme == "http" || u.Scheme == "https"
+	return isWeb && u.Hostname() != "" && u.User == nil
 }
 
 // IsSecureURL reports whether hosts and relays accept base as an issuer's URL. They require
 // https, or http on loopback.
 func IsSecureURL(base string) bool {
 	u, err := url.Parse(base)
-	return err == nil && (u.Scheme == "https" || loopback.Is(u.Hostname()))
+	if err != nil {
+		return false
+	}
+	return u.Scheme == "https" || loopback.Is(u.Hostname())
 }

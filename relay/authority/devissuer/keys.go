@@ -92,7 +92,8 @@ func readKey(row keyRow) (signingKey, error) {
 	}
 	pub, err := priv.PublicKey()
 	alg, known := priv.Algorithm().(jwa.SignatureAlgorithm)
-	if err != nil || !known || priv.KeyID() == "" || alg != jwa.EdDSA && alg != jwa.ES256 {
+	supported := alg == jwa.EdDSA || alg == jwa.ES256
+	if err != nil || !known || !supported || priv.KeyID() == "" {
 		return signingKey{}, errBadKeyRow
 	}
 	return signingKey{id: priv.KeyID(), alg: alg, priv: priv, pub: pub, madeAt: row.MadeAt}, nil

@@ -104,7 +104,8 @@ func accountForm(_ context.Context, e *tokenCheck) (ok bool) {
 	e.token, ok = readToken(e.rawToken)
 	typ := e.token.header.typ
 	subtype := strings.TrimPrefix(strings.ToLower(typ.value), "application/")
-	return ok && (!typ.present || subtype == "jwt" || subtype == "at+jwt")
+	typeAllowed := !typ.present || subtype == "jwt" || subtype == "at+jwt"
+	return ok && typeAllowed
 }
 
 func noExtensions(_ context.Context, e *tokenCheck) bool { return !e.token.header.extended }
@@ -169,8 +170,11 @@ func notEarly(_ context.Context, e *tokenCheck) bool {
 
 func lifetimeAllowed(_ context.Context, e *tokenCheck) bool {
 	c := e.token.claims
+	if !c.exp.valid || !c.iat.valid {
+		return true // accountClaims reports these
+	}
 	life := c.exp.at.Sub(c.iat.at)
-	return !c.exp.valid || !c.iat.valid || 0 < life && life <= relay.LongestSession
+	return 0 < life && life <= relay.LongestSession
 }
 
 func accountClaims(_ context.Context, e *tokenCheck) bool {
@@ -179,6 +183,8 @@ func accountClaims(_ context.Context, e *tokenCheck) bool {
 
 // invalidClaims returns the names of the claims of an account token that are missing or malformed.
 func (c claims) invalidClaims() (names []string) {
+	// RFC 9068 requires client_id and jti. Auth0's default profile has azp and no jti.
+	isAuth0Profile := c.azp.present && !c.clientID.present && !c.jti.present
 	for _, claim := range []struct {
 		name  string
 		valid bool
@@ -186,8 +192,7 @@ func (c claims) invalidClaims() (names []string) {
 		{"exp", c.exp.valid}, {"iat", c.iat.valid}, {"nbf", c.nbf.valid || !c.nbf.present},
 		{"sub", c.sub.isStorable()}, {"account", c.account.isStorable()}, {"org", c.org.isStorable()},
 		{"client_id", c.clientName().isStorable()},
-		// RFC 9068 requires client_id and jti. Auth0's default profile has azp and no jti.
-		{"jti", c.jti.isStorable() || !c.jti.present && !c.clientID.present && c.azp.present},
+		{"jti", c.jti.isStorable() || isAuth0Profile},
 	} {
 		if !claim.valid {
 			names = append(names, claim.name)
@@ -205,7 +210,10 @@ func (c claims) clientName() stringMember {
 }
 
 func (c claims) hasValidDates() bool {
-	return c.exp.valid && c.iat.valid && (c.nbf.valid || !c.nbf.present)
+	if c.nbf.present && !c.nbf.valid {
+		return false
+	}
+	return c.exp.valid && c.iat.valid
 }
 
 // parsedCertificate parses the certificate on first use. Several checks need it, starting
@@ -222,7 +230,10 @@ func (e *tokenCheck) parsedCertificate() certificate {
 // certificate to the next check.
 func boundToCloudKey(_ context.Context, e *tokenCheck) bool {
 	jkt, c := e.token.claims.jkt, e.parsedCertificate()
-	return jkt.valid && (!c.wellFormed || jkt.value == c.cloud.Thumbprint())
+	if !jkt.valid {
+		return false
+	}
+	return !c.wellFormed || jkt.value == c.cloud.Thumbprint()
 }
 
 func certificateRead(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().wellFormed }

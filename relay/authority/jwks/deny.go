@@ -2,7 +2,6 @@ package jwks
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -102,11 +101,11 @@ func readEntry(doc jsontext.Value) (relay.DenyEntry, bool) {
 	}
 	fp, client, reason := readString(m.HostFP), readString(m.ClientID), readString(m.Reason)
 	until, ok := readUntil(m.Until)
-	if !ok ||
-		!fp.present && !client.present ||
-		fp.present && !isFingerprint(fp.value) ||
-		client.present && !client.isStorable() ||
-		reason.present && !reason.valid {
+	namesHost := fp.present || client.present
+	badFingerprint := fp.present && !isFingerprint(fp.value)
+	badClient := client.present && !client.isStorable()
+	badReason := reason.present && !reason.valid
+	if !ok || !namesHost || badFingerprint || badClient || badReason {
 		return relay.DenyEntry{}, false
 	}
 	return relay.DenyEntry{HostFP: fp.value, ClientID: client.value, Reason: wire.TruncateUTF16(reason.value, maxTextLength), Until: until}, true
@@ -164,7 +163,10 @@ func (d *denyListFetcher) fetchList(ctx context.Context) (string, error) {
 	if err == nil && got.status == http.StatusNotModified && etag != "" {
 		return "", nil
 	}
-	if err = cmp.Or(err, listError(got.status, token)); err != nil {
+	if err == nil {
+		err = listError(got.status, token)
+	}
+	if err != nil {
 		return "", fmt.Errorf("fetch the deny list: %w", err)
 	}
 	list := listVersion{hash: wire.Hash([]byte(token)), etag: sanitiseETag(got.etag)}

@@ -52,7 +52,8 @@ func checkURL(what, address string) error {
 	if u.User != nil || u.Fragment != "" {
 		return fmt.Errorf("the %s URL must not contain credentials or a fragment", what)
 	}
-	if u.Scheme != "https" && (u.Scheme != "http" || !loopback.Is(u.Hostname())) {
+	isLocalHTTP := u.Scheme == "http" && loopback.Is(u.Hostname())
+	if u.Scheme != "https" && !isLocalHTTP {
 		return fmt.Errorf("the %s URL must begin with https:// (http:// only on loopback)", what)
 	}
 	return nil

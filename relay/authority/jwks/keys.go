@@ -172,9 +172,13 @@ func (k jwkMembers) allowedAlgorithms() []string {
 
 // forTokens reports whether the key's type, use, alg and key_ops allow it to sign tokens.
 func (k jwkMembers) forTokens() bool {
-	return len(k.allowedAlgorithms()) > 0 &&
-		(k.Use == nil || readString(k.Use).value == "sig") &&
-		(k.KeyOps == nil || allowsVerify(k.KeyOps))
+	if len(k.allowedAlgorithms()) == 0 {
+		return false
+	}
+	if k.Use != nil && readString(k.Use).value != "sig" {
+		return false
+	}
+	return k.KeyOps == nil || allowsVerify(k.KeyOps)
 }
 
 func allowsVerify(ops jsontext.Value) bool {

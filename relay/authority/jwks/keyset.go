@@ -236,8 +236,7 @@ func (s *keySet) loadKeys(ctx context.Context) error {
 		s.log.Warn("the saved key set cannot be read; the next fetch replaces it")
 		return nil
 	}
-	if row.Issuer != s.issuer || row.URL != s.url ||
-		row.Discovered != "" && (!s.discover || !allowedKeysURL(row.Discovered, s.issuer)) {
+	if !s.ownsSaved(row) {
 		return nil
 	}
 	keys, err := readKeySet(b) // reads only the keys member
@@ -247,6 +246,17 @@ func (s *keySet) loadKeys(ctx context.Context) error {
 	}
 	s.keys, s.discovered, s.fetchedAt = keys, row.Discovered, row.FetchedAt.UTC()
 	return nil
+}
+
+// ownsSaved reports whether the current settings could have fetched a saved set.
+func (s *keySet) ownsSaved(row savedKeySet) bool {
+	if row.Issuer != s.issuer || row.URL != s.url {
+		return false
+	}
+	if row.Discovered == "" {
+		return true
+	}
+	return s.discover && allowedKeysURL(row.Discovered, s.issuer)
 }
 
 func (s *keySet) issuerState() relay.IssuerState {
