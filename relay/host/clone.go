@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -58,10 +57,13 @@ func (s *session) checkAck(ctx context.Context, acked int64) error {
 			}
 			cloned = f.Cloned || f.HasRecentGap(t.Now) || s.ackChecked.Load()
 			if cloned && !f.Cloned {
-				err = s.transport.host.storeAlert(t, "owner", "This host is running on two machines", doctor.CloneProblem+";\n"+doctor.CloneFix+"\n")
+				err := s.transport.host.storeAlert(t, "owner", "This host is running on two machines", doctor.CloneProblem+";\n"+doctor.CloneFix+"\n")
+				if err != nil {
+					return err
+				}
 			}
 			f.GapAt, f.Cloned = t.Now, cloned
-			return cmp.Or(err, hostdb.Audit(t, "host.missed_mail", fmt.Sprintf("%s: this host's key acked item %d, but this home has stored items only up to %d", s.url, acked, stored)))
+			return hostdb.Audit(t, "host.missed_mail", fmt.Sprintf("%s: this host's key acked item %d, but this home has stored items only up to %d", s.url, acked, stored))
 		})
 	})
 	switch {

@@ -86,7 +86,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 			return total, err
 		}
 		total = total.plus(r)
-		if r.Relay.Received > 0 || r.More && r.madeProgress() || h.relayURL() != url {
+		if r.leavesWork() || h.relayURL() != url {
 			continue
 		}
 		// The tick may have queued mail or receipts again, and the next run may be hours away.
@@ -121,6 +121,14 @@ func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
 func (r Report) madeProgress() bool {
 	return r.Relay.Received+r.Relay.Receipts+r.Relay.Notices+r.Relay.Accepted+r.Relay.ReceiptsSent+
 		r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
+}
+
+// leavesWork reports whether the next tick should start at once.
+func (r Report) leavesWork() bool {
+	if r.Relay.Received > 0 { // received mail has queued receipts
+		return true
+	}
+	return r.More && r.madeProgress()
 }
 
 // lanNetwork returns "tcp4" for an IPv4 address, because with "tcp", 0.0.0.0 would listen

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -30,10 +29,10 @@ func applyDiscard(t *tx, n wire.ExpiryNotice) error {
 	if uncertain {
 		state, doubt = "unconfirmed", "; an earlier copy may have arrived"
 	}
-	return cmp.Or(
-		hostdb.StopRoute(t, n.ItemID, hostID, state, hostdb.Discarded, "by the relay's operator"+doubt),
-		hostdb.SetFact(t, "discarded "+senderMailbox(sender)+" "+n.ItemID+" "+hostID, fmt.Sprintf("%s to %s: %s%s", n.ItemID, name, display.Line(subject), doubt)),
-	)
+	if err := hostdb.StopRoute(t, n.ItemID, hostID, state, hostdb.Discarded, "by the relay's operator"+doubt); err != nil {
+		return err
+	}
+	return hostdb.SetFact(t, "discarded "+senderMailbox(sender)+" "+n.ItemID+" "+hostID, fmt.Sprintf("%s to %s: %s%s", n.ItemID, name, display.Line(subject), doubt))
 }
 
 // reportDiscards stores one alert in each mailbox for all its discards since the last call.

@@ -120,7 +120,10 @@ func (d *dispatcher) startJobs(ctx context.Context) error {
 			err = d.startPass(ctx, t, peers)
 		}
 		for _, p := range peers {
-			err = cmp.Or(err, d.startPeer(ctx, t, p))
+			peerErr := d.startPeer(ctx, t, p)
+			if err == nil {
+				err = peerErr
+			}
 		}
 		return err
 	})
@@ -180,8 +183,9 @@ func (d *dispatcher) startPass(ctx context.Context, t *tx, peers []*hostdb.Peer)
 		report, err := d.tickRelay(ctx, b, d.relay.currentSession().usesLongPoll())
 		return func() {
 			d.nextPass = time.Now().Add(tickInterval)
-			// Received mail has queued receipts.
-			if ctx.Err() != nil || err == nil && ((more || report.More) && report.madeProgress() || report.Relay.Received > 0) {
+			report.More = report.More || more
+			unfinished := err == nil && report.leavesWork()
+			if ctx.Err() != nil || unfinished {
 				d.nextPass = time.Now()
 			}
 			if r := report.Relay; r.Accepted+r.Rejected+r.Failed+r.ReceiptsSent > 0 {
@@ -218,22 +222,33 @@ func (d *dispatcher) keepFailed(b batch) {
 // startPeer starts a peer's job if it has work and there is space. Peers that are known to
 // be down get only half of the space.
 func (d *dispatcher) startPeer(ctx context.Context, t *tx, p *hostdb.Peer) error {
-	if d.busy[p.HostID] || len(d.busy) >= maxLANCalls || p.LANFailures > 0 && len(d.busy) >= maxLANCalls/2 {
+	limit := maxLANCalls
+	if p.LANFailures > 0 {
+		limit /= 2
+	}
+	if d.busy[p.HostID] || len(d.busy) >= limit {
 		return nil
 	}
 	announce, err := t.Exists("SELECT 1 FROM rotation_peers WHERE fold = ?2 AND "+rotationDue, t.Now, p.HostID)
+	if err != nil {
+		return err
+	}
 	announce = announce && !d.lan.off.Load()
 	b := d.failed[p.HostID]
-	if onlyRelay := d.relayTakesRows() && (p.LANDown() || d.lan.off.Load()); err == nil && b.isEmpty() && !onlyRelay {
+	onlyRelay := d.relayTakesRows() && !d.lan.canReach(p)
+	if b.isEmpty() && !onlyRelay {
 		b, err = d.unclaimed(t, p, hostdb.MaxDue, func(a *attempt, forRelay bool) bool {
 			if forRelay && d.last.State == hostdb.RelayDown {
 				a.setRelayError(hostdb.FaultSession, d.last.Detail)
 			}
 			return !forRelay || !d.relayTakesRows()
 		})
+		if err != nil {
+			return err
+		}
 	}
-	if err != nil || b.isEmpty() && !announce {
-		return err
+	if b.isEmpty() && !announce {
+		return nil
 	}
 	delete(d.failed, p.HostID)
 	d.busy[p.HostID] = true
@@ -285,19 +300,19 @@ func (d *dispatcher) release(b batch) {
 // of each queue, which bounds both its cost and the rows claimed for a peer.
 func (d *dispatcher) unclaimed(t *tx, p *hostdb.Peer, limit int, want func(a *attempt, forRelay bool) bool) (b batch, err error) {
 	off := d.lan.off.Load()
-	err = hostdb.MailQueue.EachDueFor(t, p.HostID, func() bool { return len(b.rows) < limit }, func(scan func(...any) error) error {
+	mailErr := hostdb.MailQueue.EachDueFor(t, p.HostID, func() bool { return len(b.rows) < limit }, func(scan func(...any) error) error {
 		r, err := scanMail(p.HostID, scan)
 		if !d.claimed[r.key()] && want(&r.attempt, r.prefersRelay(p, off)) {
 			b.rows = append(b.rows, r)
 		}
 		return err
 	})
-	err = cmp.Or(err, hostdb.ReceiptQueue.EachDueFor(t, p.HostID, func() bool { return len(b.receipts) < limit }, func(scan func(...any) error) error {
+	receiptsErr := hostdb.ReceiptQueue.EachDueFor(t, p.HostID, func() bool { return len(b.receipts) < limit }, func(scan func(...any) error) error {
 		r, err := scanReceipt(p.HostID, scan)
 		if !d.claimed[r.key()] && want(&r.attempt, r.prefersRelay(p, off)) {
 			b.receipts = append(b.receipts, r)
 		}
 		return err
-	}))
-	return b, err
+	})
+	return b, cmp.Or(mailErr, receiptsErr)
 }

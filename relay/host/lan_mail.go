@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +88,10 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		return report, lt.recordContact(ctx, p)
 	}
 	err = lt.db.Write(ctx, func(t *tx) error {
-		return cmp.Or(postponeMail(t, cause, messages...), recordLANFailure(t, p, cause))
+		if err := postponeMail(t, cause, messages...); err != nil {
+			return err
+		}
+		return recordLANFailure(t, p, cause)
 	})
 	report.Failed += len(messages)
 	return report, err
@@ -120,7 +122,8 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		if len(batch) > 0 && (size+len(sealedBytes) > maxLANBatch || len(batch) == lan.MaxEnvelopes) {
+		isFull := size+len(sealedBytes) > maxLANBatch || len(batch) == lan.MaxEnvelopes
+		if len(batch) > 0 && isFull {
 			return batch, sealed, messages[i:], nil
 		}
 		size += len(sealedBytes)

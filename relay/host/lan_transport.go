@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -146,10 +145,10 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 		}
 	}
 	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	return cmp.Or(
-		t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID),
-		hostdb.TryOtherAddr(t, p.HostID),
-	)
+	if err := t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID); err != nil {
+		return err
+	}
+	return hostdb.TryOtherAddr(t, p.HostID)
 }
 
 func (lt *lanTransport) probeLoop(ctx context.Context) error {
@@ -173,7 +172,8 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 		return err
 	}
 	return forEachPeer(peers, func(p *hostdb.Peer) error {
-		if p.Addr == "" || p.LANFailures == 0 && !p.EncKey.IsZero() {
+		needsProbe := p.LANFailures != 0 || p.EncKey.IsZero()
+		if p.Addr == "" || !needsProbe {
 			return nil
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, probeTimeout) // a peer may also respond very slowly
@@ -190,3 +190,6 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 		return lt.recordContact(ctx, p)
 	})
 }
+
+// canReach reports whether the LAN is on and the peer is not known to be down on it.
+func (lt *lanTransport) canReach(p *hostdb.Peer) bool { return !lt.off.Load() && !p.LANDown() }

@@ -73,7 +73,10 @@ func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 	case err != nil:
 		return false, err
 	case result != "" && result != wire.PairAccepted:
-		return false, cmp.Or(h.endJoin(ctx, join.LinkKey, result), linkRefusal(result, join.Host))
+		if err := h.endJoin(ctx, join.LinkKey, result); err != nil {
+			return false, err
+		}
+		return false, linkRefusal(result, join.Host)
 	}
 	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
 		paired, err := h.checkLinkedPeer(t, join.Host, join.HostKey)
@@ -198,7 +201,9 @@ func (h *Host) endJoin(ctx context.Context, link wire.LinkKey, result string) er
 		if _, err := h.dropPeer(t, peer, "peer.unpaired"); err != nil {
 			return err
 		}
-		return cmp.Or(hostdb.Audit(t, "peer.refused", "by "+peer.Name+": "+refusalTexts[result]),
-			h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, linkRefusal(result, peer.Name).Error()+".\n"))
+		if err := hostdb.Audit(t, "peer.refused", "by "+peer.Name+": "+refusalTexts[result]); err != nil {
+			return err
+		}
+		return h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, linkRefusal(result, peer.Name).Error()+".\n")
 	})
 }

@@ -110,7 +110,9 @@ func (s *session) syncOffers(ctx context.Context, p *hostdb.Pairings) error {
 	open := p.OpenOffers(s.now().UnixMilli())
 	offers := slotsOf(p.Offers...)
 	state := fmt.Sprint(s.enrolmentID(), open, offers)
-	if last := s.transport.offered.Load(); len(offers) == 0 || open == 0 && !s.enrolled && last != nil && *last == state {
+	last := s.transport.offered.Load()
+	upToDate := open == 0 && !s.enrolled && last != nil && *last == state
+	if len(offers) == 0 || upToDate {
 		return nil
 	}
 	slots, err := s.client.OfferPairings(ctx, s.relayCaller(), offers)

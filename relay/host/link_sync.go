@@ -27,7 +27,9 @@ func (s *session) syncPairings(ctx context.Context) error {
 	}
 	now := s.now().UnixMilli()
 	for _, o := range p.Offers {
-		s.pairing = s.pairing || o.IsOpen(now) && now-o.Saved < eagerPairing.Milliseconds()
+		if o.IsOpen(now) && now-o.Saved < eagerPairing.Milliseconds() {
+			s.pairing = true
+		}
 	}
 	failure := s.syncOffers(ctx, p)
 	for _, join := range p.Joins {
@@ -76,8 +78,11 @@ func (h *Host) pairLinkOf(l *wire.LinkHost) hostdb.PairLink {
 // returns ErrTaken if the name or key belongs to another host.
 func (h *Host) checkLinkedPeer(t *tx, name string, key wire.PublicKey) (paired bool, err error) {
 	p, err := hostdb.PeerWithKey(t, key)
-	if err != nil || p != nil && p.HostID == wire.FoldName(name) {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if p != nil && p.HostID == wire.FoldName(name) {
+		return true, nil
 	}
 	_, err = h.checkPairable(t, wire.FoldName(name), key)
 	return false, err

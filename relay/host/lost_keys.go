@@ -86,10 +86,10 @@ func (s *session) recordLostKey(t *tx, l hostdb.LostKey) error {
 		return nil
 	}
 	problem, fix := doctor.DescribeLostKey(l, s.self.Name())
-	return cmp.Or(
-		s.transport.host.storeAlert(t, "owner", "This host has lost its identity at the relay", problem+";\n"+fix+"\n"),
-		hostdb.Audit(t, "host.identity_lost", s.url+": "+problem),
-	)
+	if err := s.transport.host.storeAlert(t, "owner", "This host has lost its identity at the relay", problem+";\n"+fix+"\n"); err != nil {
+		return err
+	}
+	return hostdb.Audit(t, "host.identity_lost", s.url+": "+problem)
 }
 
 // isDoubtful reports whether l may be only an enrolment that an older relay has forgotten.
@@ -108,7 +108,10 @@ func (s *session) handleRevokedKey(ctx context.Context, failure *relayError) err
 		return &relayError{state: hostdb.RelayUnavailable, detail: "this host's key was rotated during the sync"}
 	}
 	l := hostdb.LostKey{Key: s.hostKey, Loss: cmp.Or(lossByReason[failure.reason], hostdb.LossUnexplained)}
-	return cmp.Or(s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) }), error(failure))
+	if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) }); err != nil {
+		return err
+	}
+	return failure
 }
 
 // maxOwnLookup is how many of its former keys a host looks up. One page of a lookup has the

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -232,7 +231,9 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, done string) (Me
 	}
 	m.State, m.Note, m.Did = state, note, done
 	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, done, id, mailbox)
-	err = cmp.Or(err, hostdb.MarkMailboxUsed(t, mailbox))
+	if err == nil {
+		err = hostdb.MarkMailboxUsed(t, mailbox)
+	}
 	if err == nil && origin != "" {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: done,

@@ -31,8 +31,12 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 	}
 	err = h.db.Write(ctx, func(t *tx) error {
 		for _, box := range []string{name, cmp.Or(moveTo, name)} {
-			if found, err := t.Exists("SELECT 1 FROM mailboxes WHERE name = ?", box); err != nil || !found {
-				return cmp.Or(err, fmt.Errorf("%s: %w", display.Line(box), ErrNoMailbox))
+			found, err := t.Exists("SELECT 1 FROM mailboxes WHERE name = ?", box)
+			if err != nil {
+				return err
+			}
+			if !found {
+				return fmt.Errorf("%s: %w", display.Line(box), ErrNoMailbox)
 			}
 		}
 		var open int64
@@ -45,10 +49,13 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 		case open > 0:
 			return fmt.Errorf("%w: %s has %s that nobody has acked", ErrMailboxInUse, name, display.Plural(open, "message"))
 		}
-		return cmp.Or(err,
-			t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name),
-			hostdb.MarkMailboxUsed(t, name),
-		)
+		if err != nil {
+			return err
+		}
+		if err := t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name); err != nil {
+			return err
+		}
+		return hostdb.MarkMailboxUsed(t, name)
 	})
 	return messages, err
 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -90,13 +89,17 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 		return
 	}
 	moved := addr != "" && addr != p.Addr
-	if (!moved || addr == p.SeenAddr && !p.LANFailed && p.Addr != "") && h.lan.isRecent(p.SeenAt) {
+	isSavedFallback := addr == p.SeenAddr && !p.LANFailed && p.Addr != ""
+	nothingNew := !moved || isSavedFallback
+	if nothingNew && h.lan.isRecent(p.SeenAt) {
 		return
 	}
 	err = h.db.Write(ctx, func(t *tx) error {
 		if moved {
-			err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:])
-			if err := cmp.Or(err, hostdb.TryOtherAddr(t, p.HostID)); err != nil {
+			if err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:]); err != nil {
+				return err
+			}
+			if err := hostdb.TryOtherAddr(t, p.HostID); err != nil {
 				return err
 			}
 		}
@@ -142,13 +145,16 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			return err
 		}
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
-		return cmp.Or(t.Exec("DELETE FROM pair_tokens WHERE id = ?", id), hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
+		if err := t.Exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
+			return err
+		}
+		return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
 			if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.TokenKey == key }); i >= 0 {
 				p.Offers[i].Cancel(t.Now)
 			}
 			p.RemoveJoin(j.Host)
 			return nil
-		}))
+		})
 	})
 	switch {
 	case errors.Is(err, ErrTaken):

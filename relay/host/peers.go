@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,14 +42,18 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 	case p != nil:
 		return t.Exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
 	}
-	return cmp.Or(
-		t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now),
-		// Another process may have just rotated the keys that signed this pairing, so
-		// announce a recent rotation to the new peer too.
-		t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
-			WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds()),
-		hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint()),
-	)
+	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now)
+	if err != nil {
+		return err
+	}
+	// Another process may have just rotated the keys that signed this pairing, so
+	// announce a recent rotation to the new peer too.
+	err = t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
+			WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds())
+	if err != nil {
+		return err
+	}
+	return hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint())
 }
 
 // checkPairable returns ErrTaken if the name or key conflicts with another host. Otherwise
@@ -64,10 +67,14 @@ func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.
 		return nil, err
 	}
 	p, err := hostdb.FindPeer(t, hostID)
-	if err == nil && (taken || p != nil && p.Key != key) {
-		err = ErrTaken
+	if err != nil {
+		return p, err
 	}
-	return p, err
+	hasOtherKey := p != nil && p.Key != key
+	if taken || hasOtherKey {
+		return p, ErrTaken
+	}
+	return p, nil
 }
 
 // Peers lists the paired hosts.

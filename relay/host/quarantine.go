@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -160,7 +159,10 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 }
 
 func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
-	return cmp.Or(t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID), hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason)))
+	if err := t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
+		return err
+	}
+	return hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason))
 }
 
 // retryQuarantine retries items whose sender has become known: the claimed host is now

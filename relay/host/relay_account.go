@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,7 +180,10 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		failure.state = hostdb.RelayPending
 	}
 	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
-	return expired, nil, cmp.Or(s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }), err)
+	if saveErr := s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }); saveErr != nil {
+		return expired, nil, saveErr
+	}
+	return expired, nil, err
 }
 
 // renewToken presents a new token to the relay shortly before the current one expires. The
@@ -246,11 +248,13 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	}
 	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
 		// End any backoff from the relay, which may have rejected this host for lack of a token.
-		return cmp.Or(
-			t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay),
-			t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay),
-			hostdb.Audit(t, "account.login", r.Base+" "+r.ClientID),
-		)
+		if err := t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay); err != nil {
+			return err
+		}
+		if err := t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay); err != nil {
+			return err
+		}
+		return hostdb.Audit(t, "account.login", r.Base+" "+r.ClientID)
 	})
 }
 

@@ -37,7 +37,10 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 		return s.db.Write(ctx, hostdb.Move{}.Save)
 	}
 	m := hostdb.Move{From: s.url, To: announced.URL, TriedAt: s.now().UnixMilli()}
-	if stored.From == m.From && stored.To == m.To && s.now().Sub(time.UnixMilli(stored.TriedAt)).Abs() < moveRetry && (stored.Problem != "" || s.opts.RelayURL != "") {
+	sameMove := stored.From == m.From && stored.To == m.To
+	triedRecently := s.now().Sub(time.UnixMilli(stored.TriedAt)).Abs() < moveRetry
+	couldNotFollow := stored.Problem != "" || s.opts.RelayURL != ""
+	if sameMove && triedRecently && couldNotFollow {
 		return nil
 	}
 	newestFact := "move_at " + s.relayKey.String()
@@ -52,7 +55,9 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 	case strings.HasPrefix(m.From, "https:") && !strings.HasPrefix(m.To, "https:"):
 		m.Problem = "a host never moves from HTTPS to HTTP"
 	default:
-		if err := cmp.Or(s.checkSignIn(), s.checkProof(ctx, m.To)); err != nil {
+		signInErr := s.checkSignIn()
+		proofErr := s.checkProof(ctx, m.To)
+		if err := cmp.Or(signInErr, proofErr); err != nil {
 			m.Problem = err.Error()
 		}
 	}
@@ -60,7 +65,13 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 		if m.Problem != "" {
 			return m.Save(t)
 		}
-		return cmp.Or(m.Save(t), m.Pin(t), hostdb.SetFact(t, newestFact, wire.FormatTime(announced.At)))
+		if err := m.Save(t); err != nil {
+			return err
+		}
+		if err := m.Pin(t); err != nil {
+			return err
+		}
+		return hostdb.SetFact(t, newestFact, wire.FormatTime(announced.At))
 	})
 	// Leave config.json alone if it is overridden, or if a command has just changed it.
 	if err != nil || m.Problem != "" || s.opts.RelayURL != "" || s.self.Changed() || s.url != s.relayURL() {

@@ -108,12 +108,20 @@ func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts [
 		return false, s.transport.recordDrained(ctx, s.url, s.opened)
 	}
 	pushErr := s.pushMail(ctx, rows, receipts, report)
-	var failure *relayError
-	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != hostdb.RelayUnavailable && !failure.pushOnly) || !pull {
+	if !pull || !mayStillPull(pushErr) {
 		return false, pushErr
 	}
-	// A relay that rejects pushes, for example because its disk is full, may still serve
-	// pulls, which free space there.
 	more, err = s.receiveMail(ctx, 0, report)
 	return more, cmp.Or(err, pushErr)
+}
+
+// mayStillPull reports whether a pull is worth trying after a push that returned pushErr. A
+// relay that rejects pushes, for example because its disk is full, may still serve pulls,
+// which free space there.
+func mayStillPull(pushErr error) bool {
+	failure, ok := errors.AsType[*relayError](pushErr)
+	if !ok {
+		return pushErr == nil
+	}
+	return failure.state == hostdb.RelayUnavailable || failure.pushOnly
 }

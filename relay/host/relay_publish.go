@@ -104,7 +104,8 @@ func (s *session) publishSenderList(ctx context.Context) error {
 		sum.Write(k[:])
 	}
 	want := s.enrolmentID() + " " + hex.EncodeToString(sum.Sum(nil))
-	if r.SendersFor == want || len(keys) == 0 && r.SendersIAT == 0 {
+	neverNeeded := len(keys) == 0 && r.SendersIAT == 0
+	if r.SendersFor == want || neverNeeded {
 		return nil
 	}
 	if len(keys) > wire.MaxSenders {

@@ -44,11 +44,17 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	more, err = s.readQueue(ctx, wait, report)
 	switch {
 	case ctx.Err() != nil:
-		return false, cmp.Or(err, ctx.Err())
+		if err == nil {
+			err = ctx.Err()
+		}
+		return false, err
 	case errors.Is(err, errRestarted):
 		return false, s.transport.recordBehind(ctx, s.url, false, "")
 	case err != nil:
-		return false, cmp.Or(s.transport.recordBehind(ctx, s.url, true, err.Error()), err)
+		if recordErr := s.transport.recordBehind(ctx, s.url, true, err.Error()); recordErr != nil {
+			return false, recordErr
+		}
+		return false, err
 	case more:
 		return true, s.transport.recordBehind(ctx, s.url, false, "")
 	}
@@ -74,8 +80,11 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		}
 		if r.Acked < r.Position { // repeat an ack that was lost
 			restored, err := s.ackThrough(ctx, r.Position)
-			if err != nil || restored && rewound { // rewind only once a pass, to avoid an endless loop
-				return false, cmp.Or(err, errRestarted)
+			if err != nil {
+				return false, err
+			}
+			if restored && rewound { // rewind only once a pass, to avoid an endless loop
+				return false, errRestarted
 			}
 			if restored {
 				rewound = true
@@ -87,11 +96,17 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		}
 		page, err = s.pullPage(ctx, r.Position, wait, page.Items)
 		if err != nil {
-			return false, cmp.Or(s.handlePullError(ctx, err), errRestarted)
+			if err := s.handlePullError(ctx, err); err != nil {
+				return false, err
+			}
+			return false, errRestarted
 		}
 		wait = 0
 		if page.Epoch != s.epoch {
-			return false, cmp.Or(s.recoverFromRestore(ctx, page.Epoch, ""), errRestarted)
+			if err := s.recoverFromRestore(ctx, page.Epoch, ""); err != nil {
+				return false, err
+			}
+			return false, errRestarted
 		}
 		if page.HeadSeq < r.Position {
 			err := s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.Position))

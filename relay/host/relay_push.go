@@ -146,7 +146,7 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 // they do not count as failed.
 func (rt *relayTransport) markUntried(items []outgoingItem) {
 	for _, p := range items {
-		p.untried = p.relayError == "" && (rt.host.lan.off.Load() || p.peer.LANDown())
+		p.untried = p.relayError == "" && !rt.host.lan.canReach(p.peer)
 	}
 }
 

@@ -88,7 +88,9 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 		return encKeyLookup{}, ps.translateError(err)
 	}
 	ad, refused := checkAd(got, p, ps.now())
-	if refused == p.AdRefused && (refused != "" || ad.EncPub == p.AdKey && ad.IAT.UnixMilli() <= p.AdIAT) {
+	sameAd := ad.EncPub == p.AdKey && ad.IAT.UnixMilli() <= p.AdIAT
+	hasNewAd := refused == "" && !sameAd
+	if refused == p.AdRefused && !hasNewAd {
 		return encKeyLookup{ad.EncPub, refused}, nil // nothing new to store
 	}
 	return encKeyLookup{ad.EncPub, refused}, ps.db.Write(ctx, func(t *tx) error {

@@ -186,7 +186,8 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 		// An expired token also explains why the relay does not know the host, unless
 		// enrolling with a new token has failed.
 		token, err := hostdb.LoadSession(t, s.url)
-		return l.Enrolled && (!token.Expired(t.Now, state) || state == hostdb.RelayEnrolFailed), err
+		explainedByToken := token.Expired(t.Now, state) && state != hostdb.RelayEnrolFailed
+		return l.Enrolled && !explainedByToken, err
 	})
 	if err != nil || !restored {
 		return nil, err

@@ -156,9 +156,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	if err != nil {
 		return err
 	}
-	ok := hostdb.IsWorking(state)
-	now := rt.now()
-	if r.State == state && r.Detail == failure.detail && r.Cause == failure.cause && !failure.hold && failure.wait == 0 && r.HoldUntil == 0 && (!ok || r.Holds == 0 && 0 <= now.UnixMilli()-r.OKAt && now.UnixMilli()-r.OKAt < 30_000) {
+	if isStateStored(r, state, failure, rt.now()) {
 		return nil
 	}
 	return rt.db.Write(ctx, func(t *tx) error {
@@ -170,7 +168,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		if r.State != state {
 			stateAt = t.Now
 		}
-		if ok {
+		if hostdb.IsWorking(state) {
 			okAt, holds = t.Now, 0 // only success resets the count of refusals
 		}
 		if failure.wait > 0 {
@@ -186,6 +184,24 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
 			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)
 	})
+}
+
+// successInterval is how often a relay's unchanged working state is stored again.
+const successInterval = 30 * time.Second
+
+// isStateStored reports whether r already has the outcome of a pass.
+func isStateStored(r *hostdb.Relay, state string, failure *relayError, now time.Time) bool {
+	if r.State != state || r.Detail != failure.detail || r.Cause != failure.cause {
+		return false
+	}
+	if failure.hold || failure.wait != 0 || r.HoldUntil != 0 { // a backoff starts or ends
+		return false
+	}
+	if !hostdb.IsWorking(state) {
+		return true
+	}
+	age := now.UnixMilli() - r.OKAt
+	return r.Holds == 0 && 0 <= age && age < successInterval.Milliseconds()
 }
 
 // refusalBackoff returns the delay after the given number of consecutive refusals by a

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -58,11 +57,15 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 			break
 		}
 	}
-	var failure *relayError
-	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != hostdb.RelayUnavailable) {
+	failure, ok := errors.AsType[*relayError](pushErr)
+	unavailable := ok && failure.state == hostdb.RelayUnavailable
+	if pushErr != nil && !unavailable {
 		return pushErr
 	}
-	return cmp.Or(s.pullV1(ctx, report), pushErr)
+	if err := s.pullV1(ctx, report); err != nil {
+		return err
+	}
+	return pushErr
 }
 
 // pushV1 pushes one message and removes it from the outbox if the relay reports success. It
@@ -125,7 +128,10 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 	}
 	report.Accepted++
 	return s.db.Write(ctx, func(t *tx) error {
-		return cmp.Or(hostdb.RemoveFromOutbox(t, p.mail.msg, p.mail.hostID), hostdb.SetRouteState(t, p.mail.msg, p.mail.hostID, "handed-over"))
+		if err := hostdb.RemoveFromOutbox(t, p.mail.msg, p.mail.hostID); err != nil {
+			return err
+		}
+		return hostdb.SetRouteState(t, p.mail.msg, p.mail.hostID, "handed-over")
 	})
 }
 

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
@@ -18,10 +17,12 @@ func (h *Host) recordRevocation(ctx context.Context, key wire.PublicKey) error {
 			return err
 		}
 		problem, fix := doctor.DescribeRevoked(p.Name)
-		return cmp.Or(
-			hostdb.MarkRevoked(t, p),
-			h.storeAlert(t, "owner", "Revoked at the relay: "+p.Name, problem+";\n"+fix+"\n"),
-			hostdb.Audit(t, "peer.revoked", p.Name+" "+key.Fingerprint()),
-		)
+		if err := hostdb.MarkRevoked(t, p); err != nil {
+			return err
+		}
+		if err := h.storeAlert(t, "owner", "Revoked at the relay: "+p.Name, problem+";\n"+fix+"\n"); err != nil {
+			return err
+		}
+		return hostdb.Audit(t, "peer.revoked", p.Name+" "+key.Fingerprint())
 	})
 }

@@ -207,7 +207,10 @@ func (s *session) sendRotations(ctx context.Context) (sent sentRotations, err er
 		case callErr == nil:
 			sent.accepted = true
 			err = s.db.Write(ctx, func(t *tx) error {
-				return cmp.Or(s.finishRotation(t, r), hostdb.Audit(t, "relay.rotated", s.url))
+				if err := s.finishRotation(t, r); err != nil {
+					return err
+				}
+				return hostdb.Audit(t, "relay.rotated", s.url)
 			})
 		case !responded:
 			err = s.translateError(callErr)

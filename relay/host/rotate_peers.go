@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +21,8 @@ const (
 // trusted: rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	s.transport.mu.Lock()
-	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval)
+	wanted := force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval
+	due := s.features.Rotations && wanted
 	if due {
 		s.transport.lookedUp = s.now()
 	}
@@ -108,15 +108,23 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	if taken || r.NewPub == h.Key() {
 		return "rejected:the new key is known already", nil
 	}
-	return "rotated", cmp.Or(
-		// A peer's times always increase, because hostdb.LookupKeys relies on their order.
-		t.Exec("INSERT INTO retired_keys (key, fold, retired_at) SELECT ?1, ?2, max(?3, coalesce(max(retired_at) + 1, 0)) FROM retired_keys WHERE fold = ?2",
-			p.Key[:], p.HostID, t.Now),
-		t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID),
-		// Retry the outgoing mail that waited for the new key, and the quarantined
-		// mail that arrived before this record.
-		hostdb.RetryNow(t, "fold = ?2", p.HostID),
-		t.Exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.HostID),
-		hostdb.Audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.Name, p.Key.Fingerprint(), r.NewPub.Fingerprint())),
-	)
+	// A peer's times always increase, because hostdb.LookupKeys relies on their order.
+	err = t.Exec("INSERT INTO retired_keys (key, fold, retired_at) SELECT ?1, ?2, max(?3, coalesce(max(retired_at) + 1, 0)) FROM retired_keys WHERE fold = ?2",
+		p.Key[:], p.HostID, t.Now)
+	if err != nil {
+		return "", err
+	}
+	err = t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID)
+	if err != nil {
+		return "", err
+	}
+	// Retry the outgoing mail that waited for the new key, and the quarantined
+	// mail that arrived before this record.
+	if err := hostdb.RetryNow(t, "fold = ?2", p.HostID); err != nil {
+		return "", err
+	}
+	if err := t.Exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.HostID); err != nil {
+		return "", err
+	}
+	return "rotated", hostdb.Audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.Name, p.Key.Fingerprint(), r.NewPub.Fingerprint()))
 }

@@ -59,7 +59,9 @@ func (h *Host) Tick(ctx context.Context) (report Report, err error) {
 	try(err)
 	try(h.finishTick(ctx, started, &report))
 	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
-	report.More = moreItems || (moreRows || moreReceipts) && progress
+	moreToSend := moreRows || moreReceipts
+	keepSending := moreToSend && progress
+	report.More = moreItems || keepSending
 	return report, errors.Join(errs...)
 }
 

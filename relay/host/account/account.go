@@ -7,7 +7,6 @@
 package account
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -67,7 +66,10 @@ func ReadRecord(home string) (Record, error) {
 	if err = input.JSON(data, &r); err == nil && r.V != 1 {
 		err = input.BadField(data, "v", "must be 1")
 	}
-	if err = cmp.Or(err, r.validate(data)); err != nil {
+	if err == nil {
+		err = r.validate(data)
+	}
+	if err != nil {
 		return Record{}, fmt.Errorf("%w (%w)", ErrBadRecord, err)
 	}
 	return r, nil
@@ -85,11 +87,13 @@ func (r Record) writeFile(home string) error {
 // without such a sign-in.
 func MoveRelay(home, from, to string) error {
 	r, err := ReadRecord(home)
-	if errors.Is(err, ErrNoRecord) || errors.Is(err, ErrBadRecord) || err == nil && r.Resources.Relay != from {
+	switch {
+	case errors.Is(err, ErrNoRecord) || errors.Is(err, ErrBadRecord):
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return err
+	case r.Resources.Relay != from:
+		return nil
 	}
 	r.Resources.Relay = to
 	return r.writeFile(home)

@@ -156,8 +156,10 @@ func formOrJSON(send func(asJSON bool) ([]byte, error)) (body []byte, usedJSON b
 // notUnderstood reports whether the issuer may have rejected a body's encoding.
 func notUnderstood(err error) bool {
 	e := issuerError(err)
-	return e.Status == http.StatusUnsupportedMediaType ||
-		e.Status == http.StatusBadRequest && (e.Code == "" || e.Code == "invalid_request")
+	if e.Status == http.StatusBadRequest {
+		return e.Code == "" || e.Code == "invalid_request"
+	}
+	return e.Status == http.StatusUnsupportedMediaType
 }
 
 // postJSON posts v as JSON with a session's bearer token.

@@ -107,8 +107,12 @@ func (s *Source) For(relay string) Kind {
 	case s.o.File != "":
 		return ByFile
 	}
-	// An unreadable record counts as a sign-in, so that Token reports its error.
-	if r, err := ReadRecord(s.o.Home); err == nil && r.Resources.Relay == relay || err != nil && !errors.Is(err, ErrNoRecord) {
+	switch r, err := ReadRecord(s.o.Home); {
+	case errors.Is(err, ErrNoRecord):
+		return ByNone
+	case err != nil: // an unreadable record counts as a sign-in, so that Token reports its error
+		return ByLogin
+	case r.Resources.Relay == relay:
 		return ByLogin
 	}
 	return ByNone

@@ -24,8 +24,14 @@ func ParseBase(s string) (string, error) {
 // use HTTPS, unless both URLs are on loopback.
 func validEndpoint(s, base string) bool {
 	u, ok := parseURL(s)
-	b, _ := parseURL(base)
-	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()) && b != nil && loopback.Is(b.Hostname()))
+	if !ok {
+		return false
+	}
+	if u.Scheme == "https" {
+		return true
+	}
+	b, ok := parseURL(base)
+	return ok && loopback.Is(u.Hostname()) && loopback.Is(b.Hostname())
 }
 
 // validPageURL reports whether s is an HTTP or HTTPS URL that is safe to show to the user.
@@ -36,8 +42,11 @@ func validPageURL(s string) bool {
 
 func parseURL(s string) (u *url.URL, ok bool) {
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "" || u.User != nil ||
-		u.Hostname() == "" || strings.Contains(s, "#") || !isLabel(s) {
+	if err != nil {
+		return nil, false
+	}
+	isWeb := u.Scheme == "http" || u.Scheme == "https"
+	if !isWeb || u.Opaque != "" || u.User != nil || u.Hostname() == "" || strings.Contains(s, "#") || !isLabel(s) {
 		return nil, false
 	}
 	return u, true
@@ -46,5 +55,8 @@ func parseURL(s string) (u *url.URL, ok bool) {
 // IsSecureURL reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
 func IsSecureURL(relay string) bool {
 	u, ok := parseURL(relay)
-	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()))
+	if !ok {
+		return false
+	}
+	return u.Scheme == "https" || loopback.Is(u.Hostname())
 }

@@ -40,7 +40,10 @@ func (c *Client) exchangePairing(ctx context.Context, caller Caller, path string
 			return pairingBody{}, err
 		}
 		malformed := func(s wire.PairSlot) bool { return !s.WellFormed() }
-		if len(a.Slots) > wire.MaxPairSlots || slices.ContainsFunc(a.Slots, malformed) || !a.Reply.IsZero() && malformed(wire.PairSlot{ID: body.ID, Reply: a.Reply}) {
+		if len(a.Slots) > wire.MaxPairSlots || slices.ContainsFunc(a.Slots, malformed) {
+			return pairingBody{}, errMembers
+		}
+		if !a.Reply.IsZero() && malformed(wire.PairSlot{ID: body.ID, Reply: a.Reply}) {
 			return pairingBody{}, errMembers
 		}
 		return a, nil

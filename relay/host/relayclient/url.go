@@ -21,10 +21,12 @@ var (
 // prefix, without a trailing slash. Errors do not quote s.
 func ParseURL(s string) (string, error) {
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "" {
+	if err != nil || u.Opaque != "" {
 		return "", errURL
 	}
 	switch {
+	case u.Scheme != "http" && u.Scheme != "https":
+		return "", errURL
 	case u.User != nil:
 		return "", errURLUser
 	case u.RawQuery != "" || u.ForceQuery || strings.Contains(s, "#"): // also rejects an empty fragment

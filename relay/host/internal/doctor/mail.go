@@ -238,9 +238,17 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 
 func (c *checker) checkStagedKeys() {
 	staged, err := hostdir.ReadKeys(filepath.Join(c.opts.Home, hostdir.NextKeysFile))
-	if err == nil && (c.keys == nil || staged.Follows(c.keys)) {
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+	case err == nil && c.canFinishRotation(staged):
 		c.warn("rotation", "a key rotation was interrupted", "run agentmbx rotate-key to finish it")
-	} else if !errors.Is(err, os.ErrNotExist) {
+	default:
 		c.warn("rotation", hostdir.NextKeysFile+" is not a valid rotation of "+hostdir.KeysFile, "move "+hostdir.NextKeysFile+" away, then run agentmbx rotate-key")
 	}
+}
+
+// canFinishRotation reports whether staged follows the current keys. If those could not be
+// read, it assumes so.
+func (c *checker) canFinishRotation(staged *hostdir.Keyring) bool {
+	return c.keys == nil || staged.Follows(c.keys)
 }

@@ -132,6 +132,7 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 		own = " (key " + c.keys.Key.Public().Fingerprint() + ")"
 	}
 	fix := "ask the relay's operator to allow this host" + own + ", or use another relay: agentmbx relay set URL"
+	tokenRejected := r.State == hostdb.RelayEnrolFailed && row.Reason != ""
 	switch {
 	case r.State == hostdb.RelaySkew:
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(c.now)
@@ -143,7 +144,7 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	case r.State == hostdb.RelayDenied:
 		fix = "ask the relay's operator or the account's administrator to unblock this host" + own + "; mail over the LAN is not affected; " +
 			"mail that the operator discards is reported after the block; to stop waiting mail, see agentmbx cancel -h"
-	case r.State == hostdb.RelayNoToken || r.State == hostdb.RelayKeysUnavailable || row.Reason != "" && r.State == hostdb.RelayEnrolFailed:
+	case r.State == hostdb.RelayNoToken || r.State == hostdb.RelayKeysUnavailable || tokenRejected:
 		fix = c.tokenFix(r.URL, row.Source, row.Reason)
 	}
 	text := fmt.Sprintf("not enrolled at %s (%s %s): %s", r.URL, r.State, c.forDuration(r.StateAt), r.Detail)

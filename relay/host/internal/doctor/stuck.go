@@ -54,9 +54,10 @@ func (c *checker) checkFaults(t *hostdb.Tx, q hostdb.Queue, noun string) error {
 				return err
 			}
 			level, fix := LevelFail, faultFixes[f]
+			notYetEnrolled := f == hostdb.FaultTarget && !enrolled
 			if revoked {
 				fix = "the peer is no longer enrolled: apply the fix under the revoked line above"
-			} else if f == hostdb.FaultRate || f == hostdb.FaultTarget && !enrolled {
+			} else if f == hostdb.FaultRate || notYetEnrolled {
 				level = LevelWarn
 			}
 			c.add(level, "sending", fmt.Sprintf("%s for %s failed repeatedly: %s", display.Plural(n, noun), JoinNames(strings.Split(hosts, ",")), reason), fix)

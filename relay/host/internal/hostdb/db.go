@@ -7,7 +7,6 @@
 package hostdb
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"embed"
@@ -153,7 +152,10 @@ func (d *DB) Close() error {
 // fn's changes are stored, except that a commit whose sync failed may later be recovered in
 // full. Cancelling ctx does not interrupt the transaction.
 func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
-	if err := cmp.Or(ctx.Err(), d.File.Guard.Err()); err != nil {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := d.File.Guard.Err(); err != nil {
 		return err
 	}
 	d.writing.Lock()

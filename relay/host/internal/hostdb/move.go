@@ -1,7 +1,6 @@
 package hostdb
 
 import (
-	"cmp"
 	"encoding/json"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -28,7 +27,10 @@ func LoadMove(t *Tx) (m Move, err error) {
 // Save stores m.
 func (m Move) Save(t *Tx) error {
 	text, err := json.Marshal(m)
-	return cmp.Or(err, SetFact(t, "move", string(text)))
+	if err != nil {
+		return err
+	}
+	return SetFact(t, "move", string(text))
 }
 
 // Pin copies the old URL's pin to the new one, so that no other key is ever accepted there.
@@ -54,15 +56,32 @@ func repinMove(t *Tx, from *Relay, key wire.PublicKey) error {
 func (m Move) Finish(t *Tx) error {
 	unused, err := t.Exists(`SELECT 1 FROM relays a, relays b WHERE a.url = ? AND b.url = ?
 		AND b.key = a.key AND b.expected = '' AND b.epoch = ''`, m.From, m.To)
-	if err != nil || !unused {
-		return cmp.Or(err, Move{}.Save(t))
+	if err != nil {
+		return err
 	}
-	return cmp.Or(t.ExecAll([]string{
+	if !unused {
+		return Move{}.Save(t)
+	}
+	err = t.ExecAll([]string{
 		"UPDATE OR REPLACE relays SET url = ?2, hold_until = 0 WHERE url = ?1",
 		"UPDATE OR REPLACE links SET url = ?2 WHERE url = ?1",
 		"UPDATE OR REPLACE sessions SET url = ?2 WHERE url = ?1",
 		"UPDATE relay_sent SET relay = ?2 WHERE relay = ?1",
 		"UPDATE quarantine SET relay = ?2 WHERE relay = ?1",
 		"UPDATE rotations SET relay = ?2 WHERE relay = ?1",
-	}, m.From, m.To), Move{From: m.To, To: m.From}.Pin(t), SetFact(t, "relay", m.To), Move{}.Save(t), Audit(t, "relay.moved", m.From+" to "+m.To))
+	}, m.From, m.To)
+	if err != nil {
+		return err
+	}
+	back := Move{From: m.To, To: m.From}
+	if err := back.Pin(t); err != nil {
+		return err
+	}
+	if err := SetFact(t, "relay", m.To); err != nil {
+		return err
+	}
+	if err := (Move{}).Save(t); err != nil {
+		return err
+	}
+	return Audit(t, "relay.moved", m.From+" to "+m.To)
 }

@@ -1,7 +1,6 @@
 package hostdb
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -47,12 +46,17 @@ func SetRouteError(t *Tx, msg, hostID, cause string) error {
 // sent is the final state of the relay's copy, if one is outstanding, and route is the
 // route's new state.
 func EndRoute(t *Tx, msg, hostID, sent, route string) error {
-	return cmp.Or(
-		RemoveFromOutbox(t, msg, hostID),
-		t.Exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.Now, msg, hostID),
-		t.Exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, hostID),
-		SetRouteState(t, msg, hostID, route),
-	)
+	if err := RemoveFromOutbox(t, msg, hostID); err != nil {
+		return err
+	}
+	err := t.Exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.Now, msg, hostID)
+	if err != nil {
+		return err
+	}
+	if err := t.Exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, hostID); err != nil {
+		return err
+	}
+	return SetRouteState(t, msg, hostID, route)
 }
 
 // The ways to end a route on purpose. Each is stored as the first word of the route's error,
@@ -67,7 +71,10 @@ const (
 
 // StopRoute is EndRoute for a message that was Discarded or Cancelled.
 func StopRoute(t *Tx, msg, hostID, state, how, detail string) error {
-	return cmp.Or(EndRoute(t, msg, hostID, "unconfirmed", state), SetRouteError(t, msg, hostID, how+" "+detail))
+	if err := EndRoute(t, msg, hostID, "unconfirmed", state); err != nil {
+		return err
+	}
+	return SetRouteError(t, msg, hostID, how+" "+detail)
 }
 
 // MarkConfirmed records that a peer has confirmed a message, which ends its route.

@@ -82,8 +82,12 @@ func RetryAfterOutage(t *Tx, url string) error {
 		return err
 	}
 	l, err := LoadLink(t, url)
-	if err != nil || l.Failures == 0 || l.Failures == RepeatedFailures && l.PullError != "" { // not an outage: only pushes or only pulls failed
+	if err != nil {
 		return err
+	}
+	onlyPullsFailed := l.Failures == RepeatedFailures && l.PullError != ""
+	if l.Failures == 0 || onlyPullsFailed { // not an outage: only pushes or only pulls failed
+		return nil
 	}
 	from, to := l.BehindSince+(FirstResend-unnoticedRestore).Milliseconds(), l.BehindSince+FirstResend.Milliseconds()
 	err = t.Exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)

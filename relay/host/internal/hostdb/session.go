@@ -27,7 +27,10 @@ type Session struct {
 
 // Expired reports whether the token has expired, according to now or to the relay's state.
 func (r Session) Expired(now int64, state string) bool {
-	return r.Ends > 0 && (r.Ends <= now || state == RelaySessionExpired)
+	if r.Ends <= 0 {
+		return false
+	}
+	return r.Ends <= now || state == RelaySessionExpired
 }
 
 // LoadSession returns the session with a relay, or the zero value if there is none.

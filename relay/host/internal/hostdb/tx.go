@@ -59,8 +59,8 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 
 // Tx is a transaction. Once a statement fails, all later ones return the same error,
 // because SQLite may have rolled back the whole transaction (as on a full disk) and they
-// would then commit on their own. It is therefore safe to pass several statements to cmp.Or
-// or errors.Join.
+// would then commit on their own. It is therefore safe to pass several statements to
+// errors.Join.
 type Tx struct {
 	conn   *conn
 	Now    int64 // the transaction's time, in Unix milliseconds
