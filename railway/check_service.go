@@ -37,10 +37,11 @@ func (c *checker) checkBind() {
 func (c *checker) checkPublicURL() {
 	u, err := url.Parse(c.Settings.PublicURL)
 	domain := c.Platform.PublicDomain
+	unset := c.Settings.PublicURL == "" || err != nil
 	switch {
-	case (c.Settings.PublicURL == "" || err != nil) && c.Settings.Hosted:
+	case unset && c.Settings.Hosted:
 		c.fail("public URL", "not set, but account tokens require it as their audience", "add a domain to the service, or set MBX_RELAY_PUBLIC_URL")
-	case c.Settings.PublicURL == "" || err != nil:
+	case unset:
 		c.warn("public URL", "not set, because the service has no domain", "add a domain to the service, or set MBX_RELAY_PUBLIC_URL")
 	case u.Scheme != "https":
 		c.warn("public URL", c.Settings.PublicURL+" does not use HTTPS", "set MBX_RELAY_PUBLIC_URL to the https URL that hosts use")
@@ -182,7 +183,8 @@ func (c *checker) checkDockerfile() {
 
 func (c *checker) checkLock() {
 	l := c.Lock
-	if l.Err != nil && (c.Store.isUnreadable() || len(c.Store.Closed) > 0) { // already reported
+	alreadyReported := c.Store.isUnreadable() || len(c.Store.Closed) > 0
+	if l.Err != nil && alreadyReported {
 		return
 	}
 	switch {

@@ -48,7 +48,8 @@ func (c *checker) checkFreeSpace() {
 }
 
 func (c *checker) checkStoreDir() {
-	if !c.hasUsableVolume() || errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil { // checkVolume reports this
+	volumeDenied := errors.Is(c.Store.InsideErr, fs.ErrPermission) && c.Volume.Write != nil
+	if !c.hasUsableVolume() || volumeDenied { // checkVolume reports this
 		return
 	}
 	if r := c.Platform.refuseDir(c.Settings.StoreDir, c.Store.Inside, c.Store.InsideErr, c.Store.Folder, c.Volume); r != nil {
@@ -103,6 +104,7 @@ func (c *checker) reportStoreState(place string) {
 func (c *checker) checkKey() {
 	k := c.Key
 	const keep = "keep a copy outside Railway; replacing a lost key requires agentmbx relay rekey"
+	mayHaveStore := c.Store.Exists || c.Store.isUnreadable()
 	switch {
 	case k.EnvBad:
 		c.fail("relay key", "MBX_RELAY_KEY is not a relay key", "set it from the key file: railway variable set MBX_RELAY_KEY --stdin < relay.key")
@@ -110,7 +112,7 @@ func (c *checker) checkKey() {
 		c.fail("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s, but the store's key is %s", k.Env, k.Store), "set MBX_RELAY_KEY to the store's key, or attach the volume that matches this key")
 	case k.Env != "" && k.Store != "":
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY matches the store: %s", k.Env))
-	case k.Env != "" && (c.Store.Exists || c.Store.isUnreadable()):
+	case k.Env != "" && mayHaveStore:
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s", k.Env))
 	case k.Env != "":
 		c.ok("relay key", fmt.Sprintf("MBX_RELAY_KEY is %s; there is no store yet", k.Env))

@@ -181,7 +181,8 @@ var hostName = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?
 
 func (r *envReader) readDomain(name string) string {
 	v := r.getenv(name)
-	if v != "" && (len(v) > maxDomain || !hostName.MatchString(v)) {
+	isDomain := len(v) <= maxDomain && hostName.MatchString(v)
+	if v != "" && !isDomain {
 		return r.addFault(name, "a domain name without a scheme, port or path")
 	}
 	return strings.ToLower(v)

@@ -41,7 +41,10 @@ func (a rowAction[T]) targetRows(selected, marked []T) (rows []T, ok bool) {
 // actionBindings returns the keys of the actions that can run now.
 func actionBindings[T any](p pane, actions []rowAction[T], selected, marked []T) (list []key.Binding) {
 	for _, a := range actions {
-		if _, ok := a.targetRows(selected, marked); ok && (a.dialog == nil || !p.readOnly) {
+		if p.readOnly && a.dialog != nil {
+			continue
+		}
+		if _, ok := a.targetRows(selected, marked); ok {
 			list = append(list, a.key)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // handleKeyBurst splits keys that arrived in one read and handles them in order. Bubble Tea
 // reports esc followed immediately by another key as alt plus that key.
 func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
-	if msg.Type != tea.KeyRunes || msg.Paste || len(msg.Runes) == 1 && !msg.Alt {
+	isOneKey := len(msg.Runes) == 1 && !msg.Alt
+	if msg.Type != tea.KeyRunes || msg.Paste || isOneKey {
 		return m.handleKey(msg)
 	}
 	var cmds []tea.Cmd
@@ -32,7 +33,8 @@ func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
 // or the next action.
 func (m app) handleKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	typing := m.isTyping()
-	if !m.statusIsError || key.Matches(msg, keys.Back) || !typing && key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Quit) {
+	leavesScreen := !typing && key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Quit)
+	if !m.statusIsError || key.Matches(msg, keys.Back) || leavesScreen {
 		m = m.setStatus("", nil)
 	}
 	m.pendingSearch = ""

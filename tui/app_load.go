@@ -23,7 +23,10 @@ func (m app) handleTick(msg tickMsg) (app, tea.Cmd) {
 // refreshDue reports whether the current tab should be reloaded. Pausing has no effect
 // while the relay is unreachable, so that the TUI notices when it comes back.
 func (m app) refreshDue() bool {
-	return (!m.paused || m.relay.disconnected) && m.now.Sub(m.tabs[m.current].requestedAt) > m.options.Refresh-m.tickInterval()/2
+	if m.paused && !m.relay.disconnected {
+		return false
+	}
+	return m.now.Sub(m.tabs[m.current].requestedAt) > m.options.Refresh-m.tickInterval()/2
 }
 
 // loadTab requests a tab's data and the relay's status. If the tab is already loading, it

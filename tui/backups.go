@@ -148,9 +148,9 @@ func (m backupsScreen) rebuildTable() backupsScreen {
 // applyRunUpdate records a run's progress. When a drill or verification ends, it opens the
 // results, unless the screen is busy.
 func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
-	wasRunning := m.tracker.isRunning()
+	wasRunning := m.tracker.isRunning() || msg.started
 	m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
-	ended := (wasRunning || msg.started) && !m.tracker.isRunning()
+	ended := wasRunning && !m.tracker.isRunning()
 	if msg.started {
 		m.requestedRun = msg.run.ID
 	}
@@ -231,7 +231,11 @@ func backupID(e backup.Entry) string { return e.Path }
 // newestVerified returns the backup that a drill uses when no file is named.
 func (m backupsScreen) newestVerified() (newest backup.Entry, ok bool) {
 	for _, e := range m.rows {
-		if e.Verified && (!ok || offsite.IsURL(e.Path) && !offsite.IsURL(newest.Path)) {
+		if !e.Verified {
+			continue
+		}
+		isFirstInBucket := offsite.IsURL(e.Path) && !offsite.IsURL(newest.Path)
+		if !ok || isFirstInBucket {
 			newest, ok = e, true
 		}
 	}
@@ -259,7 +263,8 @@ func verifyDialog(p pane, e backup.Entry) dialog {
 func (m backupsScreen) drillDialog(e backup.Entry, ok bool) dialog {
 	newest, hasNewest := m.newestVerified()
 	job, file := admin.JobDrill, ""
-	if ok && (!hasNewest || e.Path != newest.Path) {
+	isNewest := hasNewest && e.Path == newest.Path
+	if ok && !isNewest {
 		job, file = admin.JobDrillFile, e.Path
 	}
 	return dialog{

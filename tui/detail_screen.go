@@ -143,7 +143,10 @@ func (m detailScreen[T]) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 
 // availableActions returns no actions until there is a value, and no writes once it is removed.
 func (m detailScreen[T]) availableActions() []rowAction[T] {
-	return slices.DeleteFunc(slices.Clone(m.spec.actions), func(a rowAction[T]) bool { return !m.hasValue() || m.removed && a.dialog != nil })
+	if !m.hasValue() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(m.spec.actions), func(a rowAction[T]) bool { return m.removed && a.dialog != nil })
 }
 
 // actionKeys returns the keys of the actions that can run now, followed by more.

@@ -148,7 +148,10 @@ func (m listScreen[T]) selectedAndMarked() (selected, marked []T) {
 }
 
 func (m listScreen[T]) canMark() bool {
-	return m.spec.alwaysMark || !m.readOnly && slices.ContainsFunc(m.spec.actions, func(a rowAction[T]) bool { return a.many })
+	if m.spec.alwaysMark {
+		return true
+	}
+	return !m.readOnly && slices.ContainsFunc(m.spec.actions, func(a rowAction[T]) bool { return a.many })
 }
 
 func (m listScreen[T]) handleKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) {

@@ -70,8 +70,11 @@ func (m logScreen) load() tea.Cmd {
 			one := f
 			one.Limit = 1
 			last, err := m.svc.Log(ctx, one)
-			if err != nil || len(last) > 0 && last[0].ID == newest {
-				return logMsg{unchanged: err == nil}, err
+			if err != nil {
+				return logMsg{}, err
+			}
+			if len(last) > 0 && last[0].ID == newest {
+				return logMsg{unchanged: true}, nil
 			}
 		}
 		p.entries, p.more, err = admin.LogPage(ctx, m.svc, f)
@@ -139,7 +142,8 @@ func (m logScreen) applyPage(msg logMsg) logScreen {
 				kept, overlaps = m.entries[at+1:], true
 			}
 		}
-		m.reachedOldest = m.reachedOldest && overlaps || !msg.more
+		keptOldest := m.reachedOldest && overlaps
+		m.reachedOldest = keptOldest || !msg.more
 		m.entries = append(slices.Clip(msg.entries), kept...)
 	}
 	m = m.trimToLimit()
@@ -248,7 +252,9 @@ func (m logScreen) goBack() (_ screen, closed bool) {
 		return m, true
 	}
 	editing := m.filter.open
-	if m.filter, closed = m.filter.goBack(); editing || !closed && m.query.scope.Op == "" {
+	m.filter, closed = m.filter.goBack()
+	nothingToClear := !closed && m.query.scope.Op == ""
+	if editing || nothingToClear {
 		return m, closed
 	}
 	if !closed {

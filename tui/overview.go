@@ -254,11 +254,15 @@ func (m overview) jobLine() string {
 		if j.Running != nil {
 			on = append(on, j.Name)
 		}
-		if !j.Next.IsZero() && (next == nil || j.Next.Before(next.Next)) {
-			next = j
+		if !j.Next.IsZero() {
+			if next == nil || j.Next.Before(next.Next) {
+				next = j
+			}
 		}
-		if j.Last != nil && (last == nil || j.Last.FinishedAt.After(last.Last.FinishedAt)) {
-			last = j
+		if j.Last != nil {
+			if last == nil || j.Last.FinishedAt.After(last.Last.FinishedAt) {
+				last = j
+			}
 		}
 	}
 	var parts []string

@@ -172,7 +172,8 @@ func (l pager[T]) applyRefresh(p admin.Page[T]) pager[T] {
 			lastKept = index
 		}
 	}
-	if p.Next == "" || !known || len(p.Items) >= len(l.rows) && p.Looked >= l.scanned {
+	coversOldRows := len(p.Items) >= len(l.rows) && p.Looked >= l.scanned
+	if p.Next == "" || !known || coversOldRows {
 		l.rows, l.next, l.scanned = p.Items, p.Next, p.Looked
 		return l
 	}

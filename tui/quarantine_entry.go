@@ -90,7 +90,12 @@ func (q quarantineEntry) keysHint() string {
 // fetchQuarantine reads unconfirmed alerts, failed alerts, poison events and the relay's
 // quarantine, in that order. Only the last can match a filter by host.
 func fetchQuarantine(m listScreen[quarantineEntry], kind string) fetchFunc[quarantineEntry] {
-	includes := func(k string) bool { return (kind == "" || kind == k) && m.query.from == "" && m.query.to == "" }
+	includes := func(k string) bool {
+		if m.query.from != "" || m.query.to != "" {
+			return false
+		}
+		return kind == "" || kind == k
+	}
 	var parts []fetchFunc[quarantineEntry]
 	if includes(kindAlert) {
 		for _, state := range []string{store.DeliveryReview, store.DeliveryFailed} {

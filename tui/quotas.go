@@ -166,10 +166,12 @@ func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (rel
 	d.fields = append(d.fields, formField{label: "items", hint: "such as 5000; empty keeps the limit"}, formField{label: "size", hint: "such as 200MB; empty keeps the limit"})
 	checkSubject := d.validate
 	d.needsReason, d.validate = true, func(d dialog) error {
-		_, err := parseQuotaForm(d)
 		if checkSubject != nil {
-			return cmp.Or(checkSubject(d), err)
+			if err := checkSubject(d); err != nil {
+				return err
+			}
 		}
+		_, err := parseQuotaForm(d)
 		return err
 	}
 	d.onConfirm = p.submitWrite(func(ctx context.Context, action admin.Action, d dialog) (_ result, err error) {

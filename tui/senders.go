@@ -105,7 +105,8 @@ func senderMailDialog(op relay.MailOp, block bool) func(pane, []senderRow) dialo
 				plan.HostAction = admin.HostAction{Action: a, Key: e.Key}
 				r, err := admin.ChangeSenderMail(ctx, p.svc, plan, nil)
 				text := hostName(e.Host) + ": " + done + " " + r.Summary()
-				if err != nil && (r.Block != nil || r.Items > 0) {
+				changedSome := r.Block != nil || r.Items > 0
+				if err != nil && changedSome {
 					err = fmt.Errorf("%s; repeat for the rest: %v", text, err) // not wrapped; see withProgress
 				}
 				return text, err

@@ -161,7 +161,10 @@ func worseError(a, b error) error {
 		}
 		return map[Class]int{PartlySent: 1, NotSent: 2, Fatal: 3, MaybeSent: 4}[ClassOf(err)]
 	}
-	if ra, rb := rank(a), rank(b); rb > ra || rb == ra && retryAfterOf(b) > retryAfterOf(a) {
+	if rank(b) > rank(a) {
+		return b
+	}
+	if rank(b) == rank(a) && retryAfterOf(b) > retryAfterOf(a) {
 		return b
 	}
 	return a
@@ -198,7 +201,10 @@ func backoffAfter(n int) time.Duration {
 // clock has stopped.
 func shouldGiveUp(d store.Delivery, now time.Time) bool {
 	const anHour, aDay = 10, 150 // numbers of attempts
-	return now.Sub(d.CreatedAt) >= day && d.Attempts >= anHour || d.Attempts >= aDay
+	if d.Attempts >= aDay {
+		return true
+	}
+	return now.Sub(d.CreatedAt) >= day && d.Attempts >= anHour
 }
 
 func retryAfterOf(sendErr error) time.Duration {

@@ -182,7 +182,7 @@ func resolveURL(key, value, file string, insecure bool) (*url.URL, error) {
 		return nil, err
 	}
 	u, err := url.Parse(input.Trim(s))
-	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || !isWebScheme(u.Scheme) || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
 		return nil, badKey(key, "must be a URL such as https://HOST/PATH, without a user name or fragment")
 	}
 	if u.Scheme == "http" && !insecure && !loopback.Is(u.Hostname()) {
@@ -190,3 +190,5 @@ func resolveURL(key, value, file string, insecure bool) (*url.URL, error) {
 	}
 	return u, nil
 }
+
+func isWebScheme(scheme string) bool { return scheme == "https" || scheme == "http" }

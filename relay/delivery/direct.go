@@ -55,7 +55,10 @@ func (c *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a 
 	if last.alertAt.Equal(a.At) {
 		return true
 	}
-	if now.Sub(last.sentAt).Abs() < rule.Repeat || rule.Quiet.nextAllowed(now).After(now) || now.Before(last.retryAt) && last.retryAt.Sub(now) <= maxRetryAfter {
+	sentRecently := now.Sub(last.sentAt).Abs() < rule.Repeat
+	inQuietHours := rule.Quiet.nextAllowed(now).After(now)
+	backingOff := now.Before(last.retryAt) && last.retryAt.Sub(now) <= maxRetryAfter
+	if sentRecently || inQuietHours || backingOff {
 		return false
 	}
 	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: c.options.Relay, Alerts: 1, At: a.At}

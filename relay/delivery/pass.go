@@ -181,7 +181,9 @@ func (c *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name 
 			continue
 		}
 		t.states[state]++
-		if c.recordHealth(ch.Name(), sendErr) || sendErr != nil && c.options.Now().Sub(begun) > slowAttempt {
+		paused := c.recordHealth(ch.Name(), sendErr)
+		failedSlowly := sendErr != nil && c.options.Now().Sub(begun) > slowAttempt
+		if paused || failedSlowly {
 			t.left = 0
 			return t
 		}

@@ -33,12 +33,21 @@ func (e *EntryError) Error() string {
 		return fmt.Sprintf("rule %d: %v", e.Rule, e.Err)
 	}
 	name := e.Channel
-	bad, ok := errors.AsType[*input.FieldError](e.Err)
-	untyped := ok && (bad.Field == "" || bad.Field == "type") // the entry may be a stray secret
-	if !wire.ValidHostName(name) || untyped && input.QuoteKey(name) != `"`+name+`"` {
+	mayBeSecret := lacksType(e.Err) && input.QuoteKey(name) != `"`+name+`"`
+	if !wire.ValidHostName(name) || mayBeSecret {
 		name = input.QuoteKey(name)
 	}
 	return fmt.Sprintf("channel %s: %v", name, e.Err)
+}
+
+// lacksType reports whether err is about a whole entry or its type. Such an entry may be a
+// stray secret.
+func lacksType(err error) bool {
+	bad, ok := errors.AsType[*input.FieldError](err)
+	if !ok {
+		return false
+	}
+	return bad.Field == "" || bad.Field == "type"
 }
 
 func (e *EntryError) Unwrap() error { return e.Err }

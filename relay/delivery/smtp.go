@@ -51,10 +51,11 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 		}
 	}
 	port := map[string]int{"starttls": 587, "tls": 465, "none": 25}[s.Encryption]
+	exposed := s.Encryption == "none" && !loopback.Is(s.Host)
 	switch {
-	case s.Host == "" || strings.ContainsAny(s.Host, "/:@ ") && net.ParseIP(s.Host) == nil:
+	case !isBareHost(s.Host):
 		return nil, badKey("host", "must be the mail server's name or address, without a port")
-	case port == 0 || s.Encryption == "none" && !loopback.Is(s.Host):
+	case port == 0 || exposed:
 		return nil, badKey("encryption", "must be starttls or tls (none is allowed only on loopback)")
 	case s.Port < 0 || s.Port > 65535:
 		return nil, badKey("port", "must be 1 to 65535")
@@ -77,6 +78,14 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 		secrets:     secrets{s.Password, encode([]byte(s.Password)), encode([]byte("\x00" + s.User + "\x00" + s.Password))},
 		options:     o,
 	}, nil
+}
+
+// isBareHost reports whether s is a name or an IP address, without a port, path or user.
+func isBareHost(s string) bool {
+	if strings.ContainsAny(s, "/:@ ") {
+		return net.ParseIP(s) != nil
+	}
+	return s != ""
 }
 
 // implicitTLSPort reports whether mail servers on a port usually expect TLS from the first

@@ -30,7 +30,8 @@ func parseAddress(s string) (bare, header string, ok bool) {
 
 func isPlainAddress(s string) bool {
 	a, err := mail.ParseAddress(s)
-	return err == nil && a.Address == s && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' })
+	isUnsafe := func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' }
+	return err == nil && a.Address == s && !strings.ContainsFunc(s, isUnsafe)
 }
 
 // parseAddresses reduces From and To to bare addresses, and returns their header lines.

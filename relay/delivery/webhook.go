@@ -57,7 +57,8 @@ func (s *webhookSettings) newChannel(name string, o ChannelOptions) (Channel, er
 func signingKey(secret string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(secret, "whsec_")
 	key, err := base64.StdEncoding.DecodeString(encoded)
-	if secret != "" && (!ok || err != nil || len(key) < 24 || len(key) > 64) {
+	wellFormed := ok && err == nil && 24 <= len(key) && len(key) <= 64
+	if secret != "" && !wellFormed {
 		return nil, badKey("secret", "must be whsec_ followed by 24 to 64 random bytes in base64 (openssl rand -base64 32)")
 	}
 	return key, nil

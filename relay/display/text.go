@@ -12,8 +12,9 @@ import (
 // control characters, line separators, bidi embeddings, overrides and isolates, and
 // invalid UTF-8. Joiners and direction marks, which ordinary writing needs, are safe.
 func Unsafe(r rune) bool {
-	return r == unicode.ReplacementChar || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) ||
-		0x202a <= r && r <= 0x202e || 0x2066 <= r && r <= 0x2069
+	isEmbeddingOrOverride := 0x202a <= r && r <= 0x202e
+	isIsolate := 0x2066 <= r && r <= 0x2069
+	return isEmbeddingOrOverride || isIsolate || r == unicode.ReplacementChar || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp)
 }
 
 // Line replaces each Unsafe character of s with a question mark.

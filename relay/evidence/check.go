@@ -135,7 +135,8 @@ func CheckSession(org uuid.UUID, session string, version int64) error {
 
 func isValidName(s string) bool {
 	n := utf8.RuneCountInString(s)
-	return n >= 1 && n <= MaxName && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
+	isControl := func(r rune) bool { return r < ' ' || r == 0x7f }
+	return n >= 1 && n <= MaxName && utf8.ValidString(s) && !strings.ContainsFunc(s, isControl)
 }
 
 // canonicalisePayload validates a payload and returns its canonical form and that form's digest.

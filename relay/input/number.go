@@ -42,8 +42,14 @@ func sum(s string, maxTerms int, scale func(unit string) int64) (n int64, ok boo
 		s = s[len(m[0]):]
 		number, ok := new(big.Rat).SetString(separators.Replace(m[1]))
 		factor := scale(m[2])
-		if !ok || factor == 0 || m[2] == "" && (i > 0 || s != "" || !number.IsInt() || dotGroup.MatchString(m[1])) {
+		if !ok || factor == 0 {
 			return 0, false
+		}
+		if m[2] == "" {
+			isOnlyTerm := i == 0 && s == ""
+			if !isOnlyTerm || !number.IsInt() || dotGroup.MatchString(m[1]) {
+				return 0, false
+			}
 		}
 		total.Add(total, number.Mul(number, big.NewRat(factor, 1)))
 	}
@@ -85,12 +91,13 @@ func Bytes(s string, bare int64) (int64, error) {
 // "14d", "2 weeks", "1d 12h". A number without a unit is multiplied by bare; if bare
 // is 0, only "0" may omit the unit.
 func Duration(s string, bare time.Duration) (time.Duration, error) {
-	_, notClock := time.ParseDuration(strings.ToLower(Trim(s)))
+	_, err := time.ParseDuration(strings.ToLower(Trim(s)))
+	isClockForm := err == nil && strings.ContainsAny(s, "hHsS")
 	n, ok := sum(s, maxNumberLength, func(unit string) int64 {
 		switch {
 		case unit == "":
 			return int64(bare)
-		case unit == "M" && (notClock != nil || !strings.ContainsAny(s, "hHsS")): // may mean months, except in 1H30M
+		case unit == "M" && !isClockForm: // may mean months, except in 1H30M
 			return 0
 		}
 		return int64(timeUnit(strings.ToLower(unit)))

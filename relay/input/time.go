@@ -52,7 +52,10 @@ func Future(s string, now time.Time) (time.Time, error) {
 }
 
 func parseRelative(s string, now time.Time, sign time.Duration, noun string) (time.Time, error) {
-	if d, err := Duration(s, 0); err == nil && d >= 0 || strings.EqualFold(s, "now") {
+	if strings.EqualFold(s, "now") {
+		return now, nil
+	}
+	if d, err := Duration(s, 0); err == nil && d >= 0 {
 		return now.Add(sign * d), nil
 	}
 	t, err := parseTime(s, now)

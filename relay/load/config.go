@@ -73,7 +73,7 @@ func (c Config) validated() (Config, error) {
 		return c, configErrorf("--items %d is out of range: use 1 or more, or 0 for no limit", c.Items)
 	case c.Items == 0 && c.Duration == 0:
 		return c, configErrorf("the test has no length: set --duration or --items")
-	case c.Duration != 0 && (c.Duration < time.Second || c.Duration > MaxDuration):
+	case c.Duration != 0 && !isValidDuration(c.Duration):
 		return c, configErrorf("--duration %s is out of range: use 1s to 24h", c.Duration)
 	case c.Warmup < 0 || c.Warmup > time.Hour:
 		return c, configErrorf("--warmup %s is out of range: use 0s to 1h", c.Warmup)
@@ -101,3 +101,5 @@ func (c Config) validated() (Config, error) {
 	}
 	return c, nil
 }
+
+func isValidDuration(d time.Duration) bool { return time.Second <= d && d <= MaxDuration }

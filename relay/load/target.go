@@ -266,7 +266,9 @@ func (r *loadRun) ackItems(t *target, fresh []*item, page int) bool {
 		}
 		r.recordResponse(time.Now())
 		// An earlier attempt may already have deleted the items.
-		if a.AckedThrough != t.after || a.Deleted != int64(page) && (!r.mayBeRepeat(again.tries) || a.Deleted != 0) {
+		deletedEarlier := a.Deleted == 0 && r.mayBeRepeat(again.tries)
+		countIsRight := a.Deleted == int64(page) || deletedEarlier
+		if a.AckedThrough != t.after || !countIsRight {
 			r.faults.addFault(FaultAck, t.Name)
 		}
 		break

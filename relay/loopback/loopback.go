@@ -9,6 +9,8 @@ import (
 // Is reports whether host, given without port or brackets, is "localhost" or a
 // loopback address. It does not resolve names.
 func Is(host string) bool {
-	a, err := netip.ParseAddr(host)
-	return err == nil && a.IsLoopback() || strings.EqualFold(host, "localhost")
+	if a, err := netip.ParseAddr(host); err == nil {
+		return a.IsLoopback()
+	}
+	return strings.EqualFold(host, "localhost")
 }

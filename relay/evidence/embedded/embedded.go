@@ -105,12 +105,12 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 		var poison []store.Evidence
 		for i, end := range outcomes {
 			e, err := tx.Evidence(end.ID)
-			if errors.Is(err, store.ErrNotFound) || err == nil && (e.State != store.EvidenceInFlight || e.Attempts != end.Attempts || !e.ClaimedAt.Equal(end.ClaimedAt)) {
+			if err != nil && !errors.Is(err, store.ErrNotFound) {
+				return err
+			}
+			if err != nil || !isCurrentClaim(e, end) {
 				lost = append(lost, i)
 				continue
-			}
-			if err != nil {
-				return err
 			}
 			e.State, e.Reason = string(end.State), backend.Reason(end.Reason)
 			switch end.State {
@@ -150,6 +150,11 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 		outcomes[i].State = ""
 	}
 	return len(outcomes) - len(lost), nil
+}
+
+// isCurrentClaim reports whether e is still held by the claim that the outcome ends.
+func isCurrentClaim(e store.Evidence, end evidence.Outcome) bool {
+	return e.State == store.EvidenceInFlight && e.Attempts == end.Attempts && e.ClaimedAt.Equal(end.ClaimedAt)
 }
 
 func poisonText(list []store.Evidence) string {

@@ -114,10 +114,15 @@ func Discard(tx store.Tx, id int64) (was store.Evidence, err error) {
 
 func readPoisoned(r store.Reader, id int64) (store.Evidence, error) {
 	e, err := r.Evidence(id)
-	if errors.Is(err, store.ErrNotFound) || err == nil && e.State != store.EvidencePoison {
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return e, evidence.ErrNoEvent
+	case err != nil:
+		return e, err
+	case e.State != store.EvidencePoison:
 		return e, evidence.ErrNoEvent
 	}
-	return e, err
+	return e, nil
 }
 
 // Prune implements [evidence.Maintainer].

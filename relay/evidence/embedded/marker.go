@@ -84,7 +84,8 @@ func HistoryLost(ctx context.Context, st Store, received Received, keep time.Dur
 	if err != nil {
 		return false, err
 	}
-	if m.Lost || m.Event == uuid.Nil || keep > 0 && now.Sub(m.At) >= keep {
+	mayBePruned := keep > 0 && now.Sub(m.At) >= keep
+	if m.Lost || m.Event == uuid.Nil || mayBePruned {
 		return m.Lost, nil
 	}
 	found, err := received(ctx, m.Event, m.Session)
@@ -106,8 +107,12 @@ func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
 		return err
 	}
 	next := marker{Event: last.ID, Session: last.Fence.ID, At: last.At}
-	if next.Lost, err = HistoryLost(ctx, p.options.Store, file.Received, p.options.Keep, p.options.Now()); err != nil || next.Event == old.Event && !next.Lost {
+	next.Lost, err = HistoryLost(ctx, p.options.Store, file.Received, p.options.Keep, p.options.Now())
+	if err != nil {
 		return err
+	}
+	if next.Event == old.Event && !next.Lost {
+		return nil
 	}
 	if next.Lost {
 		p.options.Log.Error("the evidence file was deleted, emptied or replaced; see agentmbx relay status")

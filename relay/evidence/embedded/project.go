@@ -88,7 +88,9 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	}
 	over := func(since time.Time, after time.Duration) bool { return !since.IsZero() && at.Sub(since) > after }
 	suspected, err := store.ClockSuspected(r)
-	return over(c.Claimed, evidence.RecoverAfters.Default) || !suspected && over(c.Delivered, keepDelivered), err
+	needsRecovery := over(c.Claimed, evidence.RecoverAfters.Default)
+	needsPruning := !suspected && over(c.Delivered, keepDelivered)
+	return needsRecovery || needsPruning, err
 }
 
 // Pass projects the events that are due, and prunes old events from the store and the sink.

@@ -134,7 +134,8 @@ func (m *model) randomCall(h *harness, rnd *rand.Rand) (call, got, expected stri
 // outbox's IDs from rows.
 func (m *model) expectClaim(rows []evidence.Row, n int, now time.Time) (formatted []string) {
 	due := m.filterRows(func(r *modelRow) bool {
-		return (r.State == evidence.Pending || r.State == evidence.Failed) && !r.AvailableAt.After(now)
+		waiting := r.State == evidence.Pending || r.State == evidence.Failed
+		return waiting && !r.AvailableAt.After(now)
 	})
 	slices.SortStableFunc(due, func(a, b *modelRow) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	for i, r := range due[:min(n, len(due))] {

@@ -2,7 +2,6 @@ package sink
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -239,7 +238,10 @@ func (c *ClickHouse) withTable(ctx context.Context, t table, insert func(setting
 	if err != nil && errorCode(err) == 0 {
 		return err
 	}
-	return cmp.Or(c.checkColumns(ctx, settings, t), err)
+	if columnsErr := c.checkColumns(ctx, settings, t); columnsErr != nil {
+		return columnsErr
+	}
+	return err
 }
 
 func (c *ClickHouse) insertRows(ctx context.Context, settings url.Values, t table, rows [][]byte) error {

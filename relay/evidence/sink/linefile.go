@@ -179,7 +179,10 @@ func (l *lineFile) ensureCurrent() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err != nil || !os.SameFile(opened, onDisk) || opened.Size() < l.size || opened.Size() > l.size && !l.dirty {
+	moved := err != nil || !os.SameFile(opened, onDisk)
+	truncated := opened.Size() < l.size
+	appendedTo := opened.Size() > l.size && !l.dirty
+	if moved || truncated || appendedTo {
 		return l.open()
 	}
 	return l.truncateUnsynced()

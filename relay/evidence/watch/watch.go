@@ -115,7 +115,8 @@ func (s *Monitor) Batch(result evidence.Result, took time.Duration, b evidence.B
 	s.claimFailed = b.Claimed == 0 && result != evidence.Idle
 	// A batch of only poison events may never have reached the sink, so it does not clear a
 	// sink error.
-	if b.Claimed > 0 && (result != evidence.Success || b.Delivered > 0 || s.lastResult != evidence.SinkError) {
+	keepSinkError := s.lastResult == evidence.SinkError && result == evidence.Success && b.Delivered == 0
+	if b.Claimed > 0 && !keepSinkError {
 		s.lastResult = result
 	}
 	s.mu.Unlock()

@@ -129,9 +129,11 @@ func (p *Pool) grantWaiters() {
 	p.waiters = slices.DeleteFunc(p.waiters, func(w *waiter) bool {
 		c, large := w.claim, w.final > Small
 		final, fits := min(w.final, p.total), true
-		if limit := p.total - p.total/8; large {
+		if large {
+			limit := p.total - p.total/8
 			final = min(final, limit)
-			fits = p.large-c.largeBytes()+final <= limit && (c.held > 0 || !largeIsWaiting)
+			hasTurn := c.held > 0 || !largeIsWaiting
+			fits = hasTurn && p.large-c.largeBytes()+final <= limit
 		}
 		if !fits || p.used-c.held+final > p.total {
 			largeIsWaiting = largeIsWaiting || large

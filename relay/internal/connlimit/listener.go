@@ -123,7 +123,8 @@ func (l *Listener) admit(c *Conn) bool {
 	earliest := now
 	for other := range l.active {
 		if at := other.stallsAt.Load(); at < now && other.inCalls.Load() > 0 {
-			if stalled++; at < earliest {
+			stalled++
+			if at < earliest {
 				oldest, earliest = other, at
 			}
 		}

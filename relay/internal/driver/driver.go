@@ -79,7 +79,10 @@ func (r *Run) runSender(sender int, send func(int, time.Time) bool) (missed int6
 	every := time.Duration(gap * float64(r.plan.Senders))
 	due := r.Began.Add(time.Duration(gap * float64(sender))) // senders take turns
 	for r.Sending.Err() == nil {
-		if d := time.Until(due); d > 0 && backoff.Sleep(r.Sending, d) != nil || !send(sender, due) {
+		if d := time.Until(due); d > 0 && backoff.Sleep(r.Sending, d) != nil {
+			break
+		}
+		if !send(sender, due) {
 			break
 		}
 		due = due.Add(every)

@@ -26,10 +26,15 @@ func (s Schema) Version(ctx context.Context, query func(context.Context, string,
 	err := query(ctx, `SELECT application_id, user_version,
 		(SELECT count(*) FROM sqlite_schema WHERE tbl_name NOT IN (`+s.Shared+`) AND name NOT LIKE 'sqlite_%')
 		FROM pragma_application_id, pragma_user_version`).Scan(&id, &version, &tables)
-	if err == nil && (version < 0 || id != s.ID && (id != 0 || version != 0 || tables != 0)) {
-		err = s.Foreign
+	if err != nil {
+		return version, err
 	}
-	return version, err
+	isNew := id == 0 && version == 0 && tables == 0
+	isOurs := id == s.ID && version >= 0
+	if !isNew && !isOurs {
+		return version, s.Foreign
+	}
+	return version, nil
 }
 
 // Stamp returns the SQL that marks a database as being at version.

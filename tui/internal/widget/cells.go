@@ -53,7 +53,8 @@ func firstCluster(s string) (string, int) {
 		}
 		return s, 0
 	}
-	if s[0] < utf8.RuneSelf && (len(s) == 1 || s[1] < utf8.RuneSelf) {
+	mayContinue := len(s) > 1 && s[1] >= utf8.RuneSelf
+	if s[0] < utf8.RuneSelf && !mayContinue {
 		return s[:1], 1
 	}
 	c, w := ansi.FirstGraphemeCluster(s, ansi.GraphemeWidth)

@@ -2,6 +2,7 @@ package widget
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -60,10 +61,10 @@ func (t Table) toNarrow(columns, widths []int) int {
 
 // dropColumn removes the column with the highest Drop. ok is false if none can be dropped.
 func (t Table) dropColumn(columns []int) (rest []int, ok bool) {
-	first := -1
+	first, highest := -1, 0
 	for i, c := range columns {
-		if d := t.Columns[c].Drop; d > 0 && (first < 0 || d >= t.Columns[columns[first]].Drop) {
-			first = i
+		if drop := t.Columns[c].Drop; drop > 0 && drop >= highest {
+			first, highest = i, drop
 		}
 	}
 	if first < 0 {
@@ -87,12 +88,15 @@ func (t Table) widenColumns(columns, widths []int, w int) {
 	}
 	for {
 		from, to := -1, -1 // the column with the most to spare, and the one that lacks the least
+		mostSpare, leastLack := 0, math.MaxInt
 		for i, c := range columns {
-			spare, gives := widths[i]-needs[i], t.Columns[c].Width == 0 || t.Columns[c].IsName
-			if spare > 0 && gives && (from < 0 || spare > widths[from]-needs[from]) {
-				from = i
-			} else if spare < 0 && (to < 0 || spare > widths[to]-needs[to]) {
-				to = i
+			spare := widths[i] - needs[i]
+			canShrink := t.Columns[c].Width == 0 || t.Columns[c].IsName
+			switch {
+			case canShrink && spare > mostSpare:
+				from, mostSpare = i, spare
+			case spare < 0 && -spare < leastLack:
+				to, leastLack = i, -spare
 			}
 		}
 		if from < 0 || to < 0 {

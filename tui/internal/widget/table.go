@@ -162,7 +162,9 @@ func (t Table) previewLines(h int) int {
 func (t Table) VisibleRange(h int) (top, end int, foot bool) {
 	h -= t.previewLines(h)
 	page := max(1, h-1)
-	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoFooter; foot {
+	overflows := t.HasMore || len(t.Rows) > page
+	foot = overflows && !t.NoFooter
+	if foot {
 		page = max(1, h-2)
 	}
 	top = KeepVisible(t.Top, max(0, t.SelectedIndex()), len(t.Rows), page)

@@ -23,16 +23,18 @@ func Sanitise(s string) string {
 	for i, n := 0, 0; i < len(s); i += n {
 		var r rune
 		r, n = utf8.DecodeRuneInString(s[i:])
+		isMark := unicode.Is(unicode.M, r)
+		acceptsMark := i > 0 && marks < maxMarks
 		switch {
 		case r == utf8.RuneError && n <= 1:
 			n = 1
 			fmt.Fprintf(&b, `\x%02x`, s[i])
-		case unicode.Is(unicode.M, r) && (i == 0 || marks >= maxMarks || isInvisible(r)), !unicode.IsPrint(r), isInvisible(r):
+		case isMark && !acceptsMark, !unicode.IsPrint(r), isInvisible(r):
 			b.WriteString(escapeRune(r))
 		default:
 			b.WriteRune(r)
 		}
-		if unicode.Is(unicode.M, r) {
+		if isMark {
 			marks++
 		} else {
 			marks = 0
@@ -62,12 +64,17 @@ func isInvisible(r rune) bool {
 	case 0x034f, 0x115f, 0x1160, 0x17b4, 0x17b5, 0x2800, 0x3164, 0xffa0, 0xfffd:
 		return true
 	}
-	switch { // letters that attach to the next character
+	switch {
 	case r == 0x0d4e, r == 0x111c2, r == 0x111c3, r == 0x1193f, r == 0x11941, r == 0x11a3a, 0x11a84 <= r && r <= 0x11a89, r == 0x11d46, r == 0x11f02:
-		return true
+		return true // letters that attach to the next character
+	case 0xfe00 <= r && r <= 0xfe0f, 0xe0100 <= r && r <= 0xe01ef:
+		return true // variation selectors
+	case 0x1f3fb <= r && r <= 0x1f3ff:
+		return true // skin tones
+	case 0x1f1e6 <= r && r <= 0x1f1ff:
+		return true // regional indicators (flags)
 	}
-	return 0xfe00 <= r && r <= 0xfe0f || 0xe0100 <= r && r <= 0xe01ef || // variation selectors
-		0x1f3fb <= r && r <= 0x1f3ff || 0x1f1e6 <= r && r <= 0x1f1ff // skin tones, regional indicators (flags)
+	return false
 }
 
 func escapeRune(r rune) string {

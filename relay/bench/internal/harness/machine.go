@@ -38,7 +38,8 @@ func diskOf(dir string) (disk, error) {
 		}
 		mount := strings.ReplaceAll(f[1], `\040`, " ")
 		rest, under := strings.CutPrefix(dir, strings.TrimSuffix(mount, "/"))
-		if under && (rest == "" || rest[0] == '/') && len(mount) >= len(d.mount) { // a later mount hides an earlier one
+		atBoundary := rest == "" || rest[0] == '/'
+		if under && atBoundary && len(mount) >= len(d.mount) { // a later mount hides an earlier one
 			d = disk{device: f[0], fs: f[2], mount: mount}
 		}
 	}

@@ -46,11 +46,11 @@ func (b *bench) compareEntries(ctx context.Context, row string, entries []entry)
 			i := (round + turn) % len(entries)
 			e := entries[i]
 			s, err := e.round(ctx)
-			if err == nil && (s.acknowledged == 0 || s.stored < s.acknowledged) {
-				err = fmt.Errorf("acknowledged %d items and stored %d", s.acknowledged, s.stored)
-			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", e.name, err)
+			}
+			if s.acknowledged == 0 || s.stored < s.acknowledged {
+				return fmt.Errorf("%s: acknowledged %d items and stored %d", e.name, s.acknowledged, s.stored)
 			}
 			samples[i] = append(samples[i], s)
 			fmt.Fprintf(b.progress, "%s, round %d, %s: %.0f items/s\n", row, round+1, e.name, s.rate)
