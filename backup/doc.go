@@ -16,7 +16,7 @@
 // # Restore
 //
 // [Restore] builds the new store next to the current one. It copies the backup and
-// verifies the copy, runs one transaction ([sqlite.Renew]) that sets a new epoch and
+// verifies the copy, runs one transaction ([sqlite.PrepareRestore]) that sets a new epoch and
 // merges the changes that must not be undone, and checks the result. It checkpoints the
 // current store's WAL and keeps that file in the rollback folder. One rename then
 // replaces the store. After a crash, [SweepRestore] completes or undoes the restore.

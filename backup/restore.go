@@ -287,15 +287,17 @@ func (w *restoreJob) loadAccess(ctx context.Context) (err error) {
 // With Force, a current store that turns out to be damaged is salvaged. An error in the
 // new file is never blamed on the current store.
 func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
-	r := sqlite.Renewal{Epoch: w.receipt.To, At: w.startedAt, Now: w.Now, Access: w.accessRecords, Salvage: w.current.salvage, Key: w.PrivateKey,
+	r := sqlite.RestoreOptions{Epoch: w.receipt.To, At: w.startedAt, Now: w.Now, Access: w.accessRecords, Salvage: w.current.salvage, Key: w.PrivateKey,
 		Finish: w.finishReceipt, Alert: w.restoreAlert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}
 	if w.Evidence != nil {
-		r.Evidence = func(key wire.PublicKey, _ sqlite.Carried) (store.Evidence, error) { return w.Evidence(key, w.receipt) }
+		r.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
+			return w.Evidence(key, w.receipt)
+		}
 	}
 	if w.Consume {
 		r.Consume = w.Source
 	}
-	c, err := sqlite.Renew(ctx, w.newPath, w.current.path, r)
+	c, err := sqlite.PrepareRestore(ctx, w.newPath, w.current.path, r)
 	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
 		if err = w.handleCurrentError(ctx, err, w.current.path); err != nil {
 			return err
@@ -312,7 +314,7 @@ func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		if err = w.prepareCopy(ctx); err != nil {
 			return err
 		}
-		c, err = sqlite.Renew(ctx, w.newPath, "", r)
+		c, err = sqlite.PrepareRestore(ctx, w.newPath, "", r)
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the restored store: %w", err)

@@ -72,7 +72,7 @@ func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path str
 	var at *fs.PathError
 	ownerHint := ""
 	if errors.Is(err, fs.ErrPermission) && errors.As(err, &at) {
-		ownerHint = owner.Whose(at.Path)
+		ownerHint = owner.Describe(at.Path)
 	}
 	switch {
 	case err == nil:
@@ -130,7 +130,7 @@ func (w *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
 		return w.dbPath, nil
 	}
 	if !w.dryRun {
-		err := w.runStep("fold", func() error { return sqlite.Fold(w.dbPath) })
+		err := w.runStep("fold", func() error { return sqlite.Checkpoint(w.dbPath) })
 		if err == nil || !sqlite.Unwritable(err) {
 			return w.dbPath, err
 		}
@@ -144,7 +144,7 @@ func (w *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
 	if err != nil {
 		return path, fmt.Errorf("copy the current store to check it: %w", err)
 	}
-	return path, w.runStep("fold the copy", func() error { return sqlite.Fold(path) })
+	return path, w.runStep("fold the copy", func() error { return sqlite.Checkpoint(path) })
 }
 
 // hasNoSidecars reports whether the current store can be read in place without changing it.

@@ -67,7 +67,7 @@ func manyRefusals(t *testing.T) refusals {
 			tx.AppendLog(later, "revoke", fmt.Appendf(nil, `{"host":{"key":%q,"fingerprint":%q}}`, alpha, alpha.Fingerprint())))
 	})
 	r.want, err = s.RevocationRecord(t.Context())
-	if err := errors.Join(err, s.Close(), sqlite.Fold(filepath.Join(dir, sqlite.FileName))); err != nil {
+	if err := errors.Join(err, s.Close(), sqlite.Checkpoint(filepath.Join(dir, sqlite.FileName))); err != nil {
 		t.Fatal(err)
 	}
 	r.db = mustRead(t, filepath.Join(dir, sqlite.FileName))
@@ -136,7 +136,7 @@ func TestRestoreOverEachDamagedPage(t *testing.T) {
 					t.Errorf("got %q readmitted, %d revoked and %d live; want none, %d and %d; warnings: %q",
 						list, len(got.Revoked), receipt.After.Enrolments, len(r.want.Revoked), r.live, receipt.Warnings)
 				}
-				if err := errors.Join(got.Validate(), sqlite.Fold(filepath.Join(dir, sqlite.FileName))); err != nil {
+				if err := errors.Join(got.Validate(), sqlite.Checkpoint(filepath.Join(dir, sqlite.FileName))); err != nil {
 					t.Error(err)
 				}
 				if report, err := Verify(t.Context(), filepath.Join(dir, sqlite.FileName), VerifyOptions{}); err != nil || !report.Good {

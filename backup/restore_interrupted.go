@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// CheckInterruptedRestore returns [sqlite.ErrCutOff] if storeDir has an interrupted restore and no
+// CheckInterruptedRestore returns [sqlite.ErrInterrupted] if storeDir has an interrupted restore and no
 // store. Call it with the store's lock held, before [SweepRestore] removes the
 // restore's files.
 func CheckInterruptedRestore(storeDir string) error {
@@ -28,7 +28,7 @@ func CheckInterruptedRestore(storeDir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("restore into %s: %w: run agentmbx relay restore again, or remove %s to start with an empty store", storeDir, sqlite.ErrCutOff, work)
+	return fmt.Errorf("restore into %s: %w: run agentmbx relay restore again, or remove %s to start with an empty store", storeDir, sqlite.ErrInterrupted, work)
 }
 
 // SweepRestore recovers from an interrupted restore. It completes one that had already

@@ -15,27 +15,27 @@ import (
 // RestoreReceipt describes what a restore did, or would do. It is stored in the relay
 // log under "restore".
 type RestoreReceipt struct {
-	V             int            `json:"v"`    // 1
-	Type          string         `json:"type"` // "relay-restore"
-	At            time.Time      `json:"at"`
-	Actor         string         `json:"actor"`
-	Version       string         `json:"version"` // agentmbx version
-	Source        string         `json:"source"`  // the backup's path or URL
-	SHA256        string         `json:"sha256"`
-	TakenAt       time.Time      `json:"taken_at"` // see Report.TakenAt
-	AgeSeconds    int64          `json:"age_seconds"`
-	From          string         `json:"from"`         // the epoch of the store that was replaced; "" if there was none
-	BackupEpoch   string         `json:"backup_epoch"` // the backup's epoch
-	To            string         `json:"to"`           // the new epoch
-	Before        *store.Totals  `json:"before"`       // the replaced store's totals; nil if it was missing or unreadable
-	After         store.Totals   `json:"after"`
-	NewerMail     int64          `json:"newer_mail"` // items in the replaced store that the backup lacks
-	Carried       sqlite.Carried `json:"carried"`
-	Rollback      string         `json:"rollback,omitempty"` // where the replaced store is kept
-	RollbackBytes int64          `json:"rollback_bytes,omitempty"`
-	RollbackSHA   string         `json:"rollback_sha256,omitempty"`
-	Undo          string         `json:"undo_command,omitempty"`
-	Warnings      []string       `json:"warnings,omitempty"`
+	V             int                `json:"v"`    // 1
+	Type          string             `json:"type"` // "relay-restore"
+	At            time.Time          `json:"at"`
+	Actor         string             `json:"actor"`
+	Version       string             `json:"version"` // agentmbx version
+	Source        string             `json:"source"`  // the backup's path or URL
+	SHA256        string             `json:"sha256"`
+	TakenAt       time.Time          `json:"taken_at"` // see Report.TakenAt
+	AgeSeconds    int64              `json:"age_seconds"`
+	From          string             `json:"from"`         // the epoch of the store that was replaced; "" if there was none
+	BackupEpoch   string             `json:"backup_epoch"` // the backup's epoch
+	To            string             `json:"to"`           // the new epoch
+	Before        *store.Totals      `json:"before"`       // the replaced store's totals; nil if it was missing or unreadable
+	After         store.Totals       `json:"after"`
+	NewerMail     int64              `json:"newer_mail"` // items in the replaced store that the backup lacks
+	Carried       sqlite.MergeResult `json:"carried"`
+	Rollback      string             `json:"rollback,omitempty"` // where the replaced store is kept
+	RollbackBytes int64              `json:"rollback_bytes,omitempty"`
+	RollbackSHA   string             `json:"rollback_sha256,omitempty"`
+	Undo          string             `json:"undo_command,omitempty"`
+	Warnings      []string           `json:"warnings,omitempty"`
 	// Degraded repeats the warnings which mean that the restore recovered less than it should
 	// have. The relay is unhealthy until the operator acknowledges them.
 	Degraded []string `json:"degraded,omitempty"`
@@ -47,7 +47,7 @@ func (w *restoreJob) addWarning(format string, args ...any) {
 
 // finishReceipt completes the receipt and encodes it for the relay log. It runs inside the
 // merge transaction.
-func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
+func (w *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	w.receipt.Warnings = slices.Clone(w.earlyWarnings) // it is called again when a merge is retried
 	w.receipt.Carried, w.receipt.After, w.receipt.NewerMail = c, c.After, c.NewerMail
 	why := "there was no current store to merge from"
@@ -95,7 +95,7 @@ func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 const alertRestored = "restored"
 
 // restoreAlert reports the restore to the operator.
-func (w *restoreJob) restoreAlert(c sqlite.Carried) store.Alert {
+func (w *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	merged := "nothing was merged"
 	switch {
 	case w.current.isIntact() || w.current.salvage != nil:

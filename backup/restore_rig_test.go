@@ -133,7 +133,7 @@ func readState(t testing.TB, dir string) (st storeState) {
 		}
 	}
 	path := filepath.Join(scratch, "relay.db")
-	if err := sqlite.Fold(path); err != nil {
+	if err := sqlite.Checkpoint(path); err != nil {
 		t.Errorf("the store does not open: %v", err)
 		return st
 	}
@@ -146,7 +146,7 @@ func readState(t testing.TB, dir string) (st storeState) {
 	if err := f.Check(t.Context()); err != nil {
 		t.Errorf("the store does not agree with itself: %v", err)
 	}
-	c, err := f.Contents(t.Context(), sqlite.Look{Wires: true})
+	c, err := f.Contents(t.Context(), sqlite.ContentsOptions{Wires: true})
 	if err != nil {
 		t.Error(err)
 	}

@@ -11,7 +11,7 @@ import (
 // checkSpace checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
 func (w *restoreJob) checkSpace() error {
-	need := min(w.report.Bytes, journalEstimate) + sqlite.RenewSpace(w.report.Info.Schema, w.report.Rows)
+	need := min(w.report.Bytes, journalEstimate) + sqlite.RestoreSpace(w.report.Info.Schema, w.report.Rows)
 	if !w.copied {
 		need += w.report.Bytes
 	}

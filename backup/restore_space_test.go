@@ -89,7 +89,7 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	if err != nil || !report.Good {
 		t.Fatal(err, report.Fault())
 	}
-	upgrade := sqlite.RenewSpace(report.Info.Schema, report.Rows)
+	upgrade := sqlite.RestoreSpace(report.Info.Schema, report.Rows)
 	plain := report.Bytes + journalEstimate + 1024 // with the lock file
 	for free, want := range map[int64]error{plain: ErrNoSpace, plain + upgrade: nil} {
 		dir := t.TempDir()

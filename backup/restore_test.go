@@ -183,14 +183,14 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 	}
 	damaged := func(t *testing.T, dir string) { // makes a counter wrong
 		path := filepath.Join(dir, "relay.db")
-		if err := sqlite.Fold(path); err != nil {
+		if err := sqlite.Checkpoint(path); err != nil {
 			t.Fatal(err)
 		}
 		execSQL(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	}
 	holed := func(t *testing.T, dir string) { // overwrites pages with junk
 		path := filepath.Join(dir, "relay.db")
-		if err := sqlite.Fold(path); err != nil {
+		if err := sqlite.Checkpoint(path); err != nil {
 			t.Fatal(err)
 		}
 		b := mustRead(t, path)
@@ -229,7 +229,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			}
 		}, nil, sqlite.ErrOtherKey, sqlite.ErrOtherKey, "rekey", false},
 		{"a newer schema", func(t *testing.T, dir string) {
-			if err := sqlite.Fold(filepath.Join(dir, "relay.db")); err != nil {
+			if err := sqlite.Checkpoint(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
 			}
 			execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")

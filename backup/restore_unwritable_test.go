@@ -203,7 +203,7 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 	}
 	// The current store is damaged, but the error comes from the new one.
 	dir := copyDir(t, base)
-	if err := sqlite.Fold(filepath.Join(dir, "relay.db")); err != nil {
+	if err := sqlite.Checkpoint(filepath.Join(dir, "relay.db")); err != nil {
 		t.Fatal(err)
 	}
 	execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
@@ -228,7 +228,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	path := filepath.Join(dir, "relay.db")
-	if err := sqlite.Fold(path); err != nil {
+	if err := sqlite.Checkpoint(path); err != nil {
 		t.Fatal(err)
 	}
 	execSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")

@@ -79,7 +79,7 @@ type verification struct {
 	path      string // the path that the caller gave
 	result    Report
 	encrypted bool
-	checksum  sqlite.Seal // computed over the unencrypted bytes
+	checksum  sqlite.Checksum // computed over the unencrypted bytes
 	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
 	// as well. It returns the file's path.
 	decryptTo func(plain io.Writer) (string, error)
@@ -247,7 +247,7 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 	if len(v.Identities) == 0 {
 		return fmt.Errorf("%s: %w", v.Name, ErrEncrypted)
 	}
-	v.checksum = sqlite.Seal{}
+	v.checksum = sqlite.Checksum{}
 	sum := newDigest()
 	err := open(io.MultiWriter(sum, &v.checksum))
 	var bad *decryptError

@@ -107,8 +107,11 @@ func TestUnreadPagesAreNotDamage(t *testing.T) {
 	f := folderOf(t, s)
 	file := takeBackup(t, f, s).File
 	for name, read := range map[string]func(*sqlite.File) error{
-		"check":    func(f *sqlite.File) error { return f.Check(t.Context()) },
-		"contents": func(f *sqlite.File) error { _, err := f.Contents(t.Context(), sqlite.Look{Wires: true}); return err },
+		"check": func(f *sqlite.File) error { return f.Check(t.Context()) },
+		"contents": func(f *sqlite.File) error {
+			_, err := f.Contents(t.Context(), sqlite.ContentsOptions{Wires: true})
+			return err
+		},
 	} {
 		db, err := sqlite.OpenFile(file)
 		if err != nil {

@@ -24,7 +24,7 @@ func (v *verification) checkStore(ctx context.Context, f *sqlite.File, opened fu
 	in := f.Info()
 	v.result.Info = in
 	v.passCheck(CheckStore, "a relay store, schema %d", in.Schema)
-	switch sealed, whole := v.checksum.Whole(); {
+	switch sealed, whole := v.checksum.Verify(); {
 	case !sealed:
 		v.passCheck(CheckChecksum, "none: the file was not written by agentmbx relay backup")
 	case !whole:
@@ -186,7 +186,7 @@ func (v *verification) checkItems(ctx context.Context, f *sqlite.File) error {
 		}
 	}
 	v.Progress("items", 0, total)
-	c, err := f.Contents(ctx, sqlite.Look{Wires: true, Progress: func(rows int64) { v.Progress("items", min(rows, total), total) }})
+	c, err := f.Contents(ctx, sqlite.ContentsOptions{Wires: true, Progress: func(rows int64) { v.Progress("items", min(rows, total), total) }})
 	if err != nil {
 		return err
 	}

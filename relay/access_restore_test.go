@@ -39,7 +39,7 @@ func (r *rig) snapshot() (path string) {
 func (r *rig) restore(snapshot, source string, records ...revocation.Record) string {
 	r.t.Helper()
 	ctx, current := r.t.Context(), ""
-	renewal := sqlite.Renewal{Epoch: r.epoch() + "+", At: r.clock.Now(), Access: records}
+	renewal := sqlite.RestoreOptions{Epoch: r.epoch() + "+", At: r.clock.Now(), Access: records}
 	switch source {
 	case withOldStore:
 		current = r.snapshot()
@@ -53,7 +53,7 @@ func (r *rig) restore(snapshot, source string, records ...revocation.Record) str
 	r.dir = r.t.TempDir()
 	path := filepath.Join(r.dir, sqlite.FileName)
 	testkit.Succeeds(r.t, "copy", os.WriteFile(path, testkit.Must(os.ReadFile(snapshot)), 0o600))
-	done := testkit.Must(sqlite.Renew(ctx, path, current, renewal))
+	done := testkit.Must(sqlite.PrepareRestore(ctx, path, current, renewal))
 	r.open()
 	return strings.Join(done.Warnings, "\n")
 }

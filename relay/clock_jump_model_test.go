@@ -40,7 +40,7 @@ func (r *rig) restoreInPlace(keepReplaced bool) {
 		replaced = filepath.Join(r.t.TempDir(), "relay.db")
 		testkit.Succeeds(r.t, "copy the store", os.WriteFile(replaced, testkit.Must(os.ReadFile(path)), 0o600))
 	}
-	testkit.Must(sqlite.Renew(r.t.Context(), path, replaced, sqlite.Renewal{Epoch: "5c1e0f0a-3b52-4f6e-8d1c-7a9b2e4d6f80", At: r.clock.Now()}))
+	testkit.Must(sqlite.PrepareRestore(r.t.Context(), path, replaced, sqlite.RestoreOptions{Epoch: "5c1e0f0a-3b52-4f6e-8d1c-7a9b2e4d6f80", At: r.clock.Now()}))
 	r.open()
 }
 

@@ -61,7 +61,7 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 
 // readContents returns the restored store's contents, excluding the test hosts.
 func (d *drill) readContents(ctx context.Context, wires bool) (sqlite.Contents, error) {
-	return d.st.Contents(ctx, sqlite.Look{Wires: wires, Except: d.testHostKeys(), Progress: d.rowProgress("compare")})
+	return d.st.Contents(ctx, sqlite.ContentsOptions{Wires: wires, Except: d.testHostKeys(), Progress: d.rowProgress("compare")})
 }
 
 // rowProgress returns a callback that reports a row count as progress with an unknown total.

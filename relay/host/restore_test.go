@@ -210,7 +210,7 @@ func TestRestoreDrill(t *testing.T) {
 	if r.From != epoch || r.To == epoch || r.To == "" {
 		t.Errorf("got epochs %q to %q; want %q and a new one", r.From, r.To, epoch)
 	}
-	want := sqlite.Carried{Revocations: 1, SenderLists: 1, SeqFloors: 1}
+	want := sqlite.MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1}
 	got := r.Carried
 	got.After, got.NewerMail, got.LogLines = want.After, want.NewerMail, 0
 	if !reflect.DeepEqual(got, want) {

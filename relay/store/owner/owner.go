@@ -148,9 +148,9 @@ func Links(st fs.FileInfo) int {
 	return 1
 }
 
-// Whose returns a suffix for an error message. It gives the current user ID, and the mode
+// Describe returns a suffix for an error message. It gives the current user ID, and the mode
 // and owner of path or of its nearest accessible parent.
-func Whose(path string) string {
+func Describe(path string) string {
 	p, st := nearestExisting(path)
 	if st == nil {
 		return fmt.Sprintf(" (%s does not exist)", filepath.Dir(path))
@@ -175,5 +175,5 @@ func Explain(err error) error {
 		return err
 	}
 	p, _ := nearestExisting(at.Path)
-	return fmt.Errorf("%w%s: run the command as its owner, or run chown %d %s", err, Whose(at.Path), os.Geteuid(), p)
+	return fmt.Errorf("%w%s: run the command as its owner, or run chown %d %s", err, Describe(at.Path), os.Geteuid(), p)
 }

@@ -161,9 +161,9 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 		if o.Redact && (len(data) > 1<<20 || bytes.Contains(data, []byte("held subject"))) {
 			t.Errorf("a redacted copy of %d bytes has mail", len(data))
 		}
-		var seal sqlite.Seal
+		var seal sqlite.Checksum
 		_, _ = seal.Write(data)
-		if sealed, whole := seal.Whole(); !sealed || !whole || !o.Redact && reported < 8<<20 {
+		if sealed, whole := seal.Verify(); !sealed || !whole || !o.Redact && reported < 8<<20 {
 			t.Errorf("got sealed %v, whole %v, progress %d; want a valid checksum and at least 8 MiB", sealed, whole, reported)
 		}
 		if err := pg.Copy(t.Context(), got, o); !errors.Is(err, os.ErrExist) {

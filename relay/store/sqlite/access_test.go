@@ -98,7 +98,7 @@ func TestAccessMergesInAnyOrder(t *testing.T) {
 		{"a record newer than the current store", 0, 1, []int{2}, [4]int{1, 2, 2, 1}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r, current := Renewal{}, ""
+			r, current := RestoreOptions{}, ""
 			for _, i := range tt.records {
 				r.Access = append(r.Access, records[i])
 			}
@@ -129,12 +129,12 @@ func TestAccessMergesInAnyOrder(t *testing.T) {
 func TestAccessOfDivergedStores(t *testing.T) {
 	t.Parallel()
 	backups, lost := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(blockHost("aa"), blockHost("bb"), unblockHost(1), revokeHost("beta", early)))
-	s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{})
+	s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", RestoreOptions{})
 	applyChanges(t, s, blockHost("cc"), rotateKey("beta", "thief", late))
 	records := []revocation.Record{lost[1], accessOf(t, s)}
 	for range 2 {
-		s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: records})
-		again, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: []revocation.Record{accessOf(t, s)}})
+		s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", RestoreOptions{Access: records})
+		again, _ := mustRenew(t, copyOfFile(t, backups[0]), "", RestoreOptions{Access: []revocation.Record{accessOf(t, s)}})
 		for _, s := range []*Store{s, again} {
 			mustView(t, s, func(r store.Reader) error {
 				wantDenied(t, r, "bb", "cc")
@@ -152,7 +152,7 @@ func TestAccessChainAcrossSources(t *testing.T) {
 	t.Parallel()
 	backups, first := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), rotateKey("beta", "beta2", late))
 	_, second := backupsAndRecords(t, inSequence(enrolHost("beta2"), rotateKey("beta2", "beta3", early)))
-	s, _ := mustRenew(t, backups[0], "", Renewal{Access: []revocation.Record{second[0], first[1]}})
+	s, _ := mustRenew(t, backups[0], "", RestoreOptions{Access: []revocation.Record{second[0], first[1]}})
 	mustView(t, s, func(r store.Reader) error {
 		wantLive(t, r, "beta3", true)
 		wantQueue(t, r, "beta3", "m1")
@@ -185,7 +185,7 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		change(&a)
-		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restoreTime, Access: []revocation.Record{records[1], a}})
+		_, err := PrepareRestore(t.Context(), backups[0], backups[1], RestoreOptions{Epoch: "e", At: restoreTime, Access: []revocation.Record{records[1], a}})
 		if err == nil || !strings.Contains(err.Error(), "revocation record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
 			t.Errorf("%s: got %v; want an error about the record and an unchanged file", name, err)
 		}

@@ -139,7 +139,7 @@ func TestCheckWhile(t *testing.T) {
 		var during error
 		err = f.CheckWhile(t.Context(), func(ctx context.Context) {
 			removed := os.Remove(f.db.Path)
-			_, err := f.Contents(ctx, Look{Wires: true})
+			_, err := f.Contents(ctx, ContentsOptions{Wires: true})
 			during = errors.Join(removed, err)
 		})
 		if err != nil || during != nil {
@@ -148,7 +148,7 @@ func TestCheckWhile(t *testing.T) {
 	}
 }
 
-// Renew checks its result whether or not it merges a store.
+// PrepareRestore checks its result whether or not it merges a store.
 func TestRenewChecksItsResult(t *testing.T) {
 	t.Parallel()
 	const dump = "testdata/schema_006.sql"
@@ -158,7 +158,7 @@ func TestRenewChecksItsResult(t *testing.T) {
 	} {
 		for _, current := range []string{"", modifiedDump(t, dump)} {
 			for _, disposable := range []bool{false, true} {
-				_, err := Renew(t.Context(), modifiedDump(t, dump, damage), current, Renewal{Epoch: "e", At: restoreTime, Disposable: disposable})
+				_, err := PrepareRestore(t.Context(), modifiedDump(t, dump, damage), current, RestoreOptions{Epoch: "e", At: restoreTime, Disposable: disposable})
 				if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
 					t.Errorf("%s, merging %q, disposable %v: got %v; want %q", damage, current, disposable, err, want)
 				}

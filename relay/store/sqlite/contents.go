@@ -23,7 +23,7 @@ type Contents struct {
 	Head          int64 // the highest seq assigned in any queue
 	// Queues lists up to 100 queues that have assigned a seq, in key order.
 	Queues []wire.PublicKey
-	// BadWires counts the items whose wire bytes do not match their hash, if Look.Wires is
+	// BadWires counts the items whose wire bytes do not match their hash, if ContentsOptions.Wires is
 	// set. BadWire describes the first one.
 	BadWires int64
 	BadWire  string
@@ -59,8 +59,8 @@ const (
 	PartPublishedRotations = "published rotations" // omitted if empty
 )
 
-// Look holds the options of the Contents methods.
-type Look struct {
+// ContentsOptions holds the options of the Contents methods.
+type ContentsOptions struct {
 	Wires    bool             // also check the wire bytes against their hash
 	Except   []wire.PublicKey // omit rows that contain one of these keys
 	Progress func(rows int64) // called periodically; may be nil
@@ -100,19 +100,19 @@ var partQueries = []struct {
 }
 
 // Contents reads the whole file and summarises it.
-func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
+func (f *File) Contents(ctx context.Context, l ContentsOptions) (c Contents, err error) {
 	err = f.db.Read(ctx, func() error { c, err = readContents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
 	return c, err
 }
 
 // Contents reads the whole store in one snapshot and summarises it.
-func (s *Store) Contents(ctx context.Context, l Look) (c Contents, err error) {
+func (s *Store) Contents(ctx context.Context, l ContentsOptions) (c Contents, err error) {
 	err = s.readAll(ctx, func(conn *conn) error { c, err = readContents(ctx, conn, 0, l); return err })
 	return c, err
 }
 
 // readContents summarises the database of c. A schema of 0 means the newest.
-func readContents(ctx context.Context, c *conn, schema int, l Look) (Contents, error) {
+func readContents(ctx context.Context, c *conn, schema int, l ContentsOptions) (Contents, error) {
 	out := Contents{Parts: map[string]Part{}}
 	except := map[wire.PublicKey]bool{}
 	for _, k := range l.Except {

@@ -46,7 +46,7 @@ func fullStore(t *testing.T) *Store {
 	return s
 }
 
-func mustContents(t *testing.T, s *Store, l Look) Contents {
+func mustContents(t *testing.T, s *Store, l ContentsOptions) Contents {
 	t.Helper()
 	c, err := s.Contents(t.Context(), l)
 	if err != nil {
@@ -65,16 +65,16 @@ func differing(a, b Contents) (names []string) {
 	return names
 }
 
-// A copy has the same contents as its store, with or without Look.Wires.
+// A copy has the same contents as its store, with or without ContentsOptions.Wires.
 func TestContentsOfACopy(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
 	path := mustCopy(t, s, CopyOptions{})
 	f := openFile(t, path)
 	reported := int64(0)
-	want := mustContents(t, s, Look{Wires: true, Progress: func(n int64) { reported = n }})
+	want := mustContents(t, s, ContentsOptions{Wires: true, Progress: func(n int64) { reported = n }})
 	for _, wires := range []bool{false, true} {
-		got, err := f.Contents(t.Context(), Look{Wires: wires})
+		got, err := f.Contents(t.Context(), ContentsOptions{Wires: wires})
 		if d := differing(want, got); err != nil || d != nil {
 			t.Errorf("wires %v: got %v different, %v; want nothing", wires, d, err)
 		}
@@ -107,7 +107,7 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
 			s := fullStore(t)
-			before := mustContents(t, s, Look{})
+			before := mustContents(t, s, ContentsOptions{})
 			first := fmt.Sprintf(" WHERE (%s) = (SELECT %s FROM %s ORDER BY %s LIMIT 1)", p.order, p.order, p.from, p.order)
 			changes := []string{"DELETE FROM " + p.from + first}
 			for column := range strings.SplitSeq(p.columns, ", ") {
@@ -122,7 +122,7 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 					if n, err := c.Exec(query); err != nil || n != 1 {
 						return fmt.Errorf("%d rows: %w", n, err)
 					}
-					after, err := readContents(t.Context(), c, 0, Look{})
+					after, err := readContents(t.Context(), c, 0, ContentsOptions{})
 					if err != nil {
 						return err
 					}
@@ -148,7 +148,7 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 		if _, err := c.Exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
 			return err
 		}
-		got, err := readContents(t.Context(), c, 0, Look{Wires: true})
+		got, err := readContents(t.Context(), c, 0, ContentsOptions{Wires: true})
 		if err != nil {
 			return err
 		}
@@ -162,11 +162,11 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 	}
 }
 
-// Rows that contain a key in Look.Except are ignored.
+// Rows that contain a key in ContentsOptions.Except are ignored.
 func TestContentsExcept(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
-	before := mustContents(t, s, Look{})
+	before := mustContents(t, s, ContentsOptions{})
 	guest := storetest.Key("guest")
 	if err := s.Update(t.Context(), func(tx store.Tx) error {
 		_, a := tx.Insert(storetest.Mail(guest, storetest.Key("a"), "to", 10))
@@ -177,10 +177,10 @@ func TestContentsExcept(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if d := differing(before, mustContents(t, s, Look{})); len(d) == 0 {
+	if d := differing(before, mustContents(t, s, ContentsOptions{})); len(d) == 0 {
 		t.Error("got no difference without Except; the test needs one")
 	}
-	after := mustContents(t, s, Look{Except: []wire.PublicKey{guest}})
+	after := mustContents(t, s, ContentsOptions{Except: []wire.PublicKey{guest}})
 	if d := differing(before, after); d != nil || after.Live != before.Live || after.Head != before.Head {
 		t.Errorf("got %v different and %+v; want all as before", d, after)
 	}
@@ -194,7 +194,7 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 	f := openFile(t, path)
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	_, err := f.Contents(ctx, Look{})
+	_, err := f.Contents(ctx, ContentsOptions{})
 	for what, err := range map[string]error{"contents": err, "check": f.Check(ctx)} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: got %v; want context.Canceled", what, err)

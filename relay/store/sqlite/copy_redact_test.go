@@ -100,7 +100,7 @@ func TestRedactedCopyOmitsMail(t *testing.T) {
 	if err := openFile(t, path).Check(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	restored, _ := mustRenew(t, path, "", Renewal{})
+	restored, _ := mustRenew(t, path, "", RestoreOptions{})
 	applyChanges(t, restored, pushItem("a", "s", "10"), pushItem("a", "s", "20"), pushItem("a", "s", "80"))
 	mustView(t, restored, func(r store.Reader) error {
 		wantQueue(t, r, "a", "80")

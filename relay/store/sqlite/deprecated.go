@@ -81,3 +81,80 @@ func AccessOf(ctx context.Context, src dump.Source) (revocation.Record, error) {
 func (s *Store) Access(ctx context.Context) (revocation.Record, error) {
 	return s.RevocationRecord(ctx)
 }
+
+// Renewal is the former name of [RestoreOptions].
+//
+// Deprecated: Use [RestoreOptions].
+type Renewal = RestoreOptions
+
+// Carried is the former name of [MergeResult].
+//
+// Deprecated: Use [MergeResult].
+type Carried = MergeResult
+
+// Look is the former name of [ContentsOptions].
+//
+// Deprecated: Use [ContentsOptions].
+type Look = ContentsOptions
+
+// Seal is the former name of [Checksum].
+//
+// Deprecated: Use [Checksum].
+type Seal = Checksum
+
+// ErrDoubt is the former name of [ErrImportNotSynced].
+//
+// Deprecated: Use [ErrImportNotSynced].
+var ErrDoubt = ErrImportNotSynced
+
+// ErrStoreThere is the former name of [ErrStoreExists].
+//
+// Deprecated: Use [ErrStoreExists].
+var ErrStoreThere = ErrStoreExists
+
+// ErrCutOff is the former name of [ErrInterrupted].
+//
+// Deprecated: Use [ErrInterrupted].
+var ErrCutOff = ErrInterrupted
+
+// ErrForeign is the former name of [ErrNotImportable].
+//
+// Deprecated: Use [ErrNotImportable].
+var ErrForeign = ErrNotImportable
+
+// Renew is the former name of [PrepareRestore].
+//
+// Deprecated: Use [PrepareRestore].
+func Renew(ctx context.Context, path, current string, o RestoreOptions) (MergeResult, error) {
+	return PrepareRestore(ctx, path, current, o)
+}
+
+// RenewSpace is the former name of [RestoreSpace].
+//
+// Deprecated: Use [RestoreSpace].
+func RenewSpace(schema int, rows map[string]int64) int64 { return RestoreSpace(schema, rows) }
+
+// Fold is the former name of [Checkpoint].
+//
+// Deprecated: Use [Checkpoint].
+func Fold(path string) error { return Checkpoint(path) }
+
+// CutImport is the former name of [CheckInterruptedImport].
+//
+// Deprecated: Use [CheckInterruptedImport].
+func CutImport(dir string) error { return CheckInterruptedImport(dir) }
+
+// LookAtRest is the former name of [SupportedInfoAtRest].
+//
+// Deprecated: Use [SupportedInfoAtRest].
+func LookAtRest(dir string) (store.Info, error) { return SupportedInfoAtRest(dir) }
+
+// Whole is the former name of [Checksum.Verify].
+//
+// Deprecated: Use [Checksum.Verify].
+func (c *Checksum) Whole() (present, matches bool) { return c.Verify() }
+
+// Made is the former name of [Lock.CreatedFile].
+//
+// Deprecated: Use [Lock.CreatedFile].
+func (l *Lock) Made() bool { return l.CreatedFile() }

@@ -100,7 +100,7 @@
 // [Store.Copy] makes an online copy inside one read transaction. [OpenFile] opens
 // such a finished file as immutable, without a lock or a WAL.
 //
-// [Renew] turns a copy into the next store. It merges revocations, rotations and
+// [PrepareRestore] turns a copy into the next store. It merges revocations, rotations and
 // denials as [Access] values, so the same rules apply to the replaced store, a
 // salvaged store and an off-site record.
 //

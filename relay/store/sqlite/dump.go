@@ -65,7 +65,7 @@ func tableSource(c *conn) dump.Source {
 
 // Upgrade gives a private copy of a store the newest schema and checkpoints its WAL.
 func Upgrade(path string) (err error) {
-	if err := Fold(path); err != nil {
+	if err := Checkpoint(path); err != nil {
 		return err
 	}
 	return dbfile.With(path, dbfile.PrivatePragmas, func(c *conn) error { return dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}) })

@@ -17,12 +17,12 @@ import (
 
 // Errors from Import. Test for them with errors.Is.
 var (
-	ErrStoreThere = errors.New("a store already exists")
-	ErrInUse      = tsimport.ErrInUse
-	// ErrForeign means that a file is not an intact store of a TypeScript relay.
-	ErrForeign = tsimport.ErrForeign
-	// ErrDoubt is returned with a valid result: the new store is in place.
-	ErrDoubt = errors.New("the store was imported but may not survive a power cut")
+	ErrStoreExists = errors.New("a store already exists")
+	ErrInUse       = tsimport.ErrInUse
+	// ErrNotImportable means that a file is not an intact store of a TypeScript relay.
+	ErrNotImportable = tsimport.ErrNotImportable
+	// ErrImportNotSynced is returned with a valid result: the new store is in place.
+	ErrImportNotSynced = errors.New("the store was imported but may not survive a power cut")
 )
 
 // Names that an interrupted import or preview can leave in the store folder: the store
@@ -64,8 +64,8 @@ type Imported tsimport.Result
 // no change. The import is atomic, because one rename puts the complete store in place. The
 // source is not modified.
 //
-// Import leaves nothing behind when it refuses with ErrStoreThere, ErrInUse (a relay has
-// the source open, or recently had), ErrOtherKey, ErrForeign (the source is damaged or is
+// Import leaves nothing behind when it refuses with ErrStoreExists, ErrInUse (a relay has
+// the source open, or recently had), ErrOtherKey, ErrNotImportable (the source is damaged or is
 // not such a store; the error names the table and row), ErrNewerSchema or store.ErrFull.
 func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	if o.Lock == nil {
@@ -108,7 +108,7 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	}
 	job.Step("renamed")
 	if err := safefile.Sync(o.Dir); err != nil {
-		return imported, fmt.Errorf("%w: cannot sync %s: %w; check the disk before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
+		return imported, fmt.Errorf("%w: cannot sync %s: %w; check the disk before you start the relay, and do not import again", ErrImportNotSynced, o.Dir, err)
 	}
 	return imported, nil
 }
@@ -165,24 +165,24 @@ func checkNoStore(dir string) error {
 	st, err := os.Lstat(filepath.Join(dir, FileName))
 	switch {
 	case err == nil && (st.Size() > 0 || !st.Mode().IsRegular()):
-		return fmt.Errorf("%s: %w: an import never overwrites one; choose another --store-dir", filepath.Join(dir, FileName), ErrStoreThere)
+		return fmt.Errorf("%s: %w: an import never overwrites one; choose another --store-dir", filepath.Join(dir, FileName), ErrStoreExists)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		if _, err := os.Lstat(filepath.Join(dir, FileName+suffix)); err == nil {
-			return fmt.Errorf("%s: %w or left a file behind: move %s%s away, or choose another --store-dir", dir, ErrStoreThere, FileName, suffix)
+			return fmt.Errorf("%s: %w or left a file behind: move %s%s away, or choose another --store-dir", dir, ErrStoreExists, FileName, suffix)
 		}
 	}
 	return nil
 }
 
-// ErrCutOff means that an import or restore was interrupted before it created the store.
-var ErrCutOff = errors.New("it was interrupted")
+// ErrInterrupted means that an import or restore was interrupted before it created the store.
+var ErrInterrupted = errors.New("it was interrupted")
 
-// CutImport returns ErrCutOff if dir holds an interrupted import and no store. Otherwise
+// CheckInterruptedImport returns ErrInterrupted if dir holds an interrupted import and no store. Otherwise
 // the relay would create an empty store and serve it at the old relay's address.
-func CutImport(dir string) error {
+func CheckInterruptedImport(dir string) error {
 	exists, err := Exists(dir)
 	if err != nil || exists {
 		return err
@@ -193,7 +193,7 @@ func CutImport(dir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrCutOff, path)
+	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrInterrupted, path)
 }
 
 // removeImportFiles removes the files of an interrupted import. The caller holds the store's lock.

@@ -104,8 +104,8 @@ func TestImportInDoubt(t *testing.T) {
 			}
 		}
 	}
-	if _, err := importInto(t, o); !errors.Is(err, ErrDoubt) {
-		t.Errorf("got %v; want ErrDoubt", err)
+	if _, err := importInto(t, o); !errors.Is(err, ErrImportNotSynced) {
+		t.Errorf("got %v; want ErrImportNotSynced", err)
 	}
 	if exists, err := Exists(away); err != nil || !exists {
 		t.Errorf("a store is there: %t, %v; want it", exists, err)

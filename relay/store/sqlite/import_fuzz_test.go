@@ -53,7 +53,7 @@ func FuzzImportRow(f *testing.F) {
 		}
 		_, err = importInto(t, importOptions(t, file, dir))
 		if err != nil {
-			if !errors.Is(err, ErrForeign) && !errors.Is(err, ErrOtherKey) && !errors.Is(err, ErrInUse) && !errors.Is(err, ErrNewerSchema) {
+			if !errors.Is(err, ErrNotImportable) && !errors.Is(err, ErrOtherKey) && !errors.Is(err, ErrInUse) && !errors.Is(err, ErrNewerSchema) {
 				t.Errorf("%v = %#v: got %v; want a refusal", at, value, err)
 			}
 			wantOnly(t, dir, "relay.lock")

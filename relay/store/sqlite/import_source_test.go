@@ -189,8 +189,8 @@ func TestCrashImport(t *testing.T) {
 		// Open must neither create an empty store nor remove the interrupted import's files.
 		dir := t.TempDir()
 		startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|rows copied", "at the step")()
-		if s, err := Open(t.Context(), testOptions(dir)); !errors.Is(err, ErrCutOff) {
-			t.Errorf("got %v, %v; want ErrCutOff", s, err)
+		if s, err := Open(t.Context(), testOptions(dir)); !errors.Is(err, ErrInterrupted) {
+			t.Errorf("got %v, %v; want ErrInterrupted", s, err)
 		}
 		wantOnly(t, dir, importPartialName, importSourceName, "relay.lock")
 	}

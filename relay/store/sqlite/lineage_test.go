@@ -93,7 +93,7 @@ func TestRestoreKeepsRotationRecords(t *testing.T) {
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, publishRotations("alpha", "before", 2), pushItem("alpha", "beta", "m")),
 		inSequence(discard("alpha", "beta", "m"), rotatedTimes("alpha", 20), enrolHost("newcomer"), rotatedTimes("newcomer", 20),
 			publishRotations("newcomer20", "after", 3), revokeHost("newcomer20", late)))
-	s, _ := mustRenew(t, copied, current, Renewal{})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
 	wantCount(t, s, "published_rotations", 5)
 	mustView(t, s, func(r store.Reader) error {
 		wantQueue(t, r, "alpha20")
@@ -123,7 +123,7 @@ func TestRestoreAfterRedelivery(t *testing.T) {
 	}
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "held"), pushItem("beta", "alpha", "lost"), ackedAll("beta")),
 		inSequence(redelivered("held"), redelivered("lost"), holdItem("beta", "held", late, "ops")))
-	s, done := mustRenew(t, copied, current, Renewal{})
+	s, done := mustRenew(t, copied, current, RestoreOptions{})
 	if done.NewerMail != 1 {
 		t.Errorf("newer mail: got %d; want 1", done.NewerMail)
 	}

@@ -131,9 +131,9 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 	}
 }
 
-// Made reports whether taking this lock created the lock file, which means that agentmbx
+// CreatedFile reports whether taking this lock created the lock file, which means that agentmbx
 // has never opened a store in the folder.
-func (l *Lock) Made() bool { return l.createdFile }
+func (l *Lock) CreatedFile() bool { return l.createdFile }
 
 // Undo releases the lock, and removes the lock file if taking the lock created it. A
 // waiting process detects the removal and creates a new file.

@@ -106,7 +106,7 @@ func TestMergeAlerts(t *testing.T) {
 			if c.current != nil {
 				current = c.current(t, current)
 			}
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			wantAlerts(t, s, c.alerts, c.want...)
 			if got := [2]int{done.Alerts, done.Deliveries}; got != c.merged {
 				t.Errorf("merged: got %v; want %v", got, c.merged)
@@ -120,7 +120,7 @@ func TestMergeAlertsIntoAnOlderBackup(t *testing.T) {
 	t.Parallel()
 	current := unrelatedStore(t, late, inSequence(addAlert("new"), putDelivery("a", store.DeliveryReview, late)))
 	for _, dump := range releasedSchemas(t) {
-		s, _ := mustRenew(t, modifiedDump(t, dump), current, Renewal{})
+		s, _ := mustRenew(t, modifiedDump(t, dump), current, RestoreOptions{})
 		wantAlerts(t, s, "new", "a needs-review 60")
 	}
 }
@@ -131,7 +131,7 @@ func TestMergeAlertsOnRollback(t *testing.T) {
 	t.Parallel()
 	before := inSequence(enrolThreeHosts, appendLog("backup", "{}", early))
 	copied, old := backupAndStore(t, before, inSequence(addAlert("old"), putDelivery("a", store.DeliveryPending, late), putDelivery("b", store.DeliveryPending, late), putDelivery("c", store.DeliveryReview, late)))
-	s, _ := mustRenew(t, copied, old, Renewal{Alert: func(Carried) store.Alert { return store.Alert{At: restoreTime, Kind: "restored", Text: "restored"} }})
+	s, _ := mustRenew(t, copied, old, RestoreOptions{Alert: func(MergeResult) store.Alert { return store.Alert{At: restoreTime, Kind: "restored", Text: "restored"} }})
 	wantAlerts(t, s, "old, restored", "a pending 60", "b pending 60", "c needs-review 60")
 	applyChanges(t, s, putDelivery("a", store.DeliveryDelivered, restoreTime), pruneDeliveries("c"), func(tx store.Tx) error {
 		list, err := tx.Alerts(9)
@@ -144,7 +144,7 @@ func TestMergeAlertsOnRollback(t *testing.T) {
 		if lost {
 			current = ""
 		}
-		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
+		back, _ := mustRenew(t, path, current, RestoreOptions{Epoch: "back"})
 		if lost { // it is unknown which were sent
 			wantAlerts(t, back, "", "c needs-review 60")
 			continue

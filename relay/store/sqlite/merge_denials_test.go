@@ -69,7 +69,7 @@ func TestMergeDenyLists(t *testing.T) {
 			if tt.other != nil {
 				current = unrelatedStore(t, late, tt.other)
 			}
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			if done.DenyLists != tt.merged {
 				t.Errorf("got %+v; want %d deny lists merged", done, tt.merged)
 			}
@@ -100,7 +100,7 @@ func TestMergeDenialsOfSchema3(t *testing.T) {
 			return copied
 		}(),
 	} {
-		s, done := mustRenew(t, copied, checkpointedFile(t, restoreDump(t, dump)), Renewal{})
+		s, done := mustRenew(t, copied, checkpointedFile(t, restoreDump(t, dump)), RestoreOptions{})
 		if done.Denials != 4 || done.Revocations != 1 || done.DenyLists != 0 {
 			t.Errorf("%s: got %+v; want 4 denials and a revocation", name, done)
 		}
@@ -139,7 +139,7 @@ func TestMergeDenialOfARotatedHost(t *testing.T) {
 	fp := func(label string) string { return key(label).Fingerprint() }
 	copied, current := backupAndStore(t, inSequence(session("beta", "client"), session("gamma", "client-2")),
 		inSequence(rotateKey("beta", "beta2", late), addDenial(fp("beta"), "issuer", "old"), addDenial(fp("beta2"), "issuer", "new"), revokeHost("gamma", late)))
-	s, _ := mustRenew(t, copied, current, Renewal{})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
 	mustView(t, s, func(r store.Reader) error {
 		for _, label := range []string{"beta", "beta2"} {
 			if _, err := r.Denied(fp(label), "client", late); err != nil {
@@ -195,7 +195,7 @@ func TestMergeIssuerKeys(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			copied, current := tt.current(t)
-			s, _ := mustRenew(t, copied, current, Renewal{})
+			s, _ := mustRenew(t, copied, current, RestoreOptions{})
 			mustView(t, s, func(r store.Reader) error {
 				v, err := r.State("jwks")
 				if ignoreNotFound(err) != nil || string(v) != tt.want {

@@ -76,7 +76,7 @@ func TestMergeDiscarded(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			copied, current := backupAndStore(t, c.before, c.after)
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			if done.Discarded != c.again || done.Held != c.held || done.HeldAgain != 0 || len(done.Warnings) != c.warns {
 				t.Errorf("merged: got %+v; want %d discarded, %d held, none held again, %d warnings", done, c.again, c.held, c.warns)
 			}
@@ -95,7 +95,7 @@ func TestMergeDiscarded(t *testing.T) {
 	t.Run("a store that does not descend from the backup", func(t *testing.T) {
 		t.Parallel()
 		copied, _ := backupAndStore(t, mailed, nil)
-		s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(mailed, discard("beta", "alpha", "m1"))), Renewal{})
+		s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(mailed, discard("beta", "alpha", "m1"))), RestoreOptions{})
 		if done.Discarded != 0 {
 			t.Errorf("got %+v; want nothing held", done)
 		}

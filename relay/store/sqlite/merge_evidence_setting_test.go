@@ -36,7 +36,7 @@ func TestRestoreFollowsNewestEvidenceSetting(t *testing.T) {
 			if c.lost {
 				current = ""
 			}
-			s, _ := mustRenew(t, copied, current, Renewal{EvidenceIfOn: true, Evidence: func(wire.PublicKey, Carried) (store.Evidence, error) {
+			s, _ := mustRenew(t, copied, current, RestoreOptions{EvidenceIfOn: true, Evidence: func(wire.PublicKey, MergeResult) (store.Evidence, error) {
 				return event("restore", restoreTime), nil
 			}})
 			var want []string

@@ -75,7 +75,7 @@ func TestCopyOmitsDeliveredEvidence(t *testing.T) {
 		if err := openFile(t, path).Check(t.Context()); err != nil {
 			t.Errorf("redact %v: check: %v", redact, err)
 		}
-		copied, _ := mustRenew(t, path, "", Renewal{})
+		copied, _ := mustRenew(t, path, "", RestoreOptions{})
 		wantEvents(t, copied, 0, left...)
 	}
 	wantEvents(t, s, 1, left...)
@@ -113,7 +113,7 @@ func TestMergeEvidence(t *testing.T) {
 			if c.current != nil {
 				current = c.current(t, current)
 			}
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			wantEvents(t, s, 0, c.want...)
 			if done.Evidence != c.merged {
 				t.Errorf("merged: got %d; want %d", done.Evidence, c.merged)
@@ -144,7 +144,7 @@ func TestMergeEvidenceOfUnknownHosts(t *testing.T) {
 	copied, current := backupAndStore(t, inSequence(enrolHost("there"), enrolHost("moved"), enrolHost("gone"), appendLog("backup", "{}", early)),
 		inSequence(rotateKey("moved", "moved 2", late), revokeHost("gone", late), enrolHost("new"), enrolHost("new, moved"), rotateKey("new, moved", "new, moved 2", late), enrolHost("new, gone"), revokeHost("new, gone", late),
 			about("there", "moved", "moved 2", "gone", "new", "new, moved", "new, moved 2", "new, gone", "relay")))
-	s, _ := mustRenew(t, copied, current, Renewal{})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
 	mustView(t, s, func(r store.Reader) error {
 		in, err := r.Info()
 		list, err2 := eventsIn(r)
@@ -170,7 +170,7 @@ func TestMergeEvidenceIntoAnOlderBackup(t *testing.T) {
 	t.Parallel()
 	current := unrelatedStore(t, late, inSequence(putEvent("a", "", late), putEvent("b", store.EvidencePoison, late)))
 	for _, dump := range releasedSchemas(t) {
-		s, _ := mustRenew(t, modifiedDump(t, dump), current, Renewal{})
+		s, _ := mustRenew(t, modifiedDump(t, dump), current, RestoreOptions{})
 		wantEvents(t, s, 0, "a pending 0", "b poison 1")
 	}
 }
@@ -180,7 +180,7 @@ func TestMergeEvidenceIntoAnOlderBackup(t *testing.T) {
 func TestMergeEvidenceOnRollback(t *testing.T) {
 	t.Parallel()
 	copied, old := backupAndStore(t, inSequence(enrolThreeHosts, appendLog("backup", "{}", early)), inSequence(putEvent("a", "", late), putEvent("b", "", late), putEvent("c", store.EvidenceDelivered, late)))
-	s, _ := mustRenew(t, copied, old, Renewal{Evidence: func(_ wire.PublicKey, done Carried) (store.Evidence, error) {
+	s, _ := mustRenew(t, copied, old, RestoreOptions{Evidence: func(_ wire.PublicKey, done MergeResult) (store.Evidence, error) {
 		return event(fmt.Sprintf("the restore of %d", done.Evidence), restoreTime), nil
 	}})
 	wantEvents(t, s, 0, "a pending 0", "b pending 0", "the restore of 2 pending 0")
@@ -192,7 +192,7 @@ func TestMergeEvidenceOnRollback(t *testing.T) {
 		if lost {
 			current = ""
 		}
-		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
+		back, _ := mustRenew(t, path, current, RestoreOptions{Epoch: "back"})
 		if lost { // every event is projected again, because a sink ignores duplicates
 			wantEvents(t, back, 0, "a pending 0", "b pending 0")
 			continue

@@ -30,7 +30,7 @@ func TestMergeLog(t *testing.T) {
 	}
 	t.Run("continued", func(t *testing.T) {
 		copied, current := backupAndStore(t, appendLog("one", "{}", early), inSequence(appendLog("two", "{}", late), appendLog("three", "{}", early))) // the clock went back
-		s, done := mustRenew(t, copied, current, Renewal{})
+		s, done := mustRenew(t, copied, current, RestoreOptions{})
 		if got, want := texts(t, s), []string{"1 one", "2 two", "3 three", "4 restore"}; !slices.Equal(got, want) || done.LogLines != 2 {
 			t.Errorf("got %v, %d merged; want %v, 2", got, done.LogLines, want)
 		}
@@ -38,14 +38,14 @@ func TestMergeLog(t *testing.T) {
 	t.Run("another store", func(t *testing.T) {
 		copied, _ := backupAndStore(t, inSequence(appendLog("one", "{}", early), appendLog("late", "{}", late.Add(time.Hour))), nil)
 		current := unrelatedStore(t, late, appendLog("begun", "{}", late))
-		s, done := mustRenew(t, copied, current, Renewal{})
+		s, done := mustRenew(t, copied, current, RestoreOptions{})
 		if got, want := texts(t, s), []string{"3 one", "4 begun", "5 late", "6 restore"}; !slices.Equal(got, want) || done.LogLines != 1 {
 			t.Errorf("got %v, %d merged; want %v, 1", got, done.LogLines, want)
 		}
 	})
 	t.Run("no store", func(t *testing.T) {
 		copied, _ := backupAndStore(t, appendLog("one", "{}", early), nil)
-		s, _ := mustRenew(t, copied, "", Renewal{})
+		s, _ := mustRenew(t, copied, "", RestoreOptions{})
 		if got, want := texts(t, s), []string{"1 one", "2 restore"}; !slices.Equal(got, want) {
 			t.Errorf("got %v; want %v", got, want)
 		}
@@ -62,7 +62,7 @@ func TestMergeLog(t *testing.T) {
 			}
 		}
 		copied, current := backupAndStore(t, inSequence(appendLog("rare", "{}", early), addDenial("aa", "op", "x"), many(0, 700)), inSequence(noDenials, many(700, 1800)))
-		s, _ := mustRenew(t, copied, current, Renewal{})
+		s, _ := mustRenew(t, copied, current, RestoreOptions{})
 		mustView(t, s, func(r store.Reader) error {
 			lines, err := r.Log("sweep", 0, 5000)
 			if err != nil || len(lines) != store.LogKeep || string(lines[0].Receipt) != `{"n":2499}` {
@@ -87,7 +87,7 @@ func TestMergeFromAnotherStore(t *testing.T) {
 	current := unrelatedStore(t, late, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "new"), holdItem("beta", "new", late, "op"), addDenial("bb", "op", "changed"),
 		addDenial("cc", "issuer", "three"), finishedRun("drill", late), putSenderList("gamma", late, "alpha"),
 		pushItem("gamma", "alpha", "astray"), holdItem("gamma", "astray", late, "op")))
-	s, done := mustRenew(t, copied, current, Renewal{Consume: "/b/two.db"})
+	s, done := mustRenew(t, copied, current, RestoreOptions{Consume: "/b/two.db"})
 	if done.Denials != 2 || done.Held != 2 || done.SenderLists != 0 {
 		t.Errorf("got %+v; want 2 denials, 2 held, no list of a key that was rotated away", done)
 	}
@@ -158,7 +158,7 @@ func TestMergeKeepsDenialIDs(t *testing.T) {
 		if tt.other != nil {
 			current = unrelatedStore(t, late, tt.other)
 		}
-		s, _ := mustRenew(t, copied, current, Renewal{})
+		s, _ := mustRenew(t, copied, current, RestoreOptions{})
 		applyChanges(t, s, deny("new"))
 		var got []string
 		mustView(t, s, func(r store.Reader) error {
@@ -190,7 +190,7 @@ func TestMergeKeepsTheLaterEndOfADenial(t *testing.T) {
 	a, b, ever := restoreTime, restoreTime.Add(time.Hour), time.Time{}
 	mine, theirs, want := []time.Time{ever, a, b, a, ever}, []time.Time{a, ever, a, b, ever}, []time.Time{ever, ever, b, b, ever}
 	copied, _ := backupAndStore(t, until(mine...), nil)
-	s, done := mustRenew(t, copied, unrelatedStore(t, late, until(theirs...)), Renewal{})
+	s, done := mustRenew(t, copied, unrelatedStore(t, late, until(theirs...)), RestoreOptions{})
 	if done.Denials != 2 {
 		t.Errorf("got %d denials; want the two that last longer now", done.Denials)
 	}
@@ -222,9 +222,9 @@ func TestMergeKeepsDenialsUnknownToTheReplacedStore(t *testing.T) {
 	if err := s.Copy(t.Context(), newer, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	lost, _ := mustRenew(t, older, "", Renewal{})
+	lost, _ := mustRenew(t, older, "", RestoreOptions{})
 	checkedClose(t, lost)
-	s2, _ := mustRenew(t, newer, checkpointedFile(t, lost.Dir()), Renewal{})
+	s2, _ := mustRenew(t, newer, checkpointedFile(t, lost.Dir()), RestoreOptions{})
 	mustView(t, s2, func(r store.Reader) error {
 		_, err := r.Denied("aa", "", late)
 		return err
@@ -237,13 +237,13 @@ func TestRollbackMergesNothingTwice(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha")),
 		inSequence(pushItem("beta", "alpha", "m2"), revokeHost("gamma", late), putSenderList("beta", late, "alpha", "delta"), appendLog("backup", "{}", late)))
-	first, done := mustRenew(t, copied, current, Renewal{})
+	first, done := mustRenew(t, copied, current, RestoreOptions{})
 	if done.Revocations != 1 || done.SenderLists != 1 || done.SeqFloors != 1 {
 		t.Errorf("restore: got %+v; want 1 of each", done)
 	}
 	applyChanges(t, first, appendLog("backup", `{"after":"restore"}`, restoreTime))
 	checkedClose(t, first)
-	second, done := mustRenew(t, current, checkpointedFile(t, first.Dir()), Renewal{Epoch: "third", At: restoreTime.Add(time.Hour)})
+	second, done := mustRenew(t, current, checkpointedFile(t, first.Dir()), RestoreOptions{Epoch: "third", At: restoreTime.Add(time.Hour)})
 	if done.Revocations != 0 || done.SenderLists != 0 || done.NewerMail != 0 {
 		t.Errorf("rollback: got %+v; want only the log merged", done)
 	}
@@ -290,7 +290,7 @@ func TestMergeEncKeysOfAnotherStore(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, ad(c.mine, c.mineAt)), nil)
-			s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(enrolHost("beta"), ad(c.theirs, c.at))), Renewal{})
+			s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(enrolHost("beta"), ad(c.theirs, c.at))), RestoreOptions{})
 			want := c.mine
 			if c.merged > 0 {
 				want = c.theirs

@@ -160,7 +160,7 @@ func backupAndStore(t *testing.T, before, after storeChange) (copied, current st
 func checkpointedFile(t *testing.T, dir string) string {
 	t.Helper()
 	path := filepath.Join(dir, FileName)
-	if err := Fold(path); err != nil {
+	if err := Checkpoint(path); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -177,8 +177,8 @@ func unrelatedStore(t *testing.T, at time.Time, parts storeChange) string {
 	return checkpointedFile(t, o.Dir)
 }
 
-// mustRenew calls Renew on the copy and opens the result.
-func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried) {
+// mustRenew calls PrepareRestore on the copy and opens the result.
+func mustRenew(t *testing.T, copied, current string, r RestoreOptions) (*Store, MergeResult) {
 	t.Helper()
 	if r.Epoch == "" {
 		r.Epoch = "new epoch"
@@ -187,13 +187,13 @@ func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried
 		r.At = restoreTime
 	}
 	if r.Finish == nil {
-		r.Finish = func(c Carried) ([]byte, error) { return json.Marshal(c) }
+		r.Finish = func(c MergeResult) ([]byte, error) { return json.Marshal(c) }
 	}
 	was := map[string][]byte{}
 	if current != "" {
 		was[current] = readFile(t, current)
 	}
-	done, err := Renew(t.Context(), copied, current, r)
+	done, err := PrepareRestore(t.Context(), copied, current, r)
 	if err != nil {
 		t.Fatalf("renew: %v", err)
 	}
@@ -207,9 +207,9 @@ func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried
 			t.Errorf("beside %s: got %v, %v; want nothing", path, list, err)
 		}
 	}
-	var seal Seal
+	var seal Checksum
 	_, _ = seal.Write(readFile(t, copied))
-	if sealed, _ := seal.Whole(); sealed {
+	if sealed, _ := seal.Verify(); sealed {
 		t.Error("it carries the checksum of the copy that it was")
 	}
 	dir := t.TempDir()

@@ -16,7 +16,7 @@ func TestMerge(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		before, after storeChange
-		want          Carried // without LogLines
+		want          MergeResult // without LogLines
 		warns         int
 		check         func(t *testing.T, r store.Reader)
 	}{
@@ -33,7 +33,7 @@ func TestMerge(t *testing.T) {
 			before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha"), putEncKeys("beta", "one", early)),
 			after: inSequence(pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"), revokeHost("gamma", late),
 				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again unchanged
-			want: Carried{Revocations: 1, SenderLists: 1, SeqFloors: 1, NewerMail: 2},
+			want: MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1, NewerMail: 2},
 			check: func(t *testing.T, r store.Reader) {
 				e, err := r.Enrolment(key("gamma"))
 				if err != nil || !e.RevokedAt.Equal(late) {
@@ -48,7 +48,7 @@ func TestMerge(t *testing.T) {
 				}
 			}},
 		{name: "a newer encryption key advertisement", before: inSequence(enrolThreeHosts, putEncKeys("beta", "one", early)), after: putEncKeys("beta", "two", late),
-			want: Carried{EncAds: 1, EncAdRecords: 1}, check: func(t *testing.T, r store.Reader) {
+			want: MergeResult{EncAds: 1, EncAdRecords: 1}, check: func(t *testing.T, r store.Reader) {
 				ad, err := r.EncAd(key("beta"))
 				k, err2 := r.EncKey(key("beta"))
 				if err != nil || err2 != nil || string(ad.Record) != "v2 two" || k.EncPub != "v1 two" {
@@ -58,7 +58,7 @@ func TestMerge(t *testing.T) {
 		{name: "after a clock goes back, the advertisement is merged but the older list is not",
 			before: inSequence(enrolThreeHosts, putSenderList("beta", late, "alpha"), putEncKeys("beta", "one", late)),
 			after:  inSequence(putSenderList("beta", early, "gamma"), putEncKeys("beta", "two", early)),
-			want:   Carried{EncAds: 1, EncAdRecords: 1},
+			want:   MergeResult{EncAds: 1, EncAdRecords: 1},
 			check: func(t *testing.T, r store.Reader) {
 				ad, err := r.EncAd(key("beta"))
 				if _, named, err2 := r.Accepts(key("beta"), key("alpha")); !named || err2 != nil || err != nil || string(ad.Record) != "v2 two" {
@@ -66,7 +66,7 @@ func TestMerge(t *testing.T) {
 				}
 			}},
 		{name: "a host that enrolled and was revoked since", before: enrolThreeHosts, after: inSequence(enrolAs("delta", "d", "acct"), revokeHost("delta", late)),
-			want: Carried{Revocations: 1}, check: func(t *testing.T, r store.Reader) {
+			want: MergeResult{Revocations: 1}, check: func(t *testing.T, r store.Reader) {
 				if e, err := r.Enrolment(key("delta")); err != nil || e.Live() || e.Account != "acct" {
 					t.Errorf("got %+v, %v; want it revoked, with what was known of it", e, err)
 				}
@@ -77,7 +77,7 @@ func TestMerge(t *testing.T) {
 		{name: "a rotation", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "gamma", "m2"), putSenderList("beta", early, "alpha", "gamma"),
 			putSenderList("alpha", early, "beta"), putEncKeys("beta", "one", early)),
 			after: inSequence(rotateKey("beta", "beta2", late), pushItem("beta2", "alpha", "m3")),
-			want:  Carried{Rotations: 1, SeqFloors: 1, NewerMail: 1},
+			want:  MergeResult{Rotations: 1, SeqFloors: 1, NewerMail: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
 				wantLive(t, r, "beta2", true)
@@ -101,14 +101,14 @@ func TestMerge(t *testing.T) {
 			}},
 		{name: "a chain of rotations with equal times, then revoked", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
 			after: inSequence(rotateKey("beta", "z", late), rotateKey("z", "b", late), rotateKey("b", "a", late), revokeHost("a", late)),
-			want:  Carried{Rotations: 3, Revocations: 1, SeqFloors: 3}, check: func(t *testing.T, r store.Reader) {
+			want:  MergeResult{Rotations: 3, Revocations: 1, SeqFloors: 3}, check: func(t *testing.T, r store.Reader) {
 				for _, l := range []string{"beta", "z", "b", "a"} {
 					wantLive(t, r, l, false)
 				}
 				wantQueue(t, r, "a", "m1")
 			}},
 		{name: "a rotation of a host that the backup does not know", before: inSequence(enrolThreeHosts, putSenderList("alpha", early, "delta")),
-			after: inSequence(enrolHost("delta"), rotateKey("delta", "delta2", late)), want: Carried{Rotations: 1}, check: func(t *testing.T, r store.Reader) {
+			after: inSequence(enrolHost("delta"), rotateKey("delta", "delta2", late)), want: MergeResult{Rotations: 1}, check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "delta", false)
 				wantLive(t, r, "delta2", false)
 				if _, err := r.Enrolment(key("delta2")); !errors.Is(err, store.ErrNotFound) {
@@ -126,7 +126,7 @@ func TestMerge(t *testing.T) {
 			}},
 		{name: "a rotation into an account where the name was free again",
 			before: inSequence(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushItem("beta", "alpha", "m1")),
-			after:  inSequence(revokeHost("gamma", late), rotateKey("beta", "beta2", late)), want: Carried{Revocations: 1, Rotations: 1, SeqFloors: 1},
+			after:  inSequence(revokeHost("gamma", late), rotateKey("beta", "beta2", late)), want: MergeResult{Revocations: 1, Rotations: 1, SeqFloors: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta2", true)
 				wantQueue(t, r, "beta2", "m1")
@@ -137,7 +137,7 @@ func TestMerge(t *testing.T) {
 		{name: "a rotation whose name is taken in the backup", warns: 1,
 			before: inSequence(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushItem("beta", "alpha", "m1")),
 			after:  inSequence(enrolAs("gamma", "renamed", "acct"), rotateKey("beta", "beta2", late)), // renaming gamma is an enrolment, which is not merged
-			want:   Carried{Rotations: 1, SeqFloors: 1},
+			want:   MergeResult{Rotations: 1, SeqFloors: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
 				wantLive(t, r, "gamma", true)
@@ -145,7 +145,7 @@ func TestMerge(t *testing.T) {
 			}},
 		{name: "denials", before: inSequence(addDenial("aa", "op", "one"), addDenial("bb", "op", "two"), addDenial("cc", "op", "same")),
 			after: inSequence(noDenials, addDenial("aa", "op", "changed"), addDenial("cc", "op", "same"), addDenial("dd", "op", "new")),
-			want:  Carried{Denials: 2}, check: func(t *testing.T, r store.Reader) {
+			want:  MergeResult{Denials: 2}, check: func(t *testing.T, r store.Reader) {
 				for fp, want := range map[string]string{"aa": "changed", "bb": "", "cc": "same", "dd": "new"} {
 					d, err := r.Denied(fp, "", late)
 					if err != nil && !errors.Is(err, store.ErrNotFound) || d.Reason != want {
@@ -159,7 +159,7 @@ func TestMerge(t *testing.T) {
 				func(tx store.Tx) error { // the hold of m5 was lifted, and m5 delivered
 					return tx.(*rawTx).Drop(store.Item{Target: key("beta"), Seq: 4, Held: true})
 				}),
-			want: Carried{Held: 2, SeqFloors: 1, HeldAgain: 1}, check: func(t *testing.T, r store.Reader) {
+			want: MergeResult{Held: 2, SeqFloors: 1, HeldAgain: 1}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta", "m1")
 				wantHeld(t, r, "m2 beta op", "m3 beta first", "m4 beta op", "m5 beta first")
 				if u, err := r.QueueUsage(key("beta")); err != nil || u.Items != 5 {
@@ -169,13 +169,13 @@ func TestMerge(t *testing.T) {
 		{name: "items held after a rotation of both ends", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2")),
 			after: inSequence(rotateKey("beta", "beta2", late), rotateKey("alpha", "alpha2", late), holdItem("beta2", "m1", late, "op"),
 				pushItem("beta2", "alpha2", "m3"), holdItem("beta2", "m3", late, "op")),
-			want: Carried{Rotations: 2, SeqFloors: 1, Held: 2}, check: func(t *testing.T, r store.Reader) {
+			want: MergeResult{Rotations: 2, SeqFloors: 1, Held: 2}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta2", "m2")
 				wantHeld(t, r, "m1 beta2 op", "m3 beta2 op")
 			}},
 		{name: "an item that was held before its queue moved", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
 			after: inSequence(holdItem("beta", "m1", late, "op"), rotateKey("beta", "beta2", late)),
-			want:  Carried{Rotations: 1, SeqFloors: 1, Held: 1}, check: func(t *testing.T, r store.Reader) {
+			want:  MergeResult{Rotations: 1, SeqFloors: 1, Held: 1}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta2")
 				wantHeld(t, r, "m1 beta2 op")
 			}},
@@ -197,7 +197,7 @@ func TestMerge(t *testing.T) {
 			after: inSequence(setState("both", `2`), setState("new", `3`), func(tx store.Tx) error {
 				return errors.Join(tx.SetState("clock", nil), tx.SetState("job-wanted:drill", nil))
 			}, setState("restored_paths", `{"/b/one.db":"2026-10-02T12:00:00Z"}`)),
-			want: Carried{RestoredPaths: 1}, check: func(t *testing.T, r store.Reader) {
+			want: MergeResult{RestoredPaths: 1}, check: func(t *testing.T, r store.Reader) {
 				for name, want := range map[string]string{"clock": "", "job-wanted:drill": "", "kept": "1", "both": "2", "new": "3",
 					"restored_paths": `{"/b/one.db":"2026-10-02T12:00:00Z"}`} {
 					v, err := r.State(name)
@@ -210,7 +210,7 @@ func TestMerge(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			copied, current := backupAndStore(t, c.before, c.after)
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			if len(done.Warnings) != c.warns {
 				t.Errorf("warnings: got %q; want %d", done.Warnings, c.warns)
 			}
@@ -244,7 +244,7 @@ func TestMergeKeepsAdminData(t *testing.T) {
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), seen("alpha", early)),
 		inSequence(seen("alpha", late), seen("beta", late), enrolHost("delta"), revokeHost("delta", late), holdItem("beta", "m1", late, "op"),
 			pushItem("beta", "alpha", "m3"), holdItem("beta", "m3", late, "op")))
-	s, _ := mustRenew(t, copied, current, Renewal{})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
 	mustView(t, s, func(r store.Reader) error {
 		a, err := r.Seen(key("alpha"))
 		b, err2 := r.Seen(key("beta"))

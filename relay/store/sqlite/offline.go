@@ -14,10 +14,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Fold checkpoints the WAL or recovers the journal of the database at path, leaving a
+// Checkpoint checkpoints the WAL or recovers the journal of the database at path, leaving a
 // single file. No process may have it open. After a crash, or an error for which Unwritable
 // is true, the store's contents are intact, whether or not it was checkpointed.
-func Fold(path string) (err error) {
+func Checkpoint(path string) (err error) {
 	if _, err := dbfile.CheckFormat(path); err != nil {
 		return err
 	}
@@ -71,9 +71,9 @@ func InfoAtRest(dir string) (in store.Info, err error) {
 	return in, err
 }
 
-// LookAtRest is like InfoAtRest, but returns ErrNewerSchema if this version cannot serve
+// SupportedInfoAtRest is like InfoAtRest, but returns ErrNewerSchema if this version cannot serve
 // the store.
-func LookAtRest(dir string) (store.Info, error) {
+func SupportedInfoAtRest(dir string) (store.Info, error) {
 	in, err := InfoAtRest(dir)
 	if err != nil {
 		return in, err

@@ -56,11 +56,11 @@ func TestContentsOfOlderSchemas(t *testing.T) {
 		return fmt.Sprintf("%x", h.Sum(nil))
 	}
 	for _, dump := range releasedSchemas(t) {
-		before, err := openFile(t, checkpointedFile(t, restoreDump(t, dump))).Contents(t.Context(), Look{Wires: true})
+		before, err := openFile(t, checkpointedFile(t, restoreDump(t, dump))).Contents(t.Context(), ContentsOptions{Wires: true})
 		if want := sums[filepath.Base(dump)]; err != nil || sum(before) != want {
 			t.Errorf("%s: got %s, %v; want %s", dump, sum(before), err, want)
 		}
-		after := mustContents(t, mustOpen(t, testOptions(restoreDump(t, dump))), Look{})
+		after := mustContents(t, mustOpen(t, testOptions(restoreDump(t, dump))), ContentsOptions{})
 		if d := differing(before, after); d != nil || before.Live != after.Live || before.Revoked != after.Revoked {
 			t.Errorf("%s: migrated, got %v different, %d live and %d revoked; want all as it was", dump, d, after.Live, after.Revoked)
 		}

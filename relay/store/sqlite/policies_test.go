@@ -34,7 +34,7 @@ func TestNewestPolicyChangeSurvivesARestore(t *testing.T) {
 		{"from misordered records", backups[0], backups[1], []revocation.Record{records[2], records[0]}},
 		{"from the backup", backups[2], backups[0], records[:2]},
 	} {
-		s, _ := mustRenew(t, copyOfFile(t, tt.backup), tt.current, Renewal{Access: tt.records})
+		s, _ := mustRenew(t, copyOfFile(t, tt.backup), tt.current, RestoreOptions{Access: tt.records})
 		got := ""
 		mustView(t, s, func(r store.Reader) error {
 			return r.(store.PolicyReader).Policies("quota", "", func(p store.Policy) bool { got += p.Subject + "=" + string(p.Value) + " "; return true })

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Renewal holds the options of Renew.
-type Renewal struct {
+// RestoreOptions holds the options of PrepareRestore.
+type RestoreOptions struct {
 	Epoch string    // the new epoch
 	At    time.Time // the time of the restore
 	// Now returns the time for the heartbeat. It is called last, so that the next start sees
@@ -30,36 +30,36 @@ type Renewal struct {
 	// established that the backup's key is an earlier key of the same relay.
 	Key wire.PrivateKey
 	// Finish, if set, is called inside the transaction and returns the "restore" log entry.
-	Finish func(Carried) ([]byte, error)
+	Finish func(MergeResult) ([]byte, error)
 	// Alert, if set, is called after Finish and returns the alert for the operator.
-	Alert func(Carried) store.Alert
+	Alert func(MergeResult) store.Alert
 	// Evidence, if set, returns the evidence event that records the restore.
-	Evidence func(wire.PublicKey, Carried) (store.Evidence, error)
+	Evidence func(wire.PublicKey, MergeResult) (store.Evidence, error)
 	// EvidenceIfOn writes that event only if the merged store records evidence.
 	EvidenceIfOn bool
-	// Disposable allows Renew to commit first and then check the result on two cores.
+	// Disposable allows PrepareRestore to commit first and then check the result on two cores.
 	// The caller must discard the file after any error.
 	Disposable bool
 }
 
-// Carried counts what a restore merged from the replaced store. [merge.Result] describes
+// MergeResult counts what a restore merged from the replaced store. [merge.Result] describes
 // its fields.
-type Carried = merge.Result
+type MergeResult = merge.Result
 
-// ErrReplaced marks an error of [Renew] that comes from the replaced store and not from
-// the new one. If the error is also [Damaged], a Renew without that store can succeed.
+// ErrReplaced marks an error of [PrepareRestore] that comes from the replaced store and not from
+// the new one. If the error is also [Damaged], a PrepareRestore without that store can succeed.
 var ErrReplaced = merge.ErrReplaced
 
-// Renew turns the file at path, a private copy of a backup, into the successor of the
+// PrepareRestore turns the file at path, a private copy of a backup, into the successor of the
 // closed store in the file current ("" for none). It sets a new epoch and heartbeat,
 // requests a backup, merges the changes that a restore must preserve, and checks the
 // result in full. On success the file is synced and has no journal.
 //
 // Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
-func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error) {
+func PrepareRestore(ctx context.Context, path, current string, r RestoreOptions) (MergeResult, error) {
 	if err := revrecord.ValidateAll(r.Access); err != nil {
-		return Carried{}, err
+		return MergeResult{}, err
 	}
 	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Records: r.Access, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
 	if r.Salvage != nil {
@@ -69,7 +69,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error
 }
 
 // recordRestore writes the log entry, the alert and the evidence of a restore.
-func (r Renewal) recordRestore(t *tx, result Carried) error {
+func (r RestoreOptions) recordRestore(t *tx, result MergeResult) error {
 	if r.Finish != nil {
 		receipt, err := r.Finish(result)
 		if err != nil {
@@ -107,7 +107,7 @@ func (r Renewal) recordRestore(t *tx, result Carried) error {
 }
 
 // Salvage holds the readable rows of a damaged store in a temporary database, so
-// that Renew can merge them as it would those of a sound store. Mail is not copied.
+// that PrepareRestore can merge them as it would those of a sound store. Mail is not copied.
 type Salvage struct{ db *salvage.DB }
 
 // OpenSalvage reads what it can of the damaged store at path and of its WAL, and

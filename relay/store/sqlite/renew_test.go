@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Renew's errors distinguish the replaced store from the backup, and a damaged store from
+// PrepareRestore's errors distinguish the replaced store from the backup, and a damaged store from
 // an inaccessible one.
 func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 	t.Parallel()
@@ -29,26 +29,26 @@ func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 	for _, c := range []struct {
 		name              string
 		before, after     storeChange
-		change            func(copied, current *string, r *Renewal)
+		change            func(copied, current *string, r *RestoreOptions)
 		replaced, damaged bool
 	}{
-		{"junk", enrolThreeHosts, nil, func(_, current *string, _ *Renewal) { *current = junk }, true, true},
-		{"missing", enrolThreeHosts, nil, func(_, current *string, _ *Renewal) { *current += ".none" }, true, false},
+		{"junk", enrolThreeHosts, nil, func(_, current *string, _ *RestoreOptions) { *current = junk }, true, true},
+		{"missing", enrolThreeHosts, nil, func(_, current *string, _ *RestoreOptions) { *current += ".none" }, true, false},
 		{"a state that cannot be decoded", enrolThreeHosts, undecodable, nil, true, true},
 		{"the same in the backup", inSequence(enrolThreeHosts, undecodable), noDenials, nil, false, true},
-		{"the backup's copy is gone", enrolThreeHosts, nil, func(copied, _ *string, _ *Renewal) { *copied += ".none" }, false, false},
-		{"a disk error in the new store", enrolThreeHosts, nil, func(_, _ *string, r *Renewal) {
-			r.Finish = func(Carried) ([]byte, error) { return nil, syscall.EIO }
+		{"the backup's copy is gone", enrolThreeHosts, nil, func(copied, _ *string, _ *RestoreOptions) { *copied += ".none" }, false, false},
+		{"a disk error in the new store", enrolThreeHosts, nil, func(_, _ *string, r *RestoreOptions) {
+			r.Finish = func(MergeResult) ([]byte, error) { return nil, syscall.EIO }
 		}, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			copied, current := backupAndStore(t, c.before, c.after)
-			r := Renewal{Epoch: "e", At: restoreTime}
+			r := RestoreOptions{Epoch: "e", At: restoreTime}
 			if c.change != nil {
 				c.change(&copied, &current, &r)
 			}
-			_, err := Renew(t.Context(), copied, current, r)
+			_, err := PrepareRestore(t.Context(), copied, current, r)
 			if err == nil || errors.Is(err, ErrReplaced) != c.replaced || Damaged(err) != c.damaged {
 				t.Errorf("got %v: of the replaced store %v, damaged %v; want %v, %v", err, errors.Is(err, ErrReplaced), Damaged(err), c.replaced, c.damaged)
 			}
@@ -102,7 +102,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			return Fold(path)
+			return Checkpoint(path)
 		}, true, false},
 		{"an unrelated error", func(*testing.T) error { return errors.New("disk I/O error: malformed") }, false, false},
 	} {
@@ -122,7 +122,7 @@ func TestMergeOlderSchemas(t *testing.T) {
 		t.Run("backup "+filepath.Base(dump), func(t *testing.T) {
 			copied := checkpointedFile(t, restoreDump(t, dump))
 			current := unrelatedStore(t, late, inSequence(enrolHost("delta"), revokeHost("delta", late), setState("new", "1")))
-			s, done := mustRenew(t, copied, current, Renewal{})
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
 			if done.Revocations != 1 {
 				t.Errorf("got %+v; want the revocation", done)
 			}
@@ -130,7 +130,7 @@ func TestMergeOlderSchemas(t *testing.T) {
 		})
 		t.Run("replaced "+filepath.Base(dump), func(t *testing.T) {
 			copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, appendLog("backup", "{}", early), finishedRun("backup", early), startRun("drill", "h", early), setState("kept", "1")), nil)
-			s, _ := mustRenew(t, copied, checkpointedFile(t, restoreDump(t, dump)), Renewal{})
+			s, _ := mustRenew(t, copied, checkpointedFile(t, restoreDump(t, dump)), RestoreOptions{})
 			mustView(t, s, func(r store.Reader) error {
 				_, err := r.LastRun("drill", store.OutcomeCrashed)
 				_, err2 := r.LastRun("backup", store.OutcomeOK)
@@ -141,7 +141,7 @@ func TestMergeOlderSchemas(t *testing.T) {
 	}
 }
 
-// Whichever step fails, Renew returns the error and leaves the copy unchanged.
+// Whichever step fails, PrepareRestore returns the error and leaves the copy unchanged.
 func TestRenewAllOrNothing(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(rotateKey("beta", "beta2", late), revokeHost("gamma", late)))
@@ -149,7 +149,7 @@ func TestRenewAllOrNothing(t *testing.T) {
 	boom := errors.New("no receipt")
 	for name, fail := range map[string]func() error{
 		"the receipt": func() error {
-			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { return nil, boom }})
+			_, err := PrepareRestore(t.Context(), copied, current, RestoreOptions{Epoch: "e", At: restoreTime, Finish: func(MergeResult) ([]byte, error) { return nil, boom }})
 			if !errors.Is(err, boom) {
 				t.Errorf("got %v; want the receipt's error", err)
 			}
@@ -157,11 +157,11 @@ func TestRenewAllOrNothing(t *testing.T) {
 		},
 		"an early end": func() error {
 			ctx, stop := context.WithCancel(t.Context())
-			_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
+			_, err := PrepareRestore(ctx, copied, current, RestoreOptions{Epoch: "e", At: restoreTime, Finish: func(MergeResult) ([]byte, error) { stop(); return []byte("{}"), nil }})
 			return err
 		},
 		"an invalid receipt": func() error {
-			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { return []byte("{"), nil }})
+			_, err := PrepareRestore(t.Context(), copied, current, RestoreOptions{Epoch: "e", At: restoreTime, Finish: func(MergeResult) ([]byte, error) { return []byte("{"), nil }})
 			return err
 		},
 		"a current file that is not a store": func() error {
@@ -169,7 +169,7 @@ func TestRenewAllOrNothing(t *testing.T) {
 			if err := os.WriteFile(junk, []byte(strings.Repeat("junk", 1000)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			_, err := Renew(t.Context(), copied, junk, Renewal{Epoch: "e", At: restoreTime})
+			_, err := PrepareRestore(t.Context(), copied, junk, RestoreOptions{Epoch: "e", At: restoreTime})
 			return err
 		},
 	} {
@@ -185,7 +185,7 @@ func TestRenewAllOrNothing(t *testing.T) {
 	}
 }
 
-// Fold and RestoredPaths read what a killed process left.
+// Checkpoint and RestoredPaths read what a killed process left.
 func TestFoldCheckpointsTheWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -218,7 +218,7 @@ func TestFoldCheckpointsTheWAL(t *testing.T) {
 	if err := os.WriteFile(path, []byte(strings.Repeat("junk", 1000)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Fold(path); !errors.Is(err, ErrNotAStore) {
+	if err := Checkpoint(path); !errors.Is(err, ErrNotAStore) {
 		t.Errorf("junk: got %v; want ErrNotAStore", err)
 	}
 	if _, err := RestoredPaths(killed); !errors.Is(err, ErrNotAStore) {
@@ -231,8 +231,8 @@ func TestRenewSetsTheHeartbeatLast(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, enrolThreeHosts, nil)
 	now := restoreTime
-	s, _ := mustRenew(t, copied, current, Renewal{At: restoreTime, Now: func() time.Time { return now },
-		Finish: func(Carried) ([]byte, error) { now = now.Add(time.Hour); return []byte("{}"), nil }})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{At: restoreTime, Now: func() time.Time { return now },
+		Finish: func(MergeResult) ([]byte, error) { now = now.Add(time.Hour); return []byte("{}"), nil }})
 	mustView(t, s, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil || !in.Heartbeat.Equal(restoreTime.Add(time.Hour)) {
@@ -256,7 +256,7 @@ func TestRenewEndsWithItsContext(t *testing.T) {
 		if what == "before" {
 			stop()
 		}
-		_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
+		_, err := PrepareRestore(ctx, copied, current, RestoreOptions{Epoch: "e", At: restoreTime, Finish: func(MergeResult) ([]byte, error) { stop(); return []byte("{}"), nil }})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, ErrReplaced) || Damaged(err) {
 			t.Errorf("%s: got %v; want context.Canceled and nothing else", what, err)
 		}

@@ -39,7 +39,7 @@ func TestRestoreMergesRollups(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			copied, current := backupAndStore(t, acceptedAt(early, 2), inSequence(acceptedAt(early, 3), acceptedAt(late, 7)))
-			s, _ := mustRenew(t, copied, tt.current(t, current), Renewal{})
+			s, _ := mustRenew(t, copied, tt.current(t, current), RestoreOptions{})
 			var got []string
 			for _, r := range hourlyRollups(t, s) {
 				got = append(got, fmt.Sprint(r.At.Sub(early), ":", r.Accepted))
@@ -60,7 +60,7 @@ func TestRestoreKeepsTheNewestRollups(t *testing.T) {
 	}
 	copied, _ := backupAndStore(t, inSequence(full...), nil)
 	other := unrelatedStore(t, late, inSequence(acceptedAt(early.AddDate(-10, 0, 0), 1), acceptedAt(late, 1), acceptedAt(early.AddDate(10, 0, 0), 1)))
-	s, _ := mustRenew(t, copied, other, Renewal{})
+	s, _ := mustRenew(t, copied, other, RestoreOptions{})
 	got := hourlyRollups(t, s)
 	if len(got) != kept || !got[kept-1].At.Equal(late) || late.Sub(got[0].At) != time.Duration(kept-1)*time.Hour {
 		t.Errorf("got %d rollups from %s to %s; want the %d up to %s", len(got), got[0].At, got[len(got)-1].At, kept, late)
@@ -75,7 +75,7 @@ func TestSalvageKeepsRollups(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer salvage.Close()
-	s, _ := mustRenew(t, copied, "", Renewal{Salvage: salvage})
+	s, _ := mustRenew(t, copied, "", RestoreOptions{Salvage: salvage})
 	if got := hourlyRollups(t, s); len(got) != 2 || got[0].Accepted != 2 || got[1].Accepted != 7 {
 		t.Errorf("got %+v; want 2 and 7 accepted", got)
 	}

@@ -52,8 +52,8 @@ func TestSalvageOfASoundStoreMergesTheSame(t *testing.T) {
 		stores = append(stores, checkpointedFile(t, restoreDump(t, dump)))
 	}
 	for i, path := range stores {
-		direct, want := mustRenew(t, copyOfFile(t, copied), path, Renewal{})
-		s, got := mustRenew(t, copyOfFile(t, copied), "", Renewal{Salvage: mustSalvage(t, path)})
+		direct, want := mustRenew(t, copyOfFile(t, copied), path, RestoreOptions{})
+		s, got := mustRenew(t, copyOfFile(t, copied), "", RestoreOptions{Salvage: mustSalvage(t, path)})
 		if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(accessOf(t, s), accessOf(t, direct)) {
 			t.Errorf("store %d: got %+v; want %+v and the same access record", i, got, want)
 		}
@@ -65,7 +65,7 @@ func TestSalvageKeepsDenialsIfTheTableIsIncomplete(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, blockHost("aa")), inSequence(unblockHost(1), addDenial("aa", "operator", "new reason"), putDenyList("one", early)))
 	zeroRoots(t, current, "deny", "deny_host_ends", "deny_client_ends")
-	s, done := mustRenew(t, copied, "", Renewal{Salvage: mustSalvage(t, current)})
+	s, done := mustRenew(t, copied, "", RestoreOptions{Salvage: mustSalvage(t, current)})
 	mustView(t, s, func(r store.Reader) error { wantDenied(t, r, "aa"); return nil })
 	if done.DenyLists != 0 || len(done.Warnings) != 1 || !strings.Contains(done.Warnings[0], "may be admitted again") {
 		t.Errorf("got %+v; want a warning, and the deny list to be taken again", done)
@@ -78,7 +78,7 @@ func TestSalvageWarnsOfAPurgeThatItCannotRepeat(t *testing.T) {
 	purge := func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key("gamma"), "acme", late) }
 	copied, current := backupAndStore(t, enrolThreeHosts, inSequence(purge, appendLog("purge-account", "{}", late)))
 	zeroRoots(t, current, "enrolments")
-	s, done := mustRenew(t, copied, "", Renewal{Salvage: mustSalvage(t, current)})
+	s, done := mustRenew(t, copied, "", RestoreOptions{Salvage: mustSalvage(t, current)})
 	mustView(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
 	if !strings.Contains(strings.Join(done.Warnings, "\n"), "accounts purge") {
 		t.Errorf("got %q; want a warning about purged accounts", done.Warnings)
@@ -96,7 +96,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 		}
 		return nil
 	}
-	s, done := mustRenew(t, copied, "", Renewal{Salvage: damaged})
+	s, done := mustRenew(t, copied, "", RestoreOptions{Salvage: damaged})
 	mustView(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
 	if len(done.Warnings) != 1 || !strings.HasPrefix(done.Warnings[0], "only revocations") {
 		t.Errorf("got %q; want a warning", done.Warnings)

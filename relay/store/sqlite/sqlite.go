@@ -155,7 +155,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 
 func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 	s.space.beforeOpen()
-	if err := CutImport(s.dir); err != nil {
+	if err := CheckInterruptedImport(s.dir); err != nil {
 		return err
 	}
 	if err := removeImportFiles(s.dir); err != nil { // the files only waste disk space

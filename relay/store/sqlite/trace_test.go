@@ -82,7 +82,7 @@ func TestCopiesAfterARestore(t *testing.T) {
 		inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), pushItem("beta", "alpha", "m3"), expiredAt("beta", 2)),
 		inSequence(discard("beta", "alpha", "m1"), ackedAll("beta"), pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"),
 			holdItem("beta", "m5", late, "ops"), rotateKey("beta", "beta1", late)))
-	s, _ := mustRenew(t, copied, current, Renewal{})
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
 	wantCopies(t, s, "m1 held false", "m2 expired true", "m3 queued false", "m5 held false")
 }
 

@@ -106,7 +106,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	if err != nil {
 		return "", err
 	}
-	if err := Fold(s.path); err != nil {
+	if err := Checkpoint(s.path); err != nil {
 		return "", err
 	}
 	if o.Verify == nil {
@@ -146,7 +146,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 // once the leftovers are removed.
 func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
 	var need int64
-	if _, err := s.writer.conn.One(func(r row) { need = r.Int(0) + 2*RenewSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
+	if _, err := s.writer.conn.One(func(r row) { need = r.Int(0) + 2*RestoreSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
 		"SELECT page_count * page_size, (SELECT count(*) FROM dedup) FROM pragma_page_count, pragma_page_size"); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
 		return err
 	}
 	defer in.Close()
-	var checksum Seal
+	var checksum Checksum
 	size, err := io.Copy(&checksum, in)
 	if err != nil {
 		return err
@@ -214,11 +214,11 @@ func NewestSchema() (int, error) { return len(dbfile.Migrations), nil }
 // new row and its index entry, in the WAL and then in the database.
 const dedupRewriteBytes = 550
 
-// RenewSpace estimates the disk space that [Renew] requires to upgrade a file with this
+// RestoreSpace estimates the disk space that [PrepareRestore] requires to upgrade a file with this
 // schema and these [File.Rows].
-func RenewSpace(schema int, rows map[string]int64) int64 {
+func RestoreSpace(schema int, rows map[string]int64) int64 {
 	if schema >= 8 {
 		return 0
 	}
-	return rows["dedup"] * dedupRewriteBytes / 2 // Renew writes no WAL
+	return rows["dedup"] * dedupRewriteBytes / 2 // PrepareRestore writes no WAL
 }

@@ -51,9 +51,9 @@ func upgradeCopies(t *testing.T, dir string, want int) []string {
 // wantCopyOf checks that data is a sealed store file with the rows in before.
 func wantCopyOf(t *testing.T, data []byte, schema int, before map[string]rowsOf) {
 	t.Helper()
-	var seal Seal
+	var seal Checksum
 	_, _ = seal.Write(data)
-	if sealed, whole := seal.Whole(); !sealed || !whole {
+	if sealed, whole := seal.Verify(); !sealed || !whole {
 		t.Errorf("got checksum present %v, right %v; want both", sealed, whole)
 	}
 	dir := memDir(t)

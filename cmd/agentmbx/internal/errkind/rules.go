@@ -27,14 +27,14 @@ var (
 		{KindUnhealthy, hasAdminKind("UNHEALTHY")},
 	}
 	storeRules = []rule{
-		{KindRefused, isAnyOf(sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff)},
+		{KindRefused, isAnyOf(sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrInterrupted)},
 		{KindRefused, isAnyOf(postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused)},
 		{KindRefused, hasType[*sqlite.LockedError]},
 		{KindNotFound, isAnyOf(sqlite.ErrNoStore)},
 	}
 	importRules = []rule{
-		{KindUnhealthy, isAnyOf(sqlite.ErrForeign, sqlite.ErrNewerSchema)},
-		{KindRefused, isAnyOf(sqlite.ErrStoreThere, sqlite.ErrInUse, relay.ErrKeyConflict)},
+		{KindUnhealthy, isAnyOf(sqlite.ErrNotImportable, sqlite.ErrNewerSchema)},
+		{KindRefused, isAnyOf(sqlite.ErrStoreExists, sqlite.ErrInUse, relay.ErrKeyConflict)},
 	}
 	restoreRules = []rule{
 		{KindUsage, isAnyOf(backup.ErrEncrypted)},

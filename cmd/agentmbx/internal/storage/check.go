@@ -36,7 +36,7 @@ func Check(ctx context.Context, s config.Settings) error {
 	case migrated != nil:
 		err = migrated
 	case s.RestoreFrom == "" && !s.RestoreIfEmpty:
-		err = errors.Join(sqlite.CutImport(s.StoreDir), backup.CheckInterruptedRestore(s.StoreDir), checkLostStore(ctx, s, key))
+		err = errors.Join(sqlite.CheckInterruptedImport(s.StoreDir), backup.CheckInterruptedRestore(s.StoreDir), checkLostStore(ctx, s, key))
 	}
 	return errors.Join(keyErr, err)
 }

@@ -76,7 +76,7 @@ func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome sqlit
 	if o.Lock, err = sqlite.AcquireLock(ctx, o.Dir, time.Second, nil); err != nil {
 		return outcome, err
 	}
-	if outcome, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrDoubt) {
+	if outcome, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrImportNotSynced) {
 		return outcome, errors.Join(err, o.Lock.Release())
 	}
 	return outcome, errors.Join(err, o.Lock.Undo(), undo())

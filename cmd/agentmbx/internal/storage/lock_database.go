@@ -88,7 +88,7 @@ func (db *lockedDatabase) editCopy(ctx context.Context, fn func(*sqlite.Store) e
 	if err := errors.Join(fn(st), st.Close()); err != nil {
 		return err
 	}
-	return sqlite.Fold(db.copyPath())
+	return sqlite.Checkpoint(db.copyPath())
 }
 
 // replaceStore loads a store that has a new epoch, which the next start must keep.

@@ -24,12 +24,12 @@ func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ 
 	if err != nil {
 		return nil, err
 	}
-	err = sqlite.CutImport(o.Dir)
+	err = sqlite.CheckInterruptedImport(o.Dir)
 	if err == nil {
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
 		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
 			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
-		} else if !noRestorePending && errors.Is(err, sqlite.ErrCutOff) {
+		} else if !noRestorePending && errors.Is(err, sqlite.ErrInterrupted) {
 			err = nil
 		}
 	}

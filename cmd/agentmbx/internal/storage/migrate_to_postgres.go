@@ -117,7 +117,7 @@ func (m *migration) loadDatabase(ctx context.Context, db *lockedDatabase, source
 func (m *migration) readableSource(db *lockedDatabase, source string) (string, error) {
 	sidecars, err := sqlite.Sidecars(source)
 	if err == nil && len(sidecars) > 0 && !m.DryRun {
-		sidecars, err = nil, sqlite.Fold(source)
+		sidecars, err = nil, sqlite.Checkpoint(source)
 	}
 	if err != nil {
 		return "", err

@@ -25,5 +25,5 @@ func Files(dir, secret string) (list []railway.File) {
 // WasInterrupted reports whether an import or a restore in dir was interrupted. Opening the
 // store then returns an error that explains how to recover.
 func WasInterrupted(dir string) bool {
-	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CheckInterruptedRestore(dir)), sqlite.ErrCutOff)
+	return errors.Is(errors.Join(sqlite.CheckInterruptedImport(dir), backup.CheckInterruptedRestore(dir)), sqlite.ErrInterrupted)
 }

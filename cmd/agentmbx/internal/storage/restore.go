@@ -66,7 +66,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	} else if lock, err = lockStoppedStore(ctx, s.StoreDir); err != nil {
 		return errors.Join(err, created())
 	} else {
-		r.o.Lock, r.o.HadLock = lock, !lock.Made()
+		r.o.Lock, r.o.HadLock = lock, !lock.CreatedFile()
 		err = restore(nil)
 	}
 	finish()

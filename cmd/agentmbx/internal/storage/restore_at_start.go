@@ -102,7 +102,7 @@ func (u startup) runRestore(ctx context.Context, setting string, do func(*restor
 	show, finish := cmdutil.ProgressBar(u.e, "restore")
 	r.db, r.o.Progress = u.db, show
 	if u.db == nil {
-		r.o.Lock, r.o.HadLock = u.lock, !u.lock.Made() || u.ownStore
+		r.o.Lock, r.o.HadLock = u.lock, !u.lock.CreatedFile() || u.ownStore
 	}
 	receipt, restored, err := do(r, ctx)
 	finish()

@@ -257,7 +257,7 @@ func readStoppedStore(ctx context.Context, s config.Settings, f *railway.Facts) 
 		f.Store.Fault = err
 		return
 	}
-	in, err := sqlite.LookAtRest(s.StoreDir)
+	in, err := sqlite.SupportedInfoAtRest(s.StoreDir)
 	if err = errors.Join(err, lock.Undo()); err != nil {
 		f.Store.Fault = err
 		return

@@ -46,7 +46,7 @@ func TranslateError(err error, path string) error {
 	what := ""
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_AUTH:
-		what = "cannot be opened for writing" + owner.Whose(path)
+		what = "cannot be opened for writing" + owner.Describe(path)
 	case sqlite3.SQLITE_NOTADB:
 		return fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
 	case sqlite3.SQLITE_CORRUPT:

@@ -23,7 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Options configures [Run]. sqlite.Renewal documents the fields of the same names.
+// Options configures [Run]. sqlite.RestoreOptions documents the fields of the same names.
 type Options struct {
 	Epoch      string
 	At         time.Time
@@ -68,7 +68,7 @@ var ErrReplaced = errors.New("error in the replaced store")
 // errBackup marks an error caused by the backup's contents.
 var errBackup = errors.New("error in the backup")
 
-// Run merges the store in the file current into the backup at path, as sqlite.Renew describes.
+// Run merges the store in the file current into the backup at path, as sqlite.PrepareRestore describes.
 func Run(ctx context.Context, path, current string, o Options) (result Result, err error) {
 	var from *dbfile.File
 	if o.Salvage != nil {

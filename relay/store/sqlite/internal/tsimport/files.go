@@ -89,7 +89,7 @@ func (o *Job) logSuffixes() (list []string, err error) {
 			return nil, err
 		}
 		if !st.Mode().IsRegular() {
-			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.realPath+suffix, ErrForeign)
+			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.realPath+suffix, ErrNotImportable)
 		}
 		if st.Size() > 0 {
 			list = append(list, suffix)
@@ -140,7 +140,7 @@ func (o *Job) checkNotInUse() error {
 		return err
 	}
 	if !st.Mode().IsRegular() {
-		return fmt.Errorf("%s: %w: it is not a regular file", o.File, ErrForeign)
+		return fmt.Errorf("%s: %w: it is not a regular file", o.File, ErrNotImportable)
 	}
 	f, err := os.Open(o.File)
 	if err != nil {

@@ -42,9 +42,9 @@ func (f *tsStore) readMeta(ctx context.Context) (m tsMeta, err error) {
 	})
 	switch {
 	case err == nil && m.key.IsZero():
-		err = fmt.Errorf("%s: %w: table meta has no relay_pubkey", f.path, ErrForeign)
+		err = fmt.Errorf("%s: %w: table meta has no relay_pubkey", f.path, ErrNotImportable)
 	case err == nil && m.epoch == "":
-		err = fmt.Errorf("%s: %w: table meta has no epoch", f.path, ErrForeign)
+		err = fmt.Errorf("%s: %w: table meta has no epoch", f.path, ErrNotImportable)
 	}
 	return m, err
 }

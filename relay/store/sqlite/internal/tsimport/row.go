@@ -26,7 +26,7 @@ type tsRow struct {
 // reject records that a column's value is invalid, and returns the row's first error.
 func (r *tsRow) reject(column, what string) error {
 	if r.err == nil {
-		where := fmt.Sprintf("%s: %v: table %s, row %d", r.source.path, ErrForeign, r.table.name, r.index)
+		where := fmt.Sprintf("%s: %v: table %s, row %d", r.source.path, ErrNotImportable, r.table.name, r.index)
 		var names []string
 		for i, c := range r.table.columns { // identify the row by its primary key
 			if s, ok := r.values[i].(string); ok && len(names) < 3 && strings.Contains(","+r.table.key+",", ","+c.name+",") {
@@ -43,11 +43,11 @@ func (r *tsRow) reject(column, what string) error {
 	return r.err
 }
 
-// rowError is an ErrForeign that names its table and row.
+// rowError is an ErrNotImportable that names its table and row.
 type rowError struct{ text string }
 
 func (e *rowError) Error() string { return e.text }
-func (e *rowError) Unwrap() error { return ErrForeign }
+func (e *rowError) Unwrap() error { return ErrNotImportable }
 
 func (r *tsRow) columnValue(column string) driver.Value {
 	for i, c := range r.table.columns {

@@ -109,25 +109,25 @@ func openSource(path, name string) (_ *tsStore, err error) {
 	return f, nil
 }
 
-// notImportable returns an ErrForeign that names the file and the reason.
+// notImportable returns an ErrNotImportable that names the file and the reason.
 func notImportable(name, format string, args ...any) error {
-	return fmt.Errorf("%s: %w: %s", name, ErrForeign, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%s: %w: %s", name, ErrNotImportable, fmt.Sprintf(format, args...))
 }
 
 // translateSourceError explains a driver error from the source. It leaves errors that are
 // already translated unchanged.
 func translateSourceError(name string, err error) error {
 	switch {
-	case err == nil, errors.Is(err, ErrForeign), errors.Is(err, dbfile.ErrNewerSchema):
+	case err == nil, errors.Is(err, ErrNotImportable), errors.Is(err, dbfile.ErrNewerSchema):
 		return err
 	case errors.Is(err, dbfile.ErrNotAStore):
-		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrForeign)
+		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrNotImportable)
 	case sqlitefile.Code(err) == 0:
 		return err
 	case dbfile.Unwritable(err), sqlitefile.Code(err) == sqlite3.SQLITE_NOMEM:
 		return dbfile.TranslateError(err, name)
 	}
-	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrForeign, err)
+	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrNotImportable, err)
 }
 
 // readSchema reads and validates the source's tables, columns and schema version.
@@ -212,7 +212,7 @@ func (f *tsStore) checkIntegrity() error {
 	if len(faults) > 0 && sqliteos.FailedReads() != failedReads {
 		return dbfile.ErrUnreadPages
 	} else if len(faults) > 0 {
-		return fmt.Errorf("%s: %w: it is damaged: %.300s", f.path, ErrForeign, strings.Join(faults, "; "))
+		return fmt.Errorf("%s: %w: it is damaged: %.300s", f.path, ErrNotImportable, strings.Join(faults, "; "))
 	}
 	return nil
 }

@@ -20,8 +20,8 @@ import (
 
 // Errors that package sqlite exports under the same names.
 var (
-	ErrForeign = errors.New("not a relay store that can be imported")
-	ErrInUse   = errors.New("the store is in use")
+	ErrNotImportable = errors.New("not a relay store that can be imported")
+	ErrInUse         = errors.New("the store is in use")
 )
 
 // Job is one import. sqlite.ImportOptions documents the fields of the same names, and all
@@ -109,7 +109,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
-	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrForeign) { // errors from the source are already translated
+	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrNotImportable) { // errors from the source are already translated
 		err = dbfile.TranslateError(err, path)
 	}
 	if err := errors.Join(err, c.Close()); err != nil {
