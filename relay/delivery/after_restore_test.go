@@ -23,7 +23,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: siesta}, {}}})
 	o.alert("backup-failed", "", "refused")
 	o.pass()
-	o.clock.Store(at("2026-10-02 13:00").UnixMilli())
+	o.clock.Set(at("2026-10-02 13:00"))
 	o.alert("summary", "", "quiet")
 	o.addAlerts(450, hostSubject) // more than one page, not yet routed
 	file := filepath.Join(o.dir, sqlite.FileName)
@@ -38,9 +38,9 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	testkit.NoError(t, o.real.Close())
 	testkit.NoError(t, os.WriteFile(file, copied, 0o600))
 	o.open()
-	o.update(func(tx store.Tx) error { return delivery.MarkStoreReplaced(tx, o.now()) })
+	o.update(func(tx store.Tx) error { return delivery.MarkStoreReplaced(tx, o.clock.Now()) })
 	o.alert("epoch-rotated", "", "new")
-	o.clock.Add(time.Hour.Milliseconds()) // the relay starts later
+	o.clock.Advance(time.Hour) // the relay starts later
 	o.start()
 	o.runFor(3*time.Hour, time.Minute)
 	wantEqual(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")

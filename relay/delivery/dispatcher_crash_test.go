@@ -111,7 +111,7 @@ func TestCrashAtEachBoundary(t *testing.T) {
 			wantEqual(t, "arrived when it was killed", s.count(), tt.arrived)
 
 			o.open()
-			o.clock.Add(time.Minute.Milliseconds())
+			o.clock.Advance(time.Minute)
 			found := o.start()
 			d := o.onlyDelivery()
 			wantEqual(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,7 +27,7 @@ type rig struct {
 	*delivery.Dispatcher
 	t     testing.TB
 	dir   string
-	clock atomic.Int64 // Unix milliseconds
+	clock testkit.Clock
 	set   delivery.Settings
 	log   logBuffer
 	real  *sqlite.Store
@@ -58,7 +57,7 @@ func (l *logBuffer) take() string {
 func newRig(t testing.TB, s delivery.Settings) *rig {
 	t.Helper()
 	o := &rig{t: t, dir: t.TempDir(), set: s}
-	o.clock.Store(noon.UnixMilli())
+	o.clock.Set(noon)
 	o.open()
 	t.Cleanup(func() { testkit.NoError(t, errors.Join(o.real.Check(context.Background()), o.real.Close())) })
 	o.start()
@@ -76,10 +75,8 @@ func (o *rig) open() {
 	o.store = o.real
 }
 
-func (o *rig) now() time.Time { return time.UnixMilli(o.clock.Load()) }
-
 func (o *rig) courier() *delivery.Dispatcher {
-	return delivery.New(delivery.Options{Store: o.store, Settings: o.set, Relay: "https://relay.example", Now: o.now, Log: slog.New(slog.NewTextHandler(&o.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
+	return delivery.New(delivery.Options{Store: o.store, Settings: o.set, Relay: "https://relay.example", Now: o.clock.Now, Log: slog.New(slog.NewTextHandler(&o.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 }
 
 // start creates a new Dispatcher and calls Recover, as a starting relay does.
@@ -95,7 +92,7 @@ func (o *rig) start() delivery.Backlog {
 func (o *rig) alert(kind, subject, text string) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
-		return tx.AddAlert(store.Alert{At: o.now(), Kind: kind, Subject: subject, Text: text})
+		return tx.AddAlert(store.Alert{At: o.clock.Now(), Kind: kind, Subject: subject, Text: text})
 	})
 }
 
@@ -116,9 +113,9 @@ func (o *rig) pass() string {
 func (o *rig) runFor(by, step time.Duration) {
 	o.t.Helper()
 	for range by / step {
-		o.clock.Add(step.Milliseconds())
+		o.clock.Advance(step)
 		due := false
-		testkit.NoError(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { due, err = o.Due(r, o.now()); return err }))
+		testkit.NoError(o.t, o.real.View(context.Background(), func(r store.Reader) (err error) { due, err = o.Due(r, o.clock.Now()); return err }))
 		if due {
 			o.pass()
 		}
@@ -161,7 +158,7 @@ func (o *rig) onlyDelivery() store.Delivery {
 func (o *rig) resolve(id string, as delivery.Verdict) (err error) {
 	o.t.Helper()
 	testkit.NoError(o.t, o.real.Update(context.Background(), func(tx store.Tx) error {
-		_, err = delivery.Resolve(tx, id, as, o.now())
+		_, err = delivery.Resolve(tx, id, as, o.clock.Now())
 		return nil
 	}))
 	return err

@@ -37,7 +37,7 @@ func TestRetries(t *testing.T) {
 	c := &fakeChannel{name: "ops", cues: repeated(refused, 1000)}
 	c.cues[5].err = &delivery.SendError{Class: delivery.NotSent, RetryAfter: 40 * time.Minute, Err: errors.New("too many requests")}
 	o := newRig(t, to(c))
-	c.now = o.now
+	c.now = o.clock.Now
 	o.alert("backup-failed", "", "word")
 	o.pass()
 	o.runFor(5*time.Minute, 5*time.Second)
@@ -66,7 +66,7 @@ func TestHeldForADayIsStillTried(t *testing.T) {
 	c := &fakeChannel{name: "ops", cues: repeated(refused, 6)}
 	o := newRig(t, to(c))
 	o.alert("backup-failed", "", "word")
-	o.clock.Add((48 * time.Hour).Milliseconds())
+	o.clock.Advance(48 * time.Hour)
 	o.pass()
 	o.runFor(time.Hour, 5*time.Second)
 	wantEqual(t, "arrived", c.count(), "word×1")
@@ -78,7 +78,7 @@ func TestQueueFailsAfterADayOfErrors(t *testing.T) {
 	t.Parallel()
 	c := &fakeChannel{name: "ops", cues: repeated(tooMany, 1000)}
 	o := newRig(t, to(singlePart{c}))
-	c.now = o.now
+	c.now = o.clock.Now
 	o.addAlerts(100, hostSubject)
 	o.pass()
 	o.runFor(23*time.Hour, 10*time.Minute)
@@ -110,7 +110,7 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 		o.addAlerts(5, hostSubject)
 		o.pass()
 		o.runFor(tt.before, 10*time.Minute)
-		o.clock.Add(tt.sleep.Milliseconds())
+		o.clock.Advance(tt.sleep)
 		c.cues = c.cues[:tt.again]
 		o.pass()
 		o.runFor(5*time.Hour, 10*time.Minute)
@@ -190,7 +190,7 @@ func TestSlowFailureSkipsChannelForThePass(t *testing.T) {
 	}{{0, 5}, {15 * time.Second, 1}} {
 		c := &fakeChannel{name: "ops", cues: repeated(refused, 5)}
 		o := newRig(t, to(singlePart{c}))
-		c.now, c.hook = o.now, func(string) { o.clock.Add(tt.took.Milliseconds()) }
+		c.now, c.hook = o.clock.Now, func(string) { o.clock.Advance(tt.took) }
 		o.addAlerts(5, hostSubject)
 		o.pass()
 		wantEqual(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
@@ -422,10 +422,10 @@ func TestWrongClock(t *testing.T) {
 			o.runFor(10*time.Second, 5*time.Second)
 			o.alert("deny-list", "fine", "again")
 			o.pass()
-			o.clock.Add(tt.before.Milliseconds())
+			o.clock.Advance(tt.before)
 			o.alert("deny-list", "new", "new")
 			o.runFor(time.Hour, time.Minute)
-			o.clock.Add(tt.then.Milliseconds())
+			o.clock.Advance(tt.then)
 			o.alert("deny-list", "newer", "newer")
 			o.runFor(3*time.Hour, time.Minute)
 			wantEqual(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
@@ -459,7 +459,7 @@ func TestDue(t *testing.T) {
 	due := func(what string, want bool) {
 		t.Helper()
 		testkit.NoError(t, o.real.View(t.Context(), func(r store.Reader) error {
-			got, err := o.Due(r, o.now())
+			got, err := o.Due(r, o.clock.Now())
 			wantEqual(t, "due "+what, got, want)
 			return err
 		}))
@@ -471,11 +471,11 @@ func TestDue(t *testing.T) {
 	due("with an alert", true)
 	o.pass()
 	due("before the next attempt", false)
-	o.clock.Add(5000)
+	o.clock.Advance(5 * time.Second)
 	due("at the next attempt", true)
 	o.pass()
 	due("once all arrived", false)
-	o.clock.Add(time.Hour.Milliseconds())
+	o.clock.Advance(time.Hour)
 	due("an hour later", true)
 }
 
@@ -484,7 +484,7 @@ func TestTest(t *testing.T) {
 	t.Parallel()
 	c := &fakeChannel{name: "ops"}
 	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Kinds: []string{"summary"}, Quiet: night}}})
-	o.clock.Store(at("2026-10-02 23:00").UnixMilli())
+	o.clock.Set(at("2026-10-02 23:00"))
 	d, err := o.Test(t.Context(), "ops", "ann")
 	testkit.NoError(t, err)
 	o.pass()

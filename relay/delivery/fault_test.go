@@ -66,7 +66,7 @@ func TestEachCommitFails(t *testing.T) {
 							o.start()
 						}
 						for range 3 {
-							o.clock.Add(11 * time.Minute.Milliseconds())
+							o.clock.Advance(11 * time.Minute)
 							_, _ = o.Pass(t.Context()) // the second failure may happen here
 						}
 						all := o.list()

@@ -143,5 +143,5 @@ func TestIntegrationNtfyRateLimit(t *testing.T) {
 	if d.State != store.DeliveryPending || d.Confirmed != 0b11 || !strings.Contains(d.Error, "429 Too Many Requests: limit reached") {
 		t.Errorf("got %s with parts %b confirmed: %s; want pending with two confirmed, and ntfy's reason", d.State, d.Confirmed, d.Error)
 	}
-	wantEqual(t, "next attempt", d.NextAt.Sub(o.now()), 5*time.Second)
+	wantEqual(t, "next attempt", d.NextAt.Sub(o.clock.Now()), 5*time.Second)
 }

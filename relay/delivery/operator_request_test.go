@@ -42,7 +42,7 @@ func TestOperatorRequestsAreSentAtOnce(t *testing.T) {
 			o.addAlerts(tt.alerts, hostSubject)
 			o.pass()
 			o.runFor(tt.then, 5*time.Second)
-			o.clock.Add(tt.idle.Milliseconds())
+			o.clock.Advance(tt.idle)
 			c.cues, c.arrived = nil, nil
 			testkit.NoError(t, o.resolve("A", delivery.AsResend))
 			test, err := o.Test(t.Context(), "ops", "ann")
@@ -60,7 +60,7 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 	t.Parallel()
 	c := &fakeChannel{name: "ops", cues: repeated(timedOut, 1000)}
 	o := newRig(t, to(singlePart{c}))
-	c.now, c.hook = o.now, func(string) { o.clock.Add(15_000) }
+	c.now, c.hook = o.clock.Now, func(string) { o.clock.Advance(15 * time.Second) }
 	o.update(func(tx store.Tx) error {
 		var errs []error
 		for i := range 20 {

@@ -162,7 +162,7 @@ func TestOutcomes(t *testing.T) {
 						wantEqual(t, "state before the restart", o.onlyDelivery().State, store.DeliveryPending)
 						wantEqual(t, "arrived before the restart", s.count(), "")
 						s.to = map[string]string{}
-						o.clock.Add(time.Minute.Milliseconds())
+						o.clock.Advance(time.Minute)
 						o.start()
 					}
 					s.to["p2"] = tt.how

@@ -83,7 +83,7 @@ func TestSecondVerdict(t *testing.T) {
 			o := newRig(t, to(c))
 			o.alert("backup-failed", "", "word")
 			o.pass()
-			o.clock.Add(time.Minute.Milliseconds())
+			o.clock.Advance(time.Minute)
 			testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 			if tried {
 				o.pass()

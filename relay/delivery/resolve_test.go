@@ -88,12 +88,12 @@ func TestEachStartLogsTheBacklog(t *testing.T) {
 	want("a new store", "no unresolved alert deliveries")
 	o.alert("backup-failed", "1", "word")
 	o.pass()
-	o.clock.Add(time.Minute.Milliseconds())
+	o.clock.Advance(time.Minute)
 	o.alert("backup-failed", "2", "word")
 	o.pass()
 	o.log.take()
 	for range 2 {
-		o.clock.Add(time.Hour.Milliseconds())
+		o.clock.Advance(time.Hour)
 		wantEqual(t, "backlog", fmt.Sprint(o.start()), fmt.Sprint(delivery.Backlog{Review: 1, Failed: 1, Since: noon}))
 		want("a start", "needs_review=1 failed=1 since=2026-10-02T12:00:00Z found_now=0")
 	}

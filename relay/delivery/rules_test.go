@@ -55,12 +55,12 @@ func TestRules(t *testing.T) {
 			t.Parallel()
 			mail, ops := &fakeChannel{name: "mail"}, &fakeChannel{name: "ops"}
 			o := newRig(t, delivery.Settings{Channels: []delivery.Channel{mail, ops}, Rules: tt.rules})
-			mail.now, ops.now = o.now, o.now
-			o.clock.Store(at(tt.at).UnixMilli())
+			mail.now, ops.now = o.clock.Now, o.clock.Now
+			o.clock.Set(at(tt.at))
 			o.alert(tt.kind, "", "word")
 			o.pass()
 			for range 18 {
-				o.clock.Store(o.now().Truncate(time.Hour).Add(time.Hour).UnixMilli())
+				o.clock.Set(o.clock.Now().Truncate(time.Hour).Add(time.Hour))
 				o.pass()
 			}
 			var got []string
@@ -79,7 +79,7 @@ func TestRepeatsAreGrouped(t *testing.T) {
 	t.Parallel()
 	c := &fakeChannel{name: "ops"}
 	o := newRig(t, to(singlePart{c}))
-	c.now = o.now
+	c.now = o.clock.Now
 	o.alert("backup-failed", "backup", "no room")
 	o.alert("backup-failed", "drill", "another subject")
 	o.pass()
@@ -138,10 +138,10 @@ func TestLateAlertHasTimestamp(t *testing.T) {
 	for range 3 {
 		o.alert("disk-low", "", "no room")
 		o.pass()
-		o.clock.Add((20 * time.Minute).Milliseconds())
+		o.clock.Advance(20 * time.Minute)
 	}
 	o.alert("summary", "", "away for long")
-	o.clock.Add((24 * time.Hour).Milliseconds())
+	o.clock.Advance(24 * time.Hour)
 	o.pass()
 	wantEqual(t, "told", strings.Join(c.arrived, "\n"), `no room
 2 alerts since 2026-10-02 12:20 UTC:
@@ -170,8 +170,8 @@ func TestRetriesAreQuiet(t *testing.T) {
 	t.Parallel()
 	c := &fakeChannel{name: "ops", cues: []sendResult{refused}}
 	o := newRig(t, delivery.Settings{Channels: []delivery.Channel{singlePart{c}}, Rules: []delivery.Rule{{Quiet: night}}})
-	c.now = o.now
-	o.clock.Store(at("2026-10-02 21:59").UnixMilli() + 59_000)
+	c.now = o.clock.Now
+	o.clock.Set(at("2026-10-02 21:59").Add(59 * time.Second))
 	o.alert("summary", "", "word")
 	o.pass()
 	wantEqual(t, "next", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
@@ -186,9 +186,9 @@ func TestOperatorRequestsIgnoreQuiet(t *testing.T) {
 				t.Parallel()
 				c := &fakeChannel{name: "ops", mark: "a", cues: []sendResult{fine, refused, refused, refused, refused}}
 				o := newRig(t, delivery.Settings{Channels: []delivery.Channel{c}, Rules: []delivery.Rule{{Quiet: night}}})
-				c.now = o.now
+				c.now = o.clock.Now
 				asked := at(tt.asked)
-				o.clock.Store(asked.UnixMilli())
+				o.clock.Set(asked)
 				if test {
 					c.cues = c.cues[1:]
 					_, err := o.Test(t.Context(), "ops", "ann")
@@ -232,7 +232,7 @@ func TestDeliveryWithoutRuleIsDiscarded(t *testing.T) {
 			t.Parallel()
 			stays, gone := &fakeChannel{name: "stays"}, &fakeChannel{name: "gone", cues: tt.cues}
 			o := newRig(t, delivery.Settings{Channels: []delivery.Channel{stays, gone}, Rules: []delivery.Rule{{Quiet: night}}})
-			o.clock.Store(at(tt.at).UnixMilli())
+			o.clock.Set(at(tt.at))
 			o.alert("summary", "", "word")
 			o.pass()
 			to := func(channel string) store.Delivery {
@@ -264,11 +264,11 @@ func TestQuietHoldsOverdueDelivery(t *testing.T) {
 	o.update(func(tx store.Tx) error {
 		return tx.PutDelivery(store.Delivery{ID: "A", Channel: "ops", Kind: "summary", Text: "word", Alerts: 1, State: store.DeliveryPending, CreatedAt: noon, NextAt: noon})
 	})
-	o.clock.Store(at("2026-10-03 02:00").UnixMilli())
+	o.clock.Set(at("2026-10-03 02:00"))
 	o.pass()
 	wantEqual(t, "arrived", c.count(), "")
 	wantEqual(t, "due", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
-	o.clock.Store(at("2026-10-03 07:00").UnixMilli())
+	o.clock.Set(at("2026-10-03 07:00"))
 	o.pass()
 	wantEqual(t, "arrived in the morning", c.count(), "word×1")
 }

@@ -21,7 +21,7 @@ func (o *rig) addAlerts(n int, subject func(i int) string) {
 	o.t.Helper()
 	o.update(func(tx store.Tx) error {
 		for i := range n {
-			if err := tx.AddAlert(store.Alert{At: o.now(), Kind: "deny-list", Subject: subject(i), Text: fmt.Sprintf("host %d is denied", i)}); err != nil {
+			if err := tx.AddAlert(store.Alert{At: o.clock.Now(), Kind: "deny-list", Subject: subject(i), Text: fmt.Sprintf("host %d is denied", i)}); err != nil {
 				return err
 			}
 		}
@@ -143,7 +143,7 @@ func TestBacklogDrains(t *testing.T) {
 	for i := range (n + 99) / 100 {
 		o.pass()
 		wantEqual(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
-		o.clock.Add(5000)
+		o.clock.Advance(5 * time.Second)
 	}
 	for _, c := range chats {
 		if !slices.Equal(c.arrived, want) {
@@ -168,7 +168,7 @@ func BenchmarkDrain(b *testing.B) {
 		b.StartTimer()
 		for len(c.arrived) < n {
 			o.pass()
-			o.clock.Add(5000)
+			o.clock.Advance(5 * time.Second)
 			runtime.ReadMemStats(&m)
 			most = max(most, m.HeapAlloc-min(before, m.HeapAlloc))
 		}

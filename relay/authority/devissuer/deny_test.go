@@ -71,7 +71,7 @@ func TestRevokePushes(t *testing.T) {
 		t.Errorf("got %v; want %v", claims, want)
 	}
 	// Revoking again pushes a new token with the original reason.
-	r.advanceClock(time.Minute)
+	r.clock.Advance(time.Minute)
 	got, err = r.i.Revoke(t.Context(), h.key.Public().Fingerprint(), "other")
 	if err != nil || !got.Pushed || got.Hosts[0].Reason != "lost" || got.Hosts[0].RevokedAt != t0 || len(stub.tokens) != 2 {
 		t.Errorf("again: got %+v, %v", got, err)
@@ -80,10 +80,10 @@ func TestRevokePushes(t *testing.T) {
 	if second["jti"] == claims["jti"] || fmt.Sprint(second["deny"]) != fmt.Sprint(claims["deny"]) || len(r.i.state.Denials) != 2 {
 		t.Errorf("got %v of %v", second, r.i.state.Denials)
 	}
-	r.advanceClock(denyLife - denyRenewWithin)
+	r.clock.Advance(denyLife - denyRenewWithin)
 	_, err = r.i.Revoke(t.Context(), h.hostID, "")
 	testkit.NoError(t, err)
-	if _, third := r.verifyToken(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock())) {
+	if _, third := r.verifyToken(stub.tokens[2]); fmt.Sprint(third["deny"]) != fmt.Sprint(denied(h, "lost", r.clock.Now())) {
 		t.Errorf("a day later: got %v; want it denied for another day", third)
 	}
 }
@@ -182,10 +182,10 @@ func TestDenyList(t *testing.T) {
 		t.Errorf("got another token; want the same one for a while")
 	}
 	// The list is signed again before it expires, and keeps its ETag.
-	r.advanceClock(denyTokenLife / 2)
+	r.clock.Advance(denyTokenLife / 2)
 	later := get("")
 	_, renewed := r.verifyToken(string(later.body))
-	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock().Add(denyTokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
+	if later.header.Get("ETag") != tag || renewed["jti"] == claims["jti"] || renewed["exp"] != float64(r.clock.Now().Add(denyTokenLife).Unix()) || fmt.Sprint(renewed["deny"]) != fmt.Sprint(claims["deny"]) {
 		t.Errorf("got %s %v; want the same entries, newly signed", later.header.Get("ETag"), renewed)
 	}
 	// After a rotation the new key signs the list, so that the old key can be dropped.
@@ -202,7 +202,7 @@ func TestDenyList(t *testing.T) {
 	if a := get(tag); a.status != 304 {
 		t.Errorf("after a restart: got %d; want 304", a.status)
 	}
-	r.advanceClock(denyLife)
+	r.clock.Advance(denyLife)
 	if _, claims := r.verifyToken(string(get("").body)); fmt.Sprint(claims["deny"]) != "[]" {
 		t.Errorf("a day later: got %v; want nobody denied", claims["deny"])
 	}
@@ -236,7 +236,7 @@ func TestLongDenyList(t *testing.T) {
 	if len(a.body) > 64<<10-len(`{"token":""}`) {
 		t.Errorf("got a list of %d bytes", len(a.body))
 	}
-	r.advanceClock(LongestTTL + 2*clockLeeway)
+	r.clock.Advance(LongestTTL + 2*clockLeeway)
 	if err := revoke(n); err != nil {
 		t.Errorf("later: got %v; want it done", err)
 	}

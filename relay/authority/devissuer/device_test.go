@@ -78,7 +78,7 @@ func TestPolls(t *testing.T) {
 			r := newRig(t, nil)
 			a := r.form("/device/code", newHost(t, "laptop").loginForm())
 			for n, s := range tt.steps {
-				r.advanceClock(s.wait)
+				r.clock.Advance(s.wait)
 				var err error
 				switch s.do {
 				case "approve":
@@ -120,11 +120,11 @@ func TestApprove(t *testing.T) {
 	if err != nil || l.Account != "dev" || l.Org != "dev" {
 		t.Errorf("got %+v, %v; want account dev", l, err)
 	}
-	r.advanceClock(loginLife)
+	r.clock.Advance(loginLife)
 	if l, err := r.i.Deny(late); !errors.Is(err, ErrNotFound) {
 		t.Errorf("too late: got %+v, %v; want %v", l, err, ErrNotFound)
 	}
-	r.advanceClock(loginLife) // the next login removes the expired ones
+	r.clock.Advance(loginLife) // the next login removes the expired ones
 	begin()
 	if len(r.i.logins) != 1 || len(r.i.codes) != 1 {
 		t.Errorf("got %d logins and %d codes; want 1", len(r.i.logins), len(r.i.codes))
@@ -168,7 +168,7 @@ func TestFloods(t *testing.T) {
 		if a.header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
-		r.advanceClock(time.Minute)
+		r.clock.Advance(time.Minute)
 		r.send("GET", "/healthz", "", "", "").wantStatus(200, "")
 	})
 	t.Run("logins", func(t *testing.T) {
@@ -178,13 +178,13 @@ func TestFloods(t *testing.T) {
 			r.form("/device/code", h.loginForm()).wantStatus(200, "")
 		}
 		r.form("/device/code", h.loginForm()).wantStatus(429, "temporarily_unavailable")
-		r.advanceClock(time.Minute)
+		r.clock.Advance(time.Minute)
 		for n := range maxLogins { // as if from other addresses
-			l := &login{userCode: fmt.Sprint(n), codeHash: fmt.Sprint(n), expires: r.now.Add(loginLife)}
+			l := &login{userCode: fmt.Sprint(n), codeHash: fmt.Sprint(n), expires: r.clock.Now().Add(loginLife)}
 			r.i.logins[l.userCode], r.i.codes[l.codeHash] = l, l
 		}
 		r.form("/device/code", h.loginForm()).wantStatus(503, "temporarily_unavailable")
-		r.advanceClock(2 * loginLife)
+		r.clock.Advance(2 * loginLife)
 		r.form("/device/code", h.loginForm()).wantStatus(200, "")
 	})
 	t.Run("sessions", func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestFloods(t *testing.T) {
 		_, err := r.i.Approve(a.text("user_code"), "", "")
 		testkit.NoError(t, err)
 		r.form("/device/token", poll(a.text("device_code"))).wantStatus(503, "temporarily_unavailable")
-		r.advanceClock(time.Minute)
+		r.clock.Advance(time.Minute)
 		r.form("/device/token", poll(a.text("device_code"))).wantStatus(200, "")
 	})
 	t.Run("hosts", func(t *testing.T) {
@@ -215,7 +215,7 @@ func TestFloods(t *testing.T) {
 			r.i.usedJTIs[fmt.Sprint(n)] = t0.Add(time.Minute)
 		}
 		r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(503, "temporarily_unavailable")
-		r.advanceClock(time.Minute)
+		r.clock.Advance(time.Minute)
 		r.form("/token", r.tokenForm(h, relayURL, nil)).wantStatus(200, "")
 		if len(r.i.usedJTIs) != 1 {
 			t.Errorf("got %d ids; want 1", len(r.i.usedJTIs))

@@ -15,7 +15,7 @@ import (
 // proof returns a valid DPoP proof, changed by the given header and claim values.
 func (r *rig) proof(key wire.PrivateKey, headerChange, claimChange map[string]any) string {
 	header := map[string]any{"typ": "dpop+jwt", "alg": "EdDSA", "jwk": publicJWK(key.Public())}
-	claims := map[string]any{"htm": "POST", "htu": r.url + "/token", "iat": r.clock().Unix(), "jti": newSecret()}
+	claims := map[string]any{"htm": "POST", "htu": r.url + "/token", "iat": r.clock.Now().Unix(), "jti": newSecret()}
 	maps.Copy(header, headerChange)
 	maps.Copy(claims, claimChange)
 	return compact(key, header, claims)
@@ -85,7 +85,7 @@ func TestStrict(t *testing.T) {
 func FuzzCheckProof(f *testing.F) {
 	key, err := wire.GenerateKey()
 	testkit.NoError(f, err)
-	r := &rig{url: "https://issuer.example", now: t0}
+	r := &rig{url: "https://issuer.example", clock: testkit.NewClock(t0)}
 	f.Add(r.proof(key, nil, nil))
 	f.Add("a.b.c")
 	other, err := wire.GenerateKey()

@@ -43,7 +43,7 @@ func TestChallengeRefusals(t *testing.T) {
 			}
 		})
 	}
-	r.advanceClock(sessionLife)
+	r.clock.Advance(sessionLife)
 	r.json(path, bearer, ask("", "")).wantStatus(401, "invalid_token")
 }
 
@@ -59,7 +59,7 @@ func TestEnrolmentRefusals(t *testing.T) {
 		{"another nonce", func(r *rig, h, o *host, v map[string]any) { v["nonce"] = newSecret() }, 400, "invalid_grant"},
 		{"no nonce", func(r *rig, h, o *host, v map[string]any) { delete(v, "nonce") }, 400, "invalid_grant"},
 		{"an older nonce", func(r *rig, h, o *host, v map[string]any) { r.enrolment(h, bearerOf(v)) }, 400, "invalid_grant"},
-		{"a late nonce", func(r *rig, h, o *host, v map[string]any) { r.advanceClock(nonceLife) }, 400, "invalid_grant"},
+		{"a late nonce", func(r *rig, h, o *host, v map[string]any) { r.clock.Advance(nonceLife) }, 400, "invalid_grant"},
 		{"no certificate", func(r *rig, h, o *host, v map[string]any) { delete(v, "certificate") }, 400, "invalid_request"},
 		{"certificate that is a text", func(r *rig, h, o *host, v map[string]any) { v["certificate"] = "x" }, 400, "invalid_request"},
 		{"certificate for a relay", func(r *rig, h, o *host, v map[string]any) {
@@ -76,7 +76,7 @@ func TestEnrolmentRefusals(t *testing.T) {
 			c["sig"] = o.key.Sign(c["payload"].(json.RawMessage))
 		}, 400, "invalid_request"},
 		{"certificate of the future", func(r *rig, h, o *host, v map[string]any) {
-			payload, sig := wire.MakeCloudCertificate(h.key, h.cloud.Public(), r.url, r.clock().Add(6*time.Minute))
+			payload, sig := wire.MakeCloudCertificate(h.key, h.cloud.Public(), r.url, r.clock.Now().Add(6*time.Minute))
 			v["certificate"] = map[string]any{"payload": json.RawMessage(payload), "sig": sig}
 		}, 400, "invalid_request"},
 		{"no proof", func(r *rig, h, o *host, v map[string]any) { delete(v, "proof") }, 400, "invalid_request"},

@@ -36,7 +36,7 @@ func TestFlow(t *testing.T) {
 			if want := (Login{Host: "laptop", HostFP: h.key.Public().Fingerprint(), Account: "alice", Org: "acme"}); l != want {
 				t.Errorf("got %+v; want %+v", l, want)
 			}
-			r.advanceClock(5 * time.Second)
+			r.clock.Advance(5 * time.Second)
 			b := r.form("/device/token", poll(a.text("device_code")))
 			b.wantStatus(200, "")
 			if b.text("token_type") != "Bearer" || b.v["expires_in"] != 600.0 || b.header.Get("Cache-Control") != "no-store" {
@@ -66,7 +66,7 @@ func TestFlow(t *testing.T) {
 					t.Errorf("header: got %v", header)
 				}
 				seen[claims["jti"]] = true
-				now := float64(r.clock().Unix())
+				now := float64(r.clock.Now().Unix())
 				want := map[string]any{
 					"iss": r.url, "aud": resource, "sub": h.hostID, "account": "alice", "org": "acme", "client_id": h.clientID,
 					"cnf": map[string]any{"jkt": h.cloud.Public().Thumbprint()}, "iat": now, "exp": now + 420, "jti": claims["jti"],
@@ -74,7 +74,7 @@ func TestFlow(t *testing.T) {
 				if fmt.Sprint(claims) != fmt.Sprint(want) {
 					t.Errorf("claims: got %v; want %v", claims, want)
 				}
-				if tok, err := jwt.Parse([]byte(token), jwt.WithVerify(false), jwt.WithValidate(true), jwt.WithAudience(resource), jwt.WithIssuer(r.url), jwt.WithClock(jwt.ClockFunc(r.clock))); err != nil || tok.Subject() != h.hostID {
+				if tok, err := jwt.Parse([]byte(token), jwt.WithVerify(false), jwt.WithValidate(true), jwt.WithAudience(resource), jwt.WithIssuer(r.url), jwt.WithClock(jwt.ClockFunc(r.clock.Now))); err != nil || tok.Subject() != h.hostID {
 					t.Errorf("got %v, error %v; want the token valid", tok, err)
 				}
 			}

@@ -28,14 +28,14 @@ const relayURL = "https://relay.example"
 
 // rig is an issuer behind a real HTTP server, with a manual clock.
 type rig struct {
-	t   *testing.T
-	o   Options
-	i   *Issuer
-	url string
-	log *lockedLog
+	t     *testing.T
+	o     Options
+	i     *Issuer
+	url   string
+	log   *lockedLog
+	clock *testkit.Clock
 
-	mu  sync.Mutex
-	now time.Time
+	mu sync.Mutex // guards i
 }
 
 type lockedLog struct {
@@ -57,7 +57,7 @@ func (l *lockedLog) String() string {
 
 func newRig(t *testing.T, change func(*Options)) *rig {
 	t.Helper()
-	r := &rig{t: t, now: t0, log: &lockedLog{}}
+	r := &rig{t: t, clock: testkit.NewClock(t0), log: &lockedLog{}}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		r.mu.Lock()
 		i := r.i
@@ -66,7 +66,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 	}))
 	t.Cleanup(srv.Close)
 	r.url = srv.URL
-	r.o = Options{Dir: t.TempDir(), Base: srv.URL, Relay: relayURL, NoPush: true, Now: r.clock,
+	r.o = Options{Dir: t.TempDir(), Base: srv.URL, Relay: relayURL, NoPush: true, Now: r.clock.Now,
 		Log: slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	if change != nil {
 		change(&r.o)
@@ -89,18 +89,6 @@ func (r *rig) restart() {
 	r.t.Helper()
 	testkit.NoError(r.t, r.i.Close())
 	r.open()
-}
-
-func (r *rig) clock() time.Time {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.now
-}
-
-func (r *rig) advanceClock(d time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.now = r.now.Add(d)
 }
 
 // response is an endpoint's response.
@@ -220,7 +208,7 @@ func (r *rig) enrolment(h *host, bearer string) map[string]any {
 }
 
 func (r *rig) certificate(key wire.PrivateKey, cloud wire.PublicKey, aud string) map[string]any {
-	payload, sig := wire.MakeCloudCertificate(key, cloud, aud, r.clock())
+	payload, sig := wire.MakeCloudCertificate(key, cloud, aud, r.clock.Now())
 	return map[string]any{"payload": json.RawMessage(payload), "sig": sig}
 }
 
@@ -236,7 +224,7 @@ func (r *rig) enrolled(h *host, account string) *host {
 
 // assertionClaims returns the claims of a valid client assertion.
 func (r *rig) assertionClaims(h *host) map[string]any {
-	now := r.clock().Unix()
+	now := r.clock.Now().Unix()
 	return map[string]any{"iss": h.clientID, "sub": h.clientID, "aud": r.url + "/token", "iat": now, "exp": now + 60, "jti": newSecret()}
 }
 

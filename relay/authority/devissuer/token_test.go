@@ -86,9 +86,9 @@ func TestAssertionsAreSingleUse(t *testing.T) {
 	form := r.tokenForm(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})
 	r.form("/token", form).wantStatus(200, "")
 	r.form("/token", form).wantStatus(401, "invalid_client")
-	r.advanceClock(119 * time.Second) // the last second in which the assertion is valid
+	r.clock.Advance(119 * time.Second) // the last second in which the assertion is valid
 	r.form("/token", form).wantStatus(401, "invalid_client")
-	c["exp"] = r.clock().Unix() + 60
+	c["exp"] = r.clock.Now().Unix() + 60
 	r.form("/token", r.tokenForm(h, relayURL, map[string]string{"client_assertion": compact(h.cloud, edDSA, c)})).wantStatus(401, "invalid_client")
 	mine := r.assertionClaims(other) // another client may use the same jti
 	mine["jti"] = c["jti"]

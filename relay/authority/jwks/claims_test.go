@@ -103,6 +103,6 @@ func TestRefusalsAreExplained(t *testing.T) {
 		if len(r.logs.lines(t)) != 1 || !bytes.Contains(r.logs.buf.Bytes(), []byte(c.want)) {
 			t.Errorf("%v: got log %s; want one line with %s", c.claims, &r.logs.buf, c.want)
 		}
-		r.clock.Add(time.Minute)
+		r.clock.Advance(time.Minute)
 	}
 }

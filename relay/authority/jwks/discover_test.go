@@ -181,10 +181,10 @@ func TestDiscoveryDuringAnOutage(t *testing.T) {
 		r.wantCode("a new key at the saved URL", r.es, "")
 
 		s.pages[certs] = jwkstest.Status(503)
-		r.clock.Add(time.Hour - time.Second)
+		r.clock.Advance(time.Hour - time.Second)
 		r.refreshFails()
 		r.wantCode("within the hour", r.es, "")
-		r.clock.Add(time.Second)
+		r.clock.Advance(time.Second)
 		r.wantCode("after the hour", r.es, "KEYS_UNAVAILABLE")
 	}
 }

@@ -129,7 +129,7 @@ func TestBadSets(t *testing.T) {
 			t.Errorf("%s: got %+v; want the two keys of before, and since when", c.name, s)
 		}
 		r.wantCode(c.name+", a host with a key of before", r.ed, "")
-		r.clock.Add(time.Second)
+		r.clock.Advance(time.Second)
 
 		r.issuer.Publish(r.ed, r.es)
 		r.refresh()

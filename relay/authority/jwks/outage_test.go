@@ -44,9 +44,9 @@ func TestIssuerDownForAnHour(t *testing.T) {
 	r.wantFetches("one more by each process", asked+2)
 
 	r.issuer.Publish(r.ed, r.es)
-	r.clock.Add(time.Minute - time.Millisecond)
+	r.clock.Advance(time.Minute - time.Millisecond)
 	r.wantCode("the issuer is back, within the minute", r.ed, "KEYS_UNAVAILABLE")
-	r.clock.Add(time.Millisecond)
+	r.clock.Advance(time.Millisecond)
 	r.wantCode("the issuer is back", r.ed, "")
 	r.wantFetches("the one that helped", asked+3)
 	if s := r.auth.State(); !s.Usable || s.Trouble != "" {
@@ -98,10 +98,10 @@ func TestFetchRateLimitIsShared(t *testing.T) {
 	}
 	r.wantFetches("the start and the list", 2)
 	r.issuer.Publish(r.ed, next)
-	r.clock.Add(time.Minute - time.Millisecond)
+	r.clock.Advance(time.Minute - time.Millisecond)
 	r.wantCode("an enrolment within the minute", next, "TOKEN_KEY")
 	r.wantFetches("within the minute", 2)
-	r.clock.Add(time.Millisecond)
+	r.clock.Advance(time.Millisecond)
 	r.wantCode("an enrolment after the minute", next, "")
 	r.wantFetches("after the minute", 3)
 	if err := deny(); err != nil {

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,13 +28,6 @@ const (
 )
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-
-// clock is a manual clock.
-type clock struct{ ms atomic.Int64 }
-
-func (c *clock) Now() time.Time       { return time.UnixMilli(c.ms.Load()).UTC() }
-func (c *clock) Set(at time.Time)     { c.ms.Store(at.UnixMilli()) }
-func (c *clock) Add(by time.Duration) { c.ms.Add(by.Milliseconds()) }
 
 // logs collects JSON log lines.
 type logs struct {
@@ -77,7 +70,7 @@ func (l *logs) count(t testing.TB, msg string) (n int) {
 // rig is an Authority with its store, its clock and a mock issuer.
 type rig struct {
 	t      testing.TB
-	clock  *clock
+	clock  *testkit.Clock
 	dir    string
 	relay  wire.PublicKey
 	store  *sqlite.Store
@@ -102,10 +95,9 @@ func offline(r *rig) {
 func newRig(t testing.TB, change ...func(*rig)) *rig {
 	t.Helper()
 	r := &rig{
-		t: t, clock: &clock{}, dir: t.TempDir(), logs: &logs{}, host: jwkstest.NewHost(), relay: jwkstest.NewHost().Key.Public(),
+		t: t, clock: testkit.NewClock(t0), dir: t.TempDir(), logs: &logs{}, host: jwkstest.NewHost(), relay: jwkstest.NewHost().Key.Public(),
 		ed: jwkstest.NewKey("EdDSA", "ed-1"), es: jwkstest.NewKey("ES256", "es-1"),
 	}
-	r.clock.Set(t0)
 	for _, f := range change {
 		f(r)
 	}

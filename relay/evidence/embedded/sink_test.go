@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // memSink is an in-memory sink with hooks for failures.
@@ -68,16 +69,15 @@ type projectorRig struct {
 	*embedded.Projector
 	sink  *memSink
 	store *lowDiskStore
-	now   time.Time
+	clock *testkit.Clock
 }
 
 func newProjectorRig(t *testing.T, change ...func(o *embedded.Options)) *projectorRig {
 	t.Helper()
-	d := &projectorRig{sink: &memSink{}, now: time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)}
-	clock := func() time.Time { return d.now }
-	d.rig = newRig(t, withEvidence, func(o *relay.Options) { o.Now = clock })
+	d := &projectorRig{sink: &memSink{}, clock: testkit.NewClock(time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC))}
+	d.rig = newRig(t, withEvidence, func(o *relay.Options) { o.Now = d.clock.Now })
 	d.store = &lowDiskStore{Store: d.rig.store}
-	o := embedded.Options{Store: d.store, Now: clock, Open: func(context.Context) (evidence.Sink, error) { return d.sink, nil }}
+	o := embedded.Options{Store: d.store, Now: d.clock.Now, Open: func(context.Context) (evidence.Sink, error) { return d.sink, nil }}
 	for _, f := range change {
 		f(&o)
 	}
@@ -104,7 +104,7 @@ func (d *projectorRig) wantCounts(when string, due bool, want map[string]int64) 
 				d.Errorf("%s: got %d %s; want %d", when, c.ByState[state], state, want[state])
 			}
 		}
-		got, err2 := d.Due(r, d.now)
+		got, err2 := d.Due(r, d.clock.Now())
 		if got != due {
 			d.Errorf("%s: due: got %v; want %v", when, got, due)
 		}
@@ -126,7 +126,7 @@ func TestSinkOutageCostsNoAttempts(t *testing.T) {
 		if _, err := d.Pass(t.Context()); !errors.Is(err, full) {
 			t.Errorf("got %v; want the sink's error", err)
 		}
-		d.now = d.now.Add(time.Minute)
+		d.clock.Advance(time.Minute)
 	}
 	d.wantCounts("after a long time", true, map[string]int64{store.EvidencePending: 3})
 	d.sink.write = nil
@@ -145,12 +145,12 @@ func TestProjectAfterTheClockWasSetBack(t *testing.T) {
 	if _, err := d.Pass(t.Context()); err == nil {
 		t.Error("got nil; want the sink's error")
 	}
-	d.now = d.now.Add(time.Minute)
-	if _, err := embedded.New(d.store).Claim(t.Context(), 1, d.now); err != nil { // as if by a relay that then crashed
+	d.clock.Advance(time.Minute)
+	if _, err := embedded.New(d.store).Claim(t.Context(), 1, d.clock.Now()); err != nil { // as if by a relay that then crashed
 		t.Fatal(err)
 	}
 	d.sink.write = nil
-	d.now = d.now.AddDate(0, -1, 0)
+	d.clock.Set(d.clock.Now().AddDate(0, -1, 0))
 	d.wantCounts("set back", true, map[string]int64{store.EvidencePending: 1, store.EvidenceInFlight: 1})
 	if _, err := d.Pass(t.Context()); err != nil {
 		t.Error(err)
@@ -236,7 +236,7 @@ func TestSinkIsPruned(t *testing.T) {
 		if summary, err := d.Pass(t.Context()); summary != tt.detail || err != nil || d.sink.old != tt.left {
 			t.Errorf("kept for %s: got %q, %v, %d left; want %q, %d", tt.keep, summary, err, d.sink.old, tt.detail, tt.left)
 		}
-		if tt.keep > 0 && !d.sink.until.Equal(d.now.Add(-tt.keep)) {
+		if tt.keep > 0 && !d.sink.until.Equal(d.clock.Now().Add(-tt.keep)) {
 			t.Errorf("got what is older than %s removed; want %s before now", d.sink.until, tt.keep)
 		}
 	}
@@ -256,7 +256,8 @@ func TestClockJumpKeepsOldEvents(t *testing.T) {
 	}
 	d.pushMails(1)
 	pass(nil, "1 delivered")
-	d.now, d.sink.old = d.now.AddDate(1, 0, 0), 5
+	d.clock.Set(d.clock.Now().AddDate(1, 0, 0))
+	d.sink.old = 5
 	pass([]byte("{}"), "")
 	pass(nil, "1 pruned, 5 expired from the sink")
 }

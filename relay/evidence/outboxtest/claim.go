@@ -12,7 +12,7 @@ var claimTests = []subtest{
 	{"events are claimed once, longest waiting first", func(h *harness) {
 		first := h.newEvents(3)
 		h.mustPut(first...)
-		h.advanceClock(time.Second)
+		h.clock.Advance(time.Second)
 		second := h.newEvents(2)
 		h.mustPut(second...)
 		rows := h.mustClaim(2)
@@ -47,7 +47,7 @@ var claimTests = []subtest{
 		h.mustPut(h.newEvents(2)...)
 		rows := h.mustClaim(1)
 		h.reopen()
-		h.advanceClock(24 * time.Hour)
+		h.clock.Advance(24 * time.Hour)
 		want(h, "a day later, after a reopen", len(h.mustClaim(10)), 1)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
 	}},
@@ -109,9 +109,9 @@ var finishTests = []subtest{
 		h.reopen()
 		fresh := h.newEvent()
 		h.mustPut(fresh)
-		h.advanceClock(time.Minute - time.Millisecond)
+		h.clock.Advance(time.Minute - time.Millisecond)
 		wantEvents(h, "before its time", h.mustClaim(10), fresh)
-		h.advanceClock(time.Millisecond)
+		h.clock.Advance(time.Millisecond)
 		rows = h.mustClaim(10)
 		wantEvents(h, "at its time", rows, events[1])
 		want(h, "attempts", rows[0].Attempts, 2)
@@ -145,7 +145,7 @@ var finishTests = []subtest{
 			h.mustFinish(1, evidence.Outcome{State: evidence.Pending, AvailableAt: h.Now().Add(time.Second), Reason: "the sink was away"}, rows...)
 			want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
 			want(h, "before its time", len(h.mustClaim(10)), 0)
-			h.advanceClock(time.Second)
+			h.clock.Advance(time.Second)
 		}
 		want(h, "reason", h.mustClaim(10)[0].Reason, "the sink was away")
 	}},
@@ -170,13 +170,13 @@ var recoverTests = []subtest{
 		delivered, failed := evidence.Outcome{State: evidence.Delivered}, evidence.Outcome{State: evidence.Failed, AvailableAt: startTime}
 		done := h.claimAndDeliver(1)
 		old := h.mustClaim(1)
-		h.advanceClock(time.Minute)
+		h.clock.Advance(time.Minute)
 		young := h.mustClaim(1)
 		recover := func(before time.Time) int {
 			return must(h.Recover(h.Context(), before, h.Now()))(h, "recover")
 		}
 		want(h, "recovered of those before the first", recover(startTime), 0)
-		h.advanceClock(time.Second)
+		h.clock.Advance(time.Second)
 		want(h, "recovered", recover(startTime.Add(time.Minute)), 1)
 		want(h, "recovered again", recover(startTime.Add(time.Minute)), 0)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1})
@@ -193,7 +193,7 @@ var recoverTests = []subtest{
 	{"an old claim cannot be finished after a requeue", func(h *harness) {
 		h.mustPut(h.newEvent())
 		old := h.mustClaim(1)
-		h.advanceClock(time.Minute)
+		h.clock.Advance(time.Minute)
 		must(h.Recover(h.Context(), h.Now(), h.Now()))(h, "recover")
 		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, h.mustClaim(1)...)
 		must(0, h.Requeue(h.Context(), old[0].ID, h.Now()))(h, "requeue")
@@ -212,12 +212,12 @@ var recoverTests = []subtest{
 		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now()}, rows[0])
 		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, rows[1])
 		must(0, h.Requeue(h.Context(), rows[1].ID, h.Now()))(h, "requeue")
-		h.advanceClock(-time.Minute)
+		h.clock.Advance(-time.Minute)
 		want(h, "recovered of what may be of a clock a little ahead", recover(), 0)
 		want(h, "claimed of that", len(h.mustClaim(10)), 0)
-		h.advanceClock(-30 * 24 * time.Hour)
+		h.clock.Advance(-30 * 24 * time.Hour)
 		want(h, "recovered", recover(), 1)
-		h.advanceClock(time.Millisecond)
+		h.clock.Advance(time.Millisecond)
 		want(h, "claimed", len(h.mustClaim(10)), 4)
 		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 4})
 	}},

@@ -29,7 +29,7 @@ var poisonTests = []subtest{
 	}},
 	{"requeue resets the attempts", func(h *harness) {
 		rows := h.putPoisoned(2)
-		h.advanceClock(time.Hour)
+		h.clock.Advance(time.Hour)
 		wantErr(h, "requeue", h.Requeue(h.Context(), rows[0].ID, h.Now()), nil)
 		wantErr(h, "requeue again", h.Requeue(h.Context(), rows[0].ID, h.Now()), evidence.ErrNoEvent)
 		again := h.mustClaim(10)
@@ -72,7 +72,7 @@ var keepTests = []subtest{
 		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows...)
 		want(h, "of three, one of them failed", oldest(), startTime.Add(-3*time.Minute))
 		h.claimAndDeliver(2)
-		h.advanceClock(time.Hour)
+		h.clock.Advance(time.Hour)
 		h.claimAndDeliver(1)
 		want(h, "of none any more", oldest(), time.Time{})
 	}},
@@ -81,7 +81,7 @@ var keepTests = []subtest{
 		h.mustPut(h.newEvents(3)...)
 		want(h, "of none", oldest(), time.Time{})
 		rows := h.mustClaim(1)
-		h.advanceClock(time.Minute)
+		h.clock.Advance(time.Minute)
 		h.mustClaim(1)
 		want(h, "of two", oldest(), startTime)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
@@ -91,7 +91,7 @@ var keepTests = []subtest{
 		h.putPoisoned(1)
 		h.mustPut(h.newEvents(6)...)
 		old := h.claimAndDeliver(3)
-		h.advanceClock(time.Hour)
+		h.clock.Advance(time.Hour)
 		h.claimAndDeliver(1)
 		h.mustClaim(1)
 		prune := func(before time.Time, n int) int { return must(h.Prune(h.Context(), before, n))(h, "prune") }
@@ -111,11 +111,11 @@ var keepTests = []subtest{
 		events := h.newEvents(6)
 		h.mustPut(events...)
 		h.claimAndDeliver(1)
-		h.advanceClock(time.Hour)
+		h.clock.Advance(time.Hour)
 		since := h.Now()
 		h.claimAndDeliver(3)
 		h.mustClaim(1)
-		h.advanceClock(time.Hour)
+		h.clock.Advance(time.Hour)
 		began := h.Now()
 		replay := func(n int) int { return must(o.Replay(h.Context(), since, began, n))(h, "replay") }
 		want(h, "before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)

@@ -42,7 +42,7 @@ func randomCalls(h *harness) {
 	m := &model{}
 	var log []string
 	for i := range 300 {
-		h.advanceClock(time.Duration(rnd.IntN(3000)) * time.Millisecond)
+		h.clock.Advance(time.Duration(rnd.IntN(3000)) * time.Millisecond)
 		call, got, expected := m.randomCall(h, rnd)
 		log = append(log, call+" -> "+expected)
 		if got != expected {

@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -80,14 +80,14 @@ type harness struct {
 	subject Subject
 	org     uuid.UUID
 	fence   evidence.Fence // a live session
-	now     atomic.Int64   // Unix milliseconds
-	seq     int64          // the number of events created
+	clock   testkit.Clock
+	seq     int64 // the number of events created
 }
 
 func start(t *testing.T, open Opener) *harness {
 	t.Helper()
 	h := &harness{T: t}
-	h.now.Store(startTime.UnixMilli())
+	h.clock.Set(startTime)
 	h.subject = open(t, h.Now)
 	if h.org = h.subject.Org; h.org == uuid.Nil {
 		h.org = uuid.MustParse("0c6f7a52-9f0e-4a51-8f2e-6f1d3f0a9b11")
@@ -99,9 +99,7 @@ func start(t *testing.T, open Opener) *harness {
 }
 
 // Now returns the time of the test's clock.
-func (h *harness) Now() time.Time { return time.UnixMilli(h.now.Load()).UTC() }
-
-func (h *harness) advanceClock(d time.Duration) { h.now.Add(d.Milliseconds()) }
+func (h *harness) Now() time.Time { return h.clock.Now() }
 
 func (h *harness) mustOpen() {
 	h.Helper()

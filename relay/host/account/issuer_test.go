@@ -25,11 +25,11 @@ var t0 = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 // issuer is a fake accounts issuer. It validates a host's requests, and tests can override
 // its responses.
 type issuer struct {
-	t   testing.TB
-	url string
+	t     testing.TB
+	url   string
+	clock *testkit.Clock
 
 	mu        sync.Mutex
-	now       time.Time
 	calls     []string
 	token     []func(http.ResponseWriter) // responses to /device/token; the last one repeats
 	overrides map[string]func(http.ResponseWriter, *http.Request)
@@ -45,7 +45,7 @@ const (
 )
 
 func newIssuer(t testing.TB) *issuer {
-	i := &issuer{t: t, now: t0, overrides: map[string]func(http.ResponseWriter, *http.Request){}}
+	i := &issuer{t: t, clock: testkit.NewClock(t0), overrides: map[string]func(http.ResponseWriter, *http.Request){}}
 	i.token = []func(http.ResponseWriter){func(w http.ResponseWriter) {
 		writeJSON(w, 200, map[string]any{"access_token": testBearer, "token_type": "bearer"})
 	}}
@@ -73,18 +73,6 @@ func dropConnection(w http.ResponseWriter) {
 	}
 }
 
-func (i *issuer) clock() time.Time {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.now
-}
-
-func (i *issuer) advance(d time.Duration) {
-	i.mu.Lock()
-	i.now = i.now.Add(d)
-	i.mu.Unlock()
-}
-
 func (i *issuer) count(call string) (n int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -97,7 +85,7 @@ func (i *issuer) count(call string) (n int) {
 }
 
 func (i *issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Date", i.clock().Format(http.TimeFormat))
+	w.Header().Set("Date", i.clock.Now().Format(http.TimeFormat))
 	i.mu.Lock()
 	i.calls = append(i.calls, r.URL.Path)
 	instead := i.overrides[r.URL.Path]
@@ -201,11 +189,11 @@ func (i *issuer) issueToken(w http.ResponseWriter, v map[string]string) {
 		ok = ok && json.Unmarshal(doc, &claims) == nil
 	}
 	if !ok || claims.Iss != testClient || claims.Sub != testClient || claims.Aud != i.url+"/token" || claims.Jti == "" ||
-		claims.Iat != i.now.Unix() || claims.Exp-claims.Iat > 60 || v["resource"] != testRelay {
+		claims.Iat != i.clock.Now().Unix() || claims.Exp-claims.Iat > 60 || v["resource"] != testRelay {
 		oauthError(401, "invalid_client")(w)
 		return
 	}
-	t := jwt(i.now, i.now.Add(10*time.Minute), fmt.Sprint(len(i.given)))
+	t := jwt(i.clock.Now(), i.clock.Now().Add(10*time.Minute), fmt.Sprint(len(i.given)))
 	i.given = append(i.given, t)
 	writeJSON(w, 200, map[string]any{"access_token": t, "token_type": "Bearer", "expires_in": 600})
 }
@@ -221,11 +209,11 @@ func (i *issuer) login(ctx context.Context, home string, change func(*LoginOptio
 	var shown []Prompt
 	var waits []time.Duration
 	o := LoginOptions{
-		Home: home, Base: i.url, Host: "alpha", Key: testkit.Must(wire.GenerateKey()), Now: i.clock,
+		Home: home, Base: i.url, Host: "alpha", Key: testkit.Must(wire.GenerateKey()), Now: i.clock.Now,
 		Show: func(p Prompt) error { shown = append(shown, p); return nil },
 		Wait: func(ctx context.Context, d time.Duration) error {
 			waits = append(waits, d)
-			i.advance(d)
+			i.clock.Advance(d)
 			return ctx.Err()
 		},
 	}

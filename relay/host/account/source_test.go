@@ -21,7 +21,7 @@ const longTimeout = time.Minute
 
 // source returns a Source that uses the issuer's clock.
 func (i *issuer) source(o SourceOptions) *Source {
-	o.Now = i.clock
+	o.Now = i.clock.Now
 	s := NewSource(o)
 	i.t.Cleanup(s.Close)
 	return s
@@ -40,7 +40,7 @@ func TestTokenByLogin(t *testing.T) {
 	if got, other := s.For(testRelay), s.For("https://other.example"); got != ByLogin || other != ByNone {
 		t.Errorf("got %v, and %v for another relay; want the sign-in and none", got, other)
 	}
-	start := i.clock()
+	start := i.clock.Now()
 	ask := func() Token {
 		t.Helper()
 		token, cloud, err := s.Token(t.Context(), testRelay, longTimeout)
@@ -56,7 +56,7 @@ func TestTokenByLogin(t *testing.T) {
 	if !ask().equals(first) {
 		t.Error("asked again at once: want the same token")
 	}
-	i.advance(8*time.Minute + time.Second)
+	i.clock.Advance(8*time.Minute + time.Second)
 	if ask().equals(first) {
 		t.Error("nearly over: want another token")
 	}
@@ -91,12 +91,12 @@ func TestTokenByFile(t *testing.T) {
 	if _, err := ask(); err == nil {
 		t.Error("asked again within 30 seconds")
 	}
-	i.advance(MinFetchInterval)
+	i.clock.Advance(MinFetchInterval)
 	token, err := ask()
 	if err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token", err)
 	}
-	i.advance(25 * time.Second) // the token is about to expire
+	i.clock.Advance(25 * time.Second) // the token is about to expire
 	second := jwt(t0, t0.Add(5*time.Minute), "second")
 	if token, err = ask(); err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token still", err)
@@ -105,7 +105,7 @@ func TestTokenByFile(t *testing.T) {
 	if token, _ = ask(); token.text != first {
 		t.Error("a source without news was asked again at once")
 	}
-	i.advance(MinFetchInterval)
+	i.clock.Advance(MinFetchInterval)
 	if token, _ = ask(); token.text != second {
 		t.Error("want the second token")
 	}
@@ -116,14 +116,14 @@ func TestTokenByFile(t *testing.T) {
 		strings.Repeat("secret", maxOutput): "more than 16384 bytes",
 	} {
 		put(text)
-		i.advance(MinFetchInterval)
+		i.clock.Advance(MinFetchInterval)
 		if _, err := ask(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("got %v; want %q", err, want)
 		}
 	}
 	// A token that is not a JWT is passed on for the relay to check.
 	put("opaque")
-	i.advance(MinFetchInterval)
+	i.clock.Advance(MinFetchInterval)
 	if token, err = ask(); err != nil || !token.Expires.IsZero() || !token.RenewAt().IsZero() {
 		t.Errorf("got %v, %v", token.Expires, err)
 	}
@@ -167,7 +167,7 @@ func TestTokenByCommandThatHangs(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := NewSource(SourceOptions{Home: home, Command: "exec 3>" + pipe + "; echo up >&3; sleep 1000 | cat", Now: i.clock})
+	s := NewSource(SourceOptions{Home: home, Command: "exec 3>" + pipe + "; echo up >&3; sleep 1000 | cat", Now: i.clock.Now})
 	for range 3 {
 		if _, _, err := s.Token(t.Context(), testRelay, time.Millisecond); !errors.Is(err, ErrWaiting) {
 			t.Errorf("got %v; want ErrWaiting", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -20,7 +21,7 @@ import (
 func serveWith(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
 	t.Helper()
 	hs := httptest.NewServer(h)
-	c := NewClient((&clock{t: day}).now)
+	c := NewClient(testkit.NewClock(day).Now)
 	t.Cleanup(func() { c.Close(); hs.Close() })
 	return c, Caller{Host: "work", Key: wiretest.Keys(t)["work"]}, hs.Listener.Addr().String()
 }

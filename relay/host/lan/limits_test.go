@@ -132,7 +132,7 @@ func TestPeerRate(t *testing.T) {
 	if len(r.node.seen) != peerRequestsPerMinute+1 {
 		t.Errorf("got %d seen; want %d", len(r.node.seen), peerRequestsPerMinute+1)
 	}
-	r.clock.add(time.Minute)
+	r.clock.Advance(time.Minute)
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
 }
 
@@ -140,7 +140,7 @@ func TestPeerRate(t *testing.T) {
 func (r *rig) call(status int, method, path, body, name, key string) {
 	r.Helper()
 	req := r.request(method, path, body)
-	ts, sig := wire.SignLANHop(r.keys[key], method, path, []byte(body), r.clock.now())
+	ts, sig := wire.SignLANHop(r.keys[key], method, path, []byte(body), r.clock.Now())
 	req.Header.Set(wire.HeaderHost, name)
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)
@@ -164,6 +164,6 @@ func TestUnsignedRateLimits(t *testing.T) {
 		r.want(http.StatusTooManyRequests, r.request(tc.method, tc.path, tc.body))
 	}
 	r.want(http.StatusOK, r.request("GET", "/v1/status", "")) // the status route has no rate limit
-	r.clock.add(time.Minute)
+	r.clock.Advance(time.Minute)
 	r.want(http.StatusOK, r.request("GET", "/v1/pair/hello", ""))
 }

@@ -144,7 +144,7 @@ func TestNonceLife(t *testing.T) {
 		if err := json.Unmarshal([]byte(r.want(200, r.request("GET", "/v1/pair/hello", ""))), &h); err != nil {
 			t.Fatal(err)
 		}
-		r.clock.add(age)
+		r.clock.Advance(age)
 		r.want(status, r.request("POST", "/v1/pair/join", r.joinBody(map[string]any{"nonce_a": h.Nonce})))
 	}
 }

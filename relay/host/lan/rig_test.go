@@ -13,29 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 var day = time.Date(2026, 10, 2, 12, 34, 57, 0, time.UTC)
-
-// clock is a fake clock.
-type clock struct {
-	mu sync.Mutex
-	t  time.Time
-}
-
-func (c *clock) now() time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.t
-}
-
-func (c *clock) add(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.t = c.t.Add(d)
-}
 
 // fakeNode is the host "home", which is paired with "work". It records its calls and
 // accepts everything, unless a test sets other results.
@@ -155,7 +138,7 @@ func (n *fakeNode) Unpair(_ context.Context, p Peer) error {
 // rig is the server "home" on loopback and a client for its peer "work".
 type rig struct {
 	*testing.T
-	clock  *clock
+	clock  *testkit.Clock
 	node   *fakeNode
 	server *Server
 	http   *httptest.Server
@@ -168,15 +151,15 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	keys := wiretest.Keys(t)
-	r := &rig{T: t, clock: &clock{t: day}, keys: keys, work: Caller{Host: "work", Key: keys["work"]}}
+	r := &rig{T: t, clock: testkit.NewClock(day), keys: keys, work: Caller{Host: "work", Key: keys["work"]}}
 	r.node = &fakeNode{
 		id:    Identity{Host: "home", HostKey: keys["home"].Public()},
 		peers: map[string]Peer{"work": {"work", keys["work"].Public()}},
 	}
-	r.server = NewServer(Options{Node: r.node, Version: "1.2.3", Now: r.clock.now})
+	r.server = NewServer(Options{Node: r.node, Version: "1.2.3", Now: r.clock.Now})
 	r.http = httptest.NewServer(r.server.Handler())
 	r.addr = r.http.Listener.Addr().String()
-	r.client = NewClient(r.clock.now)
+	r.client = NewClient(r.clock.Now)
 	t.Cleanup(func() { r.client.Close(); r.http.Close() })
 	return r
 }
@@ -185,7 +168,7 @@ func newRig(t *testing.T) *rig {
 func (r *rig) signedRequest(method, path, body string) *http.Request {
 	r.Helper()
 	req := r.request(method, path, body)
-	ts, sig := wire.SignLANHop(r.work.Key, method, path, []byte(body), r.clock.now())
+	ts, sig := wire.SignLANHop(r.work.Key, method, path, []byte(body), r.clock.Now())
 	req.Header.Set(wire.HeaderHost, r.work.Host)
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)

@@ -258,7 +258,7 @@ func (r *rig) joinBody(change map[string]any) string {
 		"nonce": "bbbb", "addr": "192.0.2.7:7373", "mac": "cccc",
 	}
 	if _, ok := change["nonce_a"]; !ok {
-		m["nonce_a"] = r.server.nonces.issueNonce(r.clock.now())
+		m["nonce_a"] = r.server.nonces.issueNonce(r.clock.Now())
 	}
 	for k, v := range change {
 		m[k] = v

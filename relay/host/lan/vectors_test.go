@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -42,7 +43,7 @@ func TestHopVectorsOfTheClient(t *testing.T) {
 			body, _ = io.ReadAll(r.Body)
 			io.WriteString(w, `{"results":[]}`)
 		}))
-		c := NewClient((&clock{t: day}).now)
+		c := NewClient(testkit.NewClock(day).Now)
 		caller := Caller{Host: e.Key, Key: keys[e.Key], Port: 7373}
 		addr := hs.Listener.Addr().String()
 		if e.Path == "/v1/enc-key" {

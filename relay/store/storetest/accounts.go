@@ -98,7 +98,7 @@ var accountTests = []subtest{
 		labels := []string{"k0", "k1", "k2", "k3", "k4"}
 		h.putEnrolment(liveEnrolment(Key("k0"), "alpha", ""))
 		for i := range 4 {
-			h.now.Add(1000)
+			h.clock.Advance(time.Second)
 			h.rotateLabels(labels[i], labels[i+1], "alpha")
 		}
 		to := func(label string, limit int) (got []string) {

@@ -18,7 +18,7 @@ var metaTests = []subtest{
 		want(h, "expiry from", in.ExpiryFrom, epoch0)
 		want(h, "heartbeat", in.Heartbeat, epoch0)
 		want(h, "totals", h.readTotals(), store.Totals{})
-		h.now.Add(int64(time.Hour / time.Millisecond))
+		h.clock.Advance(time.Hour)
 		h.Reopen()
 		want(h, "info after a reopen", h.readInfo(), in)
 	}},

@@ -12,7 +12,7 @@ import (
 var rotationTests = []subtest{
 	{"the name and the account go to the new key, the old one is revoked", func(h *Harness) {
 		at := epoch0.Add(time.Hour)
-		h.now.Store(at.UnixMilli())
+		h.clock.Set(at)
 		old := liveEnrolment(Key("old"), "Alpha", "acme")
 		h.putEnrolment(old)
 		h.Write(func(tx store.Tx) error {
@@ -270,7 +270,7 @@ var rotationTests = []subtest{
 	{"the keys before are listed, the nearest first, up to a limit, round a cycle", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("k0"), "alpha", ""))
 		for i := range 4 {
-			h.now.Add(1000)
+			h.clock.Advance(time.Second)
 			h.rotateLabels(fmt.Sprint("k", i), fmt.Sprint("k", i+1), "alpha")
 		}
 		from := func(label string, limit int) (got []string) {

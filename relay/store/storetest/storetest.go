@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -82,7 +83,7 @@ type Harness struct {
 	*testing.T
 	store.Store
 	open   func() (store.Store, error)
-	now    atomic.Int64 // Unix milliseconds
+	clock  testkit.Clock
 	floor  atomic.Int64
 	closed bool
 }
@@ -92,7 +93,7 @@ type Harness struct {
 func Start(t *testing.T, open Opener) *Harness {
 	t.Helper()
 	h := &Harness{T: t}
-	h.now.Store(epoch0.UnixMilli())
+	h.clock.Set(epoch0)
 	h.open = open(t, Config{Key: RelayKey, Now: h.Now, SeqFloor: h.floor.Load})
 	h.mustOpen()
 	t.Cleanup(func() {
@@ -104,7 +105,7 @@ func Start(t *testing.T, open Opener) *Harness {
 }
 
 // Now returns the time on the test's clock.
-func (h *Harness) Now() time.Time { return time.UnixMilli(h.now.Load()).UTC() }
+func (h *Harness) Now() time.Time { return h.clock.Now() }
 
 func (h *Harness) mustOpen() {
 	h.Helper()
