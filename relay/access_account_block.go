@@ -75,11 +75,8 @@ func (c *txn) setAccountState(account string, s AccountState) error {
 // NextAccount returns the first account greater than after that has an enrolment or
 // an AccountState, or "".
 func NextAccount(v store.Reader, after string) (next string, err error) {
-	accounts, err := capability.Require[store.AccountReader](v)
-	if err != nil {
-		return "", err
-	}
-	if next, err = accounts.NextAccount(after); ignoreNotFound(err) != nil {
+	next, err = capability.ReaderOf(v).NextAccount(after)
+	if ignoreNotFound(err) != nil {
 		return "", err
 	}
 	err = listPolicies(v, policyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
@@ -94,17 +91,20 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 // AccountEnrolments calls each for the enrolments of an account, including revoked and
 // former keys, until it returns an error. each may read the store.
 func AccountEnrolments(v store.Reader, account string, each func(store.Enrolment) error) error {
-	accounts, err := capability.Require[store.AccountReader](v)
-	if err != nil {
-		return err
-	}
-	for after := (wire.PublicKey{}); ; {
-		list, err := accounts.AccountEnrolments(account, after, accountBatch)
-		for i := 0; i < len(list) && err == nil; i++ {
-			after, err = list[i].Key, each(list[i])
-		}
-		if err != nil || len(list) < accountBatch {
+	var after wire.PublicKey
+	for {
+		list, err := capability.ReaderOf(v).AccountEnrolments(account, after, accountBatch)
+		if err != nil {
 			return err
+		}
+		for _, e := range list {
+			if err := each(e); err != nil {
+				return err
+			}
+			after = e.Key
+		}
+		if len(list) < accountBatch {
+			return nil
 		}
 	}
 }
@@ -176,18 +176,20 @@ func (r *Relay) changeAccount(ctx context.Context, op, account string, d Action,
 
 // reportBlocked notifies the observers and long polls of an account's hosts.
 func (c *txn) reportBlocked(account string) error {
-	accounts, err := capability.Require[store.AccountReader](c)
+	list, err := c.AccountEnrolments(account, wire.PublicKey{}, maxDeniedEffects+1)
 	if err != nil {
 		return err
 	}
-	list, err := accounts.AccountEnrolments(account, wire.PublicKey{}, maxDeniedEffects+1)
 	if len(list) > maxDeniedEffects {
 		return c.emitEffect(Effect{Kind: Denied, Count: maxDeniedEffects})
 	}
 	for _, e := range list {
-		if err == nil && e.Live() {
-			err = c.emitEffect(Effect{Kind: Denied, Host: e.Key})
+		if !e.Live() {
+			continue
+		}
+		if err := c.emitEffect(Effect{Kind: Denied, Host: e.Key}); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -409,7 +409,7 @@ func (c *txn) withSuccessors(fp string) (list []string, err error) {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := currentKey(c, e.Key)
+		current, err := c.CurrentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -475,7 +475,7 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 			if n, err = c.PruneDenials(now.Add(-expiredDenialRetention), now.Add(-minDenialLife), denyBatch); err != nil {
 				return err
 			}
-			storeio.MarkRoutine(c)
+			c.MarkRoutine()
 			_, err = c.ForgetDenyLists(now)
 			return err
 		})

@@ -68,8 +68,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 }
 
 func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
-	tx, err := capability.Require[store.AccountTx](c)
-	if err != nil {
+	if err := c.Require(capability.HostRemoval); err != nil {
 		return o, err
 	}
 	if key, err = CurrentKey(c, key); err != nil {
@@ -87,7 +86,7 @@ func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome
 	if o.Problem, err = c.forgetProblem(e, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
-	if err := tx.RemoveEnrolment(key); err != nil {
+	if err := c.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
 	if err := cmp.Or(c.removePolicies(key), c.removeFormerNames(key), c.removeLegacyState(key)); err != nil {

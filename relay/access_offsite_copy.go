@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -79,63 +78,108 @@ func (a pendingAccess) save(tx store.Tx) error {
 	return storeio.SetStateJSON(tx, accessState, a)
 }
 
-// countAccessChange counts an access change for each subject if err, the result of the write,
-// is nil. Without a subject, it counts one change that requires a full copy.
-func (c *txn) countAccessChange(err error, subjects ...string) error {
-	if err != nil {
-		return err
-	}
-	a, err := readPendingAccess(c.Tx)
+// countAccessChange counts an access change for each subject. Without a subject, it counts one
+// change that requires a full copy.
+func (c *txn) countAccessChange(subjects ...string) error {
+	a, err := readPendingAccess(c)
 	if err != nil {
 		return err
 	}
 	if a.Count == 0 {
 		a.Since = c.r.now()
 	}
-	a.Count, a.Subjects = a.Count+int64(max(len(subjects), 1)), append(a.Subjects, subjects...)
 	if len(subjects) == 0 {
+		a.Count++
 		a.Subjects = nil
+	} else {
+		a.Count += int64(len(subjects))
+		a.Subjects = append(a.Subjects, subjects...)
 	}
 	return a.save(c)
 }
 
-// These methods shadow those of store.Tx, so that every access change is counted.
+// The methods below shadow those of capability.Tx, so that every access change is counted.
 
-func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
-	wasLive, err := c.Tx.Revoke(key, at)
-	if !wasLive {
-		return false, err
+func (c *txn) Revoke(key wire.PublicKey, at time.Time) (wasLive bool, err error) {
+	if wasLive, err = c.Tx.Revoke(key, at); err != nil || !wasLive {
+		return wasLive, err
 	}
-	if err == nil {
-		_, err = c.endReview(key)
+	if _, err := c.endReview(key); err != nil {
+		return true, err
 	}
-	var former []wire.PublicKey // the copy may have omitted the rotations of a live host
-	if err == nil {
-		former, err = c.RotatedFrom(key, maxListedChanges)
+	former, err := c.RotatedFrom(key, maxListedChanges) // the copy may have omitted the rotations of a live host
+	if err != nil {
+		return true, err
 	}
 	subjects := []string{key.String()}
 	for _, k := range former {
 		subjects = append(subjects, k.String())
 	}
-	return true, c.countAccessChange(err, subjects...)
+	return true, c.countAccessChange(subjects...)
 }
 
-func (c *txn) Rotate(r store.Rotation) (int64, error) { return c.rotateInto(r.New, r) }
+func (c *txn) Rotate(r store.Rotation) (moved int64, err error) { return c.RotateInto(r.New, r) }
 
-func (c *txn) rotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
-	var late store.LateRotationTx
+// RotateInto also gives the host's policies to current.
+func (c *txn) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
 	if current == r.New {
 		moved, err = c.Tx.Rotate(r)
-	} else if late, err = capability.Require[store.LateRotationTx](c); err == nil {
-		moved, err = late.RotateInto(current, r)
+	} else {
+		moved, err = c.Tx.RotateInto(current, r)
 	}
-	if err == nil {
-		err = errors.Join(c.setIndexed(current, false), c.movePolicies(r.Old, current))
+	if err != nil {
+		return moved, err
 	}
-	return moved, c.countAccessChange(err, r.Old.String())
+	errIndex := c.setIndexed(current, false)
+	errPolicies := c.movePolicies(r.Old, current)
+	if err := errors.Join(errIndex, errPolicies); err != nil {
+		return moved, err
+	}
+	return moved, c.countAccessChange(r.Old.String())
 }
 
-// Every copy of changes includes the recent denials, so they need no subject of their own.
+func (c *txn) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
+	if err := c.Tx.PublishRotations(host, links); err != nil {
+		return err
+	}
+	return c.countAccessChange(host.String())
+}
 
-func (c *txn) AddDenial(d store.Denial) error { return c.countAccessChange(c.Tx.AddDenial(d), "") }
-func (c *txn) RemoveDenial(id int64) error    { return c.countAccessChange(c.Tx.RemoveDenial(id), "") }
+func (c *txn) SetPolicy(p store.Policy) error {
+	if err := c.Tx.SetPolicy(p); err != nil {
+		return err
+	}
+	return c.countAccessChange(p.Subject)
+}
+
+func (c *txn) MarkPurging(key wire.PublicKey, account string, at time.Time) error {
+	if err := c.Tx.MarkPurging(key, account, at); err != nil {
+		return err
+	}
+	return c.countAccessChange()
+}
+
+func (c *txn) FinishPurge(key wire.PublicKey) error {
+	if err := c.Tx.FinishPurge(key); err != nil {
+		return err
+	}
+	return c.countAccessChange()
+}
+
+// denialSubject is the subject of a change to the deny list. Every copy of changes includes
+// the recent denials, so they need no subject of their own.
+const denialSubject = ""
+
+func (c *txn) AddDenial(d store.Denial) error {
+	if err := c.Tx.AddDenial(d); err != nil {
+		return err
+	}
+	return c.countAccessChange(denialSubject)
+}
+
+func (c *txn) RemoveDenial(id int64) error {
+	if err := c.Tx.RemoveDenial(id); err != nil {
+		return err
+	}
+	return c.countAccessChange(denialSubject)
+}

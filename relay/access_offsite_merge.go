@@ -70,14 +70,12 @@ func (r *Relay) MergeAccess(ctx context.Context, merge func(store.Tx) (lacked in
 		if result.Lacked, result.Warnings, err = merge(c); err != nil {
 			return err
 		}
+		var errRecord error
 		if result.Lacked > 0 {
-			reason := "the store had gone back in time, and " + display.Plural(result.Lacked, "admin change") + " from the bucket had to be merged"
-			_, err = c.rotateEpochNow(store.ActorRestore, strings.Join(append([]string{reason}, result.Warnings...), "; "))
-			entry := newActionEntry("merge", store.ActorRestore, reason, r.now())
-			entry.Change = result
-			err = c.countAccessChange(errors.Join(err, c.logAction(entry)))
+			errRecord = c.recordMerge(result)
 		}
-		return errors.Join(err, SetAwaitingMerge(c, ""))
+		errUnmark := SetAwaitingMerge(c, "")
+		return errors.Join(errRecord, errUnmark)
 	})
 	if err != nil {
 		return fmt.Errorf("merge the bucket's revocations: %w", err)
@@ -86,4 +84,17 @@ func (r *Relay) MergeAccess(ctx context.Context, merge func(store.Tx) (lacked in
 		r.log.Warn("the store had gone back in time; merged the bucket's revocations and rotated the epoch", "changes", result.Lacked, "warnings", result.Warnings)
 	}
 	return nil
+}
+
+// recordMerge rotates the epoch of a store that lacked entries, and logs the merge.
+func (c *txn) recordMerge(result mergeEntry) error {
+	reason := "the store had gone back in time, and " + display.Plural(result.Lacked, "admin change") + " from the bucket had to be merged"
+	_, errEpoch := c.rotateEpochNow(store.ActorRestore, strings.Join(append([]string{reason}, result.Warnings...), "; "))
+	entry := newActionEntry("merge", store.ActorRestore, reason, c.r.now())
+	entry.Change = result
+	errLog := c.logAction(entry)
+	if err := errors.Join(errEpoch, errLog); err != nil {
+		return err
+	}
+	return c.countAccessChange()
 }

@@ -100,11 +100,7 @@ func purgePending(v store.Reader, account string) (pending, unfinished bool, err
 	if _, unfinished, err = readPolicy[struct{}](v, policyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
 	}
-	accounts, err := capability.Optional[store.AccountReader](v)
-	if accounts == nil {
-		return false, false, err
-	}
-	keys, err := accounts.PurgingKeys(account, wire.PublicKey{}, 1)
+	keys, err := capability.ReaderOf(v).PurgingKeys(account, wire.PublicKey{}, 1)
 	return len(keys) > 0, false, err
 }
 
@@ -128,11 +124,7 @@ func NextPurge(v store.Reader) (account string, ok bool, err error) {
 	if ok || err != nil {
 		return account, ok, err
 	}
-	accounts, err := capability.Optional[store.AccountReader](v)
-	if accounts == nil {
-		return "", false, err
-	}
-	account, err = accounts.PurgingAccount()
+	account, err = capability.ReaderOf(v).PurgingAccount()
 	return account, err == nil, ignoreNotFound(err)
 }
 
@@ -217,7 +209,7 @@ func (p *purger) runBatch(c *txn) (finished bool, err error) {
 	if pending, p.unfinished, err = purgePending(c, p.account); err != nil || !pending {
 		return err == nil, err
 	}
-	if p.tx, err = capability.Require[store.AccountTx](c); err != nil {
+	if err := c.Require(capability.HostRemoval); err != nil { // or the stages would find no keys, and finish
 		return false, err
 	}
 	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {

@@ -38,7 +38,6 @@ type purger struct {
 	// These are set again for each batch.
 	*txn
 	purgeCursor
-	tx         store.AccountTx
 	unfinished bool // see purgePending
 }
 
@@ -46,7 +45,7 @@ func (p *purger) markEnrolled() (bool, error) {
 	if !p.unfinished {
 		return true, nil
 	}
-	list, err := p.tx.AccountEnrolments(p.account, p.Key, p.limit)
+	list, err := p.AccountEnrolments(p.account, p.Key, p.limit)
 	if err != nil {
 		return false, err
 	}
@@ -92,7 +91,7 @@ func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wir
 // may predate the account. If the host has since moved to another account, it returns that
 // account and no keys.
 func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wire.PublicKey, movedTo string, err error) {
-	current, err := currentKey(v, key)
+	current, err := capability.ReaderOf(v).CurrentKey(key)
 	if err != nil {
 		return nil, "", err
 	}
@@ -134,13 +133,13 @@ func (p *purger) markKey(key wire.PublicKey) error {
 		return err
 	}
 	p.Counts.Keys++
-	return p.countAccessChange(p.tx.MarkPurging(key, p.account, p.r.now()))
+	return p.MarkPurging(key, p.account, p.r.now())
 }
 
 // eachKey calls work for the marked keys after the cursor until it has handled p.limit
 // rows. work returns how many rows it handled, which is 0 once the key is done.
 func (p *purger) eachKey(work func(key wire.PublicKey, limit int) (int, error)) (done bool, err error) {
-	keys, err := p.tx.PurgingKeys(p.account, p.Key, p.limit)
+	keys, err := p.PurgingKeys(p.account, p.Key, p.limit)
 	if err != nil {
 		return false, err
 	}
@@ -166,7 +165,7 @@ func (p *purger) removeSent() (bool, error) {
 		if p.Scan.Sender != sender || p.Scan.Target != target {
 			p.Scan = shareScan{Sender: sender, Target: target}
 		}
-		items, err := p.tx.QueueItems(target, p.Scan.Seq, limit)
+		items, err := p.QueueItems(target, p.Scan.Seq, limit)
 		if err != nil {
 			return 0, err
 		}
@@ -196,7 +195,7 @@ func (p *purger) nextTarget(sender wire.PublicKey) (target wire.PublicKey, err e
 
 func (p *purger) removeReceived() (bool, error) {
 	return p.eachKey(func(target wire.PublicKey, limit int) (int, error) {
-		items, err := p.tx.QueueItems(target, 0, limit)
+		items, err := p.QueueItems(target, 0, limit)
 		for _, it := range items {
 			if err == nil {
 				err = p.removeItem(it)
@@ -237,7 +236,7 @@ func (p *purger) readKeys() error {
 	if p.keys != nil {
 		return nil
 	}
-	list, err := p.tx.PurgingKeys(p.account, wire.PublicKey{}, math.MaxInt)
+	list, err := p.PurgingKeys(p.account, wire.PublicKey{}, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -249,14 +248,10 @@ func (p *purger) readKeys() error {
 }
 
 func (p *purger) removeDedup() (bool, error) {
-	tx, err := capability.Require[store.TraceTx](p.Tx)
-	if err != nil {
-		return false, err
-	}
 	if err := p.readKeys(); err != nil {
 		return false, err
 	}
-	deleted, next, err := tx.PurgeDedup(p.keys, p.purgePosition.Dedup, dedupPerItem*p.limit)
+	deleted, next, err := p.PurgeDedup(p.keys, p.purgePosition.Dedup, dedupPerItem*p.limit)
 	p.Counts.DedupRows += deleted
 	p.purgePosition.Dedup = next
 	return next == store.DedupKey{}, err
@@ -267,7 +262,7 @@ func (p *purger) removeMetadata() (bool, error) {
 		return false, p.readKeys()
 	}
 	limit := max(p.limit/10, 1) // a key may have thousands of rows
-	keys, err := p.tx.PurgingKeys(p.account, wire.PublicKey{}, limit+1)
+	keys, err := p.PurgingKeys(p.account, wire.PublicKey{}, limit+1)
 	if err != nil {
 		return false, err
 	}
@@ -277,7 +272,7 @@ func (p *purger) removeMetadata() (bool, error) {
 		if err := cmp.Or(p.removePolicies(key), p.removeFormerNames(key), p.removeLegacyState(key), p.saveSlots(pairingPrefix+key.String(), nil)); err != nil {
 			return false, err
 		}
-		if err := p.countAccessChange(p.tx.FinishPurge(key)); err != nil {
+		if err := p.FinishPurge(key); err != nil {
 			return false, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // startApproval prepares a relay that requires approval. Errors are only logged, because
@@ -75,7 +76,7 @@ func unapprovedHosts(v store.Reader, hosts []store.Enrolment) (list []store.Enro
 		} else if a.State != "" {
 			continue
 		}
-		key, errKey := currentKey(v, host.Key)
+		key, errKey := capability.ReaderOf(v).CurrentKey(host.Key)
 		a, err := readAdmission(v, key)
 		e, errEnrolment := v.Enrolment(key)
 		if err := cmp.Or(errKey, err, ignoreNotFound(errEnrolment)); err != nil {

@@ -132,7 +132,7 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 			if err := plan(tx); err != nil || !write {
 				return err
 			}
-			return (&txn{Tx: tx, r: r}).storeAuthority(was, next)
+			return r.newTxn(tx).storeAuthority(was, next)
 		})
 	}
 	if err != nil {

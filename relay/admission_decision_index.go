@@ -83,34 +83,58 @@ func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicK
 	matches := func(j JoinRequest) bool {
 		return slices.ContainsFunc(j.searchTerms(), func(term string) bool { return slices.Contains(terms, term) })
 	}
-	rows, _ := capability.Optional[store.StateLister](v) // a scan has the same result
-	if index, err := readDecisionIndex(v); err != nil {
+	index, err := readDecisionIndex(v)
+	if err != nil {
 		return err
-	} else if rows == nil || !index.Complete {
+	}
+	if !index.Complete || !canIndexDecisions(v) {
 		return scanDecisions(v, after, matches, each)
 	}
 	for _, term := range terms {
-		prefix := decisionRows + term + "/"
-		for cursor, more := prefix+keyCursor(after), true; more; {
-			names, err := rows.StateNames(prefix, cursor, MaxItems)
-			if err != nil {
-				return err
-			}
-			more = len(names) == MaxItems
-			for _, cursor = range names {
-				key, errKey := wire.ParsePublicKey(cursor[len(prefix):])
-				a, err := readAdmission(v, key)
-				_, errEnrolment := v.Enrolment(key)
-				if err := cmp.Or(errKey, err, ignoreNotFound(errEnrolment)); err != nil {
-					return err
-				}
-				if j := a.joinRequest(key); errEnrolment != nil && a.State != "" && matches(j) && !each(j) {
-					return nil
-				}
-			}
+		more, err := listIndexed(v, term, after, func(j JoinRequest) bool { return !matches(j) || each(j) })
+		if err != nil || !more {
+			return err
 		}
 	}
 	return nil
+}
+
+// canIndexDecisions reports whether v can list the rows of the index. A hidden interface is
+// not an error here, because a scan has the same result.
+func canIndexDecisions(v store.Reader) bool {
+	return capability.ReaderOf(v).Require(capability.StateListing) == nil
+}
+
+// listIndexed calls each for the decisions that the index lists under a term, unless their
+// keys have enrolled. more is false if each returned false.
+func listIndexed(v store.Reader, term string, after wire.PublicKey, each func(JoinRequest) bool) (more bool, err error) {
+	prefix := decisionRows + term + "/"
+	cursor := prefix + keyCursor(after)
+	for {
+		names, err := capability.ReaderOf(v).StateNames(prefix, cursor, MaxItems)
+		if err != nil {
+			return false, err
+		}
+		for _, name := range names {
+			cursor = name
+			key, errKey := wire.ParsePublicKey(name[len(prefix):])
+			a, errAdmission := readAdmission(v, key)
+			_, errEnrolment := v.Enrolment(key)
+			if err := cmp.Or(errKey, errAdmission, ignoreNotFound(errEnrolment)); err != nil {
+				return false, err
+			}
+			enrolled := errEnrolment == nil
+			if enrolled || a.State == "" {
+				continue
+			}
+			if !each(a.joinRequest(key)) {
+				return false, nil
+			}
+		}
+		if len(names) != MaxItems {
+			return true, nil
+		}
+	}
 }
 
 // rebuildDecisionIndex does one batch of the work on an incomplete index: it removes the old
@@ -120,13 +144,17 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 	var old []string
 	var keys []wire.PublicKey
 	err = r.store.View(ctx, func(v store.Reader) (err error) {
-		rows, _ := capability.Optional[store.StateLister](v) // FindDecisions works without it
-		index, err = readDecisionIndex(v)
-		if next, more = index, rows != nil && !index.Complete; err != nil || !more {
+		if index, err = readDecisionIndex(v); err != nil {
 			return err
 		}
+		next = index
+		more = !index.Complete && canIndexDecisions(v)
+		if !more {
+			return nil
+		}
 		if index.After.IsZero() {
-			if old, err = rows.StateNames(decisionRows, decisionRows, r.batchSize(MaxItems)); err != nil || len(old) == r.batchSize(MaxItems) {
+			old, err = capability.ReaderOf(v).StateNames(decisionRows, decisionRows, r.batchSize(MaxItems))
+			if err != nil || len(old) == r.batchSize(MaxItems) {
 				return err
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -68,11 +67,9 @@ func (c *txn) emitEffect(e Effect) error {
 			return err
 		}
 	}
-	if replicas := sharedTx(c); replicas != nil {
-		e.wakePolls(replicas)
-	}
+	e.wakePolls(c)
 	for _, o := range c.r.observers {
-		if err := o.Observe(capability.BackendTx(c.Tx), e); err != nil {
+		if err := o.Observe(c.Backend(), e); err != nil {
 			return err
 		}
 	}

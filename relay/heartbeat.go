@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // HeartbeatInterval is the interval between heartbeats. The heartbeat distinguishes a restart
@@ -59,7 +58,7 @@ func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.T
 		local = r.now()
 		b, err = c.writeHeartbeat(actor, "")
 		if b.epoch == "" && b.clockJump == "" {
-			storeio.MarkRoutine(c)
+			c.MarkRoutine()
 		}
 		return err
 	})

@@ -33,16 +33,16 @@ var (
 // h, or else every live host with the name in h. Call it before reading the request
 // body, so that the body of an unknown host is never read.
 func (r *Relay) Candidates(ctx context.Context, h SignedHeaders) ([]Candidate, error) {
-	return r.findCandidates(ctx, h, r.hostVersion)
+	return r.findCandidates(ctx, h, r.store.HostVersion)
 }
 
 // MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
 // again in their transaction. It may return a host that another replica has just revoked.
 func (r *Relay) MailCandidates(ctx context.Context, h SignedHeaders) ([]Candidate, error) {
-	if r.store.RecentVersions != nil && h.Key != "" { // a lookup by name could miss a newly enrolled host
-		return r.findCandidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
+	if h.Key == "" { // a lookup by name could miss a newly enrolled host
+		return r.Candidates(ctx, h)
 	}
-	return r.Candidates(ctx, h)
+	return r.findCandidates(ctx, h, r.store.RecentHostVersion)
 }
 
 func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
@@ -161,7 +161,7 @@ func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 	if r.Shared() {
 		return false
 	}
-	version, stable := r.hostVersion()
+	version, stable := r.store.HostVersion()
 	h, now := SignedHeaders{Key: key.String()}, r.now()
 	return stable && r.cachedStillValid(h, r.callers.get(version, h.callerName(), now), now)
 }

@@ -32,14 +32,6 @@ func (h SignedHeaders) callerName() callerName {
 	return callerName{host: h.Host}
 }
 
-// hostVersion calls [store.HostVersioner]. If the store lacks that interface, stable is false.
-func (r *Relay) hostVersion() (version uint64, stable bool) {
-	if r.store.Versions != nil {
-		return r.store.Versions.HostVersion()
-	}
-	return 0, false
-}
-
 func (c *callerCache) get(version uint64, name callerName, now time.Time) []Candidate {
 	c.mu.Lock()
 	defer c.mu.Unlock()

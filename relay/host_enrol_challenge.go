@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -161,10 +162,7 @@ type sharedChallenges struct {
 }
 
 func (r *Relay) readChallenges(v store.Reader, key wire.PublicKey) (s sharedChallenges, err error) {
-	shared, err := r.sharedReader(v)
-	if err != nil {
-		return s, err
-	}
+	shared := capability.ReaderOf(v)
 	in, errInfo := v.Info()
 	stored, errStored := shared.Entry(entryChallenge, key.String())
 	used, errUsed := shared.Entry(entryChallenge, usedPrefix+key.String())
@@ -199,7 +197,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 	var mustStore bool
 	if err := r.view(ctx, func(v store.Reader) (err error) {
 		if s, err = r.readChallenges(v, key); err == nil {
-			mustStore, err = r.needsStoredChallenges(v, s.now)
+			mustStore, err = needsStoredChallenges(v, s.now)
 		}
 		return err
 	}); err != nil {
@@ -217,13 +215,9 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 
 // needsStoredChallenges reports whether a live replica cannot derive challenges. Package
 // admin writes the entries.
-func (r *Relay) needsStoredChallenges(v store.Reader, now time.Time) (bool, error) {
+func needsStoredChallenges(v store.Reader, now time.Time) (bool, error) {
 	const maxReplicas = 100
-	shared, err := r.sharedReader(v)
-	if err != nil {
-		return false, err
-	}
-	replicas, err := shared.Entries(store.EntryReplica, "", maxReplicas)
+	replicas, err := capability.ReaderOf(v).Entries(store.EntryReplica, "", maxReplicas)
 	return slices.ContainsFunc(replicas, func(e store.Entry) bool {
 		var replica struct {
 			Derives bool `json:"derives_challenges"`
@@ -254,12 +248,12 @@ func (c *txn) consumeSharedChallenge(key wire.PublicKey, text string) error {
 	if s.used.Expires.After(expires) { // the database's clock was set back
 		expires = s.used.Expires
 	}
-	return cmp.Or(sharedTx(c).RemoveEntry(entryChallenge, key.String()), c.putChallenge(usedPrefix+key.String(), text, s.now, expires))
+	return cmp.Or(c.RemoveEntry(entryChallenge, key.String()), c.putChallenge(usedPrefix+key.String(), text, s.now, expires))
 }
 
 func (c *txn) putChallenge(name, text string, now, expires time.Time) error {
-	if _, err := sharedTx(c).PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
+	if _, err := c.PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
 		return err
 	}
-	return sharedTx(c).PutEntry(store.Entry{Kind: entryChallenge, Key: name, Value: []byte(text), Expires: expires})
+	return c.PutEntry(store.Entry{Kind: entryChallenge, Key: name, Value: []byte(text), Expires: expires})
 }

@@ -11,11 +11,12 @@ import (
 )
 
 // CurrentKey returns the key that the host of a former key has now, or key itself. From a
-// key that is not enrolled, it also follows the rotations that hosts have published.
+// key that is not enrolled, it also follows the rotations that hosts have published, which
+// [capability.Reader.CurrentKey] does not.
 func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 	for seen := map[wire.PublicKey]bool{}; !seen[key]; {
 		seen[key] = true
-		current, err := currentKey(v, key)
+		current, err := capability.ReaderOf(v).CurrentKey(key)
 		if err != nil {
 			return key, err
 		}
@@ -29,36 +30,10 @@ func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 	return key, nil
 }
 
-// maxRotations is how many rotations currentKey follows in a store without store.LineageReader.
-const maxRotations = 1000
-
-// currentKey returns the last key that key was rotated to, or key itself.
-func currentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
-	lineages, err := capability.Optional[store.LineageReader](v)
-	if err != nil {
-		return key, err
-	}
-	if lineages != nil {
-		return lineages.CurrentKey(key)
-	}
-	later, err := v.RotatedTo(key, maxRotations)
-	if len(later) > 0 {
-		key = later[len(later)-1]
-	}
-	return key, err
-}
-
 // publishedSuccessor returns the new key of a published rotation, or store.ErrNotFound.
 // Both keys have signed the record, so a host cannot link itself to another host.
 func publishedSuccessor(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
-	links, err := capability.Optional[store.RotationReader](v)
-	if err != nil {
-		return key, err
-	}
-	if links == nil {
-		return key, store.ErrNotFound
-	}
-	link, err := links.PublishedRotation(key)
+	link, err := capability.ReaderOf(v).PublishedRotation(key)
 	return link.New, err
 }
 
@@ -75,7 +50,7 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 	}
 	seen := map[wire.PublicKey]bool{}
 	for todo := []wire.PublicKey{current, key}; len(todo) > 0; todo = todo[1:] {
-		last, err := currentKey(v, todo[0])
+		last, err := capability.ReaderOf(v).CurrentKey(todo[0])
 		if err != nil {
 			return nil, err
 		}
@@ -101,7 +76,7 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 
 // rotatedKeys returns the current key of key's host, then its former keys.
 func (c *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	current, err := currentKey(c, key)
+	current, err := c.CurrentKey(key)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +87,7 @@ func (c *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 // hostRevoked reports whether the host that has or had key is revoked. A rotation revokes
 // its old key too, so only the host's last key counts.
 func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
-	key, err := currentKey(v, key)
+	key, err := capability.ReaderOf(v).CurrentKey(key)
 	if err != nil {
 		return false, err
 	}

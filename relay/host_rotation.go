@@ -56,7 +56,7 @@ func (r *Relay) applyRotation(c *txn, rot wire.Rotation, name string, current wi
 	if err := cmp.Or(ignoreNotFound(err), c.recordRename(next, name)); err != nil {
 		return 0, err
 	}
-	moved, err = c.rotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
+	moved, err = c.RotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
 	if errors.Is(err, store.ErrNameTaken) {
 		return 0, newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
 	}

@@ -111,11 +111,11 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 
 // nextLink returns the rotation to serve for a key, or store.ErrNotFound.
 func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, error) {
-	links, err := capability.Optional[store.RotationReader](v)
-	if links == nil {
-		return store.Rotation{}, cmp.Or[error](err, errNoChains)
-	}
+	links := capability.ReaderOf(v)
 	link, err := links.RecordedRotation(key)
+	if errors.Is(err, capability.ErrUnsupported) {
+		return link, errNoChains
+	}
 	if !errors.Is(err, store.ErrNotFound) {
 		return link, err
 	}
@@ -156,8 +156,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		return newError(BadRequest, "BAD_ROTATION", err.Error())
 	}
 	return r.updateAs(ctx, from, func(c *txn) error {
-		tx, err := capability.Optional[store.RotationTx](c)
-		if tx == nil {
+		if supported, err := c.Supports(capability.RotationPublishing); !supported {
 			return cmp.Or[error](err, errNoChains)
 		}
 		if err := r.closeChainGaps(c, chain); err != nil {
@@ -176,7 +175,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if len(links) == 0 {
 			return nil
 		}
-		return c.countAccessChange(tx.PublishRotations(from.Key, links), from.Key.String())
+		return c.PublishRotations(from.Key, links)
 	})
 }
 
@@ -211,7 +210,7 @@ func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
 // [Relay.Rotate] must refuse these rotations: anyone with a retired key could use it to attach
 // their own enrolment to the host. Here the host's current key has signed the request.
 func (r *Relay) closeChainGaps(c *txn, chain []wire.Rotation) error {
-	if tx, err := capability.Optional[store.LateRotationTx](c); tx == nil {
+	if supported, err := c.Supports(capability.LateRotation); !supported {
 		return err
 	}
 	var reached wire.PublicKey
@@ -223,7 +222,7 @@ func (r *Relay) closeChainGaps(c *txn, chain []wire.Rotation) error {
 		if err != nil || !old.Live() || len(rot.Doc) > maxPublishedRecord {
 			continue
 		}
-		current, err := currentKey(c, rot.NewPub)
+		current, err := c.CurrentKey(rot.NewPub)
 		if err != nil {
 			return err
 		}

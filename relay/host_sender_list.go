@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,7 +38,7 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 		return errListSize
 	}
 	return r.updateAs(ctx, caller, func(c *txn) error {
-		was, err := senderListTime(c, caller.Key)
+		was, err := c.SenderListTime(caller.Key)
 		if ignoreNotFound(err) != nil {
 			return err
 		}
@@ -57,16 +56,4 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 		}
 		return c.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
 	})
-}
-
-func senderListTime(v store.Reader, target wire.PublicKey) (time.Time, error) {
-	times, err := capability.Optional[store.SenderListTimeReader](v)
-	if err != nil {
-		return time.Time{}, err
-	}
-	if times != nil {
-		return times.SenderListTime(target)
-	}
-	l, err := v.SenderList(target)
-	return l.IAT, err
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,17 +13,12 @@ import (
 const DamageProblem = "the database is damaged: stop the relay and restore a backup with agentmbx relay restore"
 
 // Damaged reports whether a read or write has found the database corrupt.
-func (r *Relay) Damaged() bool {
-	return r.store.Damage != nil && r.store.Damage.Damage() != nil
-}
+func (r *Relay) Damaged() bool { return r.store.Damaged() }
 
 // QuarantineDamaged checks every queued and held item against its hash and
 // quarantines those that differ. It reads all mail, without delaying other calls.
 func (r *Relay) QuarantineDamaged(ctx context.Context) error {
-	if r.store.Scanner == nil {
-		return nil
-	}
-	return r.store.Scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantineItems(ctx, []store.Item{it}) })
+	return r.store.ScanItems(ctx, func(it store.Item) error { return r.quarantineItems(ctx, []store.Item{it}) })
 }
 
 // quarantineItems quarantines items that a read found damaged, in one transaction.
@@ -64,11 +58,7 @@ func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
 // quarantineIfDamaged checks the stored copy of an item and reports whether it has
 // just been quarantined as damaged.
 func (c *txn) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
-	tx, err := capability.Optional[store.DamageTx](c)
-	if tx == nil {
-		return false, err
-	}
-	if damaged, err := tx.QuarantineDamaged(it, now); err != nil || !damaged {
+	if damaged, err := c.QuarantineDamaged(it, now); err != nil || !damaged {
 		return false, err
 	}
 	it.Held = true
@@ -80,11 +70,7 @@ func (c *txn) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
 // returns one of the Notice constants, or "" if the notice has to wait until the item
 // is discarded or expires.
 func (c *txn) returnToSender(it store.Item, now time.Time) (string, error) {
-	tx, err := capability.Optional[store.DamageTx](c)
-	if tx != nil {
-		err = tx.ForgetItem(it)
-	}
-	if err != nil || c.r.lacksKey() {
+	if err := c.ForgetItem(it); err != nil || c.r.lacksKey() {
 		return "", err
 	}
 	it.Held = true

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,7 +28,7 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
-	key, err := currentKey(c, it.Sender)
+	key, err := c.CurrentKey(it.Sender)
 	if err != nil {
 		return n, "", err
 	}
@@ -61,14 +60,8 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (
 }
 
 // dropItem removes an item as expired or discarded, and queues its notice if there is one.
-func (c *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) (err error) {
-	tx, err := capability.Optional[store.TraceTx](c)
-	if tx != nil {
-		err = tx.DropAs(it, state, now)
-	} else if err == nil {
-		err = c.Drop(it)
-	}
-	if err != nil || noticeResult != NoticeQueued {
+func (c *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) error {
+	if err := c.DropAs(it, state, now); err != nil || noticeResult != NoticeQueued {
 		return err
 	}
 	return c.queueNotice(notice)

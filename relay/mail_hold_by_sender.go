@@ -132,16 +132,12 @@ func (c *txn) releaseUnlessDiscarded(now time.Time, o *Outcome, it store.Item) e
 // scanSenderMail returns up to MaxItems items that op selects, ordered by target and seq, and
 // the cursor to continue from. It reads only queues that have mail from the sender.
 func scanSenderMail(v store.Reader, sender wire.PublicKey, op MailOp, at ItemRef) (found []store.Item, next ItemRef, err error) {
-	queues, err := capability.Require[store.AccountReader](v)
-	if err != nil {
-		return nil, at, err
-	}
 	keys, err := HostKeys(v, sender)
 	if err != nil {
 		return nil, at, err
 	}
 	for scanned := 0; scanned < maxScanned; {
-		page, err := queues.QueueItems(at.Target, at.Seq, MaxItems)
+		page, err := capability.ReaderOf(v).QueueItems(at.Target, at.Seq, MaxItems)
 		if err != nil {
 			return nil, at, err
 		}

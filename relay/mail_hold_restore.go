@@ -13,11 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// withheldPruner is a transaction that can remove old store.PolicyWithheld rows.
-type withheldPruner interface {
-	PruneWithheld(before time.Time) error
-}
-
 // wasDiscarded reports whether an item is one that was discarded, and that a restore brought
 // back as held.
 func (c *txn) wasDiscarded(it store.Item) (bool, error) {
@@ -30,15 +25,14 @@ func (c *txn) wasDiscarded(it store.Item) (bool, error) {
 
 // recordWithheld updates store.PolicyWithheld for a Held, Discarded or Released effect.
 func (c *txn) recordWithheld(e Effect) error {
-	pruner, err := capability.Optional[withheldPruner](c)
-	if pruner == nil {
+	if supported, err := c.Supports(capability.WithheldPruning); !supported { // the rows would never be removed
 		return err
 	}
 	if !c.prunedWithheld {
 		c.prunedWithheld = true
 		suspected, err := store.ClockSuspected(c)
 		if err == nil && !suspected {
-			err = pruner.PruneWithheld(e.At.Add(-store.WithheldFor))
+			err = c.PruneWithheld(e.At.Add(-store.WithheldFor))
 		}
 		if err != nil {
 			return err
@@ -174,7 +168,7 @@ func (w withheldCopy) rowsToChange() []withheldRow {
 
 // findWithheld searches for an item under every key that its sender and target have had.
 func (c *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
-	sender, err := currentKey(c, it.Sender)
+	sender, err := c.CurrentKey(it.Sender)
 	if err != nil {
 		return w, err
 	}
@@ -191,7 +185,7 @@ func (c *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
 		for _, listed := range row.others {
 			same := listed.ItemID == row.itemID && slices.Contains(targets, listed.Target)
 			if same && listed.Sender != sender {
-				current, err := currentKey(c, listed.Sender)
+				current, err := c.CurrentKey(listed.Sender)
 				if err != nil {
 					return w, err
 				}

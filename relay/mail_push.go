@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -309,15 +308,8 @@ func (b *pushBatch) earlierCopy(p *preparedItem, target wire.PublicKey) (store.D
 	if err != nil || !p.redeliver {
 		return d, err
 	}
-	acks, err := capability.Optional[store.RedeliveryReader](b)
-	if acks == nil {
-		return d, err
-	}
-	acked, err := acks.WasAcked(store.DedupKey{Sender: b.from.Key, ItemID: p.id, Target: target})
+	acked, err := b.WasAcked(store.DedupKey{Sender: b.from.Key, ItemID: p.id, Target: target})
 	if err != nil || !acked {
-		return d, err
-	}
-	if _, err := capability.Require[store.RedeliveryTx](b); err != nil {
 		return d, err
 	}
 	return store.Dedup{}, store.ErrNotFound
@@ -326,11 +318,7 @@ func (b *pushBatch) earlierCopy(p *preparedItem, target wire.PublicKey) (store.D
 // insertCopy queues one copy. A redelivery replaces the dedup row of the acked copy.
 func (b *pushBatch) insertCopy(it store.Item, redeliver bool) (seq int64, err error) {
 	if redeliver {
-		tx, err := capability.Optional[store.RedeliveryTx](b)
-		if tx != nil {
-			err = tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target})
-		}
-		if err != nil {
+		if err := b.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}); err != nil {
 			return 0, err
 		}
 	}

@@ -13,11 +13,7 @@ import (
 
 // readPolicy decodes a policy into a T. It returns false if there is none.
 func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, err error) {
-	policies, err := capability.Policies(v)
-	if policies == nil {
-		return value, false, err
-	}
-	p, err := policies.Policy(kind, subject)
+	p, err := capability.ReaderOf(v).Policy(kind, subject)
 	if err != nil {
 		return value, false, ignoreNotFound(err)
 	}
@@ -28,12 +24,8 @@ func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, 
 // listPolicies calls each for the policies of a kind whose subject is greater than
 // after, in order, until each returns false.
 func listPolicies[T any](v store.Reader, kind, after string, each func(subject string, value T) bool) error {
-	policies, err := capability.Policies(v)
-	if policies == nil {
-		return err
-	}
 	var malformed error
-	err = policies.Policies(kind, after, func(p store.Policy) bool {
+	err := capability.ReaderOf(v).Policies(kind, after, func(p store.Policy) bool {
 		var value T
 		value, malformed = decodePolicy[T](p)
 		return malformed == nil && each(p.Subject, value)
@@ -58,42 +50,34 @@ func (c *txn) setPolicy(kind, subject string, value any) error {
 
 func (c *txn) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
 
+// removePolicies removes every policy about a host key.
 func (c *txn) removePolicies(key wire.PublicKey) error {
-	tx, err := capability.Require[store.PolicyTx](c)
-	if err != nil {
+	list, errList := c.PoliciesOf(key.String())
+	errIndex := c.setIndexed(key, false)
+	if err := cmp.Or(errList, errIndex); err != nil {
 		return err
 	}
-	list, err := tx.PoliciesOf(key.String())
-	err = cmp.Or(err, c.setIndexed(key, false))
 	for _, p := range list {
-		if err == nil {
-			err = c.removePolicy(p.Kind, p.Subject)
+		if err := c.removePolicy(p.Kind, p.Subject); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (c *txn) putPolicy(kind, subject string, value []byte) error {
-	tx, err := capability.Require[store.PolicyTx](c)
-	if err != nil {
-		return err
-	}
-	return c.countAccessChange(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}), subject)
+	return c.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()})
 }
 
 // movePolicies gives a rotated host's policies to its new key. A policy that the new
 // key already has is kept.
 func (c *txn) movePolicies(from, to wire.PublicKey) error {
-	policies, err := capability.Policies(c)
-	if policies == nil {
-		return err
-	}
-	list, err := policies.PoliciesOf(from.String())
+	list, err := c.PoliciesOf(from.String())
 	if err != nil {
 		return err
 	}
 	for _, p := range list {
-		_, err := policies.Policy(p.Kind, to.String())
+		_, err := c.Policy(p.Kind, to.String())
 		if errors.Is(err, store.ErrNotFound) {
 			err = c.putPolicy(p.Kind, to.String(), p.Value)
 		}

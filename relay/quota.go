@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -199,7 +198,7 @@ func (b *pushBatch) exceededLimit(t *pushTarget, one store.Usage, pending map[st
 // senderUsage returns what the sender has in a target's queue under all its keys.
 func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
 	if t.formerShare == nil {
-		former, err := formerShare(b, t.Key, b.from.Key)
+		former, err := b.FormerShareUsage(t.Key, b.from.Key)
 		if err != nil {
 			return former, err
 		}
@@ -207,14 +206,6 @@ func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
 	}
 	u, err := b.ShareUsage(t.Key, b.from.Key)
 	return addUsage(u, *t.formerShare), err
-}
-
-func formerShare(v store.Reader, target, sender wire.PublicKey) (store.Usage, error) {
-	lineages, err := capability.Optional[store.LineageReader](v)
-	if lineages == nil {
-		return store.Usage{}, err
-	}
-	return lineages.FormerShareUsage(target, sender)
 }
 
 // exceedsQuota reports whether adding an item of the given size, while removing leaving,

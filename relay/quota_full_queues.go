@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -205,7 +206,7 @@ func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
 func (id queueID) withCurrentKeys(v store.Reader) (_ queueID, err error) {
 	for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
 		if err == nil && !key.IsZero() {
-			*key, err = currentKey(v, *key)
+			*key, err = capability.ReaderOf(v).CurrentKey(*key)
 		}
 	}
 	return id, err
@@ -287,11 +288,10 @@ func (f *fullQueues) addHints(list []queueHint) {
 
 // readHints adds the other replicas' hints to the watched queues.
 func (f *fullQueues) readHints(v store.Reader) error {
-	shared, err := f.r.sharedReader(v)
-	if shared == nil {
+	if shared, err := f.r.hasReplicaState(v); !shared {
 		return err
 	}
-	e, err := shared.Entry(entryFullQueues, entryFullQueues)
+	e, err := capability.ReaderOf(v).Entry(entryFullQueues, entryFullQueues)
 	if err != nil {
 		return ignoreNotFound(err)
 	}

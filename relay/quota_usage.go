@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -134,7 +135,7 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 			return u, err
 		}
 		current, errCurrent := v.ShareUsage(id.Host, id.sender)
-		former, errFormer := formerShare(v, id.Host, id.sender)
+		former, errFormer := capability.ReaderOf(v).FormerShareUsage(id.Host, id.sender)
 		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
 	}
 	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)

@@ -143,11 +143,11 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 // checkCapabilities refuses a store whose wrapper hides its policies, or hides that it is
 // shared. The relay would then admit blocked hosts, or miss a failover.
 func (r *Relay) checkCapabilities(v store.Reader) error {
-	shared, errShared := r.sharedReader(v)
-	if shared != nil && !r.Shared() {
+	shared, errShared := r.hasReplicaState(v)
+	if shared && !r.Shared() {
 		return fmt.Errorf("store %T lacks store.Shared: %w", r.backend, capability.ErrHidden)
 	}
-	_, err := capability.Policies(v)
+	_, err := capability.Policies(v) // fails if stored policies are hidden
 	return errors.Join(errShared, err)
 }
 

@@ -49,7 +49,7 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 		} else if m != nil {
 			in.Move = &SignedMove{m.URL, wire.Move{URL: m.URL, At: m.Since}.Sign(r.key)}
 		}
-		if in.Features, err = readFeatures(v); err != nil || caller == nil {
+		if in.Features, err = readFeatures(capability.ReaderOf(v)); err != nil || caller == nil {
 			return err
 		}
 		you := &You{Host: caller.Name, Key: caller.Key}
@@ -68,8 +68,8 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 	return in, storeError(err)
 }
 
-func readFeatures(v store.Reader) (Features, error) {
-	rotations, errRotations := capability.Optional[store.RotationReader](v)
-	redelivery, errRedelivery := capability.Optional[store.RedeliveryReader](v)
-	return Features{Rotations: rotations != nil, Redeliver: redelivery != nil}, errors.Join(errRotations, errRedelivery)
+func readFeatures(v capability.Reader) (Features, error) {
+	rotations, errRotations := v.Supports(capability.RotationLookup)
+	redelivery, errRedelivery := v.Supports(capability.Redelivery)
+	return Features{Rotations: rotations, Redeliver: redelivery}, errors.Join(errRotations, errRedelivery)
 }

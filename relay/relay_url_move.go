@@ -23,11 +23,7 @@ var errNoMove = newError(NotFound, "NO_MOVE", "this relay has announced no new U
 
 // ReadMove returns the current announcement, or nil if there is none.
 func ReadMove(v store.Reader) (*Move, error) {
-	policies, err := capability.Policies(v)
-	if policies == nil {
-		return nil, err
-	}
-	p, err := policies.Policy(policyMove, "")
+	p, err := capability.ReaderOf(v).Policy(policyMove, "")
 	if err != nil {
 		return nil, ignoreNotFound(err)
 	}

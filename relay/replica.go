@@ -29,7 +29,7 @@ func (r *Relay) joinReplicas() {
 // handleRewind rotates the epoch of a database that may have lost commits.
 func (r *Relay) handleRewind(tx store.Tx, reason string) error {
 	err := r.store.Run(tx, func(tx store.Tx) error {
-		_, err := (&txn{Tx: tx, r: r}).writeHeartbeat(actorDatabase, reason)
+		_, err := r.newTxn(tx).writeHeartbeat(actorDatabase, reason)
 		return err
 	})
 	if err != nil {
@@ -42,25 +42,20 @@ func (r *Relay) handleRewind(tx store.Tx, reason string) error {
 }
 
 // Shared reports whether the relay's store is a [store.Shared].
-func (r *Relay) Shared() bool { return r.store.Shared != nil }
+func (r *Relay) Shared() bool { return r.store.IsShared() }
 
 // StoreProblem returns why a shared store is down or read-only, or nil. It does not
 // block, and the error is safe to show in public.
-func (r *Relay) StoreProblem() error {
-	if !r.Shared() {
-		return nil
-	}
-	return r.store.Shared.Problem()
-}
+func (r *Relay) StoreProblem() error { return r.store.Problem() }
 
-// databaseTime returns the database's time on a shared store, and otherwise the relay's. Use
-// it to expire or remove shared data, so that one replica's wrong clock deletes nothing.
+// databaseTime returns the time on the clock of a shared store's database, and otherwise on
+// the relay's. Use it to expire or remove shared data, so that one replica's wrong clock
+// deletes nothing.
 func (r *Relay) databaseTime(v store.Reader) (time.Time, error) {
-	shared, err := r.sharedReader(v)
-	if shared == nil {
+	if shared, err := r.hasReplicaState(v); !shared {
 		return r.now(), err
 	}
-	now, err := shared.Now()
+	now, err := capability.ReaderOf(v).Now()
 	return storeio.Time(now), err
 }
 
@@ -81,18 +76,14 @@ func (r *Relay) batchSize(n int) int {
 	return n
 }
 
-// sharedReader returns the replica state of a transaction, or nil if the store is not shared.
-func (r *Relay) sharedReader(v store.Reader) (store.SharedReader, error) {
-	if r.Shared() {
-		return capability.Require[store.SharedReader](v)
+// hasReplicaState reports whether v belongs to a shared store, even if a wrapper hides
+// [store.Shared]. It returns false with an error.
+func (r *Relay) hasReplicaState(v store.Reader) (bool, error) {
+	if !r.Shared() {
+		return capability.ReaderOf(v).Supports(capability.Replicas)
 	}
-	return capability.Optional[store.SharedReader](v)
-}
-
-// sharedTx returns tx as a store.SharedTx, or nil if the store is not shared.
-func sharedTx(tx store.Tx) store.SharedTx {
-	shared, _ := capability.Optional[store.SharedTx](tx) // on a shared store, Update has already checked the interface
-	return shared
+	err := capability.ReaderOf(v).Require(capability.Replicas)
+	return err == nil, err
 }
 
 // storePin is the last call of [Relay.PinStore].

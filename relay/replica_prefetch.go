@@ -56,16 +56,14 @@ func (v prefetcher) readTarget(target wire.PublicKey) {
 	_, _ = v.r.limitsOf(v.Reader, store.Enrolment{Key: target, Account: e.Account})
 	_, _ = v.QueueUsage(target)
 	_, _ = v.ShareUsage(target, v.caller.Key)
-	_, _ = formerShare(v.Reader, target, v.caller.Key)
+	_, _ = capability.ReaderOf(v.Reader).FormerShareUsage(target, v.caller.Key)
 	if e.Account != "" {
 		_, _ = v.AccountUsage(e.Account)
 	}
 }
 
 func (v prefetcher) readForAck(through float64) {
-	if acks, _ := capability.Optional[store.AckPrefetcher](v.Reader); acks != nil {
-		acks.PrefetchAck(v.caller.Key, int64(through))
-	}
+	capability.ReaderOf(v.Reader).PrefetchAck(v.caller.Key, int64(through))
 }
 
 func (v prefetcher) readForPull(after int64, limit int) {

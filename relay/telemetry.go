@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,7 +45,7 @@ var RefusedReasons = telemetry.ClassNames[:]
 // connectTelemetry gives the telemetry types access to the store.
 func (r *Relay) connectTelemetry() {
 	r.env = &telemetry.Env{
-		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: !r.detached && !r.Shared(),
+		View: r.view, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: !r.detached && !r.Shared(),
 		Update: func(ctx context.Context, fn func(store.Tx) error) error {
 			return r.update(ctx, func(c *txn) error { return fn(c) })
 		},
@@ -84,11 +85,10 @@ func (r *Relay) Activity() Activity { return Activity(r.traffic.Activity(r.clock
 // TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
 // traffic of each other replica up to its last heartbeat, until 10 minutes after that.
 func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
-	shared, err := r.sharedReader(v)
-	if shared == nil {
+	if shared, err := r.hasReplicaState(v); !shared {
 		return r.Activity(), err
 	}
-	total, err := r.traffic.TotalActivity(shared, r.env.Process, r.clock())
+	total, err := r.traffic.TotalActivity(capability.ReaderOf(v), r.env.Process, r.clock())
 	return Activity(total), err
 }
 

@@ -5,19 +5,20 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
-// txn is a write transaction and the effects that it has emitted.
+// txn is a write transaction and the effects that it has emitted. It has the methods of every
+// optional interface; see [capability.Tx].
 type txn struct {
-	store.Tx
+	capability.Tx
 	r       *Relay
 	effects []Effect
 
 	prunedWithheld bool
 }
 
-// UnwrapReader implements [capability.Wrapper].
-func (c *txn) UnwrapReader() store.Reader { return c.Tx }
+func (r *Relay) newTxn(tx store.Tx) *txn { return &txn{Tx: capability.TxOf(tx), r: r} }
 
 // view runs fn on a snapshot, and converts the store's errors as update does.
 func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
@@ -27,19 +28,21 @@ func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
 // update runs fn in a write transaction, and wakes the affected long polls after the
 // commit. fn may run more than once, with a new txn each time.
 func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
-	var c txn
-	err := r.store.Update(ctx, func(tx store.Tx) error {
-		c = txn{Tx: tx, r: r}
-		return fn(&c)
+	var effects []Effect
+	err := r.store.Update(ctx, func(storeTx store.Tx) error {
+		c := r.newTxn(storeTx)
+		err := fn(c)
+		effects = c.effects
+		return err
 	})
 	if err == nil {
-		r.countEffects(c.effects)
+		r.countEffects(effects)
 	}
 	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
 		r.storeLost.Store(gone)
 	}
 	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // the commit may have succeeded
-		r.wakePolls(c.effects)
+		r.wakePolls(effects)
 	}
 	return storeError(err)
 }

@@ -22,11 +22,7 @@ const (
 
 // readCursor returns the number that this process last stored for a series, or 0.
 func (env *Env) readCursor(v store.Reader, series string) (int64, error) {
-	shared, err := capability.Require[store.SharedReader](v)
-	if err != nil {
-		return 0, err
-	}
-	e, err := shared.Entry(entryCursor, series+" "+env.Process)
+	e, err := capability.ReaderOf(v).Entry(entryCursor, series+" "+env.Process)
 	if err != nil {
 		return 0, ignoreNotFound(err)
 	}
@@ -68,7 +64,7 @@ func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSt
 	for ; len(q.batches) > 0; q.batches, q.merged = q.batches[1:], q.merged+1 {
 		var batch []T
 		err := env.View(ctx, func(v store.Reader) error {
-			keys := &hostKeys{env: env, v: v, successor: map[wire.PublicKey]wire.PublicKey{}}
+			keys := &hostKeys{v: capability.ReaderOf(v), successor: map[wire.PublicKey]wire.PublicKey{}}
 			batch = nil
 			for _, x := range q.batches[0] {
 				if x, keep := steps.update(keys, x); keep {
@@ -100,8 +96,7 @@ func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSt
 // hostKeys resolves keys that another replica may have rotated or purged. It reads each key
 // once, and stops reading at the first error.
 type hostKeys struct {
-	env       *Env
-	v         store.Reader
+	v         capability.Reader
 	successor map[wire.PublicKey]wire.PublicKey // zero for a purged key
 	err       error
 }
@@ -118,7 +113,7 @@ func (h *hostKeys) currentKey(key wire.PublicKey) (wire.PublicKey, bool) {
 		case err != nil || e.Live():
 			next, h.err = key, ignoreNotFound(err)
 		case !e.Purged():
-			next, h.err = h.env.CurrentKey(h.v, key)
+			next, h.err = h.v.CurrentKey(key)
 		}
 		h.successor[key] = next
 	}

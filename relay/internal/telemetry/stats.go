@@ -118,10 +118,10 @@ func (h *History) Record(ctx context.Context) error {
 	}
 	newest := list[len(list)-1].n
 	var deferred bool
-	err = h.Store.Update(ctx, func(tx store.Tx) error {
-		storeio.MarkRoutine(tx)
-		rollups, err := capability.Optional[store.RollupTx](tx)
-		if rollups == nil {
+	err = h.Store.Update(ctx, func(storeTx store.Tx) error {
+		tx := capability.TxOf(storeTx)
+		tx.MarkRoutine()
+		if supported, err := tx.Supports(capability.StatsRecording); !supported {
 			return err
 		}
 		// The last free space is reserved for acks.
@@ -135,7 +135,7 @@ func (h *History) Record(ctx context.Context) error {
 		}
 		for _, s := range unstored {
 			for _, step := range []time.Duration{time.Minute, time.Hour} {
-				if err := rollups.AddRollup(s.asRollup(step)); err != nil {
+				if err := tx.AddRollup(s.asRollup(step)); err != nil {
 					return err
 				}
 			}
@@ -162,15 +162,11 @@ func (h *History) Unstored(ctx context.Context) ([]Sample, error) {
 // for each sample that is not stored yet. Get the samples from Unstored first.
 func (h *History) Rollups(ctx context.Context, samples []Sample, step time.Duration, since, end time.Time) (rollups []store.Rollup, err error) {
 	err = h.Store.View(ctx, func(v store.Reader) error {
-		history, err := capability.Require[store.RollupReader](v)
-		if err != nil {
-			return err
-		}
 		cursor, err := h.readCursor(v)
 		if err != nil {
 			return err
 		}
-		rollups, err = history.Rollups(step, since, end)
+		rollups, err = capability.ReaderOf(v).Rollups(step, since, end)
 		for _, s := range samplesAfter(cursor, samples) {
 			rollups = append(rollups, s.asRollup(step))
 		}

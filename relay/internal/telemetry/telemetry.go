@@ -11,7 +11,6 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Env gives the types of this package access to their relay.
@@ -19,8 +18,6 @@ type Env struct {
 	// View and Update run a transaction, and convert store errors to refusals for hosts.
 	View   func(ctx context.Context, fn func(store.Reader) error) error
 	Update func(ctx context.Context, fn func(store.Tx) error) error
-	// CurrentKey returns the last key that key was rotated to, or key itself.
-	CurrentKey func(v store.Reader, key wire.PublicKey) (wire.PublicKey, error)
 
 	Process string // identifies this relay's own records in the store
 	Shared  bool   // replicas share the store
