@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,15 +17,15 @@ type actionEntry struct {
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int                 `json:"items,omitempty"` // number of items
-	Groups   []*itemGroup        `json:"groups,omitempty"`
-	Host     *hostEntry          `json:"host,omitempty"`
-	Denial   *denialEntry        `json:"denial,omitempty"`
-	Added    int64               `json:"added,omitempty"`    // number of denials added from an issuer's list
-	Denials  []*denialEntry      `json:"denials,omitempty"`  // the first few denials added
-	Replaced []int64             `json:"replaced,omitempty"` // IDs of the denials that were replaced
-	Refusals []telemetry.Refusal `json:"refusals,omitempty"`
-	Change   any                 `json:"change,omitempty"` // details that depend on the action
+	Items    int            `json:"items,omitempty"` // number of items
+	Groups   []*itemGroup   `json:"groups,omitempty"`
+	Host     *hostEntry     `json:"host,omitempty"`
+	Denial   *denialEntry   `json:"denial,omitempty"`
+	Added    int64          `json:"added,omitempty"`    // number of denials added from an issuer's list
+	Denials  []*denialEntry `json:"denials,omitempty"`  // the first few denials added
+	Replaced []int64        `json:"replaced,omitempty"` // IDs of the denials that were replaced
+	Refusals []Refusal      `json:"refusals,omitempty"`
+	Change   any            `json:"change,omitempty"` // details that depend on the action
 
 	op     string
 	at     time.Time

@@ -11,6 +11,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// The relay keeps two logs of rejected pushes. Package relay/internal/telemetry documents
+// the fields of their entries.
+type (
+	// Rejection counts the rejected pushes of one sender to one target, whatever the reason.
+	// Its method Kind returns the entry of [RefusedReasons] that covers the reason.
+	Rejection = telemetry.Rejection
+	// Refusal records only those that no host should have sent, because they were conflicting
+	// or malformed. The operator reviews and dismisses them.
+	Refusal = telemetry.Refusal
+)
+
+// RefusedReasons is the fixed list of reasons by which rejected items are counted.
+// "malformed" covers every rejection that has no other entry.
+var RefusedReasons = telemetry.ClassNames[:]
+
 // itemError is the reason why one item of a push is rejected.
 type itemError struct {
 	class   telemetry.Class
@@ -74,14 +89,14 @@ const maxRecordedTargets = 512
 // recordRejections counts the rejected items of a request: once against each target at
 // fault, and by ID for every target.
 func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []pushOutcome) {
-	var list []telemetry.Rejection
+	var list []Rejection
 	budget := maxRecordedTargets
 	for i, o := range outcomes {
 		if o.refusal == nil {
 			continue
 		}
 		now := r.now()
-		x := telemetry.Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
+		x := Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
 		id, targets := items[i].id, items[i].targets
 		if !wire.ValidItemID(id) || len(id) > wire.MaxItemID { // no envelope or receipt has an ID of more bytes
 			id = ""
@@ -115,42 +130,24 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 // kept for the dedup horizon after their last rejection. A crash loses those since the
 // last heartbeat. Those of other replicas are included up to their last heartbeat.
 func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
-	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID == "" })
+	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID == "" })
 }
 
 // RejectedItems returns the rejections of the items whose IDs match, newest first. The
 // relay keeps at most about 1,000 for each sender.
 func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
-	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
-}
-
-func (r *Relay) findRejections(ctx context.Context, match func(telemetry.Rejection) bool) (list []Rejection, err error) {
-	found, err := r.rejections.Find(ctx, match)
-	for _, x := range found {
-		list = append(list, Rejection(x))
-	}
-	return list, err
+	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
 }
 
 // pastHorizon matches the rejections that are too old to keep.
-func (r *Relay) pastHorizon(now time.Time) func(telemetry.Rejection) bool {
+func (r *Relay) pastHorizon(now time.Time) func(Rejection) bool {
 	horizon := now.Add(-r.DedupHorizon())
-	return func(x telemetry.Rejection) bool { return x.LastAt.Before(horizon) }
+	return func(x Rejection) bool { return x.LastAt.Before(horizon) }
 }
 
 // Refusals returns the recorded refusals, newest first. Those of other replicas are
 // included up to their last heartbeat.
-func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
-	found, err := r.refusals.List(ctx)
-	if found == nil {
-		return nil, err
-	}
-	list := make([]Refusal, len(found))
-	for i, x := range found {
-		list[i] = Refusal(x)
-	}
-	return list, err
-}
+func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) { return r.refusals.List(ctx) }
 
 // Dismiss removes the refusals with the given IDs, or all of them if ids is empty. It
 // returns the number removed.
@@ -165,8 +162,8 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Action) (int, error)
 	}
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	chosen := func(x telemetry.Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
-	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
+	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
+	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]Refusal, error)) error {
 		return r.runAdminAction(ctx, "dismiss-refused", d, func(c *txn, entry *actionEntry) (done bool, err error) {
 			entry.Refusals, err = remove(c)
 			return len(entry.Refusals) > 0, err
@@ -188,13 +185,13 @@ func checkIDs(ids []int64) error {
 // forgetRejections removes the rejections and refusals that name any of the hosts, from
 // memory and from the store. It does not name the hosts in the relay log.
 func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
-	err := r.rejections.Remove(ctx, func(x telemetry.Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] })
+	err := r.rejections.Remove(ctx, func(x Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] })
 	if err != nil {
 		return err
 	}
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	_, err = r.refusals.Remove(func(x telemetry.Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
+	_, err = r.refusals.Remove(func(x Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]Refusal, error)) error {
 		return r.update(ctx, func(c *txn) error { _, err := remove(c); return err })
 	})
 	return err

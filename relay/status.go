@@ -32,7 +32,7 @@ type Status struct {
 
 // Status returns the relay's status. Its cost does not depend on the size of the store.
 func (r *Relay) Status(ctx context.Context) (s Status, err error) {
-	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.waiterCount(), Edge: (*EdgeStatus)(r.proxy.Status())}
+	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.waiterCount(), Edge: r.proxy.Status()}
 	s.Enrolment, s.Memory = r.enrolmentMode(), r.memory.Load()
 	var jump *clockJump
 	err = r.store.View(store.WithRecurring(ctx, "status"), func(v store.Reader) error {

@@ -13,34 +13,22 @@ import (
 )
 
 // These types describe what a relay has observed. Package relay/internal/telemetry
-// documents their fields. They are not aliases, because the public API has released them as
-// types of this package.
+// documents their fields.
 type (
 	// Counts is the traffic since the process started. Accepted counts one copy per target,
 	// and includes the relay's own notices. Duplicates and Refused count each pushed item once.
-	Counts telemetry.Counts
+	Counts = telemetry.Counts
 	// Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first.
-	Activity telemetry.Activity
+	Activity = telemetry.Activity
 	// EdgeStatus counts the authenticated requests, and those that came through Cloudflare.
-	EdgeStatus telemetry.EdgeStatus
-	// Refusal records a sender's pushes that were rejected as conflicting or malformed.
-	Refusal telemetry.Refusal
-	// Rejection counts the rejected pushes of one sender to one target.
-	Rejection telemetry.Rejection
+	EdgeStatus = telemetry.EdgeStatus
 )
-
-// Kind returns the entry of RefusedReasons that covers the reason.
-func (x Rejection) Kind() string { return RefusedReasons[telemetry.ParseClass(x.Reason)] }
 
 // The length and number of the slots in an [Activity].
 const (
 	ActivitySlot  = telemetry.ActivitySlot
 	ActivitySlots = telemetry.ActivitySlots
 )
-
-// RefusedReasons is the fixed list of reasons by which rejected items are counted.
-// "malformed" covers every rejection that has no other entry.
-var RefusedReasons = telemetry.ClassNames[:]
 
 // connectTelemetry gives the telemetry types access to the store.
 func (r *Relay) connectTelemetry() {
@@ -77,10 +65,10 @@ func (r *Relay) countEffects(effects []Effect) {
 }
 
 // Counts returns the traffic counters. It does not read the store.
-func (r *Relay) Counts() Counts { return Counts(r.traffic.Counts()) }
+func (r *Relay) Counts() Counts { return r.traffic.Counts() }
 
 // Activity returns the recent traffic of this process. It does not read the store.
-func (r *Relay) Activity() Activity { return Activity(r.traffic.Activity(r.clock())) }
+func (r *Relay) Activity() Activity { return r.traffic.Activity(r.clock()) }
 
 // TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
 // traffic of each other replica up to its last heartbeat, until 10 minutes after that.
@@ -88,8 +76,7 @@ func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 	if shared, err := r.hasReplicaState(v); !shared {
 		return r.Activity(), err
 	}
-	total, err := r.traffic.TotalActivity(capability.ReaderOf(v), r.env.Process, r.clock())
-	return Activity(total), err
+	return r.traffic.TotalActivity(capability.ReaderOf(v), r.env.Process, r.clock())
 }
 
 // CountRequest counts an authenticated request for [EdgeStatus]. cloudflare is true if the

@@ -38,6 +38,9 @@ type Rejection struct {
 	LastAt  time.Time      `json:"last_at"`
 }
 
+// Kind returns the name of the class that covers the reason, such as "quota".
+func (x Rejection) Kind() string { return ClassNames[ParseClass(x.Reason)] }
+
 type rejectionKey struct {
 	sender, target             wire.PublicKey
 	targetName, itemID, reason string
