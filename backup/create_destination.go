@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -29,19 +28,28 @@ func (m *createJob) checkName(dir, base string) error {
 			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", ErrRefused, end)
 		}
 	}
-	own := slices.ContainsFunc([]string{"relay.", "admin."}, func(p string) bool { return strings.HasPrefix(low, p) }) ||
-		slices.Contains([]string{"reserve", rollbackFolder, "agentmbx.yaml"}, low)
+	isNumberedOrMarker := numberedName.MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)
 	switch {
 	case !utf8.ValidString(m.path):
 		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, m.path)
-	case sameFolder(dir, m.StoreDir) && own || sameFolder(dir, filepath.Dir(m.Dir)) && base == filepath.Base(m.Dir):
+	case sameFolder(dir, m.StoreDir) && isStoreFileName(low),
+		sameFolder(dir, filepath.Dir(m.Dir)) && base == filepath.Base(m.Dir):
 		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, m.path)
 	case sameFolder(dir, filepath.Join(m.StoreDir, rollbackFolder)):
 		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
-	case sameFolder(dir, m.Dir) && (numberedName.MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)):
+	case sameFolder(dir, m.Dir) && isNumberedOrMarker:
 		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
 	}
 	return nil
+}
+
+// isStoreFileName reports whether a store's folder reserves name, which is in lower case.
+func isStoreFileName(name string) bool {
+	switch name {
+	case "reserve", rollbackFolder, ConfigFile:
+		return true
+	}
+	return strings.HasPrefix(name, "relay.") || strings.HasPrefix(name, "admin.")
 }
 
 // checkAbsent returns [ErrExists] if the backup's path or its manifest exists. It also

@@ -57,7 +57,7 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 // missingSpace returns the bytes that dir lacks for the given number of copies of src,
 // together with an [ErrNoSpace]. It returns 0 and nil if they fit.
 func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
-	z, err := src.Size(ctx)
+	usage, err := src.Size(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -65,7 +65,7 @@ func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copie
 	if err != nil {
 		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	need := copies*(z.Data+z.Log-z.Reusable) + reservedSpace(size) // every page in the WAL may be new
+	need := copies*(usage.Data+usage.Log-usage.Reusable) + reservedSpace(size) // every page in the WAL may be new
 	if free >= need {
 		return 0, nil
 	}

@@ -105,7 +105,8 @@ type syncingWriter struct {
 
 func (s *syncingWriter) Write(p []byte) (int, error) {
 	n, err := s.f.Write(p)
-	if s.dirty += n; err == nil && s.dirty >= 4<<20 {
+	s.dirty += n
+	if err == nil && s.dirty >= 4<<20 {
 		s.dirty, err = 0, s.f.Sync()
 	}
 	return n, err

@@ -53,7 +53,10 @@ func (f *Folder) Check() error {
 // nothing for a folder inside the store and on its device.
 func (f *Folder) Remember() error {
 	known := f.knownFolders()
-	if known[f.Dir] != "" || f.insideStore() && sameDevice(f.Dir, f.StoreDir) {
+	if known[f.Dir] != "" {
+		return nil
+	}
+	if f.insideStore() && sameDevice(f.Dir, f.StoreDir) {
 		return nil
 	}
 	known[f.Dir] = mountMarkerPrefix + strings.ToLower(rand.Text())

@@ -147,7 +147,8 @@ func (f *Folder) hasOnlyRelayFiles() (bool, error) {
 
 // explainNotWritable adds the next step to a permission error in dir.
 func (f *Folder) explainNotWritable(err error, dir string) error {
-	if err == nil || errors.Is(err, ErrRefused) || !errors.Is(err, syscall.EROFS) && !errors.Is(err, fs.ErrPermission) {
+	notWritable := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission)
+	if !notWritable || errors.Is(err, ErrRefused) {
 		return err
 	}
 	if dir == f.Dir {

@@ -100,11 +100,11 @@ func parseManifest(b []byte) (r Manifest, err error) {
 		return bad("the relay key is missing or invalid")
 	}
 	switch name := filepath.Base(r.File); {
-	case r.N < 0 || r.N > maxBackupNumber || r.Bytes < 1 || r.PlainBytes < 0 || r.SortBytes < 0 || r.Items < 0 || r.ItemBytes < 0 || r.Enrolments < 0 || r.Schema < 1:
+	case !r.numbersInRange():
 		return bad("a number is out of range")
 	case name == "." || name == "/" || strings.ContainsRune(r.File, 0):
 		return bad("the file name is missing or invalid")
-	case !isSHA256(r.SHA256) || r.PlainSHA256 != "" && !isSHA256(r.PlainSHA256) || r.Contents != "" && !isSHA256(r.Contents):
+	case !isSHA256(r.SHA256) || !isOptionalSHA256(r.PlainSHA256) || !isOptionalSHA256(r.Contents):
 		return bad("a hash is malformed")
 	case r.Encrypted != (r.PlainSHA256 != ""):
 		return bad("encrypted and plain_sha256 must be set together")
@@ -112,7 +112,16 @@ func parseManifest(b []byte) (r Manifest, err error) {
 	return r, nil
 }
 
+func (r Manifest) numbersInRange() bool {
+	if r.N > maxBackupNumber || r.Bytes < 1 || r.Schema < 1 {
+		return false
+	}
+	return min(r.N, r.PlainBytes, r.SortBytes, r.Items, r.ItemBytes, r.Enrolments) >= 0
+}
+
 func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
+
+func isOptionalSHA256(s string) bool { return s == "" || isSHA256(s) }
 
 // encode returns the contents of the manifest file.
 func (r Manifest) encode() ([]byte, error) {
@@ -127,11 +136,14 @@ func (r Manifest) encode() ([]byte, error) {
 // checkEncoded checks that b, the encoding of r, will be accepted as the manifest of the
 // backup at path.
 func (r Manifest) checkEncoded(b []byte, path string) error {
-	was, err := parseManifest(b)
-	switch base := filepath.Base(path); {
-	case err != nil:
+	read, err := parseManifest(b)
+	if err != nil {
 		return fmt.Errorf("%w: read back the manifest of %s: %w", ErrRefused, path, err)
-	case filepath.Base(was.File) != base || was.N != r.N || was.N != numberInName(base) && was.N > 0 || was.RelayKey != r.RelayKey || was.SHA256 != r.SHA256 || was.Bytes != r.Bytes:
+	}
+	base := filepath.Base(path)
+	numberFitsName := read.N == 0 || read.N == numberInName(base)
+	sameBackup := read.N == r.N && read.RelayKey == r.RelayKey && read.SHA256 == r.SHA256 && read.Bytes == r.Bytes
+	if filepath.Base(read.File) != base || !numberFitsName || !sameBackup {
 		return fmt.Errorf("%w: the new manifest of %s does not match the backup", ErrRefused, path)
 	}
 	return nil

@@ -25,11 +25,13 @@ func DrillPrefix(key wire.PublicKey) string { return fmt.Sprintf(".drill-%x-", k
 // never follows a symbolic link.
 func (f *Folder) SweepPartials() error {
 	st, err := os.Lstat(f.Dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !st.IsDir() {
-		return nil // prepareDir reports this when a backup is taken
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
 		return fmt.Errorf("clean up the backup folder: %w", err)
+	case !st.IsDir():
+		return nil // prepareDir reports this when a backup is taken
 	}
 	entries, err := os.ReadDir(f.Dir)
 	if err != nil {

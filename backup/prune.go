@@ -36,7 +36,7 @@ func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]
 	}
 	plan, err := f.planRetention(list)
 	removes := slices.ContainsFunc(plan, func(d Decision) bool { return d.Remove })
-	if kept := countedBackups(list); err != nil || !removes || kept[0].Receipt.N == good {
+	if err != nil || !removes || countedBackups(list)[0].Receipt.N == good {
 		return plan, err
 	}
 	if list, err = f.checkNewest(ctx, list, record); err != nil {

@@ -136,10 +136,11 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 	}
 	s.Missing = d.need
 	for _, e := range list {
-		if e.isFailed() {
+		switch {
+		case e.isFailed():
 			d.goal -= e.size
-		}
-		if e.isFailed() || e.isCounted() && e.Path != newest.Path {
+			s.Missing -= e.size
+		case e.isCounted() && e.Path != newest.Path:
 			s.Missing -= e.size
 		}
 	}
@@ -154,7 +155,8 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 		usable += e.size
 	}
 	fit, have := max(usable/newest.size, 1), int64(len(good))
-	if fit < int64(f.Keep) && (fit <= have || newest.Receipt.N > have) {
+	stillFilling := have < fit && newest.Receipt.N <= have
+	if fit < int64(f.Keep) && !stillFilling {
 		s.Fit, s.Keep = int(fit), f.Keep
 	}
 	return s

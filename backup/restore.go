@@ -200,7 +200,10 @@ func (w *restoreJob) runStep(name string, fn func() error) error {
 // buildNewStore builds the new store in the work folder and leaves the current one unchanged.
 func (w *restoreJob) buildNewStore(ctx context.Context) (err error) {
 	w.waitForSync = func() error { return nil }
-	defer func() { err = cmp.Or(err, w.waitForSync()) }()
+	defer func() {
+		syncErr := w.waitForSync()
+		err = cmp.Or(err, syncErr)
+	}()
 	if err := w.verifySource(ctx); err != nil {
 		return err
 	}

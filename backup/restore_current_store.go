@@ -49,11 +49,13 @@ const recentHeartbeat = 90 * time.Second
 // lost, and one that a relay may be serving without the lock.
 func (w *restoreJob) inspectCurrent(ctx context.Context) error {
 	st, err := os.Lstat(w.dbPath)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 { // an empty file was never initialised
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return err
+	case st.Size() == 0: // an empty file was never initialised
+		return nil
 	}
 	w.current.exists = true
 	w.Progress("check the current store", 0, 0)
@@ -216,7 +218,8 @@ func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
 	path := filepath.Join(w.workDir, "current.db")
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		_, err := w.copyFile(ctx, w.dbPath+suffix, path+suffix)
-		if err != nil && !(suffix != "" && errors.Is(err, fs.ErrNotExist)) {
+		missingSidecar := suffix != "" && errors.Is(err, fs.ErrNotExist)
+		if err != nil && !missingSidecar {
 			return path, err
 		}
 	}

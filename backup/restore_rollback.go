@@ -33,8 +33,11 @@ var (
 func (w *restoreJob) nameRollback() error {
 	w.receipt.Undo, w.receipt.RollbackBytes, w.receipt.RollbackSHA = "", 0, ""
 	sidecars, err := sqlite.Sidecars(w.dbPath)
-	if err != nil || !w.current.exists && len(sidecars) == 0 {
+	if err != nil {
 		return err
+	}
+	if !w.current.exists && len(sidecars) == 0 {
+		return nil
 	}
 	epoch := "unread"
 	if w.current.path != "" {
@@ -204,7 +207,11 @@ func (w *restoreJob) pruneRollbacks() error {
 		return err
 	}
 	for _, r := range list[keepRollbacks:] {
-		if st, err := os.Stat(r.File); err != nil || needsMigration(r.Schema) || source != nil && os.SameFile(st, source) {
+		st, err := os.Stat(r.File)
+		if err != nil || needsMigration(r.Schema) {
+			continue
+		}
+		if source != nil && os.SameFile(st, source) {
 			continue
 		}
 		w.Log.Info("removing an old rollback copy", "file", r.File, "bytes", r.Bytes)

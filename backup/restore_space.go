@@ -21,10 +21,19 @@ func (w *restoreJob) checkSpace() error {
 			old += st.Size()
 		}
 	}
-	if old > 0 && (w.dryRun && !w.hasNoSidecars() || w.current.copied || !w.canLink()) {
-		need += old // a copy of the current store
+	if old > 0 && w.mustCopyCurrent() {
+		need += old
 	}
 	return w.requireFree(need)
+}
+
+// mustCopyCurrent reports whether the restore needs a copy of the current store, to read it
+// or to keep it for a rollback.
+func (w *restoreJob) mustCopyCurrent() bool {
+	if w.dryRun && !w.hasNoSidecars() {
+		return true
+	}
+	return w.current.copied || !w.canLink()
 }
 
 // journalEstimate covers the pages that a typical merge changes.

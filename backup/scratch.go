@@ -17,12 +17,12 @@ import (
 // it can decrypt. Call done to remove the copy. After a crash, [Folder.SweepPartials]
 // removes it.
 func (f *Folder) CopyForDrill(ctx context.Context, src Source, progress func(stage string, done, total int64)) (path string, done func() error, err error) {
-	z, err := src.Size(ctx)
+	usage, err := src.Size(ctx)
 	if err != nil {
 		return "", nil, err
 	}
 	// The copy must fit beside the drill's own.
-	size := z.Data + z.Log - z.Reusable
+	size := usage.Data + usage.Log - usage.Reusable
 	scratch := f.Scratch(2 * size)
 	free, disk, err := f.freeSpace(scratch)
 	if need := size + DrillSpace(size, disk); err == nil && free < need {
@@ -51,7 +51,10 @@ func (f *Folder) Scratch(size int64) string {
 		return f.StoreDir
 	}
 	dir, _ := safefile.Within(5*time.Second, func() (string, error) {
-		if f.Check() != nil || !isWritable(f.Dir) || hasStore && f.storeDeviceFits(size) && !sameDevice(f.Dir, f.StoreDir) {
+		if f.Check() != nil || !isWritable(f.Dir) {
+			return "", nil
+		}
+		if hasStore && f.storeDeviceFits(size) && !sameDevice(f.Dir, f.StoreDir) {
 			return "", nil
 		}
 		return f.Dir, nil

@@ -41,14 +41,14 @@ type VerifyOptions struct {
 
 // Verify reads all of the backup at path and runs the checks from [CheckFile] to
 // [CheckDate]. A bad backup is not an error: it yields a report whose Good is false. If
-// the backup is encrypted and w has no identities, Verify returns [ErrEncrypted] and
+// the backup is encrypted and o has no identities, Verify returns [ErrEncrypted] and
 // the checks it could run. Any other error is [ErrUnchecked] and says nothing about the
 // backup.
 //
 // Verify does not change the file or leave files next to it. Its memory use does not
 // grow with the size of the backup.
-func Verify(ctx context.Context, path string, w VerifyOptions) (Report, error) {
-	return (&verification{VerifyOptions: w, path: path}).runAndReport(ctx)
+func Verify(ctx context.Context, path string, o VerifyOptions) (Report, error) {
+	return (&verification{VerifyOptions: o, path: path}).runAndReport(ctx)
 }
 
 func (v *verification) runAndReport(ctx context.Context) (Report, error) {
@@ -142,7 +142,10 @@ func (v *verification) runChecks(ctx context.Context) error {
 	// Unlink the decrypted copy as soon as it is open, so that a crash leaves nothing.
 	unlink := sync.OnceValue(func() error { return os.Remove(plain.Name()) })
 	err := v.openStore(ctx, plain.Name(), func() { _ = unlink() })
-	return errors.Join(cmp.Or(unlink(), err), plain.Close())
+	if unlinkErr := unlink(); unlinkErr != nil {
+		err = unlinkErr
+	}
+	return errors.Join(err, plain.Close())
 }
 
 // checkFile checks the file's type and side files without opening it. Opening and closing a
@@ -159,9 +162,13 @@ func (v *verification) checkFile() error {
 	case !st.Mode().IsRegular():
 		return v.failCheck(CheckFile, "it is not a regular file")
 	}
-	for _, log := range []string{"-wal", "-shm", "-journal"} {
-		if sidecars, err := os.Lstat(v.path + log); err == nil && (log == "-shm" || sidecars.Size() > 0) {
-			return v.failInconclusive(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+log)
+	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
+		sidecar, err := os.Lstat(v.path + suffix)
+		if err != nil {
+			continue
+		}
+		if suffix == "-shm" || sidecar.Size() > 0 {
+			return v.failInconclusive(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+suffix)
 		}
 	}
 	if st.Size() == 0 {
@@ -197,11 +204,11 @@ func (v *verification) checkHash(ctx context.Context) error {
 	}
 	defer f.Close()
 	intro := make([]byte, len(ageHeader))
-	if n, err := f.ReadAt(intro, 0); err != nil && err != io.EOF {
+	n, err := f.ReadAt(intro, 0)
+	if err != nil && err != io.EOF {
 		return err
-	} else {
-		v.encrypted = bytes.HasPrefix(intro[:n], []byte(ageHeader))
 	}
+	v.encrypted = bytes.HasPrefix(intro[:n], []byte(ageHeader))
 	sum := newDigest()
 	read := func(to io.Writer) error {
 		_, err := copyStream(ctx, io.MultiWriter(sum, &v.checksum, to), f, func(n int64) { v.Progress("read", n, st.Size()) })

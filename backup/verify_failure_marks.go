@@ -33,8 +33,11 @@ type Failure struct {
 // earlier failure. A verification that did not finish, or of a file without a manifest,
 // records nothing.
 func (f *Folder) Record(r Report, verifyErr error) error {
+	if verifyErr != nil && !errors.Is(verifyErr, ErrEncrypted) {
+		return nil
+	}
 	fault := r.Damage()
-	if verifyErr != nil && !errors.Is(verifyErr, ErrEncrypted) || !r.Good && fault == "" {
+	if !r.Good && fault == "" {
 		return nil
 	}
 	path := f.originalPath(r.File)
@@ -42,7 +45,8 @@ func (f *Folder) Record(r Report, verifyErr error) error {
 		return f.clearFailure(path)
 	}
 	m, err := ReadManifest(path)
-	if st, statErr := os.Lstat(path); err != nil || statErr != nil || !st.Mode().IsRegular() || filepath.Base(m.File) != filepath.Base(path) {
+	st, statErr := os.Lstat(path)
+	if err != nil || statErr != nil || !st.Mode().IsRegular() || filepath.Base(m.File) != filepath.Base(path) {
 		return nil // List does not count it anyway
 	}
 	return f.RecordFailure(path, Failure{m.SHA256, f.now().UTC(), fault})
@@ -74,7 +78,10 @@ func (f *Folder) originalPath(path string) string {
 	for _, dir := range f.backupDirs() {
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
-			if other, err := e.Info(); err == nil && os.SameFile(st, other) && (!linked || numberedName.MatchString(e.Name())) {
+			if linked && !numberedName.MatchString(e.Name()) {
+				continue
+			}
+			if other, err := e.Info(); err == nil && os.SameFile(st, other) {
 				return filepath.Join(dir, e.Name())
 			}
 		}

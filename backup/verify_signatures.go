@@ -22,7 +22,8 @@ func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	err := f.Signed(ctx, func(s sqlite.Signed) error {
 		n++
 		if err := checkRecord(s); err != nil {
-			if bad++; bad == 1 {
+			bad++
+			if bad == 1 {
 				first = fmt.Sprintf("%s of %s: %v", s.What, s.Host.Fingerprint(), err)
 			}
 		}
@@ -76,10 +77,13 @@ func checkRecord(s sqlite.Signed) (err error) {
 			return nil
 		}
 		r, err := wire.ParseRotation(s.Record)
-		if err == nil && (r.OldPub != s.Host || r.NewPub != s.New) {
-			err = errors.New("it names different keys")
+		if err != nil {
+			return err
 		}
-		return err
+		if r.OldPub != s.Host || r.NewPub != s.New {
+			return errors.New("it names different keys")
+		}
+		return nil
 	}
 	return fmt.Errorf("unknown kind of signed record: %s", s.What)
 }

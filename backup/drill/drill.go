@@ -174,7 +174,10 @@ func (d *drill) runAll(ctx context.Context) (done bool, err error) {
 // recordResult passes the verdict on the file to Record. Only a finished drill clears an
 // earlier failure.
 func (d *drill) recordResult(done bool, err error) {
-	if d.Record == nil || d.report.Good && !done {
+	if d.Record == nil {
+		return
+	}
+	if d.report.Good && !done {
 		return
 	}
 	if err := d.Record(d.report, err); err != nil {

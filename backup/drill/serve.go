@@ -55,7 +55,7 @@ func drillLimits(l relay.Limits) relay.Limits {
 		case "pushes_per_minute", "enrol_per_minute", "enrolments":
 			*f.Value = f.Max
 		case "max_batch", "max_pull", "max_pull_bytes", "retention_days", "max_wait_s":
-			if *f.Value < f.Min || *f.Value == 0 && f.Min > 0 {
+			if *f.Value < f.Min {
 				*f.Value = f.Default
 			}
 		default:

@@ -110,7 +110,14 @@ func (f *Folder) pickRecords(s *folderScan, objects []object) (picked []object) 
 // matter if a marker is unreadable, or to a restore after 0.7.0 or beside another relay; see
 // legacyRefusals and ReviewRestore.
 func (s folderScan) needsOlderRecords(restoring bool) bool {
-	if restoring && len(s.partlyRead) > 0 && len(s.headWriters()) > 1 {
+	switch {
+	case len(s.partlyRead) == 0:
+		return false
+	case slices.ContainsFunc(s.writers, func(w writer) bool { return w.readErr != nil }):
+		return true
+	case restoring && s.self.Legacy != numbers{}:
+		return true
+	case restoring && len(s.headWriters()) > 1:
 		return true
 	}
 	line := s.self.lineage()
@@ -118,7 +125,7 @@ func (s folderScan) needsOlderRecords(restoring bool) bool {
 		full := slices.DeleteFunc(s.ownRecords(), func(r recordRef) bool {
 			return r.store != store || len(r.pinned) > 0 || indexOf(line, r.writer) < 0
 		})
-		if len(full) < 2 || restoring && s.self.Legacy != (numbers{}) || slices.ContainsFunc(s.writers, func(w writer) bool { return w.readErr != nil }) {
+		if len(full) < 2 {
 			return true
 		}
 	}

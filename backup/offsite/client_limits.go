@@ -112,11 +112,13 @@ func countEntries(page []byte) (n int, err error) {
 		}
 		switch token.(type) {
 		case xml.StartElement:
-			if depth++; depth == 2 {
+			depth++
+			if depth == 2 {
 				n++
 			}
 		case xml.EndElement:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return n, nil
 			}
 		}

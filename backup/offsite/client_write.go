@@ -91,7 +91,8 @@ func (c *Client) putSmall(ctx context.Context, at Location, b []byte) error {
 		return err
 	}
 	stored, err := c.getSmall(ctx, at, int64(len(b)))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(stored, b) {
+	differs := err == nil && !bytes.Equal(stored, b)
+	if differs || errors.Is(err, fs.ErrNotExist) {
 		return notStoredError(at)
 	}
 	return err

@@ -68,10 +68,18 @@ func (c Config) endpointURL() (*url.URL, error) {
 		s = "https://" + s
 	}
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+	if err != nil || !isServerURL(u) {
 		return nil, errors.New("AWS_ENDPOINT_URL is invalid: expected https://HOST[:PORT], without credentials or a bucket name")
 	}
 	return u, nil
+}
+
+// isServerURL reports whether u names an HTTP or HTTPS server, without credentials, a path or a query.
+func isServerURL(u *url.URL) bool {
+	if u.Scheme != "https" && u.Scheme != "http" {
+		return false
+	}
+	return u.Hostname() != "" && u.User == nil && strings.Trim(u.Path, "/") == "" && u.RawQuery == ""
 }
 
 // usesPaths reports whether a bucket is named in the URL's path instead of its host.

@@ -115,6 +115,14 @@ type Backup struct {
 	protected bool // its writer may be another running relay
 }
 
+// mayBeRestorable reports whether b is a verified backup of this lineage, or could be one.
+func (b Backup) mayBeRestorable() bool {
+	if b.readErr != nil {
+		return true
+	}
+	return b.Verified && !b.Foreign
+}
+
 // Entries returns list in the form of a folder's list, with ages as of now.
 func Entries(list []Backup, now time.Time) (entries []backup.Entry) {
 	for _, b := range list {
@@ -155,13 +163,18 @@ func (f *Folder) readBackups(ctx context.Context) (folderScan, error) {
 // error is fs.ErrNotExist if there is none. It does not pass over an unreadable manifest.
 func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
 	s, err := f.readBackups(ctx)
-	if err != nil || name == "" && s.lineageErr != nil {
-		return Backup{}, cmp.Or(err, s.lineageErr)
+	if err != nil {
+		return Backup{}, err
 	}
-	for _, b := range s.backups {
-		if b.Name == name || name == "" && (b.Verified && !b.Foreign || b.readErr != nil) {
-			return b, b.readErr
+	matches := func(b Backup) bool { return b.Name == name }
+	if name == "" {
+		if s.lineageErr != nil {
+			return Backup{}, s.lineageErr
 		}
+		matches = Backup.mayBeRestorable
+	}
+	if i := slices.IndexFunc(s.backups, matches); i >= 0 {
+		return s.backups[i], s.backups[i].readErr
 	}
 	return Backup{}, notFoundError(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
 }

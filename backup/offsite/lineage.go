@@ -87,7 +87,15 @@ func indexOf(line []ancestor, id string) int {
 // succeeds reports whether w descends from old, and old has been silent since.
 func (w writer) succeeds(old writer) bool {
 	i := indexOf(w.Ancestors, old.ID)
-	return i >= 0 && (w.Ancestors[i].Beat >= old.Beat || !old.modified.IsZero() && old.modified.Equal(w.Ancestors[i].Modified))
+	if i < 0 {
+		return false
+	}
+	inherited := w.Ancestors[i]
+	if inherited.Beat >= old.Beat {
+		return true
+	}
+	// If old's marker was unreadable when w began, only its time shows that it is unchanged.
+	return !old.modified.IsZero() && old.modified.Equal(inherited.Modified)
 }
 
 // byPrecedence sorts the original before its copy. Where two lineages diverge, the
@@ -143,18 +151,32 @@ func (s folderScan) inLineage(w writer, o origin) bool {
 	if i := indexOf(w.Ancestors, o.writer); i >= 0 {
 		return o.number.within(w.Ancestors[i].Claimed)
 	}
+	if o.writer == w.ID {
+		return true
+	}
 	_, known := s.findWriter(o.writer)
-	return o.writer == w.ID || !known && o.number.within(w.Legacy)
+	return !known && o.number.within(w.Legacy)
+}
+
+// isLegacy reports whether an object names no writer, or one that has no marker and is not in
+// this store's lineage.
+func (s folderScan) isLegacy(o origin) bool {
+	if o.writer == "" {
+		return true
+	}
+	_, known := s.findWriter(o.writer)
+	return !known && indexOf(s.self.lineage(), o.writer) < 0
 }
 
 // legacyExtent returns the highest numbers and the latest time of the objects of no known writer.
 func (s folderScan) legacyExtent() (highest numbers, modified time.Time) {
 	for _, o := range s.origins {
-		if _, known := s.findWriter(o.writer); !known && indexOf(s.self.lineage(), o.writer) < 0 || o.writer == "" {
-			highest = highest.max(o.number)
-			if o.modified.After(modified) {
-				modified = o.modified
-			}
+		if !s.isLegacy(o) {
+			continue
+		}
+		highest = highest.max(o.number)
+		if o.modified.After(modified) {
+			modified = o.modified
 		}
 	}
 	return highest, modified
@@ -170,9 +192,12 @@ func (s folderScan) mayChange(id string) bool {
 	}
 	w, known := s.findWriter(id)
 	if !known {
+		if !s.isAbandoned(s.self.LegacySince) {
+			return false
+		}
 		_, w.modified = s.legacyExtent()
 	}
-	return s.isAbandoned(w.modified) && (known || s.isAbandoned(s.self.LegacySince)) && !s.isCopy() && !s.self.Conflict.Orphans
+	return s.isAbandoned(w.modified) && !s.isCopy() && !s.self.Conflict.Orphans
 }
 
 func (s folderScan) isAbandoned(since time.Time) bool {
@@ -244,8 +269,10 @@ func (s folderScan) forkWriter(saved membership, place string) membership {
 		_, seen := saved.Beats[o.writer] // so it ran beside this store
 		return !known && !seen
 	})
+	m.LegacySeen, _ = s.legacyExtent()
 	// What 0.7.0 wrote after the parent's last beat is the parent's own work after a rollback.
-	if m.LegacySeen, _ = s.legacyExtent(); lostSuccessor || !moved && !m.LegacySeen.within(parent.Listed) {
+	parentRolledBack := !moved && !m.LegacySeen.within(parent.Listed)
+	if lostSuccessor || parentRolledBack {
 		m.Legacy, m.LegacySince = m.LegacySeen, time.Time{}
 	}
 	return m

@@ -37,11 +37,16 @@ func (s folderScan) highestOf(id string) (n numbers) {
 func (s folderScan) hasOrphans() bool {
 	m := s.self
 	return slices.ContainsFunc(s.records, func(r recordRef) bool {
-		if w, known := s.findWriter(r.writer); r.writer == "" || known && w.readErr == nil || s.inLineage(m.writer, r.origin) {
+		w, known := s.findWriter(r.writer)
+		hasReadableMarker := known && w.readErr == nil
+		if r.writer == "" || hasReadableMarker || s.inLineage(m.writer, r.origin) {
 			return false
 		}
+		if !r.number.within(m.Listed) { // written since this store's last beat
+			return true
+		}
 		_, seen := m.Beats[r.writer]
-		return !r.number.within(m.Listed) || !seen && !r.number.within(m.LegacySeen)
+		return !seen && !r.number.within(m.LegacySeen)
 	})
 }
 
@@ -49,13 +54,10 @@ func (s folderScan) hasOrphans() bool {
 // is not if the store inherits all its objects, or if it is a copy that the original outlived.
 func (s folderScan) checkLineage(saved writer) error {
 	for _, w := range s.writers {
-		outlived := func(original writer) bool {
-			return indexOf(s.self.lineage(), original.ID) >= 0 && (original.ID < w.ID || original.TakeOvers > 0) && w.Claimed.within(original.Listed)
-		}
 		if !w.unknownAncestors || !s.hasObjects(w.ID) || s.inLineage(s.self.writer, origin{writer: w.ID, number: w.Claimed}) {
 			continue
 		}
-		if w.ID == saved.ID || !w.Claimed.within(s.self.Settled) && !slices.ContainsFunc(s.writers, outlived) {
+		if w.ID == saved.ID || !s.isOutlivedCopy(w) {
 			return fmt.Errorf("cannot tell which relay has the newest backups and revocations: %w", w.readErr)
 		}
 	}
@@ -65,4 +67,17 @@ func (s folderScan) checkLineage(saved writer) error {
 		}
 	}
 	return nil
+}
+
+// isOutlivedCopy reports whether this store's lineage has listed all of w's objects at a time
+// when that lineage was the original.
+func (s folderScan) isOutlivedCopy(w writer) bool {
+	if w.Claimed.within(s.self.Settled) {
+		return true
+	}
+	return slices.ContainsFunc(s.writers, func(original writer) bool {
+		inOwnLineage := indexOf(s.self.lineage(), original.ID) >= 0
+		hasPrecedence := original.ID < w.ID || original.TakeOvers > 0
+		return inOwnLineage && hasPrecedence && w.Claimed.within(original.Listed)
+	})
 }

@@ -119,12 +119,17 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *folderScan)) (fo
 		return folderScan{}, err
 	}
 	s, err := f.scan(ctx, true)
-	if own, listed := s.findWriter(next.ID); err == nil && (!listed || s.self.ID != next.ID) {
-		err = notListedError(f.at)
-	} else if err == nil && own.readErr != nil { // upload nothing more unless new objects are readable
-		err = f.client.putSmall(ctx, f.at.join("probe"), []byte("probe"))
+	if err != nil {
+		return s, err
 	}
-	return s, err
+	own, listed := s.findWriter(next.ID)
+	switch {
+	case !listed || s.self.ID != next.ID:
+		return s, notListedError(f.at)
+	case own.readErr != nil: // upload nothing more unless new objects are readable
+		return s, f.client.putSmall(ctx, f.at.join("probe"), []byte("probe"))
+	}
+	return s, nil
 }
 
 // advanceBeat makes s.self the next beat. Failed uploads leave it at most one ahead of the bucket.

@@ -74,10 +74,14 @@ func (f *Folder) PruneWithNotes(ctx context.Context, r Retention) (done []backup
 		return removeErr == nil
 	}
 	for i, d := range plan {
-		// The manifest goes first: what a crash leaves is an unfinished backup.
-		if name := s.backups[i].Name; !d.Remove || remove(f.at.join(name+manifestSuffix)) && remove(f.at.join(name)) {
-			done = append(done, d)
+		if d.Remove {
+			// The manifest goes first: what a crash leaves is an unfinished backup.
+			name := s.backups[i].Name
+			if !remove(f.at.join(name+manifestSuffix)) || !remove(f.at.join(name)) {
+				continue
+			}
 		}
+		done = append(done, d)
 	}
 	for _, at := range f.listLeftovers(s, r.StoreCreated) {
 		remove(at)
@@ -132,7 +136,8 @@ func (f *Folder) listLeftovers(s folderScan, storeCreated time.Time) (list []Loc
 // appeared after the scan uses a higher number than any in it.
 func (s folderScan) isLeftover(name string, began time.Time) bool {
 	n := numberOf(name)
-	if !began.IsZero() && s.now.Sub(began) > uploadLifetime || s.self.ID == "" {
+	expired := !began.IsZero() && s.now.Sub(began) > uploadLifetime
+	if expired || s.self.ID == "" { // without an ID, this store is the only writer
 		return true
 	}
 	return n <= s.self.Claimed.Backup && !slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.Claimed.Backup >= n && !s.isAbandoned(w.modified) })
@@ -161,17 +166,20 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			plan = append(plan, backup.Decision{Path: b.Path, N: b.Receipt.N, Why: "MBX_BACKUP_APPEND_ONLY is set: never pruned"})
 			continue
 		}
-		removable := b.origin.writer == s.self.ID || s.mayChange(b.origin.writer) && !needed[b.Name]
+		removable := b.origin.writer == s.self.ID
+		if !removable {
+			removable = s.mayChange(b.origin.writer) && !needed[b.Name]
+		}
 		d := backup.Decision{Path: b.Path, N: b.Receipt.N}
 		switch {
 		case !b.Ours:
 			d.Why = b.Problem + ": never pruned"
 		case !b.StoreCreated.Equal(r.StoreCreated):
 			d.Why = "belongs to another store with this key: never pruned"
-		case b.Foreign && (!removable || good == 0):
-			d.Why = foreignProblem
-		case b.Foreign:
+		case b.Foreign && removable && good > 0:
 			d.Remove, d.Why = true, "written by another relay that has not returned"
+		case b.Foreign:
+			d.Why = foreignProblem
 		case good >= keep && !removable:
 			d.Why = "kept in case the relay that wrote it returns"
 		case good >= keep:
@@ -179,7 +187,8 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 		case !b.Verified:
 			d.Why = b.Problem
 		default:
-			if good++; good == 1 {
+			good++
+			if good == 1 {
 				newest = b
 			}
 			d.Why = fmt.Sprintf("one of the last %d", keep)
@@ -198,15 +207,20 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 // in any listing of objects.
 func (f *Folder) abortUploads(ctx context.Context, s folderScan) error {
 	// MinIO matches a prefix only if it is a whole key or empty.
-	return translateError(ctx, "abort the uploads in", f.at, cmp.Or(f.abortBelow(ctx, s, ""), f.abortBelow(ctx, s, f.at.Key+"/")))
+	bucketErr := f.abortBelow(ctx, s, "")
+	folderErr := f.abortBelow(ctx, s, f.at.Key+"/")
+	return translateError(ctx, "abort the uploads in", f.at, cmp.Or(bucketErr, folderErr))
 }
 
 func (f *Folder) abortBelow(ctx context.Context, s folderScan, prefix string) (err error) {
 	for u := range f.client.s3.ListIncompleteUploads(withListing(ctx), f.at.Bucket, prefix, true) { // drained, to end its goroutine
-		if u.Err != nil && (prefix == "" || minio.ToErrorResponse(u.Err).StatusCode == http.StatusForbidden) {
-			continue // the right to list uploads is optional
-		}
-		if dir, name := (Location{f.at.Bucket, u.Key}).split(); u.Err == nil && dir == f.at && backupName.MatchString(name) && s.isLeftover(name, u.Initiated) {
+		dir, name := (Location{f.at.Bucket, u.Key}).split()
+		switch {
+		case u.Err != nil:
+			if prefix == "" || minio.ToErrorResponse(u.Err).StatusCode == http.StatusForbidden {
+				continue // the right to list uploads is optional
+			}
+		case dir == f.at && backupName.MatchString(name) && s.isLeftover(name, u.Initiated):
 			u.Err = f.client.s3.AbortMultipartUpload(ctx, f.at.Bucket, u.Key, u.UploadID)
 		}
 		if code := minio.ToErrorResponse(u.Err).Code; code != minio.NoSuchUpload && code != minio.NotImplemented {

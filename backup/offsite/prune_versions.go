@@ -35,15 +35,17 @@ func (c *Client) listVersions(ctx context.Context, prefix Location) (map[string]
 	keys := map[string]history{}
 	for o := range c.s3.ListObjectsIter(withListing(ctx), prefix.Bucket, minio.ListObjectsOptions{Prefix: prefix.Key, Recursive: true, WithVersions: true, MaxKeys: pageEntries}) {
 		v := version{Location{prefix.Bucket, o.Key}, o.VersionID, o.LastModified.UTC(), o.Size}
-		if o.Err != nil && (!c.versioned.Load() || minio.ToErrorResponse(o.Err).Code == minio.NotImplemented) {
-			return nil, nil
-		} else if o.Err != nil {
+		if o.Err != nil {
+			if !c.versioned.Load() || minio.ToErrorResponse(o.Err).Code == minio.NotImplemented {
+				return nil, nil
+			}
 			return nil, translateError(ctx, "list the versions in", prefix, o.Err)
 		}
 		name := strings.TrimPrefix(o.Key, prefix.Key)
 		h := keys[name]
+		isCurrent := o.IsLatest && !o.IsDeleteMarker
 		switch {
-		case v.id == "" || o.IsLatest && !o.IsDeleteMarker:
+		case v.id == "" || isCurrent:
 			h.visible = true
 		case o.IsDeleteMarker:
 			h.deleteMarkers, h.deleted = append(h.deleteMarkers, v), h.deleted || o.IsLatest
@@ -147,7 +149,11 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
 		gone := !known && s.isAbandoned(last.modified) && !s.isCopy() && !s.spareOthers // its marker was pruned
-		if damage != nil || signedAs == manifestContext && !d.StoreCreated.Equal(r.StoreCreated) || !gone && !s.mayChange(id) {
+		ofOtherStore := signedAs == manifestContext && !d.StoreCreated.Equal(r.StoreCreated)
+		if damage != nil || ofOtherStore {
+			return nil
+		}
+		if !gone && !s.mayChange(id) {
 			return nil
 		}
 	}

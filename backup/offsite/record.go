@@ -120,7 +120,10 @@ func (f *Folder) readCurrentRecords(ctx context.Context, s folderScan, refs []re
 		case err != nil && ref.n <= s.findRecord(merged).n:
 			usable[name] = true
 		case err != nil:
-			c.unreadable, c.err = append(c.unreadable, name), cmp.Or(c.err, fmt.Errorf("the latest revocations cannot be read: %w", err))
+			c.unreadable = append(c.unreadable, name)
+			if c.err == nil {
+				c.err = fmt.Errorf("the latest revocations cannot be read: %w", err)
+			}
 		case damage != nil || e.Name != name:
 			c.damaged = append(c.damaged, fmt.Sprintf("the revocation record %s is damaged", f.recordAt(name)))
 		default:
@@ -251,13 +254,19 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 func (f *Folder) legacyRefusals(ctx context.Context, s folderScan, ids []age.Identity) (records []Record, err error) {
 	refs := slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool {
 		_, known := s.findWriter(r.writer)
-		return known || s.inLineage(s.self.writer, r.origin) || r.writer == "" && s.self.Legacy == numbers{}
+		if known || s.inLineage(s.self.writer, r.origin) {
+			return true
+		}
+		return r.writer == "" && s.self.Legacy == numbers{} // 0.7.0 did not write before this lineage
 	})
 	own := s.ownRecords()
-	if _, known := s.findWriter(own[0].writer); len(refs) > 0 { // a later one of these may be unreadable
+	newestWriter := own[0].writer
+	_, hasMarker := s.findWriter(newestWriter)
+	switch {
+	case len(refs) > 0: // a later one of these may be unreadable
 		refs = append(slices.DeleteFunc(own, func(r recordRef) bool { return r.readErr == nil || r.n < refs[0].n }), refs...)
-	} else if id := own[0].writer; !known && id != "" { // the newest has a damaged marker, and may be a copy's
-		refs = slices.DeleteFunc(own, func(r recordRef) bool { return r.writer == id || r.writer == "" })
+	case !hasMarker && newestWriter != "": // its marker is damaged, so the newest record may be a copy's
+		refs = slices.DeleteFunc(own, func(r recordRef) bool { return r.writer == newestWriter || r.writer == "" })
 	}
 	current := f.readCurrentRecords(ctx, s, refs, "")
 	for _, e := range current.intact {

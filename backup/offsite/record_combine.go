@@ -23,7 +23,9 @@ func (c currentRecords) combine(open func(envelope) (Access, error)) (Access, er
 	for _, e := range c.intact {
 		a, err := open(e)
 		if err != nil {
-			c.err = cmp.Or(c.err, fmt.Errorf("open the revocation record %s: %w", e.Name, err))
+			if c.err == nil {
+				c.err = fmt.Errorf("open the revocation record %s: %w", e.Name, err)
+			}
 			continue
 		}
 		list = append(list, a)

@@ -82,7 +82,8 @@ func groupRotations(a Access) map[wire.PublicKey]*hostHistory {
 		for _, k := range path {
 			historyOf[k] = h
 		}
-		if h.bytes += len(r.Record) + rotationOverhead; r.At.After(h.latest) {
+		h.bytes += len(r.Record) + rotationOverhead
+		if r.At.After(h.latest) {
 			h.latest = r.At
 		}
 	}

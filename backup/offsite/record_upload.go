@@ -76,17 +76,27 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 		}
 	}
 	if n := len(previous); n > 0 && current.complete {
-		// The original keeps its record the newest of all, because that is what 0.7.0 restores.
 		last := previous[n-1]
-		newest := last.Name == s.records[0].objectName() || last.Name == s.ownRecords()[0].objectName() && s.isCopy()
+		newest := s.isNewestRecord(last.Name)
 		fresh := s.now.Sub(s.findRecord(last.Name).modified) < renewAfter
-		if newest && fresh && last.Writer == e.Writer && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned) {
+		unchanged := last.Writer == e.Writer && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned)
+		if newest && fresh && unchanged {
 			stored.At, stored.Name, stored.Base = last.At, last.Name, last.Name
 			return stored, nil
 		}
 	}
 	stored.Name, stored.Base = e.Name, e.Name
 	return stored, f.uploadRecord(ctx, s, e, complete.StoreCreated, o.Key)
+}
+
+// isNewestRecord reports whether the named record is the newest of the folder or, if this store is
+// a copy, of its lineage. The original keeps its record the newest of all, because that is what
+// 0.7.0 restores. The store must have a record.
+func (s folderScan) isNewestRecord(name string) bool {
+	if name == s.records[0].objectName() {
+		return true
+	}
+	return name == s.ownRecords()[0].objectName() && s.isCopy()
 }
 
 // ErrNeedsFullRecord means that the bucket is not as the last upload left it.
@@ -155,7 +165,8 @@ func recordsToKeep(refs []recordRef) map[string]bool {
 		if len(r.pinned) == 0 && r.readErr == nil {
 			full++
 		}
-		if i < keepRecords || len(r.pinned) == 0 && full <= 2 {
+		isRecentFull := len(r.pinned) == 0 && full <= 2
+		if i < keepRecords || isRecentFull {
 			keep[r.objectName()] = true
 			for _, name := range r.pinned {
 				keep[name] = true

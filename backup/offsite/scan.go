@@ -79,10 +79,21 @@ func (f *Folder) scan(ctx context.Context, withRecords bool) (s folderScan, err 
 	for i := range s.backups {
 		b := &s.backups[i]
 		b.Foreign = !s.inLineage(s.self.writer, b.origin)
-		// mayChange would be slow with all the writers that an append-only bucket accumulates.
-		b.protected = b.Foreign || f.member != nil && b.origin.writer != s.self.ID && (f.client.appendOnly || !s.mayChange(b.origin.writer))
+		b.protected = f.isProtected(s, *b)
 	}
 	return s, nil
+}
+
+// isProtected reports whether b's writer may be another relay that is still running.
+func (f *Folder) isProtected(s folderScan, b Backup) bool {
+	if b.Foreign {
+		return true
+	}
+	if f.member == nil || b.origin.writer == s.self.ID {
+		return false
+	}
+	// mayChange would be slow with all the writers that an append-only bucket accumulates.
+	return f.client.appendOnly || !s.mayChange(b.origin.writer)
 }
 
 // noteSkipped adds a warning if the object could not be read or is not intact.
@@ -95,9 +106,11 @@ func (s *folderScan) noteSkipped(at Location, readErr error, intact bool) {
 }
 
 func isManifestOrWriter(name string) bool {
-	_, isWriter := writerOf(name)
+	if _, isWriter := writerOf(name); isWriter {
+		return true
+	}
 	name, isManifest := strings.CutSuffix(name, manifestSuffix)
-	return isManifest && backupName.MatchString(name) || isWriter
+	return isManifest && backupName.MatchString(name)
 }
 
 // signedObject is a manifest or a marker. It is cached parsed, because checking signatures is slow.

@@ -18,6 +18,15 @@ type readResult[T any] struct {
 	at    time.Time
 }
 
+// needsRetry reports whether r is a failure that is worth repeating, given the number of reads
+// that have already failed in this listing.
+func (r readResult[T]) needsRetry(failures int64) bool {
+	if r.err == nil {
+		return false
+	}
+	return failures < maxFailedReads || time.Since(r.at) > retryPause
+}
+
 // objectCache holds what was read from the objects of the last listing.
 type objectCache[T any] struct {
 	mu   sync.Mutex
@@ -56,7 +65,7 @@ func (c *objectCache[T]) readChanged(objects []object, get func(object) (T, erro
 	for _, o := range objects {
 		g.Go(func() error {
 			r, ok := cached[o]
-			if !ok || o.etag == "" || r.err != nil && (failed.Load() < maxFailedReads || time.Since(r.at) > retryPause) {
+			if !ok || o.etag == "" || r.needsRetry(failed.Load()) {
 				if r.value, r.err = get(o); r.err != nil {
 					r.at = time.Now()
 					failed.Add(1)

@@ -36,7 +36,7 @@ func signDocument[T any](key wire.PrivateKey, context string, v T) ([]byte, erro
 	return json.MarshalIndent(d, "", "  ")
 }
 
-// parseSigned decodes what sign wrote, if its relay_pubkey member signed it and is the
+// parseSigned decodes what signDocument wrote, if its relay_pubkey member signed it and is the
 // key of the folder.
 func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
 	var d document
@@ -46,11 +46,19 @@ func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
 		return v, errors.New("is malformed or not signed")
 	}
 	message, err := d.signedBytes(context)
-	if err != nil || key.Fingerprint() != f.fingerprint || !f.key.IsZero() && key != f.key || !key.Verify(message, signature) {
+	if err != nil || !f.belongsTo(key) || !key.Verify(message, signature) {
 		return v, errors.New("is not signed by the relay key")
 	}
 	if json.Unmarshal(message[len(context):], &v) != nil {
 		return v, errors.New("has a format that this version cannot read")
 	}
 	return v, nil
+}
+
+// belongsTo reports whether key is that of the folder's relay, as far as the folder knows it.
+func (f *Folder) belongsTo(key wire.PublicKey) bool {
+	if key.Fingerprint() != f.fingerprint {
+		return false
+	}
+	return f.key.IsZero() || key == f.key
 }

@@ -41,11 +41,11 @@ func failedDownload(b Backup, reason string) backup.Report {
 
 var passedDownload = backup.Check{Name: "download", OK: true, Text: "the object has the size and SHA-256 in its signed manifest"}
 
-// Verify is backup.Verify for a backup in the bucket. w.Scratch must be set.
-func (f *Folder) Verify(ctx context.Context, b Backup, w backup.VerifyOptions) (r backup.Report, err error) {
-	w.Name = b.Path
-	err = f.withCopy(ctx, b, w.Scratch, w.Progress, func(path string) (err error) {
-		r, err = backup.Verify(ctx, path, w)
+// Verify is backup.Verify for a backup in the bucket. o.Scratch must be set.
+func (f *Folder) Verify(ctx context.Context, b Backup, o backup.VerifyOptions) (r backup.Report, err error) {
+	o.Name = b.Path
+	err = f.withCopy(ctx, b, o.Scratch, o.Progress, func(path string) (err error) {
+		r, err = backup.Verify(ctx, path, o)
 		r.File, r.Checks = b.Path, append([]backup.Check{passedDownload}, r.Checks...)
 		return err
 	})
@@ -138,10 +138,14 @@ func (f *Folder) Cleared(ctx context.Context, b Backup) bool {
 // It never marks a foreign backup, nor as failed one that a running relay may have written.
 func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r backup.Report, verifyErr error) error {
 	problem := r.Damage()
-	if verifyErr != nil && !errors.Is(verifyErr, backup.ErrEncrypted) || !r.Good && problem == "" {
+	switch {
+	case verifyErr != nil && !errors.Is(verifyErr, backup.ErrEncrypted):
 		return nil
-	}
-	if b.Foreign || b.protected && !r.Good {
+	case !r.Good && problem == "":
+		return nil
+	case b.Foreign:
+		return nil
+	case b.protected && !r.Good:
 		return nil
 	}
 	m, err := parseSigned[signedManifest](f, manifestContext, b.manifest)
