@@ -35,32 +35,32 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 		progress = func(string, int64, int64) {}
 	}
 	began := f.now()
-	m := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
-	m.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
+	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
+	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
 		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact}
 	defer func() {
 		if err != nil {
-			err = explainDiskFull(errors.Join(f.explainNotWritable(err, m.writeDir), m.removeCreated()), m.writeDir)
+			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)
 		}
 	}()
 	if file == "" {
-		err = m.prepareNumbered(ctx)
+		err = job.prepareNumbered(ctx)
 	} else {
-		err = m.prepareNamed(ctx, file)
+		err = job.prepareNamed(ctx, file)
 	}
 	if err != nil {
 		return Manifest{}, err
 	}
-	if err := m.writeVerified(ctx); err != nil {
+	if err := job.writeVerified(ctx); err != nil {
 		return Manifest{}, err
 	}
-	m.manifest.Took = max(f.now().Sub(began), 0)
-	m.manifest.Verified = true
-	if err := m.publishFiles(); err != nil {
+	job.manifest.Took = max(f.now().Sub(began), 0)
+	job.manifest.Verified = true
+	if err := job.publishFiles(); err != nil {
 		return Manifest{}, err
 	}
-	f.logger().Info("backup taken", "file", m.path, "bytes", m.manifest.Bytes, "items", m.manifest.Items, "encrypted", m.manifest.Encrypted, "took", m.manifest.Took.String())
-	return m.manifest, nil
+	f.logger().Info("backup taken", "file", job.path, "bytes", job.manifest.Bytes, "items", job.manifest.Items, "encrypted", job.manifest.Encrypted, "took", job.manifest.Took.String())
+	return job.manifest, nil
 }
 
 // createJob holds the state of one call of [Folder.Create].
@@ -77,48 +77,48 @@ type createJob struct {
 }
 
 // prepareNumbered chooses the number and path of the folder's next backup, and frees space for it.
-func (m *createJob) prepareNumbered(ctx context.Context) error {
-	if err := m.prepareDir(); err != nil {
+func (job *createJob) prepareNumbered(ctx context.Context) error {
+	if err := job.prepareDir(); err != nil {
 		return err
 	}
-	list, err := m.List(ctx)
+	list, err := job.List(ctx)
 	if err != nil {
 		return err
 	}
-	if m.manifest.N, err = m.nextNumber(list); err != nil {
+	if job.manifest.N, err = job.nextNumber(list); err != nil {
 		return err
 	}
-	if m.manifest.Removed, err = m.freeForBackup(ctx, m.src); err != nil {
+	if job.manifest.Removed, err = job.freeForBackup(ctx, job.src); err != nil {
 		return err
 	}
 	// Another relay in the same folder may have used this number in this second.
-	for ; ; m.manifest.N++ {
-		m.path = filepath.Join(m.Dir, m.Folder.backupName(m.manifest.At, m.manifest.N))
-		if !slices.ContainsFunc(list, func(e Entry) bool { return e.Path == m.path && !e.Receipt.key.IsZero() && e.Receipt.key != m.Key }) {
+	for ; ; job.manifest.N++ {
+		job.path = filepath.Join(job.Dir, job.Folder.backupName(job.manifest.At, job.manifest.N))
+		if !slices.ContainsFunc(list, func(e Entry) bool { return e.Path == job.path && !e.Receipt.key.IsZero() && e.Receipt.key != job.Key }) {
 			break
 		}
 	}
-	m.plainPath = strings.TrimSuffix(m.path, ".age") + m.partialSuffix()
-	if err := m.sweepBackup(m.path); err != nil { // a run may have been killed in this same second
+	job.plainPath = strings.TrimSuffix(job.path, ".age") + job.partialSuffix()
+	if err := job.sweepBackup(job.path); err != nil { // a run may have been killed in this same second
 		return err
 	}
-	return m.checkAbsent()
+	return job.checkAbsent()
 }
 
 // prepareNamed checks the destination that the operator chose, and marks the backup as pending.
-func (m *createJob) prepareNamed(ctx context.Context, file string) error {
+func (job *createJob) prepareNamed(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
 		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
 	}
 	if strings.HasSuffix(file, "/") {
-		file += "relay-" + m.manifest.At.Format("20060102T150405.000Z") + ".db"
-		if m.manifest.Encrypted {
+		file += "relay-" + job.manifest.At.Format("20060102T150405.000Z") + ".db"
+		if job.manifest.Encrypted {
 			file += ".age"
 		}
 	}
-	m.path = filepath.Clean(file)
-	dir := filepath.Dir(m.path)
-	m.writeDir = dir
+	job.path = filepath.Clean(file)
+	dir := filepath.Dir(job.path)
+	job.writeDir = dir
 	st, err := os.Stat(dir)
 	switch {
 	case err != nil:
@@ -126,47 +126,47 @@ func (m *createJob) prepareNamed(ctx context.Context, file string) error {
 	case !st.IsDir():
 		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
 	}
-	if err := m.checkName(dir, filepath.Base(m.path)); err != nil {
+	if err := job.checkName(dir, filepath.Base(job.path)); err != nil {
 		return err
 	}
 	// Clean up after a crashed backup to the same file.
-	if err := m.sweepBackup(m.path); err != nil {
+	if err := job.sweepBackup(job.path); err != nil {
 		return err
 	}
-	if err := m.checkAbsent(); err != nil {
+	if err := job.checkAbsent(); err != nil {
 		return err
 	}
-	m.plainPath = m.path + m.partialSuffix()
-	if m.manifest.Encrypted {
-		m.writeDir = m.Dir
-		if err := m.prepareDir(); err != nil {
+	job.plainPath = job.path + job.partialSuffix()
+	if job.manifest.Encrypted {
+		job.writeDir = job.Dir
+		if err := job.prepareDir(); err != nil {
 			return err
 		}
-		m.plainPath = m.plainCopyPath()
-		if err := m.removeOwnFile(m.plainPath); err != nil { // left by a run that was killed
+		job.plainPath = job.plainCopyPath()
+		if err := job.removeOwnFile(job.plainPath); err != nil { // left by a run that was killed
 			return err
 		}
 	}
-	if err := m.checkSpaceForFile(ctx, m.src, dir); err != nil {
+	if err := job.checkSpaceForFile(ctx, job.src, dir); err != nil {
 		return err
 	}
-	m.writeMarker()
+	job.writeMarker()
 	return nil
 }
 
 // writeVerified copies, verifies and encrypts the store under a temporary name, and fills
 // in the manifest.
-func (m *createJob) writeVerified(ctx context.Context) error {
-	m.reachStep("copy")
-	if err := m.copyStore(ctx, m.plainPath); err != nil {
+func (job *createJob) writeVerified(ctx context.Context) error {
+	job.reachStep("copy")
+	if err := job.copyStore(ctx, job.plainPath); err != nil {
 		return err
 	}
-	m.reachStep("verify")
-	v := &verification{path: m.plainPath, oneCore: true, VerifyOptions: VerifyOptions{Key: m.Key, Scratch: m.StoreDir, Now: m.now, Progress: func(stage string, done, total int64) {
-		m.reachStep("verify " + stage)
-		m.progress("verify: "+stage, done, total)
+	job.reachStep("verify")
+	v := &verification{path: job.plainPath, oneCore: true, VerifyOptions: VerifyOptions{Key: job.Key, Scratch: job.StoreDir, Now: job.now, Progress: func(stage string, done, total int64) {
+		job.reachStep("verify " + stage)
+		job.progress("verify: "+stage, done, total)
 	}}}
-	v.beforeSorting = func(size int64) error { return m.freeForSorting(ctx, size) }
+	v.beforeSorting = func(size int64) error { return job.freeForSorting(ctx, size) }
 	report, err := v.runAndReport(ctx)
 	if err != nil {
 		return err
@@ -174,116 +174,116 @@ func (m *createJob) writeVerified(ctx context.Context) error {
 	if !report.Good {
 		return fmt.Errorf("the new copy failed verification, so the store itself may be damaged: %w: %s", ErrBad, report.Fault())
 	}
-	m.manifest.Epoch, m.manifest.Schema, m.manifest.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
-	m.manifest.Items, m.manifest.ItemBytes, m.manifest.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
-	m.manifest.Bytes, m.manifest.SHA256 = report.Bytes, report.SHA256
-	m.manifest.File = m.path
-	m.manifest.Restore = RestoreCommand(m.path, m.StoreDir, m.manifest.Encrypted)
-	if m.manifest.Encrypted {
-		return m.encryptCopy(ctx, m.plainPath)
+	job.manifest.Epoch, job.manifest.Schema, job.manifest.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
+	job.manifest.Items, job.manifest.ItemBytes, job.manifest.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
+	job.manifest.Bytes, job.manifest.SHA256 = report.Bytes, report.SHA256
+	job.manifest.File = job.path
+	job.manifest.Restore = RestoreCommand(job.path, job.StoreDir, job.manifest.Encrypted)
+	if job.manifest.Encrypted {
+		return job.encryptCopy(ctx, job.plainPath)
 	}
 	return nil
 }
 
-func (m *createJob) copyStore(ctx context.Context, plain string) error {
+func (job *createJob) copyStore(ctx context.Context, plain string) error {
 	// A failed Copy removes its own file. Record the file only on success, so that cleanup
 	// never removes one that existed before.
-	if err := m.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: m.Redact, Config: m.configToInclude(), Progress: func(done, total int64) {
-		m.reachStep("copying")
-		m.progress("copy", done, total)
+	if err := job.src.Copy(ctx, plain, sqlite.CopyOptions{Redact: job.Redact, Config: job.configToInclude(), Progress: func(done, total int64) {
+		job.reachStep("copying")
+		job.progress("copy", done, total)
 	}}); err != nil {
 		return err
 	}
-	m.createdFiles = append(m.createdFiles, plain)
+	job.createdFiles = append(job.createdFiles, plain)
 	return safefile.Sync(filepath.Dir(plain))
 }
 
-func (m *createJob) encryptCopy(ctx context.Context, plain string) error {
-	m.reachStep("encrypt")
-	m.manifest.PlainBytes, m.manifest.PlainSHA256 = m.manifest.Bytes, m.manifest.SHA256
-	m.writeDir = filepath.Dir(m.path)
-	to := m.path + m.partialSuffix()
-	inPlace := m.manifest.N > 0
+func (job *createJob) encryptCopy(ctx context.Context, plain string) error {
+	job.reachStep("encrypt")
+	job.manifest.PlainBytes, job.manifest.PlainSHA256 = job.manifest.Bytes, job.manifest.SHA256
+	job.writeDir = filepath.Dir(job.path)
+	to := job.path + job.partialSuffix()
+	inPlace := job.manifest.N > 0
 	if inPlace {
 		to = plain
 	}
-	out, err := encryptFile(ctx, to, plain, m.manifest.SHA256, m.Recipients, func(done, total int64) {
-		m.reachStep("encrypting")
-		m.progress("encrypt", done, total)
+	out, err := encryptFile(ctx, to, plain, job.manifest.SHA256, job.Recipients, func(done, total int64) {
+		job.reachStep("encrypting")
+		job.progress("encrypt", done, total)
 	})
 	if err != nil {
 		return err
 	}
-	m.manifest.Bytes, m.manifest.SHA256 = out.n, out.hex()
-	m.reachStep("remove plain copy")
+	job.manifest.Bytes, job.manifest.SHA256 = out.n, out.hex()
+	job.reachStep("remove plain copy")
 	if inPlace {
-		return m.renameCreated(plain, m.path+m.partialSuffix())
+		return job.renameCreated(plain, job.path+job.partialSuffix())
 	}
-	m.createdFiles = append(m.createdFiles, to)
-	return m.removeFile(plain)
+	job.createdFiles = append(job.createdFiles, to)
+	return job.removeFile(plain)
 }
 
 // publishFiles writes the manifest and gives both files their final names, in the order
 // that [Folder.Create] describes.
-func (m *createJob) publishFiles() error {
-	b, err := m.manifest.encode()
+func (job *createJob) publishFiles() error {
+	b, err := job.manifest.encode()
 	if err != nil {
 		return err
 	}
-	if err := m.manifest.checkEncoded(b, m.path); err != nil {
+	if err := job.manifest.checkEncoded(b, job.path); err != nil {
 		return err
 	}
-	receipt, suffix := m.path+manifestSuffix, m.partialSuffix()
-	m.reachStep("write receipt")
-	if err := writeNew(receipt+suffix, b); err != nil {
+	manifestPath, suffix := job.path+manifestSuffix, job.partialSuffix()
+	job.reachStep("write receipt")
+	if err := writeNew(manifestPath+suffix, b); err != nil {
 		return err
 	}
-	m.createdFiles = append(m.createdFiles, receipt+suffix)
-	dir := filepath.Dir(m.path)
+	job.createdFiles = append(job.createdFiles, manifestPath+suffix)
+	dir := filepath.Dir(job.path)
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.reachStep("name file")
-	if err := m.renameCreated(m.path+suffix, m.path); err != nil {
+	job.reachStep("name file")
+	if err := job.renameCreated(job.path+suffix, job.path); err != nil {
 		return err
 	}
-	m.reachStep("sync file")
+	job.reachStep("sync file")
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.reachStep("name receipt")
-	if err := m.renameCreated(receipt+suffix, receipt); err != nil {
+	job.reachStep("name receipt")
+	if err := job.renameCreated(manifestPath+suffix, manifestPath); err != nil {
 		return err
 	}
-	m.reachStep("sync receipt")
+	job.reachStep("sync receipt")
 	if err := safefile.Sync(dir); err != nil {
 		return err
 	}
-	m.reachStep("remove note")
-	m.removeMarker()
+	job.reachStep("remove note")
+	job.removeMarker()
 	return nil
 }
 
 // renameCreated renames a file that this job created. It records the new name for cleanup
 // even if the old name could not be removed.
-func (m *createJob) renameCreated(from, to string) error {
-	named, err := renameNoReplace(from, to, m.removeFile)
+func (job *createJob) renameCreated(from, to string) error {
+	named, err := renameNoReplace(from, to, job.removeFile)
 	if named {
-		m.createdFiles = append(m.createdFiles, to)
+		job.createdFiles = append(job.createdFiles, to)
 	}
 	return err
 }
 
 // removeCreated removes the job's files in reverse order, so that a manifest goes before
 // its backup. The next sweep handles any that cannot be removed.
-func (m *createJob) removeCreated() (err error) {
-	for i := len(m.createdFiles) - 1; i >= 0; i-- {
-		if e := m.removeFile(m.createdFiles[i]); e != nil && !errors.Is(e, fs.ErrNotExist) {
+func (job *createJob) removeCreated() (err error) {
+	for i := len(job.createdFiles) - 1; i >= 0; i-- {
+		if e := job.removeFile(job.createdFiles[i]); e != nil && !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)
 		}
 	}
 	if err == nil {
-		m.removeMarker()
+		job.removeMarker()
 	}
 	return err
 }

@@ -13,15 +13,15 @@ import (
 // CheckDestination returns [ErrRefused] or [ErrExists] if [Folder.Create] would refuse
 // to write a backup to the absolute path file because of its name.
 func (f *Folder) CheckDestination(file string) error {
-	m := &createJob{Folder: f, path: file}
-	if err := m.checkName(filepath.Dir(file), filepath.Base(file)); err != nil {
+	job := &createJob{Folder: f, path: file}
+	if err := job.checkName(filepath.Dir(file), filepath.Base(file)); err != nil {
 		return err
 	}
-	return m.checkAbsent()
+	return job.checkAbsent()
 }
 
 // checkName refuses names that are reserved for the store, numbered backups or temporary files.
-func (m *createJob) checkName(dir, base string) error {
+func (job *createJob) checkName(dir, base string) error {
 	low := strings.ToLower(base)
 	for _, end := range []string{".partial", manifestSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
 		if strings.HasSuffix(low, end) {
@@ -30,14 +30,14 @@ func (m *createJob) checkName(dir, base string) error {
 	}
 	isNumberedOrMarker := numberedName.MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)
 	switch {
-	case !utf8.ValidString(m.path):
-		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, m.path)
-	case sameFolder(dir, m.StoreDir) && isStoreFileName(low),
-		sameFolder(dir, filepath.Dir(m.Dir)) && base == filepath.Base(m.Dir):
-		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, m.path)
-	case sameFolder(dir, filepath.Join(m.StoreDir, rollbackFolder)):
+	case !utf8.ValidString(job.path):
+		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, job.path)
+	case sameFolder(dir, job.StoreDir) && isStoreFileName(low),
+		sameFolder(dir, filepath.Dir(job.Dir)) && base == filepath.Base(job.Dir):
+		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, job.path)
+	case sameFolder(dir, filepath.Join(job.StoreDir, rollbackFolder)):
 		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
-	case sameFolder(dir, m.Dir) && isNumberedOrMarker:
+	case sameFolder(dir, job.Dir) && isNumberedOrMarker:
 		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
 	}
 	return nil
@@ -54,9 +54,9 @@ func isStoreFileName(name string) bool {
 
 // checkAbsent returns [ErrExists] if the backup's path or its manifest exists. It also
 // refuses SQLite side files there, which would make the backup look like a live store.
-func (m *createJob) checkAbsent() error {
+func (job *createJob) checkAbsent() error {
 	for _, end := range []string{"", manifestSuffix, "-wal", "-shm", "-journal"} {
-		p := m.path + end
+		p := job.path + end
 		if _, err := os.Lstat(p); err == nil {
 			return fmt.Errorf("%w: %s: move it away, or choose another name", ErrExists, p)
 		} else if !errors.Is(err, fs.ErrNotExist) {

@@ -181,17 +181,17 @@ type errorReader struct {
 }
 
 // classifyError returns the read error behind an error of decryption, or else a decryptError.
-func (a *errorReader) classifyError(err error) error {
-	if a.err != nil {
-		return a.err
+func (e *errorReader) classifyError(err error) error {
+	if e.err != nil {
+		return e.err
 	}
 	return &decryptError{err}
 }
 
-func (a *errorReader) Read(p []byte) (int, error) {
-	n, err := a.r.Read(p)
+func (e *errorReader) Read(p []byte) (int, error) {
+	n, err := e.r.Read(p)
 	if err != nil && err != io.EOF {
-		a.err = err
+		e.err = err
 	}
 	return n, err
 }

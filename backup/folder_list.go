@@ -17,7 +17,7 @@ import (
 
 // Entry describes a backup in a listing.
 type Entry struct {
-	Receipt  Manifest      `json:"receipt"`
+	Receipt  Manifest      `json:"receipt"` // the backup's manifest
 	Path     string        `json:"path"`
 	Age      time.Duration `json:"age_ns"`
 	Verified bool          `json:"verified"` // its manifest says so, its size matches, and it has not failed since

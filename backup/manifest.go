@@ -65,7 +65,7 @@ const (
 
 // Key returns the relay key that the backup belongs to. It is zero unless the manifest
 // was read from a file.
-func (r Manifest) Key() wire.PublicKey { return r.key }
+func (m Manifest) Key() wire.PublicKey { return m.key }
 
 // ReadManifest reads the manifest of the backup at path. The error wraps
 // [fs.ErrNotExist] if there is none.
@@ -75,48 +75,48 @@ func ReadManifest(path string) (Manifest, error) {
 	if err != nil {
 		return Manifest{}, err
 	}
-	r, err := parseManifest(b)
+	m, err := parseManifest(b)
 	if err != nil {
-		return r, fmt.Errorf("%s: %w", name, err)
+		return m, fmt.Errorf("%s: %w", name, err)
 	}
-	return r, nil
+	return m, nil
 }
 
 var errNewerManifest = errors.New("invalid backup manifest: unknown type or version; a newer agentmbx may have written it")
 
 // parseManifest decodes and validates an untrusted manifest.
-func parseManifest(b []byte) (r Manifest, err error) {
+func parseManifest(b []byte) (m Manifest, err error) {
 	bad := func(what string) (Manifest, error) { return Manifest{}, errors.New("invalid backup manifest: " + what) }
 	if len(b) > maxManifestBytes {
 		return bad("it is too large")
 	}
-	if wire.CheckJSON(b) != nil || json.Unmarshal(b, &r) != nil {
+	if wire.CheckJSON(b) != nil || json.Unmarshal(b, &m) != nil {
 		return bad("malformed JSON")
 	}
-	if r.Type != manifestType || r.V != 1 {
+	if m.Type != manifestType || m.V != 1 {
 		return Manifest{}, errNewerManifest
 	}
-	if r.key, err = wire.ParsePublicKey(r.RelayKey); err != nil || r.key.IsZero() || r.Fingerprint != r.key.Fingerprint() {
+	if m.key, err = wire.ParsePublicKey(m.RelayKey); err != nil || m.key.IsZero() || m.Fingerprint != m.key.Fingerprint() {
 		return bad("the relay key is missing or invalid")
 	}
-	switch name := filepath.Base(r.File); {
-	case !r.numbersInRange():
+	switch name := filepath.Base(m.File); {
+	case !m.numbersInRange():
 		return bad("a number is out of range")
-	case name == "." || name == "/" || strings.ContainsRune(r.File, 0):
+	case name == "." || name == "/" || strings.ContainsRune(m.File, 0):
 		return bad("the file name is missing or invalid")
-	case !isSHA256(r.SHA256) || !isOptionalSHA256(r.PlainSHA256) || !isOptionalSHA256(r.Contents):
+	case !isSHA256(m.SHA256) || !isOptionalSHA256(m.PlainSHA256) || !isOptionalSHA256(m.Contents):
 		return bad("a hash is malformed")
-	case r.Encrypted != (r.PlainSHA256 != ""):
+	case m.Encrypted != (m.PlainSHA256 != ""):
 		return bad("encrypted and plain_sha256 must be set together")
 	}
-	return r, nil
+	return m, nil
 }
 
-func (r Manifest) numbersInRange() bool {
-	if r.N > maxBackupNumber || r.Bytes < 1 || r.Schema < 1 {
+func (m Manifest) numbersInRange() bool {
+	if m.N > maxBackupNumber || m.Bytes < 1 || m.Schema < 1 {
 		return false
 	}
-	return min(r.N, r.PlainBytes, r.SortBytes, r.Items, r.ItemBytes, r.Enrolments) >= 0
+	return min(m.N, m.PlainBytes, m.SortBytes, m.Items, m.ItemBytes, m.Enrolments) >= 0
 }
 
 func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
@@ -124,25 +124,25 @@ func isSHA256(s string) bool { return len(s) == 64 && strings.Trim(s, "012345678
 func isOptionalSHA256(s string) bool { return s == "" || isSHA256(s) }
 
 // encode returns the contents of the manifest file.
-func (r Manifest) encode() ([]byte, error) {
+func (m Manifest) encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	err := e.Encode(r)
+	err := e.Encode(m)
 	return b.Bytes(), err
 }
 
-// checkEncoded checks that b, the encoding of r, will be accepted as the manifest of the
+// checkEncoded checks that b, the encoding of m, will be accepted as the manifest of the
 // backup at path.
-func (r Manifest) checkEncoded(b []byte, path string) error {
+func (m Manifest) checkEncoded(b []byte, path string) error {
 	read, err := parseManifest(b)
 	if err != nil {
 		return fmt.Errorf("%w: read back the manifest of %s: %w", ErrRefused, path, err)
 	}
 	base := filepath.Base(path)
 	numberFitsName := read.N == 0 || read.N == numberInName(base)
-	sameBackup := read.N == r.N && read.RelayKey == r.RelayKey && read.SHA256 == r.SHA256 && read.Bytes == r.Bytes
+	sameBackup := read.N == m.N && read.RelayKey == m.RelayKey && read.SHA256 == m.SHA256 && read.Bytes == m.Bytes
 	if filepath.Base(read.File) != base || !numberFitsName || !sameBackup {
 		return fmt.Errorf("%w: the new manifest of %s does not match the backup", ErrRefused, path)
 	}
@@ -160,6 +160,6 @@ func RestoreCommand(path, storeDir string, encrypted bool) string {
 
 // TakenFrom reports whether the backup is of a store in storeDir. Manifests record the
 // folder only as the --store-dir argument of their restore command.
-func (r Manifest) TakenFrom(storeDir string) bool {
-	return strings.Contains(r.Restore+" ", " --store-dir "+input.ShellQuote(storeDir)+" ")
+func (m Manifest) TakenFrom(storeDir string) bool {
+	return strings.Contains(m.Restore+" ", " --store-dir "+input.ShellQuote(storeDir)+" ")
 }

@@ -67,8 +67,8 @@ func (f *Folder) SweepPartials() error {
 // sweepBackup cleans up after a crashed backup to path. If the backup already has its final
 // name, its manifest is renamed too; see [Folder.Create].
 func (f *Folder) sweepBackup(path string) error {
-	receipt := path + manifestSuffix
-	aside := receipt + f.partialSuffix()
+	manifestPath := path + manifestSuffix
+	aside := manifestPath + f.partialSuffix()
 	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ownsFile(aside, st) {
 		b, err := readSmall(aside, maxManifestBytes)
 		if err != nil {
@@ -78,7 +78,7 @@ func (f *Folder) sweepBackup(path string) error {
 		backup, statErr := os.Lstat(path)
 		if err == nil && statErr == nil && backup.Mode().IsRegular() && backup.Size() == r.Bytes && r.key == f.Key && filepath.Base(r.File) == filepath.Base(path) {
 			f.logger().Info("an interrupted backup is complete; keeping it", "file", path)
-			if _, err := renameNoReplace(aside, receipt, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
+			if _, err := renameNoReplace(aside, manifestPath, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
 				return err
 			}
 		}
@@ -129,59 +129,59 @@ func (f *Folder) plainCopyPath() string { return filepath.Join(f.Dir, "plain-cop
 
 // writeMarker records the backup's path before the backup is written. A failure is only
 // logged, because a broken backup folder may be the reason for a backup to another disk.
-func (m *createJob) writeMarker() {
-	path := filepath.Join(m.Dir, m.markerName())
-	err := m.prepareDir()
+func (job *createJob) writeMarker() {
+	path := filepath.Join(job.Dir, job.markerName())
+	err := job.prepareDir()
 	if err == nil {
-		if err := m.sweepMarkedBackup(); err != nil {
-			m.logger().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
+		if err := job.sweepMarkedBackup(); err != nil {
+			job.logger().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
 		}
 		if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 	}
 	if err == nil {
-		if err = writeNew(path, []byte(m.path+m.partialSuffix()+"\n")); err == nil {
-			m.hasMarker = true
-			err = safefile.Sync(m.Dir)
+		if err = writeNew(path, []byte(job.path+job.partialSuffix()+"\n")); err == nil {
+			job.hasMarker = true
+			err = safefile.Sync(job.Dir)
 		}
 	}
 	if err != nil {
-		m.logger().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
-			"file", m.path+m.partialSuffix(), "err", err)
+		job.logger().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
+			"file", job.path+job.partialSuffix(), "err", err)
 	}
 }
 
 // removeMarker removes the job's marker. It ignores errors, because a stale marker is harmless.
-func (m *createJob) removeMarker() {
-	if m.hasMarker {
-		m.hasMarker = false
-		_ = os.Remove(filepath.Join(m.Dir, m.markerName()))
+func (job *createJob) removeMarker() {
+	if job.hasMarker {
+		job.hasMarker = false
+		_ = os.Remove(filepath.Join(job.Dir, job.markerName()))
 	}
 }
 
 // sweepMarkedBackup cleans up after a crashed backup to a named file. It follows the marker
 // only to a path that has this relay's partial suffix.
 func (f *Folder) sweepMarkedBackup() error {
-	note := filepath.Join(f.Dir, f.markerName())
-	st, err := os.Lstat(note)
+	marker := filepath.Join(f.Dir, f.markerName())
+	st, err := os.Lstat(marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(note, st) {
+	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(marker, st) {
 		return err
 	}
-	b, err := readSmall(note, maxMarkerBytes)
+	b, err := readSmall(marker, maxMarkerBytes)
 	if err != nil {
 		return err
 	}
 	path, whole := strings.CutSuffix(string(b), "\n")
 	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.isPartial(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
 		if err := f.sweepBackup(strings.TrimSuffix(path, f.partialSuffix())); err != nil {
-			return fmt.Errorf("remove the unfinished backup named in %s: %w", note, err)
+			return fmt.Errorf("remove the unfinished backup named in %s: %w", marker, err)
 		}
 	}
-	return f.removeOwnFile(note)
+	return f.removeOwnFile(marker)
 }
 
 // shortKey abbreviates a relay's key for file names, so that relays that share a folder do

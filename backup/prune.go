@@ -193,10 +193,10 @@ func (f *Folder) removeBackup(e Entry) error {
 	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {
 		return fmt.Errorf("%w: the file changed after it was listed", ErrRefused)
 	}
-	receipt := e.Path + manifestSuffix
-	aside := receipt + f.partialSuffix()
+	manifestPath := e.Path + manifestSuffix
+	aside := manifestPath + f.partialSuffix()
 	f.reachStep("set receipt aside")
-	if err := os.Rename(receipt, aside); err != nil {
+	if err := os.Rename(manifestPath, aside); err != nil {
 		return err
 	}
 	f.reachStep("sync receipt aside")
@@ -205,7 +205,7 @@ func (f *Folder) removeBackup(e Entry) error {
 	}
 	f.reachStep("remove file")
 	if err := os.Remove(e.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, os.Rename(aside, receipt))
+		return errors.Join(err, os.Rename(aside, manifestPath))
 	}
 	f.reachStep("sync removal")
 	if err := safefile.Sync(f.Dir); err != nil {

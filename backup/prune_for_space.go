@@ -184,19 +184,19 @@ func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []strin
 
 // freeForSorting removes older backups if neither the store's device nor the folder's has
 // size bytes to spare for verifying a new one.
-func (m *createJob) freeForSorting(ctx context.Context, size int64) error {
-	m.manifest.SortBytes = size
-	if size == 0 || m.manifest.N == 0 || m.storeDeviceFits(size) {
+func (job *createJob) freeForSorting(ctx context.Context, size int64) error {
+	job.manifest.SortBytes = size
+	if size == 0 || job.manifest.N == 0 || job.storeDeviceFits(size) {
 		return nil
 	}
-	free, disk, err := m.freeSpace(m.Dir)
+	free, disk, err := job.freeSpace(job.Dir)
 	if err != nil {
-		return fmt.Errorf("check the free space in %s: %w", m.Dir, err)
+		return fmt.Errorf("check the free space in %s: %w", job.Dir, err)
 	}
 	missing := size + reservedSpace(disk) - free
-	done, err := m.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
+	done, err := job.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
 	for _, d := range done {
-		m.manifest.Removed = append(m.manifest.Removed, d.Path)
+		job.manifest.Removed = append(job.manifest.Removed, d.Path)
 	}
 	return err
 }

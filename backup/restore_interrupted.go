@@ -80,20 +80,20 @@ func oldStoreInPlace(work, db string) bool {
 // discardWork undoes an unfinished restore. It moves the old store's side files back first.
 // The new database is removed last, because its presence tells SweepRestore that the swap
 // never happened.
-func (w *restoreJob) discardWork() error {
+func (job *restoreJob) discardWork() error {
 	for _, name := range []string{asideFolder, rollbackFolder} {
-		if err := w.restoreSidecars(filepath.Join(w.workDir, name)); err != nil {
+		if err := job.restoreSidecars(filepath.Join(job.workDir, name)); err != nil {
 			return err
 		}
 	}
-	if err := os.RemoveAll(w.workDir); err != nil {
+	if err := os.RemoveAll(job.workDir); err != nil {
 		return err
 	}
-	return safefile.Sync(filepath.Dir(w.dbPath))
+	return safefile.Sync(filepath.Dir(job.dbPath))
 }
 
 // restoreSidecars moves the side files in dir back next to the store, then removes dir.
-func (w *restoreJob) restoreSidecars(dir string) error {
+func (job *restoreJob) restoreSidecars(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -103,15 +103,15 @@ func (w *restoreJob) restoreSidecars(dir string) error {
 	}
 	for _, e := range entries {
 		if i := strings.LastIndex(e.Name(), ".db-"); i >= 0 {
-			if err := os.Rename(filepath.Join(dir, e.Name()), w.dbPath+e.Name()[i+len(".db"):]); err != nil {
+			if err := os.Rename(filepath.Join(dir, e.Name()), job.dbPath+e.Name()[i+len(".db"):]); err != nil {
 				return err
 			}
 		}
 	}
-	if err := safefile.Sync(filepath.Dir(w.dbPath)); err != nil {
+	if err := safefile.Sync(filepath.Dir(job.dbPath)); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(dir), safefile.Sync(w.workDir))
+	return errors.Join(os.RemoveAll(dir), safefile.Sync(job.workDir))
 }
 
 // finishRestore moves the replaced store into the rollback folder and removes the work folder.

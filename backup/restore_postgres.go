@@ -26,11 +26,11 @@ func (o RestoreOptions) currentDir() string {
 }
 
 // replaceRemote loads the new store and moves the copy of the old one to its place.
-func (w *restoreJob) replaceRemote(ctx context.Context) error {
-	if err := w.Remote.Load(ctx, w.newPath); err != nil {
+func (job *restoreJob) replaceRemote(ctx context.Context) error {
+	if err := job.Remote.Load(ctx, job.newPath); err != nil {
 		return err
 	}
-	if err := errors.Join(finishRestore(w.workDir, w.StoreDir), w.pruneRollbacks()); err != nil {
+	if err := errors.Join(finishRestore(job.workDir, job.StoreDir), job.pruneRollbacks()); err != nil {
 		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
 	return nil

@@ -18,71 +18,71 @@ import (
 
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
 // no content.
-func (w *restoreJob) checkSource() error {
-	st, err := os.Lstat(w.File)
+func (job *restoreJob) checkSource() error {
+	st, err := os.Lstat(job.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", w.Source, fs.ErrNotExist)
+		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", job.Source, fs.ErrNotExist)
 	case err != nil:
 		return err
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", w.Source, ErrBad)
+		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", job.Source, ErrBad)
 	case st.IsDir():
-		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", w.Source, ErrBad)
+		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", job.Source, ErrBad)
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("%s: %w: it is not a regular file", w.Source, ErrBad)
+		return fmt.Errorf("%s: %w: it is not a regular file", job.Source, ErrBad)
 	}
-	if live, err := os.Lstat(w.dbPath); err == nil && os.SameFile(live, st) {
-		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.Source)
+	if live, err := os.Lstat(job.dbPath); err == nil && os.SameFile(live, st) {
+		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, job.Source)
 	}
 	return nil
 }
 
 // verifySource verifies the backup. It copies or decrypts it into the file that becomes the
 // new store, and checks that file.
-func (w *restoreJob) verifySource(ctx context.Context) (err error) {
-	if w.Verified != nil {
-		w.report = *w.Verified
-		w.report.File = w.Source
+func (job *restoreJob) verifySource(ctx context.Context) (err error) {
+	if job.Verified != nil {
+		job.report = *job.Verified
+		job.report.File = job.Source
 		return nil
 	}
-	v := &verification{VerifyOptions: VerifyOptions{Name: w.Source, Identities: w.Identities, Scratch: w.workDir, Progress: w.Progress, Now: w.Now}, path: w.File}
+	v := &verification{VerifyOptions: VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now}, path: job.File}
 	v.decryptTo = func(plain io.Writer) (string, error) {
-		if err := w.requireFree(v.result.Bytes); err != nil {
+		if err := job.requireFree(v.result.Bytes); err != nil {
 			return "", err
 		}
-		return w.newPath, w.copySource(ctx, v.result, plain)
+		return job.newPath, job.copySource(ctx, v.result, plain)
 	}
 	v.copyTo = func(size int64, read func(io.Writer) error) (string, error) {
 		need := size + journalEstimate
-		if wal, err := os.Lstat(w.dbPath + "-wal"); err == nil { // not checkpointed yet
+		if wal, err := os.Lstat(job.dbPath + "-wal"); err == nil { // not checkpointed yet
 			need += wal.Size()
 		}
-		if w.requireFree(need) != nil { // report a bad backup before a full disk
+		if job.requireFree(need) != nil { // report a bad backup before a full disk
 			return "", read(io.Discard)
 		}
-		err := w.createCopy(read)
-		w.beganWriting = err != nil
-		return w.newPath, err
+		err := job.createCopy(read)
+		job.beganWriting = err != nil
+		return job.newPath, err
 	}
-	w.report, err = v.runAndReport(ctx)
-	w.report.File = w.Source
+	job.report, err = v.runAndReport(ctx)
+	job.report.File = job.Source
 	// Package sqlite puts the path of the file that it checked into its messages.
-	showSource := strings.NewReplacer(w.newPath, w.Source, w.File, w.Source)
-	for i, c := range w.report.Checks {
-		w.report.Checks[i].Text = showSource.Replace(c.Text)
+	showSource := strings.NewReplacer(job.newPath, job.Source, job.File, job.Source)
+	for i, c := range job.report.Checks {
+		job.report.Checks[i].Text = showSource.Replace(c.Text)
 	}
 	return err
 }
 
 // copySource copies or decrypts the backup into the work folder, and to plain as
 // well. The file must still have the hash in r.
-func (w *restoreJob) copySource(ctx context.Context, r Report, plain io.Writer) error {
-	return w.createCopy(func(out io.Writer) error { return w.readSource(ctx, r, io.MultiWriter(out, plain)) })
+func (job *restoreJob) copySource(ctx context.Context, r Report, plain io.Writer) error {
+	return job.createCopy(func(out io.Writer) error { return job.readSource(ctx, r, io.MultiWriter(out, plain)) })
 }
 
-func (w *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) error {
-	in, st, err := openRegular(w.File)
+func (job *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) error {
+	in, st, err := openRegular(job.File)
 	if err != nil {
 		return err
 	}
@@ -91,38 +91,38 @@ func (w *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) er
 	tee := &errorReader{r: io.TeeReader(in, read)}
 	from := &errorReader{r: tee}
 	if r.Encrypted {
-		if from.r, err = age.Decrypt(tee, w.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", w.Source, tee.classifyError(err))
+		if from.r, err = age.Decrypt(tee, job.Identities...); err != nil {
+			return fmt.Errorf("%s: %w", job.Source, tee.classifyError(err))
 		}
 	}
-	if _, err := copyStream(ctx, out, from, func(n int64) { w.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
-		return fmt.Errorf("%s: %w", w.Source, tee.classifyError(from.err))
+	if _, err := copyStream(ctx, out, from, func(n int64) { job.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
+		return fmt.Errorf("%s: %w", job.Source, tee.classifyError(from.err))
 	} else if err != nil {
-		return fmt.Errorf("copy %s: %w", w.Source, err)
+		return fmt.Errorf("copy %s: %w", job.Source, err)
 	}
 	if _, err := copyStream(ctx, io.Discard, tee, nil); err != nil { // hash any bytes after the end of the age payload
 		return err
 	}
 	if read.hex() != r.SHA256 {
-		return fmt.Errorf("%s: %w: the file changed during the restore", w.Source, ErrBad)
+		return fmt.Errorf("%s: %w: the file changed during the restore", job.Source, ErrBad)
 	}
 	return nil
 }
 
 // createCopy creates the file that becomes the new store, and has fill write its content.
-func (w *restoreJob) createCopy(fill func(io.Writer) error) error {
-	return w.runStep("copy", func() error {
-		out, err := owner.OpenFile(w.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+func (job *restoreJob) createCopy(fill func(io.Writer) error) error {
+	return job.runStep("copy", func() error {
+		out, err := owner.OpenFile(job.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return err
 		}
-		if err := fill(copyWriter{out, w.onStep}); err != nil {
+		if err := fill(copyWriter{out, job.onStep}); err != nil {
 			return errors.Join(err, out.Close())
 		}
 		// Flush in the background: the checks that follow need the CPU, not the disk.
-		w.copied, w.waitForSync = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
-		go w.waitForSync()
-		return checkNoSidecars(w.newPath)
+		job.copied, job.waitForSync = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
+		go job.waitForSync()
+		return checkNoSidecars(job.newPath)
 	})
 }
 

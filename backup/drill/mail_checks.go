@@ -17,14 +17,14 @@ func (d *drill) checkPush(ctx context.Context) error {
 		return err
 	}
 	last := map[*testHost]int64{}
-	if err := d.sendMessages(ctx, d.mail, func(l *testMessage, res relayclient.PushResult) (err error) {
+	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res relayclient.PushResult) (err error) {
 		if res.Status != "accepted" {
-			return fmt.Errorf("push of %s from %s to %s returned %q", l.item.Kind, l.from.caller.Host, l.to.caller.Host, res.Status)
+			return fmt.Errorf("push of %s from %s to %s returned %q", m.item.Kind, m.from.caller.Host, m.to.caller.Host, res.Status)
 		}
-		if l.seq, err = d.verifyAccept(l, res); err == nil && l.seq <= last[l.to] {
-			err = fmt.Errorf("%s was assigned seq %d out of order, after %d", l.item.ID, l.seq, last[l.to])
+		if m.seq, err = d.verifyAccept(m, res); err == nil && m.seq <= last[m.to] {
+			err = fmt.Errorf("%s was assigned seq %d out of order, after %d", m.item.ID, m.seq, last[m.to])
 		}
-		last[l.to] = l.seq
+		last[m.to] = m.seq
 		return err
 	}); err != nil {
 		return err
@@ -49,13 +49,13 @@ func (d *drill) checkPush(ctx context.Context) error {
 
 // checkDuplicates resends the test mail and expects only duplicates.
 func (d *drill) checkDuplicates(ctx context.Context, check string) error {
-	if err := d.sendMessages(ctx, d.mail, func(l *testMessage, res relayclient.PushResult) error {
+	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res relayclient.PushResult) error {
 		if res.Status != "duplicate" {
-			return fmt.Errorf("second push of %s returned %q, expected a duplicate", l.item.ID, res.Status)
+			return fmt.Errorf("second push of %s returned %q, expected a duplicate", m.item.ID, res.Status)
 		}
-		seq, err := d.verifyAccept(l, res)
-		if err == nil && seq != l.seq {
-			err = fmt.Errorf("second push of %s returned seq %d, expected %d", l.item.ID, seq, l.seq)
+		seq, err := d.verifyAccept(m, res)
+		if err == nil && seq != m.seq {
+			err = fmt.Errorf("second push of %s returned seq %d, expected %d", m.item.ID, seq, m.seq)
 		}
 		return err
 	}); err != nil {
@@ -94,18 +94,18 @@ func (d *drill) pullAll(ctx context.Context) error {
 			return err
 		}
 		want := map[string]*testMessage{}
-		for _, l := range d.mail {
-			if l.to == h {
-				want[l.item.ID] = l
+		for _, m := range d.mail {
+			if m.to == h {
+				want[m.item.ID] = m
 			}
 		}
 		for _, it := range items {
-			l := want[it.ID]
-			if l == nil {
+			m := want[it.ID]
+			if m == nil {
 				return fmt.Errorf("%s received %s, which is a duplicate or was not sent to it", h.caller.Host, it.ID)
 			}
 			delete(want, it.ID)
-			if err := l.checkPulled(it); err != nil {
+			if err := m.checkPulled(it); err != nil {
 				return err
 			}
 		}
@@ -117,17 +117,17 @@ func (d *drill) pullAll(ctx context.Context) error {
 }
 
 // checkPulled compares a pulled item with the message that was sent.
-func (l *testMessage) checkPulled(it relayclient.PulledItem) error {
+func (m *testMessage) checkPulled(it relayclient.PulledItem) error {
 	switch {
-	case it.Seq != l.seq || it.Kind != l.item.Kind || it.Sender != l.from.publicKey().String():
-		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, l.item.Kind, l.seq, l.from.publicKey())
-	case !it.WireOK || wire.Hash(it.Wire) != wire.Hash(l.item.Wire):
+	case it.Seq != m.seq || it.Kind != m.item.Kind || it.Sender != m.from.publicKey().String():
+		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, m.item.Kind, m.seq, m.from.publicKey())
+	case !it.WireOK || wire.Hash(it.Wire) != wire.Hash(m.item.Wire):
 		return fmt.Errorf("%s arrived with changed bytes", it.ID)
-	case l.text == "":
+	case m.text == "":
 		return nil
 	}
-	body, err := wire.Open(it.Wire, l.to.encKey)
-	if err == nil && string(body) != l.text {
+	body, err := wire.Open(it.Wire, m.to.encKey)
+	if err == nil && string(body) != m.text {
 		err = errors.New("the body differs from the one sent")
 	}
 	if err != nil {
@@ -141,9 +141,9 @@ func (l *testMessage) checkPulled(it relayclient.PulledItem) error {
 func (d *drill) checkAck(ctx context.Context) error {
 	for _, h := range d.hosts {
 		through, n := int64(0), int64(0)
-		for _, l := range d.mail {
-			if l.to == h {
-				through, n = max(through, l.seq), n+1
+		for _, m := range d.mail {
+			if m.to == h {
+				through, n = max(through, m.seq), n+1
 			}
 		}
 		a, err := d.client.Ack(ctx, h.caller, d.restored.To, through)
@@ -199,20 +199,20 @@ func (d *drill) checkStaleEpoch(ctx context.Context) error {
 // checkSequence checks that no queue would reuse a sequence number. For real hosts it
 // inserts an item and rolls the transaction back.
 func (d *drill) checkSequence(ctx context.Context) error {
-	l, err := d.newMessage(d.hosts[0], d.hosts[1], "one more")
+	m, err := d.newMessage(d.hosts[0], d.hosts[1], "one more")
 	if err != nil {
 		return err
 	}
 	before := int64(0)
-	for _, m := range d.mail {
-		if m.to == l.to {
-			before = max(before, m.seq)
+	for _, sent := range d.mail {
+		if sent.to == m.to {
+			before = max(before, sent.seq)
 		}
 	}
-	if err := d.sendMessages(ctx, []*testMessage{l}, func(l *testMessage, res relayclient.PushResult) (err error) {
-		l.seq, err = d.verifyAccept(l, res)
-		if err == nil && l.seq <= before {
-			err = fmt.Errorf("a new item has seq %d, expected more than %d", l.seq, before)
+	if err := d.sendMessages(ctx, []*testMessage{m}, func(m *testMessage, res relayclient.PushResult) (err error) {
+		m.seq, err = d.verifyAccept(m, res)
+		if err == nil && m.seq <= before {
+			err = fmt.Errorf("a new item has seq %d, expected more than %d", m.seq, before)
 		}
 		return err
 	}); err != nil {
@@ -221,7 +221,7 @@ func (d *drill) checkSequence(ctx context.Context) error {
 	if err := d.checkRealSequences(ctx); err != nil {
 		return err
 	}
-	if l.seq <= d.report.Read.Head { // a new queue's first number comes from the clock
+	if m.seq <= d.report.Read.Head { // a new queue's first number comes from the clock
 		d.passCheck("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
 		return nil
 	}

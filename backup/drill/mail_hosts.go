@@ -88,15 +88,15 @@ func (d *drill) composeMail() error {
 	a, b, c := d.hosts[0], d.hosts[1], d.hosts[2]
 	for _, route := range [][2]*testHost{{a, b}, {a, c}, {b, c}} {
 		for i := range messagesPerRoute {
-			l, err := d.newMessage(route[0], route[1], fmt.Sprintf("message %d of a restore drill", i+1))
+			m, err := d.newMessage(route[0], route[1], fmt.Sprintf("message %d of a restore drill", i+1))
 			if err != nil {
 				return err
 			}
-			d.mail = append(d.mail, l)
+			d.mail = append(d.mail, m)
 		}
 	}
-	for _, l := range d.mail[:receiptCount] {
-		r := wire.Receipt{Msg: l.item.ID, Recipient: "drill@" + b.caller.Host, State: "delivered", At: d.Now(), Seq: 1}
+	for _, m := range d.mail[:receiptCount] {
+		r := wire.Receipt{Msg: m.item.ID, Recipient: "drill@" + b.caller.Host, State: "delivered", At: d.Now(), Seq: 1}
 		d.mail = append(d.mail, &testMessage{from: b, to: a, item: relayclient.Item{
 			Kind: wire.KindReceipt, ID: r.ID(), Target: a.publicKey(), Wire: wire.MakeReceipt(b.caller.Key, r),
 		}})
@@ -142,15 +142,15 @@ func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each 
 	return nil
 }
 
-// verifyAccept checks the relay's signed accept statement for l and returns its sequence number.
-func (d *drill) verifyAccept(l *testMessage, res relayclient.PushResult) (seq int64, err error) {
+// verifyAccept checks the relay's signed accept statement for m and returns its sequence number.
+func (d *drill) verifyAccept(m *testMessage, res relayclient.PushResult) (seq int64, err error) {
 	acc, err := wire.VerifyAccept(res.Accept, res.Sig, d.Key.Public())
 	if err != nil {
-		return 0, fmt.Errorf("push of %s returned %q with an invalid accept statement: %w", l.item.ID, res.Status, err)
+		return 0, fmt.Errorf("push of %s returned %q with an invalid accept statement: %w", m.item.ID, res.Status, err)
 	}
-	if acc.Epoch != d.restored.To || acc.ItemID != l.item.ID || acc.SenderPubkey != l.from.publicKey() || len(acc.Targets) != 1 ||
-		acc.Targets[0].HostPubkey != l.to.publicKey() || acc.Targets[0].WireHash != wire.HashHex(l.item.Wire) {
-		return 0, fmt.Errorf("the accept statement for %s does not match the pushed item", l.item.ID)
+	if acc.Epoch != d.restored.To || acc.ItemID != m.item.ID || acc.SenderPubkey != m.from.publicKey() || len(acc.Targets) != 1 ||
+		acc.Targets[0].HostPubkey != m.to.publicKey() || acc.Targets[0].WireHash != wire.HashHex(m.item.Wire) {
+		return 0, fmt.Errorf("the accept statement for %s does not match the pushed item", m.item.ID)
 	}
 	return acc.Targets[0].Seq, nil
 }

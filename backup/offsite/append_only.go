@@ -49,32 +49,32 @@ type beatIndex struct {
 }
 
 // mergeInto replaces each marker in a listing of f with its writer's highest beat, unless that is older.
-func (x *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) ([]object, error) {
+func (b *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) ([]object, error) {
 	if !slices.ContainsFunc(objects, func(o object) bool { return o.name == beatFolder+"/" }) {
 		return objects, nil
 	}
-	x.mu.Lock()
-	began, after := time.Now().UTC(), x.listedAt.Add(-beatOverlap).Format(beatTime)
-	x.mu.Unlock()
+	b.mu.Lock()
+	began, after := time.Now().UTC(), b.listedAt.Add(-beatOverlap).Format(beatTime)
+	b.mu.Unlock()
 	recent, err := f.client.listAfter(ctx, f.at.join(beatFolder), after)
 	if err != nil {
 		return nil, err
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.listedAt = began
-	if x.highest == nil {
-		x.highest = map[string]object{}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.listedAt = began
+	if b.highest == nil {
+		b.highest = map[string]object{}
 	}
 	for _, o := range recent {
 		o.name = beatFolder + "/" + o.name
 		if m := beatName.FindStringSubmatch(o.name); m != nil {
-			if old := beatName.FindStringSubmatch(x.highest[m[2]].name); old == nil || old[1] <= m[1] {
-				x.highest[m[2]] = o
+			if old := beatName.FindStringSubmatch(b.highest[m[2]].name); old == nil || old[1] <= m[1] {
+				b.highest[m[2]] = o
 			}
 		}
 	}
-	for id, beat := range x.highest {
+	for id, beat := range b.highest {
 		name := writerPrefix + id
 		if i := slices.IndexFunc(objects, func(o object) bool { return o.name == name }); i < 0 {
 			objects = append(objects, beat)
