@@ -133,155 +133,155 @@ type restoreJob struct {
 }
 
 func runRestore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
-	w := &restoreJob{
+	job := &restoreJob{
 		RestoreOptions: o, dryRun: dry, workDir: filepath.Join(o.currentDir(), restoreWorkDir), dbPath: filepath.Join(o.currentDir(), sqlite.FileName),
 	}
-	w.newPath = filepath.Join(w.workDir, sqlite.FileName)
-	w.setDefaults()
-	if err := w.checkStoreDir(); err != nil {
+	job.newPath = filepath.Join(job.workDir, sqlite.FileName)
+	job.setDefaults()
+	if err := job.checkStoreDir(); err != nil {
 		return RestoreReceipt{}, err
 	}
-	if err := SweepRestore(w.currentDir()); err != nil {
+	if err := SweepRestore(job.currentDir()); err != nil {
 		return RestoreReceipt{}, fmt.Errorf("clean up after an earlier restore: %w", err)
 	}
-	if err := w.checkSource(); err != nil {
+	if err := job.checkSource(); err != nil {
 		return RestoreReceipt{}, err
 	}
-	if err := owner.Mkdir(w.workDir, 0o700); err != nil {
+	if err := owner.Mkdir(job.workDir, 0o700); err != nil {
 		return RestoreReceipt{}, err
 	}
 	defer func() {
-		if !w.swapped {
-			err = errors.Join(w.explainFailure(err), w.discardWork())
+		if !job.swapped {
+			err = errors.Join(job.explainFailure(err), job.discardWork())
 		}
 	}()
-	if err := w.buildNewStore(ctx); err != nil || dry {
-		return w.receipt, err
+	if err := job.buildNewStore(ctx); err != nil || dry {
+		return job.receipt, err
 	}
-	err = w.replaceStore(ctx)
-	return w.receipt, err
+	err = job.replaceStore(ctx)
+	return job.receipt, err
 }
 
-func (w *restoreJob) setDefaults() {
-	if w.Log == nil {
-		w.Log = slog.New(slog.DiscardHandler)
+func (job *restoreJob) setDefaults() {
+	if job.Log == nil {
+		job.Log = slog.New(slog.DiscardHandler)
 	}
-	if w.Now == nil {
-		w.Now = time.Now
+	if job.Now == nil {
+		job.Now = time.Now
 	}
-	if w.Progress == nil {
-		w.Progress = func(string, int64, int64) {}
+	if job.Progress == nil {
+		job.Progress = func(string, int64, int64) {}
 	}
-	if w.Free == nil {
-		w.Free = safefile.Free
+	if job.Free == nil {
+		job.Free = safefile.Free
 	}
-	if w.link == nil {
-		w.link = os.Link
+	if job.link == nil {
+		job.link = os.Link
 	}
-	w.Source = cmp.Or(w.Source, w.File)
-	w.startedAt = w.Now().UTC().Truncate(time.Millisecond)
-	w.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: w.startedAt, Actor: w.Actor, Version: w.Version, Source: w.Source, To: uuid.NewString()}
+	job.Source = cmp.Or(job.Source, job.File)
+	job.startedAt = job.Now().UTC().Truncate(time.Millisecond)
+	job.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: job.startedAt, Actor: job.Actor, Version: job.Version, Source: job.Source, To: uuid.NewString()}
 }
 
 // runStep runs fn between two calls of the test hook.
-func (w *restoreJob) runStep(name string, fn func() error) error {
-	if w.onStep == nil {
+func (job *restoreJob) runStep(name string, fn func() error) error {
+	if job.onStep == nil {
 		return fn()
 	}
-	if err := w.onStep(name, false); err != nil {
+	if err := job.onStep(name, false); err != nil {
 		return err
 	}
 	if err := fn(); err != nil {
 		return err
 	}
-	return w.onStep(name, true)
+	return job.onStep(name, true)
 }
 
 // buildNewStore builds the new store in the work folder and leaves the current one unchanged.
-func (w *restoreJob) buildNewStore(ctx context.Context) (err error) {
-	w.waitForSync = func() error { return nil }
+func (job *restoreJob) buildNewStore(ctx context.Context) (err error) {
+	job.waitForSync = func() error { return nil }
 	defer func() {
-		syncErr := w.waitForSync()
+		syncErr := job.waitForSync()
 		err = cmp.Or(err, syncErr)
 	}()
-	if err := w.verifySource(ctx); err != nil {
+	if err := job.verifySource(ctx); err != nil {
 		return err
 	}
-	in := w.report.Info
-	if w.report.Good {
-		if err := w.loadAccess(ctx); err != nil {
+	in := job.report.Info
+	if job.report.Good {
+		if err := job.loadAccess(ctx); err != nil {
 			return err
 		}
 	}
-	if err := w.checkKey(ctx); err != nil {
+	if err := job.checkKey(ctx); err != nil {
 		return err
 	}
-	if err := w.report.Err(); errors.Is(err, ErrOtherIdentity) {
+	if err := job.report.Err(); errors.Is(err, ErrOtherIdentity) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%w; %s", err, tryAnotherHint)
 	}
 	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
-		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", w.Source, ErrBad, y, tryAnotherHint)
+		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", job.Source, ErrBad, y, tryAnotherHint)
 	}
-	w.receipt.SHA256, w.receipt.BackupEpoch, w.receipt.TakenAt = w.report.SHA256, in.Epoch, w.report.TakenAt()
-	w.receipt.AgeSeconds = int64(w.startedAt.Sub(w.receipt.TakenAt) / time.Second)
-	if ahead := in.Heartbeat.Sub(w.startedAt); ahead > wire.MaxAhead {
-		w.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
+	job.receipt.SHA256, job.receipt.BackupEpoch, job.receipt.TakenAt = job.report.SHA256, in.Epoch, job.report.TakenAt()
+	job.receipt.AgeSeconds = int64(job.startedAt.Sub(job.receipt.TakenAt) / time.Second)
+	if ahead := in.Heartbeat.Sub(job.startedAt); ahead > wire.MaxAhead {
+		job.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
-	if r := w.report.Receipt; r != nil && r.Redacted {
-		w.addWarning("the backup is redacted: senders must resend the queued mail that it omits")
+	if r := job.report.Receipt; r != nil && r.Redacted {
+		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits")
 	}
-	if err := w.checkSpace(); err != nil {
+	if err := job.checkSpace(); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, w.current.close()) }()
-	if err := w.inspectCurrent(ctx); err != nil {
+	defer func() { err = errors.Join(err, job.current.close()) }()
+	if err := job.inspectCurrent(ctx); err != nil {
 		return err
 	}
-	if w.Key.IsZero() && w.current.path == "" && !w.KeyLost {
+	if job.Key.IsZero() && job.current.path == "" && !job.KeyLost {
 		return fmt.Errorf("%w: %w: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), w.StoreDir)
+			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), job.StoreDir)
 	}
-	if w.KeyLost {
-		w.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
+	if job.KeyLost {
+		job.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
 	}
-	if err := w.nameRollback(); err != nil {
+	if err := job.nameRollback(); err != nil {
 		return err
 	}
-	w.beganWriting = true
-	if err := w.prepareCopy(ctx); err != nil {
+	job.beganWriting = true
+	if err := job.prepareCopy(ctx); err != nil {
 		return err
 	}
-	w.Progress("merge", 0, 0)
-	w.earlyWarnings = w.receipt.Warnings
-	if err := w.runStep("renew", func() error { return w.mergeIntoCopy(ctx) }); err != nil {
+	job.Progress("merge", 0, 0)
+	job.earlyWarnings = job.receipt.Warnings
+	if err := job.runStep("renew", func() error { return job.mergeIntoCopy(ctx) }); err != nil {
 		return err
 	}
-	return safefile.Sync(w.workDir)
+	return safefile.Sync(job.workDir)
 }
 
 // prepareCopy copies the backup, unless that is done, and extracts its configuration file.
-func (w *restoreJob) prepareCopy(ctx context.Context) (err error) {
-	if !w.copied {
-		if err := w.copySource(ctx, w.report, io.Discard); err != nil {
+func (job *restoreJob) prepareCopy(ctx context.Context) (err error) {
+	if !job.copied {
+		if err := job.copySource(ctx, job.report, io.Discard); err != nil {
 			return err
 		}
 	}
-	w.config, err = sqlite.TakeConfig(w.newPath, w.report.Info.Schema)
+	job.config, err = sqlite.TakeConfig(job.newPath, job.report.Info.Schema)
 	return err
 }
 
 // loadAccess asks the caller for access records and warnings.
-func (w *restoreJob) loadAccess(ctx context.Context) (err error) {
-	if w.Access != nil {
-		if w.accessRecords, err = w.Access(ctx, w.report.Info); err != nil {
+func (job *restoreJob) loadAccess(ctx context.Context) (err error) {
+	if job.Access != nil {
+		if job.accessRecords, err = job.Access(ctx, job.report.Info); err != nil {
 			return fmt.Errorf("read the revocation records: %w", err)
 		}
 	}
-	if w.Warnings != nil {
-		w.callerWarnings = w.Warnings()
-		w.receipt.Warnings = append(w.receipt.Warnings, w.callerWarnings...)
+	if job.Warnings != nil {
+		job.callerWarnings = job.Warnings()
+		job.receipt.Warnings = append(job.receipt.Warnings, job.callerWarnings...)
 	}
 	return nil
 }
@@ -289,53 +289,53 @@ func (w *restoreJob) loadAccess(ctx context.Context) (err error) {
 // mergeIntoCopy gives the copy a new epoch and merges the current store's changes into it.
 // With Force, a current store that turns out to be damaged is salvaged. An error in the
 // new file is never blamed on the current store.
-func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
-	r := sqlite.RestoreOptions{Epoch: w.receipt.To, At: w.startedAt, Now: w.Now, Access: w.accessRecords, Salvage: w.current.salvage, Key: w.PrivateKey,
-		Finish: w.finishReceipt, Alert: w.restoreAlert, EvidenceIfOn: w.EvidenceIfOn, Disposable: true}
-	if w.Evidence != nil {
+func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
+	r := sqlite.RestoreOptions{Epoch: job.receipt.To, At: job.startedAt, Now: job.Now, Access: job.accessRecords, Salvage: job.current.salvage, Key: job.PrivateKey,
+		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true}
+	if job.Evidence != nil {
 		r.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
-			return w.Evidence(key, w.receipt)
+			return job.Evidence(key, job.receipt)
 		}
 	}
-	if w.Consume {
-		r.Consume = w.Source
+	if job.Consume {
+		r.Consume = job.Source
 	}
-	c, err := sqlite.PrepareRestore(ctx, w.newPath, w.current.path, r)
+	c, err := sqlite.PrepareRestore(ctx, job.newPath, job.current.path, r)
 	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
-		if err = w.handleCurrentError(ctx, err, w.current.path); err != nil {
+		if err = job.handleCurrentError(ctx, err, job.current.path); err != nil {
 			return err
 		}
-		w.current.path, r.Salvage = "", w.current.salvage
-		if err = w.nameRollback(); err != nil {
+		job.current.path, r.Salvage = "", job.current.salvage
+		if err = job.nameRollback(); err != nil {
 			return err
 		}
 		// The failed merge may be committed, so start from a fresh copy.
-		if err = errors.Join(w.waitForSync(), os.Remove(w.newPath)); err != nil {
+		if err = errors.Join(job.waitForSync(), os.Remove(job.newPath)); err != nil {
 			return err
 		}
-		w.copied = false
-		if err = w.prepareCopy(ctx); err != nil {
+		job.copied = false
+		if err = job.prepareCopy(ctx); err != nil {
 			return err
 		}
-		c, err = sqlite.PrepareRestore(ctx, w.newPath, "", r)
+		c, err = sqlite.PrepareRestore(ctx, job.newPath, "", r)
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the restored store: %w", err)
 	}
-	w.receipt.Carried, w.receipt.After = c, c.After
+	job.receipt.Carried, job.receipt.After = c, c.After
 	return nil
 }
 
 // explainFailure adds to an error from before the rename that the store was not changed.
-func (w *restoreJob) explainFailure(err error) error {
+func (job *restoreJob) explainFailure(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case isInterrupted(err):
 		return interruptedError{err}
 	case isDiskFull(err):
-		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoSpace, w.StoreDir)
-	case !w.beganWriting:
+		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoSpace, job.StoreDir)
+	case !job.beganWriting:
 		return err
 	}
 	return fmt.Errorf("%w; the store was not changed", err)
@@ -353,42 +353,42 @@ func (i interruptedError) Unwrap() error { return i.err }
 
 // replaceStore swaps the new store in. The restore is committed once the rename has
 // happened, and SweepRestore completes any later step that fails.
-func (w *restoreJob) replaceStore(ctx context.Context) error {
+func (job *restoreJob) replaceStore(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if w.Config != nil {
-		if err := w.Config(w.config); err != nil {
+	if job.Config != nil {
+		if err := job.Config(job.config); err != nil {
 			return fmt.Errorf("restore the configuration file: %w", err)
 		}
 	}
-	if err := w.runStep("rollback", func() error { return w.saveRollback(ctx) }); err != nil {
+	if err := job.runStep("rollback", func() error { return job.saveRollback(ctx) }); err != nil {
 		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
-	if w.Remote != nil {
-		return w.replaceRemote(ctx)
+	if job.Remote != nil {
+		return job.replaceRemote(ctx)
 	}
-	if err := w.runStep("aside", w.moveSidecars); err != nil {
+	if err := job.runStep("aside", job.moveSidecars); err != nil {
 		return fmt.Errorf("move the replaced store's side files: %w", err)
 	}
 	var lateErr error
-	err := w.runStep("swap", func() error { return os.Rename(w.newPath, w.dbPath) })
-	if _, e := os.Lstat(w.newPath); e == nil {
+	err := job.runStep("swap", func() error { return os.Rename(job.newPath, job.dbPath) })
+	if _, e := os.Lstat(job.newPath); e == nil {
 		if err == nil {
 			err = errors.New("the rename did not take place")
 		}
 		return fmt.Errorf("put the restored store in place: %w", err)
 	}
-	w.swapped = true
-	if err := errors.Join(err, safefile.Sync(w.StoreDir)); err != nil {
+	job.swapped = true
+	if err := errors.Join(err, safefile.Sync(job.StoreDir)); err != nil {
 		lateErr = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
 	}
-	w.Log.Info("store restored", "from", w.Source, "epoch", w.receipt.To, "rollback", w.receipt.Rollback)
-	if err := errors.Join(w.runStep("keep", func() error { return finishRestore(w.workDir, w.StoreDir) }), w.runStep("prune", w.pruneRollbacks)); err != nil {
+	job.Log.Info("store restored", "from", job.Source, "epoch", job.receipt.To, "rollback", job.receipt.Rollback)
+	if err := errors.Join(job.runStep("keep", func() error { return finishRestore(job.workDir, job.StoreDir) }), job.runStep("prune", job.pruneRollbacks)); err != nil {
 		lateErr = errors.Join(lateErr, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
 	}
-	if lateErr != nil && w.receipt.Undo != "" {
-		lateErr = fmt.Errorf("%w; to go back: %s", lateErr, w.receipt.Undo)
+	if lateErr != nil && job.receipt.Undo != "" {
+		lateErr = fmt.Errorf("%w; to go back: %s", lateErr, job.receipt.Undo)
 	}
 	return lateErr
 }

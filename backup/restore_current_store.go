@@ -47,8 +47,8 @@ const recentHeartbeat = 90 * time.Second
 // inspectCurrent checks the store that is about to be replaced. It always refuses another
 // relay's store. Without Force it also refuses a damaged store, whose revocations could be
 // lost, and one that a relay may be serving without the lock.
-func (w *restoreJob) inspectCurrent(ctx context.Context) error {
-	st, err := os.Lstat(w.dbPath)
+func (job *restoreJob) inspectCurrent(ctx context.Context) error {
+	st, err := os.Lstat(job.dbPath)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -57,20 +57,20 @@ func (w *restoreJob) inspectCurrent(ctx context.Context) error {
 	case st.Size() == 0: // an empty file was never initialised
 		return nil
 	}
-	w.current.exists = true
-	w.Progress("check the current store", 0, 0)
-	path, err := w.checkpointCurrent(ctx)
+	job.current.exists = true
+	job.Progress("check the current store", 0, 0)
+	path, err := job.checkpointCurrent(ctx)
 	if err == nil {
-		err = w.checkCurrent(ctx, path)
+		err = job.checkCurrent(ctx, path)
 	}
-	return w.handleCurrentError(ctx, err, path)
+	return job.handleCurrentError(ctx, err, path)
 }
 
 // handleCurrentError decides whether the restore continues after an error of the current store,
 // which was read at path. Force overrides damage only: a store that could not be
 // reached may still list every revocation.
-func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path string) error {
-	err = w.attributeToStore(err, path)
+func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path string) error {
+	err = job.attributeToStore(err, path)
 	var at *fs.PathError
 	ownerHint := ""
 	if errors.Is(err, fs.ErrPermission) && errors.As(err, &at) {
@@ -81,12 +81,12 @@ func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path str
 		return nil
 	case errors.Is(err, ErrNoSpace), isDiskFull(err), isInterrupted(err):
 		return err
-	case sqlite.Damaged(err) && w.Force:
-		w.current.damage = err
-		return w.salvageCurrent(ctx, path)
+	case sqlite.Damaged(err) && job.Force:
+		job.current.damage = err
+		return job.salvageCurrent(ctx, path)
 	case sqlite.Damaged(err):
 		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; --dry-run --force shows what can be merged; %s",
-			ErrRefused, err, w.forceHint("to restore anyway"))
+			ErrRefused, err, job.forceHint("to restore anyway"))
 	case sqlite.Unwritable(err):
 		return fmt.Errorf("%w: the current store cannot be accessed, but may be intact: %w%s; nothing was restored: check its disk and its owner (--force only replaces a damaged store)",
 			ErrRefused, err, ownerHint)
@@ -95,63 +95,63 @@ func (w *restoreJob) handleCurrentError(ctx context.Context, err error, path str
 }
 
 // salvageCurrent reads what it can of the damaged current store.
-func (w *restoreJob) salvageCurrent(ctx context.Context, path string) (err error) {
-	w.Progress("salvage the current store", 0, 0)
-	w.current.salvage, err = sqlite.OpenSalvage(ctx, path, w.startedAt, checkRecord)
+func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err error) {
+	job.Progress("salvage the current store", 0, 0)
+	job.current.salvage, err = sqlite.OpenSalvage(ctx, path, job.startedAt, checkRecord)
 	if errors.Is(err, sqlite.ErrNotAStore) {
 		return nil
 	}
 	if err != nil {
-		return w.attributeToStore(err, path)
+		return job.attributeToStore(err, path)
 	}
-	in := w.current.salvage.Info()
-	w.receipt.From = cmp.Or(w.receipt.From, in.Epoch)
-	return w.checkCurrentKey(ctx, in.RelayKey)
+	in := job.current.salvage.Info()
+	job.receipt.From = cmp.Or(job.receipt.From, in.Epoch)
+	return job.checkCurrentKey(ctx, in.RelayKey)
 }
 
 // forceHint returns the instruction for overriding a refusal, introduced by what.
-func (w *restoreJob) forceHint(what string) string {
-	if !w.Consume {
+func (job *restoreJob) forceHint(what string) string {
+	if !job.Consume {
 		return what + ", use --force"
 	}
-	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(w.Source, w.StoreDir, w.report.Encrypted) + " --force"
+	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(job.Source, job.StoreDir, job.report.Encrypted) + " --force"
 }
 
 // attributeToStore makes an error about the copy at path name the store itself.
-func (w *restoreJob) attributeToStore(err error, path string) error {
-	if err == nil || path == "" || path == w.dbPath {
+func (job *restoreJob) attributeToStore(err error, path string) error {
+	if err == nil || path == "" || path == job.dbPath {
 		return err
 	}
-	return &copyError{err, path, w.dbPath}
+	return &copyError{err, path, job.dbPath}
 }
 
 // checkpointCurrent merges the current store's WAL into its database file and returns that
 // file's path. It works on a copy in a dry run, and if the store cannot be written.
-func (w *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
-	if w.dryRun && w.hasNoSidecars() {
-		return w.dbPath, nil
+func (job *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
+	if job.dryRun && job.hasNoSidecars() {
+		return job.dbPath, nil
 	}
-	if !w.dryRun {
-		err := w.runStep("fold", func() error { return sqlite.Checkpoint(w.dbPath) })
+	if !job.dryRun {
+		err := job.runStep("fold", func() error { return sqlite.Checkpoint(job.dbPath) })
 		if err == nil || !sqlite.Unwritable(err) {
-			return w.dbPath, err
+			return job.dbPath, err
 		}
-		w.addWarning("the replaced store could not be written, so it was read from a copy: %v", err)
-		w.current.copied = true
-		if err := w.checkSpace(); err != nil {
+		job.addWarning("the replaced store could not be written, so it was read from a copy: %v", err)
+		job.current.copied = true
+		if err := job.checkSpace(); err != nil {
 			return "", err
 		}
 	}
-	path, err := w.copyCurrent(ctx)
+	path, err := job.copyCurrent(ctx)
 	if err != nil {
 		return path, fmt.Errorf("copy the current store to check it: %w", err)
 	}
-	return path, w.runStep("fold the copy", func() error { return sqlite.Checkpoint(path) })
+	return path, job.runStep("fold the copy", func() error { return sqlite.Checkpoint(path) })
 }
 
 // hasNoSidecars reports whether the current store can be read in place without changing it.
-func (w *restoreJob) hasNoSidecars() bool {
-	sidecars, err := sqlite.Sidecars(w.dbPath)
+func (job *restoreJob) hasNoSidecars() bool {
+	sidecars, err := sqlite.Sidecars(job.dbPath)
 	return err == nil && len(sidecars) == 0
 }
 
@@ -167,38 +167,38 @@ func (e *copyError) Unwrap() error { return e.err }
 
 // checkCurrent opens the current store at path and checks its key, heartbeat, integrity and
 // signed records.
-func (w *restoreJob) checkCurrent(ctx context.Context, path string) (err error) {
+func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error) {
 	f, err := sqlite.OpenFile(path)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	in := f.Info()
-	if err := w.checkCurrentKey(ctx, in.RelayKey); err != nil {
+	if err := job.checkCurrentKey(ctx, in.RelayKey); err != nil {
 		return err
 	}
 	switch {
 	case in.RelayKey.IsZero():
 		return fmt.Errorf("%s: %w: it has no relay key", path, sqlite.ErrNotAStore)
-	case !w.HadLock && !w.Force && w.startedAt.Sub(in.Heartbeat).Abs() < recentHeartbeat:
+	case !job.HadLock && !job.Force && job.startedAt.Sub(in.Heartbeat).Abs() < recentHeartbeat:
 		return fmt.Errorf("%w: the store in %s was in use at %s and has no lock file, so a relay may still be serving it: stop that relay or wait %s; %s",
-			ErrRefused, w.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, w.forceHint("if no relay is running"))
+			ErrRefused, job.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, job.forceHint("if no relay is running"))
 	}
-	w.current.info, w.receipt.From = in, in.Epoch
+	job.current.info, job.receipt.From = in, in.Epoch
 	if err := f.View(func(r store.Reader) error {
 		t, err := r.Totals()
-		w.receipt.Before = &t
+		job.receipt.Before = &t
 		return err
 	}); err != nil {
-		w.receipt.Before = nil
+		job.receipt.Before = nil
 		return err
 	}
-	w.current.path = path
+	job.current.path = path
 	if err := f.CheckWhile(ctx, func(ctx context.Context) {
-		if !w.dryRun {
-			w.current.sum, w.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { w.Progress("read the current store", done, total) })
+		if !job.dryRun {
+			job.current.sum, job.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("read the current store", done, total) })
 		}
-		w.Progress("check the current store", 0, 0)
+		job.Progress("check the current store", 0, 0)
 	}); err != nil {
 		return err
 	}
@@ -209,15 +209,15 @@ func (w *restoreJob) checkCurrent(ctx context.Context, path string) (err error) 
 	if err != nil || verified {
 		return err
 	}
-	return w.salvageCurrent(ctx, path)
+	return job.salvageCurrent(ctx, path)
 }
 
 // copyCurrent copies the current store and its WAL into the work folder. The caller holds
 // the store's lock, so no process is writing to it.
-func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
-	path := filepath.Join(w.workDir, "current.db")
+func (job *restoreJob) copyCurrent(ctx context.Context) (string, error) {
+	path := filepath.Join(job.workDir, "current.db")
 	for _, suffix := range []string{"", "-wal", "-journal"} {
-		_, err := w.copyFile(ctx, w.dbPath+suffix, path+suffix)
+		_, err := job.copyFile(ctx, job.dbPath+suffix, path+suffix)
 		missingSidecar := suffix != "" && errors.Is(err, fs.ErrNotExist)
 		if err != nil && !missingSidecar {
 			return path, err
@@ -227,7 +227,7 @@ func (w *restoreJob) copyCurrent(ctx context.Context) (string, error) {
 }
 
 // copyFile copies and syncs a file, and returns its digest.
-func (w *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
+func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
 	in, st, err := openRegular(from)
 	if err != nil {
 		return nil, err
@@ -239,30 +239,30 @@ func (w *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, 
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	sum := newDigest()
-	if _, err := copyStream(ctx, io.MultiWriter(out, sum), in, func(n int64) { w.Progress("copy the current store", n, st.Size()) }); err != nil {
+	if _, err := copyStream(ctx, io.MultiWriter(out, sum), in, func(n int64) { job.Progress("copy the current store", n, st.Size()) }); err != nil {
 		return nil, err
 	}
 	return sum, out.Sync()
 }
 
 // checkStoreDir checks that the lock is held and that the store's paths have the right file types.
-func (w *restoreJob) checkStoreDir() error {
-	if w.Lock == nil {
+func (job *restoreJob) checkStoreDir() error {
+	if job.Lock == nil {
 		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
 	}
-	st, err := os.Stat(w.StoreDir)
+	st, err := os.Stat(job.StoreDir)
 	if err != nil {
 		return err
 	}
 	if !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder", ErrRefused, w.StoreDir)
+		return fmt.Errorf("%w: %s is not a folder", ErrRefused, job.StoreDir)
 	}
-	old := filepath.Join(w.StoreDir, rollbackFolder)
+	old := filepath.Join(job.StoreDir, rollbackFolder)
 	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
 		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", ErrRefused, old)
 	}
-	if st, err = os.Lstat(w.dbPath); err == nil && !st.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, w.dbPath)
+	if st, err = os.Lstat(job.dbPath); err == nil && !st.Mode().IsRegular() {
+		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, job.dbPath)
 	}
 	return nil
 }

@@ -41,77 +41,77 @@ type RestoreReceipt struct {
 	Degraded []string `json:"degraded,omitempty"`
 }
 
-func (w *restoreJob) addWarning(format string, args ...any) {
-	w.receipt.Warnings = append(w.receipt.Warnings, fmt.Sprintf(format, args...))
+func (job *restoreJob) addWarning(format string, args ...any) {
+	job.receipt.Warnings = append(job.receipt.Warnings, fmt.Sprintf(format, args...))
 }
 
 // finishReceipt completes the receipt and encodes it for the relay log. It runs inside the
 // merge transaction.
-func (w *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
-	w.receipt.Warnings = slices.Clone(w.earlyWarnings) // it is called again when a merge is retried
-	w.receipt.Carried, w.receipt.After, w.receipt.NewerMail = c, c.After, c.NewerMail
+func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
+	job.receipt.Warnings = slices.Clone(job.earlyWarnings) // it is called again when a merge is retried
+	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
 	why := "there was no current store to merge from"
-	if w.current.damage != nil {
-		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(w.current.damage))
+	if job.current.damage != nil {
+		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))
 	}
 	switch {
-	case w.current.salvage != nil && w.current.damage != nil:
-		w.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.damage))
-	case !w.current.isIntact() && len(w.accessRecords) > 0:
-		w.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
-	case !w.current.isIntact():
-		w.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
+	case job.current.salvage != nil && job.current.damage != nil:
+		job.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(job.current.damage))
+	case !job.current.isIntact() && len(job.accessRecords) > 0:
+		job.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
+	case !job.current.isIntact():
+		job.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}
-	if w.receipt.Undo != "" && needsMigration(w.current.info.Schema) {
-		w.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
-			w.current.info.Schema, w.receipt.Rollback)
+	if job.receipt.Undo != "" && needsMigration(job.current.info.Schema) {
+		job.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
+			job.current.info.Schema, job.receipt.Rollback)
 	}
 	if c.NewerMail > 0 {
-		w.addWarning("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
+		job.addWarning("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
 	}
 	if c.HeldAgain > 0 {
-		w.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
+		job.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
 	}
 	if c.Discarded > 0 {
-		w.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
+		job.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
 	}
-	w.receipt.Warnings = append(w.receipt.Warnings, c.Warnings...)
-	w.receipt.Degraded = slices.Clone(c.Losses)
-	if w.Losses != nil {
-		w.receipt.Degraded = slices.Concat(w.Losses(), c.Losses)
+	job.receipt.Warnings = append(job.receipt.Warnings, c.Warnings...)
+	job.receipt.Degraded = slices.Clone(c.Losses)
+	if job.Losses != nil {
+		job.receipt.Degraded = slices.Concat(job.Losses(), c.Losses)
 	}
-	if w.current.damage != nil && w.current.salvage == nil {
-		w.receipt.Degraded = append(w.receipt.Degraded, why)
+	if job.current.damage != nil && job.current.salvage == nil {
+		job.receipt.Degraded = append(job.receipt.Degraded, why)
 	}
-	if w.onStep != nil { // lets tests fail inside the transaction
-		if err := w.onStep("renewing", false); err != nil {
+	if job.onStep != nil { // lets tests fail inside the transaction
+		if err := job.onStep("renewing", false); err != nil {
 			return nil, err
 		}
 	}
-	return json.Marshal(w.receipt)
+	return json.Marshal(job.receipt)
 }
 
 // alertRestored is the kind of alert that a restore causes.
 const alertRestored = "restored"
 
 // restoreAlert reports the restore to the operator.
-func (w *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
+func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	merged := "nothing was merged"
 	switch {
-	case w.current.isIntact() || w.current.salvage != nil:
+	case job.current.isIntact() || job.current.salvage != nil:
 		from := "the replaced store"
-		if w.current.salvage != nil {
+		if job.current.salvage != nil {
 			from = "the readable rows of the damaged store"
 		}
-		if len(w.accessRecords) > 0 {
+		if len(job.accessRecords) > 0 {
 			from += " and the revocation record"
 		}
 		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d alert deliveries",
 			from, c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
-	case len(w.accessRecords) > 0:
+	case len(job.accessRecords) > 0:
 		merged = fmt.Sprintf("merged from the revocation record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)
 	}
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
-		wire.FormatTime(w.receipt.TakenAt), max(time.Duration(w.receipt.AgeSeconds)*time.Second, 0), w.receipt.To, merged)
-	return store.Alert{At: w.startedAt, Kind: alertRestored, Text: strings.Join(append([]string{text}, w.callerWarnings...), "; ")}
+		wire.FormatTime(job.receipt.TakenAt), max(time.Duration(job.receipt.AgeSeconds)*time.Second, 0), job.receipt.To, merged)
+	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(append([]string{text}, job.callerWarnings...), "; ")}
 }
