@@ -11,14 +11,14 @@ import (
 )
 
 func (c *checker) checkPort() {
-	value, ours := c.Platform.Port, c.Settings.Port
+	port, listening := c.Platform.Port, c.Settings.Port
 	switch {
-	case value == "" && c.Platform.Fault(EnvPort) == nil:
-		c.warn("port", fmt.Sprintf("PORT is not set: the relay listens on %d", ours), fmt.Sprintf("set PORT=%d, so that the health check and the domain use that port", ours))
-	case value != strconv.Itoa(ours):
-		c.fail("port", fmt.Sprintf("the relay listens on %d, but the health check uses PORT", ours), "unset MBX_RELAY_PORT (or port in the settings file)")
+	case port == "" && c.Platform.Fault(EnvPort) == nil:
+		c.warn("port", fmt.Sprintf("PORT is not set: the relay listens on %d", listening), fmt.Sprintf("set PORT=%d, so that the health check and the domain use that port", listening))
+	case port != strconv.Itoa(listening):
+		c.fail("port", fmt.Sprintf("the relay listens on %d, but the health check uses PORT", listening), "unset MBX_RELAY_PORT (or port in the settings file)")
 	default:
-		c.ok("port", "PORT is "+value)
+		c.ok("port", "PORT is "+port)
 	}
 }
 
@@ -160,15 +160,15 @@ func (c *checker) checkRunUID() {
 		return
 	}
 	uid := strconv.Itoa(c.Volume.Uid)
-	switch value := c.Platform.RunUID; {
-	case value == "":
+	switch runUID := c.Platform.RunUID; {
+	case runUID == "":
 		c.ok("user", "this command runs as uid "+uid+"; the image runs the relay as uid 10001, which owns the volume")
-	case value == "0":
+	case runUID == "0":
 		c.ok("user", "RAILWAY_RUN_UID is 0 and this command runs as uid "+uid+"; the image still runs the relay as uid 10001")
-	case value == uid:
-		c.ok("user", "RAILWAY_RUN_UID is "+value+", and this command runs as that user")
+	case runUID == uid:
+		c.ok("user", "RAILWAY_RUN_UID is "+runUID+", and this command runs as that user")
 	default:
-		c.warn("user", "RAILWAY_RUN_UID is "+value+", but this command runs as uid "+uid, "run commands as the relay's user, or they may create files that the relay cannot open")
+		c.warn("user", "RAILWAY_RUN_UID is "+runUID+", but this command runs as uid "+uid, "run commands as the relay's user, or they may create files that the relay cannot open")
 	}
 }
 

@@ -138,7 +138,7 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch fun
 	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	c := Comparison{Verdict: NoResponse, Before: before}
-	value := ""
+	reported := ""
 	for left := max(wait, minFirstTimeout); ; left = wait - time.Since(began) {
 		if wait == 0 {
 			left = requestTimeout
@@ -158,8 +158,8 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch fun
 		if c.Verdict == Restored || c.Verdict == OtherKey || c.Took >= wait {
 			return c, nil
 		}
-		if text := c.progressText(); progress != nil && text != value {
-			value = text
+		if text := c.progressText(); progress != nil && text != reported {
+			reported = text
 			progress(text)
 		}
 		select {

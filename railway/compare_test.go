@@ -91,10 +91,10 @@ func TestCompareProgress(t *testing.T) {
 			}
 			return before, nil
 		}
-		var value []string
-		_, err := railway.Compare(ctx, before, time.Hour, fetch, func(s string) { value = append(value, s) })
-		if want := []string{"the epoch has not changed yet", "no response yet: 502"}; !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(value, want) {
-			t.Errorf("got %q, %v; want %q and the end of ctx", value, err, want)
+		var reported []string
+		_, err := railway.Compare(ctx, before, time.Hour, fetch, func(s string) { reported = append(reported, s) })
+		if want := []string{"the epoch has not changed yet", "no response yet: 502"}; !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(reported, want) {
+			t.Errorf("got %q, %v; want %q and the end of ctx", reported, err, want)
 		}
 	})
 }

@@ -43,18 +43,18 @@ func FindInaccessibleFiles(uid int, files []File) (list []InaccessibleFile) {
 // canOpen reports whether uid can open f. For this process's user it asks the system.
 // Another user's groups are unknown, so it then uses the mode bits for others.
 func canOpen(uid int, f File, mode fs.FileMode) bool {
-	fetch, bits := uint32(unix.R_OK), fs.FileMode(0o004)
+	access, bits := uint32(unix.R_OK), fs.FileMode(0o004)
 	if f.Write {
-		fetch, bits = fetch|unix.W_OK, bits|0o002
+		access, bits = access|unix.W_OK, bits|0o002
 	}
 	if uid == os.Geteuid() {
-		return unix.Access(f.Path, fetch) == nil
+		return unix.Access(f.Path, access) == nil
 	}
 	return uid == 0 || mode&bits == bits
 }
 
 // toRefusal returns a refusal that names the file's owner and the fix.
-func (c InaccessibleFile) toRefusal() *Refusal {
-	return newRefusal(ownershipFix(c.Uid, filepath.Dir(c.Path)),
-		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", c.Path, c.Owner, c.Mode, c.Uid)
+func (f InaccessibleFile) toRefusal() *Refusal {
+	return newRefusal(ownershipFix(f.Uid, filepath.Dir(f.Path)),
+		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", f.Path, f.Owner, f.Mode, f.Uid)
 }

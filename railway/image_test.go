@@ -173,9 +173,9 @@ func TestImage(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	awaitReady(t, "http://127.0.0.1:"+port+"/readyz", ended, out)
-	check, value := inImage(t.Context(), "railway", "check")
-	if err := check.Run(); err != nil || !strings.Contains(value.String(), "railway check: healthy") {
-		t.Errorf("railway check: got %v\n%s\nwant a healthy service", err, value)
+	check, output := inImage(t.Context(), "railway", "check")
+	if err := check.Run(); err != nil || !strings.Contains(output.String(), "railway check: healthy") {
+		t.Errorf("railway check: got %v\n%s\nwant a healthy service", err, output)
 	}
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -97,16 +97,16 @@ const writeTimeout = time.Minute
 
 // submitWrite returns a dialog's onConfirm function. write runs in the background with the operator
 // and the reason in a; the screen is reloaded afterwards.
-func (d env) submitWrite(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
-	return d.submitLongWrite(writeTimeout, write)
+func (e env) submitWrite(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
+	return e.submitLongWrite(writeTimeout, write)
 }
 
-func (d env) submitLongWrite(timeout time.Duration, write func(context.Context, admin.Action, dialog) (result, error)) func(dialog) tea.Cmd {
+func (e env) submitLongWrite(timeout time.Duration, write func(context.Context, admin.Action, dialog) (result, error)) func(dialog) tea.Cmd {
 	return func(g dialog) tea.Cmd {
 		return func() tea.Msg {
 			ctx, stop := context.WithTimeout(context.Background(), timeout)
 			defer stop()
-			r, err := write(ctx, admin.Action{Actor: d.actor, Reason: g.reason()}, g)
+			r, err := write(ctx, admin.Action{Actor: e.actor, Reason: g.reason()}, g)
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New("the request timed out and may have been applied; check before you retry")
 			}

@@ -42,22 +42,22 @@ func (p pane) handleAlertKey(msg tea.KeyMsg, d admin.Delivery) (pane, tea.Cmd) {
 func resolveAlertsDialog(p pane, msg tea.KeyMsg, list []admin.Delivery) dialog {
 	var g dialog
 	n := countOf(len(list), "alert")
-	as, verb, caption := "", "", ""
+	as, verb, explanation := "", "", ""
 	switch {
 	case key.Matches(msg, keys.Delivered):
 		as, verb = "delivered", "confirmed"
 		g.title = "Mark " + n + " as delivered?"
-		caption = oneOrMany(list, "Confirm only if it arrived. It will not be sent again.", "Confirm only if they arrived. They will not be sent again.")
+		explanation = oneOrMany(list, "Confirm only if it arrived. It will not be sent again.", "Confirm only if they arrived. They will not be sent again.")
 	case key.Matches(msg, keys.Resend):
 		as, verb = "resend", "queued again"
 		g.title = "Send " + n + " again?"
-		caption = "Unconfirmed parts are sent now. Any that had already arrived will arrive twice."
+		explanation = "Unconfirmed parts are sent now. Any that had already arrived will arrive twice."
 	default:
 		as, verb = "discard", "discarded"
 		g.title, g.confirmWord, g.needsReason = "Discard "+n+"?", "discard", true
-		caption = oneOrMany(list, "The alert will never be sent.", "The alerts will never be sent.")
+		explanation = oneOrMany(list, "The alert will never be sent.", "The alerts will never be sent.")
 	}
-	g.lines = dialogText(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }, caption)
+	g.lines = dialogText(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }, explanation)
 	g.onConfirm = p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		return applyToEach(list, verb, "alert", func(v admin.Delivery) error {
 			_, err := p.svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: a, ID: v.ID, As: as})

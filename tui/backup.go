@@ -26,11 +26,11 @@ func restorable(e backup.Entry) bool { return e.Verified && e.Ours }
 
 // restoreCommand returns the command that restores e. For a remote relay, only the
 // manifest knows the store's folder.
-func (d env) restoreCommand(e backup.Entry) string {
-	if d.storeDir == "" && e.Receipt.Restore != "" {
-		return e.Receipt.Restore
+func (e env) restoreCommand(entry backup.Entry) string {
+	if e.storeDir == "" && entry.Receipt.Restore != "" {
+		return entry.Receipt.Restore
 	}
-	return backup.RestoreCommand(e.Path, cmp.Or(d.storeDir, "DIR"), e.Receipt.Encrypted)
+	return backup.RestoreCommand(entry.Path, cmp.Or(e.storeDir, "DIR"), entry.Receipt.Encrypted)
 }
 
 func backupLines(m detailScreen[backup.Entry], w, _ int) []string {

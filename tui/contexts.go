@@ -156,9 +156,9 @@ func (p probe) describeHealth(now time.Time) (health, problem string) {
 var contextCommand = regexp.MustCompile(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
 
 // withContextFlag adds the flag that selects this relay to a text that suggests a command.
-func (d env) withContextFlag(text string) string {
-	if d.contextFlag == "" || !contextCommand.MatchString(text) {
+func (e env) withContextFlag(text string) string {
+	if e.contextFlag == "" || !contextCommand.MatchString(text) {
 		return text
 	}
-	return text + " (use " + d.contextFlag + ")"
+	return text + " (use " + e.contextFlag + ")"
 }

@@ -31,16 +31,16 @@ func newFilter(text string) filter { return filter{LineInput: widget.LineInput{T
 // undoEdit returns the filter as it was before the last edit.
 func (f filter) undoEdit() filter { return newFilter(f.previous) }
 
-// emptyText returns the message for an empty list. It returns the given emptyText if the
-// list has loaded and no filter applies.
-func (f filter) emptyText(loaded bool, emptyText string) string {
+// emptyText returns the message for an empty list. It returns fallback if the list has
+// loaded and no filter applies.
+func (f filter) emptyText(loaded bool, fallback string) string {
 	switch {
 	case !loaded:
 		return "loading …"
 	case f.appliedText() != "":
 		return "nothing found for " + f.appliedText()
 	}
-	return emptyText
+	return fallback
 }
 
 func (f filter) startEditing() filter {
@@ -71,12 +71,12 @@ func (f filter) goBack() (next filter, closed bool) {
 }
 
 // view returns the filter line, or "" if there is no filter.
-func (f filter) view(l *widget.Theme, w int) string {
+func (f filter) view(t *widget.Theme, w int) string {
 	switch {
 	case f.open:
-		return l.Key(f.LineInput.View("/ ", w, true))
+		return t.Key(f.LineInput.View("/ ", w, true))
 	case f.Text != "":
-		return l.Warn(widget.Truncate("filter: "+f.Text+"  (esc clears it)", w))
+		return t.Warn(widget.Truncate("filter: "+f.Text+"  (esc clears it)", w))
 	}
 	return ""
 }

@@ -22,8 +22,8 @@ type filterQuery struct {
 }
 
 // filterByTerms filters f by the terms of w.
-func filterByTerms[T any](f fetchFunc[T], w filterQuery, texts func(T) []string) fetchFunc[T] {
-	for _, term := range w.terms {
+func filterByTerms[T any](f fetchFunc[T], q filterQuery, texts func(T) []string) fetchFunc[T] {
+	for _, term := range q.terms {
 		f = filterByText(f, term, texts)
 	}
 	return f
@@ -38,8 +38,8 @@ var filterChoices = map[string][]string{
 // parseFilterQuery parses a filter. Each word is NAME:VALUE for one of names, a bare kind,
 // or a search term. An unknown NAME makes the word a search term, because IDs can contain
 // colons.
-func parseFilterQuery(text string, now time.Time, names ...string) (w filterQuery, err error) {
-	w.text = text
+func parseFilterQuery(text string, now time.Time, names ...string) (q filterQuery, err error) {
+	q.text = text
 	accepts := func(name string) bool { return slices.Contains(names, name) }
 	for _, f := range strings.Fields(text) {
 		f = input.Trim(f)
@@ -48,38 +48,38 @@ func parseFilterQuery(text string, now time.Time, names ...string) (w filterQuer
 		switch {
 		case !named && accepts("kind") && slices.Contains(filterChoices["kind"], name),
 			!named && accepts("state") && slices.Contains(filterChoices["state"], name):
-			w.kind = name
+			q.kind = name
 		case named && value != "" && accepts(name):
-			if err := w.setField(name, value, now); err != nil {
+			if err := q.setField(name, value, now); err != nil {
 				return filterQuery{}, err
 			}
 		default:
-			w.terms = append(w.terms, f)
+			q.terms = append(q.terms, f)
 		}
 	}
-	return w, nil
+	return q, nil
 }
 
-func (w *filterQuery) setField(name, value string, now time.Time) error {
+func (q *filterQuery) setField(name, value string, now time.Time) error {
 	switch name {
 	case "from":
-		w.from = value
+		q.from = value
 	case "to":
-		w.to = value
+		q.to = value
 	case "id":
-		w.terms = append(w.terms, value)
+		q.terms = append(q.terms, value)
 	case "kind", "state":
 		kind, err := input.Choice(value, filterChoices[name]...)
 		if err != nil {
 			return fmt.Errorf("%w: %s: %w", admin.ErrBadRequest, name, err)
 		}
-		w.kind = kind
+		q.kind = kind
 	case "older":
 		at, err := input.Past(value, now)
 		if err != nil || !at.Before(now) {
 			return fmt.Errorf("invalid duration %.20q: use 90m, 24h, 7d or a past date", value)
 		}
-		w.before = at
+		q.before = at
 	}
 	return nil
 }

@@ -258,8 +258,8 @@ func TestRestoreCommand(t *testing.T) {
 	if got, want := here.restoreCommand(e), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
-	seen := env{}
-	if got := seen.restoreCommand(e); got != e.Receipt.Restore {
+	remote := env{}
+	if got := remote.restoreCommand(e); got != e.Receipt.Restore {
 		t.Errorf("remote relay: got %s; want %s", got, e.Receipt.Restore)
 	}
 	foreign := e

@@ -136,7 +136,7 @@ func (l list[T]) goBack() (next list[T], closed bool) {
 		return l, true
 	}
 	l.atEnd = noEndAction
-	if stopped, verb := l.stopSearch(); verb {
+	if stopped, ok := l.stopSearch(); ok {
 		l.pager = stopped
 		return l, true
 	}

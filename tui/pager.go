@@ -56,16 +56,16 @@ func (m pageMsg[T]) responseErr() error { return m.err }
 func newPager[T any](id func(T) string) pager[T] { return pager[T]{id: id, wanted: pageSize} }
 
 // load fetches more rows if they are needed, and otherwise refreshes the loaded rows.
-func (l pager[T]) load(f fetchFunc[T]) tea.Cmd {
-	generation, fresh := l.generation, l.loaded && !l.needsMore()
-	after, want, calls := l.next, min(admin.MaxPage, l.wanted-len(l.rows)), 1
-	if l.order != nil {
-		after, want = l.scan.Next, admin.MaxPage
+func (p pager[T]) load(f fetchFunc[T]) tea.Cmd {
+	generation, fresh := p.generation, p.loaded && !p.needsMore()
+	after, want, calls := p.next, min(admin.MaxPage, p.wanted-len(p.rows)), 1
+	if p.order != nil {
+		after, want = p.scan.Next, admin.MaxPage
 	} else if fresh {
-		after, want, calls = "", max(pageSize, min(len(l.rows), maxRefreshRows)), maxRefreshCalls
+		after, want, calls = "", max(pageSize, min(len(p.rows), maxRefreshRows)), maxRefreshCalls
 	}
 	return request(func(ctx context.Context) (admin.Page[T], error) { return fetchRows(ctx, f, after, want, calls) },
-		func(p admin.Page[T], err error) tea.Msg { return pageMsg[T]{generation, fresh, p, err} })
+		func(page admin.Page[T], err error) tea.Msg { return pageMsg[T]{generation, fresh, page, err} })
 }
 
 // fetchRows calls f until it has want rows, the list ends or it has made calls requests.
@@ -85,109 +85,109 @@ func fetchRows[T any](ctx context.Context, f fetchFunc[T], after string, want, c
 }
 
 // restart discards the rows and invalidates any load in flight.
-func (l pager[T]) restart() pager[T] {
-	fresh := newPager(l.id)
-	fresh.generation, fresh.order = l.generation+1, l.order
+func (p pager[T]) restart() pager[T] {
+	fresh := newPager(p.id)
+	fresh.generation, fresh.order = p.generation+1, p.order
 	return fresh
 }
 
 // requestMore asks for another page. It returns false at the end of the list, at maxRows,
 // or if more rows have already been requested.
-func (l pager[T]) requestMore() (pager[T], bool) {
-	if l.next == "" || len(l.rows) >= maxRows || l.needsMore() {
-		return l, false
+func (p pager[T]) requestMore() (pager[T], bool) {
+	if p.next == "" || len(p.rows) >= maxRows || p.needsMore() {
+		return p, false
 	}
-	l.stopped, l.wanted = false, min(maxRows, len(l.rows)+pageSize)
-	l.generation++
-	return l, true
+	p.stopped, p.wanted = false, min(maxRows, len(p.rows)+pageSize)
+	p.generation++
+	return p, true
 }
 
 // requestAll asks for the rest of the list, up to maxRows.
-func (l pager[T]) requestAll() pager[T] {
-	l.stopped, l.wanted = false, maxRows
-	return l
+func (p pager[T]) requestAll() pager[T] {
+	p.stopped, p.wanted = false, maxRows
+	return p
 }
 
 // stopSearch stops a running search and reports whether there was one.
-func (l pager[T]) stopSearch() (pager[T], bool) {
-	if !l.loaded || !l.needsMore() {
-		return l, false
+func (p pager[T]) stopSearch() (pager[T], bool) {
+	if !p.loaded || !p.needsMore() {
+		return p, false
 	}
-	l.stopped = true
-	l.generation++
-	return l, true
+	p.stopped = true
+	p.generation++
+	return p, true
 }
 
 // needsMore reports whether another page should be fetched to reach the wanted row count.
-func (l pager[T]) needsMore() bool { return !l.stopped && l.next != "" && len(l.rows) < l.wanted }
+func (p pager[T]) needsMore() bool { return !p.stopped && p.next != "" && len(p.rows) < p.wanted }
 
 // applyPage applies a response. again reports whether another load is needed.
-func (l pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
-	if m.generation != l.generation {
-		return l, false
+func (p pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
+	if m.generation != p.generation {
+		return p, false
 	}
-	if l.lastLoadFailed = m.err != nil; l.lastLoadFailed {
-		return l, false
+	if p.lastLoadFailed = m.err != nil; p.lastLoadFailed {
+		return p, false
 	}
-	if l.order != nil {
-		return l.applySortedPage(m.page)
+	if p.order != nil {
+		return p.applySortedPage(m.page)
 	}
 	if m.refresh {
-		l = l.applyRefresh(m.page)
+		p = p.applyRefresh(m.page)
 	} else {
-		l.rows = l.concatUnique(l.rows, m.page.Items)
-		l.next, l.scanned = m.page.Next, l.scanned+m.page.Looked
+		p.rows = p.concatUnique(p.rows, m.page.Items)
+		p.next, p.scanned = m.page.Next, p.scanned+m.page.Looked
 	}
-	l.loaded = true
-	return l, l.needsMore()
+	p.loaded = true
+	return p, p.needsMore()
 }
 
 // applySortedPage adds a page to the scan of a sorted list.
-func (l pager[T]) applySortedPage(p admin.Page[T]) (taken pager[T], again bool) {
-	rows := slices.Concat(l.scan.Items, p.Items)
-	if p.Next == "" || len(rows) > 2*maxRows {
-		slices.SortStableFunc(rows, l.order)
-		rows = l.concatUnique(rows, nil)
+func (p pager[T]) applySortedPage(page admin.Page[T]) (taken pager[T], again bool) {
+	rows := slices.Concat(p.scan.Items, page.Items)
+	if page.Next == "" || len(rows) > 2*maxRows {
+		slices.SortStableFunc(rows, p.order)
+		rows = p.concatUnique(rows, nil)
 	}
-	l.scan = admin.Page[T]{Items: rows, Next: p.Next, Looked: l.scan.Looked + int64(len(p.Items))}
-	if p.Next != "" {
-		return l, true
+	p.scan = admin.Page[T]{Items: rows, Next: page.Next, Looked: p.scan.Looked + int64(len(page.Items))}
+	if page.Next != "" {
+		return p, true
 	}
-	l.rows, l.capped, l.loaded = l.scan.Items, l.scan.Looked > maxRows, true
-	l.scan = admin.Page[T]{}
-	return l, false
+	p.rows, p.capped, p.loaded = p.scan.Items, p.scan.Looked > maxRows, true
+	p.scan = admin.Page[T]{}
+	return p, false
 }
 
-// applyRefresh replaces the leading rows with the reread rows in p and keeps the rest. If p
-// does not overlap the old rows, there may be a gap, so it discards them all.
-func (l pager[T]) applyRefresh(p admin.Page[T]) pager[T] {
-	at := make(map[string]int, len(l.rows))
-	for i, r := range l.rows {
-		at[l.id(r)] = i
+// applyRefresh replaces the leading rows with the reread rows in page and keeps the rest. If
+// page does not overlap the old rows, there may be a gap, so it discards them all.
+func (p pager[T]) applyRefresh(page admin.Page[T]) pager[T] {
+	at := make(map[string]int, len(p.rows))
+	for i, r := range p.rows {
+		at[p.id(r)] = i
 	}
-	lastKept, known := -1, len(p.Items) == 0
-	for i := len(p.Items) - 1; i >= 0 && !known; i-- { // find the last reread row that was already loaded
+	lastKept, known := -1, len(page.Items) == 0
+	for i := len(page.Items) - 1; i >= 0 && !known; i-- { // find the last reread row that was already loaded
 		var index int
-		if index, known = at[l.id(p.Items[i])]; known {
+		if index, known = at[p.id(page.Items[i])]; known {
 			lastKept = index
 		}
 	}
-	coversOldRows := len(p.Items) >= len(l.rows) && p.Looked >= l.scanned
-	if p.Next == "" || !known || coversOldRows {
-		l.rows, l.next, l.scanned = p.Items, p.Next, p.Looked
-		return l
+	coversOldRows := len(page.Items) >= len(p.rows) && page.Looked >= p.scanned
+	if page.Next == "" || !known || coversOldRows {
+		p.rows, p.next, p.scanned = page.Items, page.Next, page.Looked
+		return p
 	}
-	l.rows = l.concatUnique(p.Items, l.rows[lastKept+1:])
-	return l
+	p.rows = p.concatUnique(page.Items, p.rows[lastKept+1:])
+	return p
 }
 
 // concatUnique returns a new slice of a followed by b, without duplicates and cut to maxRows.
-func (l pager[T]) concatUnique(a, b []T) []T {
+func (p pager[T]) concatUnique(a, b []T) []T {
 	seen := make(map[string]bool, len(a)+len(b))
 	all := make([]T, 0, len(a)+len(b))
 	for _, list := range [][]T{a, b} {
 		for _, r := range list {
-			if id := l.id(r); !seen[id] {
+			if id := p.id(r); !seen[id] {
 				seen[id] = true
 				all = append(all, r)
 			}
@@ -207,31 +207,31 @@ func findByID[T any](rows []T, want string, id func(T) string) (row T, ok bool) 
 }
 
 // progressText describes an incomplete search or list. It returns "" otherwise.
-func (l pager[T]) progressText() string {
+func (p pager[T]) progressText() string {
 	switch {
-	case !l.loaded && l.scan.Next != "":
-		return "sorting: " + display.Count(l.scan.Looked) + " rows read"
-	case !l.loaded:
+	case !p.loaded && p.scan.Next != "":
+		return "sorting: " + display.Count(p.scan.Looked) + " rows read"
+	case !p.loaded:
 		return ""
-	case l.needsMore():
-		return "searching: " + display.Count(l.scanned) + " rows scanned (esc stops)"
-	case l.stopped:
-		return "stopped after " + display.Count(l.scanned) + " rows (G continues)"
-	case l.capped, len(l.rows) >= maxRows && l.next != "":
+	case p.needsMore():
+		return "searching: " + display.Count(p.scanned) + " rows scanned (esc stops)"
+	case p.stopped:
+		return "stopped after " + display.Count(p.scanned) + " rows (G continues)"
+	case p.capped, len(p.rows) >= maxRows && p.next != "":
 		return "more rows exist: filter with /"
 	}
 	return ""
 }
 
 // emptyText returns the message for a list without rows.
-func (l pager[T]) emptyText(emptyText string) string {
+func (p pager[T]) emptyText(fallback string) string {
 	switch {
-	case l.lastLoadFailed && !l.loaded:
+	case p.lastLoadFailed && !p.loaded:
 		return "could not be loaded"
-	case !l.loaded:
+	case !p.loaded:
 		return "loading …"
-	case l.needsMore(), l.stopped:
+	case p.needsMore(), p.stopped:
 		return "nothing found yet"
 	}
-	return emptyText
+	return fallback
 }

@@ -45,9 +45,9 @@ func (s *sparseSource) fetch(_ context.Context, p admin.Paging) (page admin.Page
 
 func newStringPager() pager[string] { return newPager(func(s string) string { return s }) }
 
-func (s *sparseSource) loadOnce(t *testing.T, l pager[string]) (pager[string], bool) {
+func (s *sparseSource) loadOnce(t *testing.T, p pager[string]) (pager[string], bool) {
 	t.Helper()
-	return l.applyPage(l.load(s.fetch)().(pageMsg[string]))
+	return p.applyPage(p.load(s.fetch)().(pageMsg[string]))
 }
 
 // A search with few matches continues automatically to the end and reports its progress.
@@ -81,14 +81,14 @@ func TestSearchStops(t *testing.T) {
 	s := &sparseSource{n: 1000, every: 30}
 	l, _ := s.loadOnce(t, newStringPager())
 	inFlight := l.load(s.fetch)
-	l, verb := l.stopSearch()
-	if !verb || !strings.Contains(l.progressText(), "stopped after 10 rows") {
-		t.Fatalf("got %v, %q; want it stopped", verb, l.progressText())
+	l, stopped := l.stopSearch()
+	if !stopped || !strings.Contains(l.progressText(), "stopped after 10 rows") {
+		t.Fatalf("got %v, %q; want it stopped", stopped, l.progressText())
 	}
 	if after, again := l.applyPage(inFlight().(pageMsg[string])); again || len(after.rows) != 1 || after.scanned != 10 {
 		t.Errorf("a response after the stop: got %v; want it dropped", after.rows)
 	}
-	if _, verb := l.stopSearch(); verb {
+	if _, stopped := l.stopSearch(); stopped {
 		t.Error("stopSearch succeeded twice")
 	}
 	l, wanted := l.requestMore()
@@ -181,8 +181,8 @@ func TestErrorKeepsRows(t *testing.T) {
 	if again || len(after.rows) != 9 {
 		t.Errorf("got %v, again %v; want the rows as they were", after.rows, again)
 	}
-	if emptyText, _ := newStringPager().applyPage(pageMsg[string]{err: errDisconnected}); emptyText.emptyText("none") != "could not be loaded" {
-		t.Errorf("got %q; want a load error message", emptyText.emptyText("none"))
+	if failed, _ := newStringPager().applyPage(pageMsg[string]{err: errDisconnected}); failed.emptyText("none") != "could not be loaded" {
+		t.Errorf("got %q; want a load error message", failed.emptyText("none"))
 	}
 }
 

@@ -179,13 +179,13 @@ const (
 )
 
 // drawDetailRows draws labelled values in w columns, wrapping long ones.
-func drawDetailRows(l *widget.Theme, list []detailRow, w int) (lines []string) {
+func drawDetailRows(t *widget.Theme, list []detailRow, w int) (lines []string) {
 	for _, f := range list {
 		rows := widget.Wrap(f.text, max(1, w-detailLabelWidth), cmp.Or(f.maxLines, maxDetailLines))
 		for i := 0; f.alarm && i < len(rows); i++ {
-			rows[i] = l.Alarm(rows[i])
+			rows[i] = t.Alarm(rows[i])
 		}
-		lines = append(lines, widget.HangingIndent(l.Faint(widget.Fit(f.label, detailLabelWidth)), rows)...)
+		lines = append(lines, widget.HangingIndent(t.Faint(widget.Fit(f.label, detailLabelWidth)), rows)...)
 	}
 	return lines
 }

@@ -118,13 +118,13 @@ func fetchQuarantine(m listScreen[quarantineEntry], kind string) fetchFunc[quara
 	if kind == kindAlert || kind == kindEvent {
 		return concatFetches(parts)
 	}
-	return concatFetches(append(parts, func(ctx context.Context, p admin.Paging) (emptyText admin.Page[quarantineEntry], err error) {
+	return concatFetches(append(parts, func(ctx context.Context, p admin.Paging) (none admin.Page[quarantineEntry], err error) {
 		f := admin.QuarantineFilter{Paging: p, Kind: kind}
 		if f.Sender, err = resolveOneHost(ctx, m.svc, m.query.from); err != nil {
-			return emptyText, err
+			return none, err
 		}
 		if f.Target, err = resolveOneHost(ctx, m.svc, m.query.to); err != nil {
-			return emptyText, err
+			return none, err
 		}
 		page, err := m.svc.Quarantine(ctx, f)
 		return mapPage(page, func(q admin.Quarantined) quarantineEntry { return quarantineEntry{Quarantined: q} }), err

@@ -109,11 +109,11 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) widget.Row {
 	return widget.Row{Alarm: u.NearlyFull(), Cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, formatSize(u.Bytes), maxSize, used}}
 }
 
-func (d env) quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {
+func (e env) quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {
 	if u.Kind == defaultQuota {
 		return []detailRow{
 			{label: "default", text: admin.QuotaText(u.Limit) + " " + u.Account},
-			{label: "to change it", text: d.withContextFlag("edit the relay's limits.* settings, then run agentmbx relay config reload")},
+			{label: "to change it", text: e.withContextFlag("edit the relay's limits.* settings, then run agentmbx relay config reload")},
 		}
 	}
 	limit := func(used, limit string, custom int64) string {

@@ -37,65 +37,65 @@ var kindNotFound = admin.Kind(admin.ErrNotFound)
 const runPollInterval = 400 * time.Millisecond
 
 // startJob starts a run, on a backup file unless file is empty. It responds with a runMsg.
-func (d env) startJob(job, file string, confirm bool) tea.Cmd {
+func (e env) startJob(job, file string, confirm bool) tea.Cmd {
 	return request(func(ctx context.Context) (r jobs.Run, err error) {
-		q := jobs.Request{Job: job, By: d.actor, Confirm: confirm}
+		q := jobs.Request{Job: job, By: e.actor, Confirm: confirm}
 		if file != "" {
 			if q.Args, err = json.Marshal(map[string]string{"file": file}); err != nil {
 				return r, err
 			}
 		}
-		return d.svc.StartJob(ctx, q)
+		return e.svc.StartJob(ctx, q)
 	}, func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, err: err, started: err == nil} })
 }
 
 // pollRun fetches the state of a run after runPollInterval.
-func (d env) pollRun(id int64) tea.Cmd {
-	after := d.schedule
+func (e env) pollRun(id int64) tea.Cmd {
+	after := e.schedule
 	if after == nil {
 		after = tea.Tick
 	}
 	return after(runPollInterval, func(time.Time) tea.Msg {
-		return request(func(ctx context.Context) (jobs.Run, error) { return d.svc.Run(ctx, id) },
+		return request(func(ctx context.Context) (jobs.Run, error) { return e.svc.Run(ctx, id) },
 			func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, id: id, err: err} })()
 	})
 }
 
 // applyUpdate records a run's state. The returned command polls again or, if the run has
 // ended, reports the outcome and reloads the screen.
-func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
+func (rt runTracker) applyUpdate(e env, m runMsg) (runTracker, tea.Cmd) {
 	switch {
 	case m.started:
-		w = runTracker{run: m.run}
-	case m.id == 0 || m.id != w.run.ID: // the run failed to start or is no longer tracked
-		return w, nil
+		rt = runTracker{run: m.run}
+	case m.id == 0 || m.id != rt.run.ID: // the run failed to start or is no longer tracked
+		return rt, nil
 	case m.err != nil && admin.Kind(m.err) != kindNotFound: // the relay may come back
-		return w, d.pollRun(w.run.ID)
+		return rt, e.pollRun(rt.run.ID)
 	case m.err != nil:
-		w.run.Outcome, w.run.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
+		rt.run.Outcome, rt.run.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
 	default:
-		w = runTracker{run: m.run}
+		rt = runTracker{run: m.run}
 	}
-	if w.run.Outcome == "" {
-		return w, d.pollRun(w.run.ID)
+	if rt.run.Outcome == "" {
+		return rt, e.pollRun(rt.run.ID)
 	}
-	return w, sendMsg(doneMsg{result: result{text: runText(w.run)}, err: runError(w.run)})
+	return rt, sendMsg(doneMsg{result: result{text: runText(rt.run)}, err: runError(rt.run)})
 }
 
 // isRunning reports whether a tracked run is still in progress.
-func (w runTracker) isRunning() bool { return w.run.ID != 0 && w.run.Outcome == "" }
+func (rt runTracker) isRunning() bool { return rt.run.ID != 0 && rt.run.Outcome == "" }
 
 // view describes the tracked run in one line, or returns "" if there is none.
-func (w runTracker) view(l *widget.Theme, now time.Time, width int) string {
+func (rt runTracker) view(t *widget.Theme, now time.Time, width int) string {
 	switch {
-	case w.run.ID == 0:
+	case rt.run.ID == 0:
 		return ""
-	case w.run.Outcome == "":
-		return l.Strong(widget.Truncate(fmt.Sprintf("%s: run %d for %s · %s", w.run.Job, w.run.ID, formatAge(now, w.run.StartedAt), progressText(w.run.Progress)), width))
-	case runError(w.run) != nil:
-		return l.Alarm(widget.Truncate("✗ "+runText(w.run)+": "+w.run.Detail, width))
+	case rt.run.Outcome == "":
+		return t.Strong(widget.Truncate(fmt.Sprintf("%s: run %d for %s · %s", rt.run.Job, rt.run.ID, formatAge(now, rt.run.StartedAt), progressText(rt.run.Progress)), width))
+	case runError(rt.run) != nil:
+		return t.Alarm(widget.Truncate("✗ "+runText(rt.run)+": "+rt.run.Detail, width))
 	}
-	return l.Good(widget.Truncate("✓ "+runText(w.run), width))
+	return t.Good(widget.Truncate("✓ "+runText(rt.run), width))
 }
 
 // runText describes the outcome of a run.

@@ -74,7 +74,7 @@ type response[T any] struct {
 
 func asResponse[T any](v T, err error) tea.Msg { return response[T]{v, err} }
 
-func (m response[T]) responseErr() error { return m.err }
+func (r response[T]) responseErr() error { return r.err }
 
 // fallibleMsg is a response that may hold an error. The app displays the error in the
 // frame, so the screen can keep showing its old data. If a load fails because the relay is

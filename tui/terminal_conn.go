@@ -30,73 +30,73 @@ const stallTimeout = 500 * time.Millisecond
 const ctrlC = '\x03'
 
 // read reads from r, and watches for a closed terminal and for ctrl+c during a stall.
-func (l *terminalConn) read(r io.Reader, p []byte) (int, error) {
+func (c *terminalConn) read(r io.Reader, p []byte) (int, error) {
 	n, err := r.Read(p)
 	if err != nil {
-		l.onLost()
+		c.onLost()
 	}
 	if bytes.IndexByte(p[:n], ctrlC) >= 0 {
-		l.callIfStalled(l.onInterrupt)
+		c.callIfStalled(c.onInterrupt)
 	}
 	return n, err
 }
 
-func (l *terminalConn) write(w io.Writer, p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.writes.Add(1)
-	l.writing.Store(true)
-	defer l.writing.Store(false)
-	l.callIfStalled(l.drainInput)
+func (c *terminalConn) write(w io.Writer, p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writes.Add(1)
+	c.writing.Store(true)
+	defer c.writing.Store(false)
+	c.callIfStalled(c.drainInput)
 	n, err := w.Write(p)
 	if err != nil {
-		l.onLost()
+		c.onLost()
 	}
 	return n, err
 }
 
 // callIfStalled calls f if the current write is still blocked after stallTimeout.
-func (l *terminalConn) callIfStalled(f func()) {
-	n := l.writes.Load()
+func (c *terminalConn) callIfStalled(f func()) {
+	n := c.writes.Load()
 	time.AfterFunc(stallTimeout, func() {
-		if l.writing.Load() && l.writes.Load() == n {
+		if c.writing.Load() && c.writes.Load() == n {
 			f()
 		}
 	})
 }
 
 // drainInput discards input while a write is blocked, and calls onInterrupt on ctrl+c.
-func (l *terminalConn) drainInput() {
-	if !l.draining.CompareAndSwap(false, true) {
+func (c *terminalConn) drainInput() {
+	if !c.draining.CompareAndSwap(false, true) {
 		return
 	}
-	defer l.draining.Store(false)
-	for p := make([]byte, 256); l.writing.Load(); {
-		n, err := l.in.Read(p)
+	defer c.draining.Store(false)
+	for p := make([]byte, 256); c.writing.Load(); {
+		n, err := c.in.Read(p)
 		if err != nil {
 			return
 		}
 		if bytes.IndexByte(p[:n], ctrlC) >= 0 {
-			l.onInterrupt()
+			c.onInterrupt()
 			return
 		}
 	}
 }
 
-// wrapInput routes reads through l. A file keeps its descriptor, so that Bubble Tea still
+// wrapInput routes reads through c. A file keeps its descriptor, so that Bubble Tea still
 // recognises it as a terminal.
-func (l *terminalConn) wrapInput(r io.Reader) io.Reader {
+func (c *terminalConn) wrapInput(r io.Reader) io.Reader {
 	if f, ok := r.(*os.File); ok {
-		return &terminalFile{f, l}
+		return &terminalFile{f, c}
 	}
-	return &terminalReader{r, l}
+	return &terminalReader{r, c}
 }
 
-func (l *terminalConn) wrapOutput(w io.Writer) io.Writer {
+func (c *terminalConn) wrapOutput(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
-		return &terminalFile{f, l}
+		return &terminalFile{f, c}
 	}
-	return &terminalWriter{w, l}
+	return &terminalWriter{w, c}
 }
 
 type terminalFile struct {

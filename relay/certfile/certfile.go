@@ -54,18 +54,18 @@ func Load(certFile, keyFile string, log *slog.Logger, now func() time.Time) (*Pa
 }
 
 // Config returns a server configuration that uses the current certificate.
-func (c *Pair) Config() *tls.Config {
+func (p *Pair) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,
 		NextProtos:     []string{"http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.currentCert(), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return p.currentCert(), nil },
 	}
 }
 
 // Problem describes a certificate that is not valid now, or is in the last tenth of its
 // lifetime, by when it should have been renewed. Otherwise it returns "".
-func (c *Pair) Problem() string {
-	leaf, now := c.currentCert().Leaf, c.now()
+func (p *Pair) Problem() string {
+	leaf, now := p.currentCert().Leaf, p.now()
 	end := leaf.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case now.After(leaf.NotAfter):
@@ -81,42 +81,42 @@ func (c *Pair) Problem() string {
 // maxWarning limits how early Problem reports a long-lived certificate.
 const maxWarning = 14 * 24 * time.Hour
 
-func (c *Pair) currentCert() *tls.Certificate {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	files, err := c.statFiles()
-	if err == nil && files != c.loaded {
-		now := c.now()
-		if files == c.failed && now.Sub(c.failedAt) < retryInterval && !now.Before(c.failedAt) {
-			return c.pair
+func (p *Pair) currentCert() *tls.Certificate {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	files, err := p.statFiles()
+	if err == nil && files != p.loaded {
+		now := p.now()
+		if files == p.failed && now.Sub(p.failedAt) < retryInterval && !now.Before(p.failedAt) {
+			return p.pair
 		}
-		if err = c.loadFiles(files); err != nil {
-			c.failed, c.failedAt = files, now
+		if err = p.loadFiles(files); err != nil {
+			p.failed, p.failedAt = files, now
 		}
 	}
-	c.logChange(err)
-	return c.pair
+	p.logChange(err)
+	return p.pair
 }
 
 // logChange logs an error once, and its end.
-func (c *Pair) logChange(err error) {
+func (p *Pair) logChange(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if text == c.lastLogged {
+	if text == p.lastLogged {
 		return
 	}
-	c.lastLogged = text
+	p.lastLogged = text
 	if err != nil {
-		c.log.Warn("the changed TLS certificate cannot be used; serving the previous one", "file", c.certFile, "err", err)
+		p.log.Warn("the changed TLS certificate cannot be used; serving the previous one", "file", p.certFile, "err", err)
 		return
 	}
-	c.log.Info("the TLS certificate is readable again and in use", "file", c.certFile)
+	p.log.Info("the TLS certificate is readable again and in use", "file", p.certFile)
 }
 
-func (c *Pair) statFiles() (s fileStamps, err error) {
-	for i, name := range []string{c.certFile, c.keyFile} {
+func (p *Pair) statFiles() (s fileStamps, err error) {
+	for i, name := range []string{p.certFile, p.keyFile} {
 		st, err := os.Stat(name)
 		if err != nil {
 			return fileStamps{}, err
@@ -133,24 +133,24 @@ const maxFile = 1 << 20
 
 // loadFiles reads the certificate and key and records files as their version. Errors do not
 // quote their contents.
-func (c *Pair) loadFiles(files fileStamps) error {
-	c.reads++
-	cert, err := safefile.Read(c.certFile, maxFile)
+func (p *Pair) loadFiles(files fileStamps) error {
+	p.reads++
+	cert, err := safefile.Read(p.certFile, maxFile)
 	if err != nil {
 		return err
 	}
-	key, err := safefile.Read(c.keyFile, maxFile)
+	key, err := safefile.Read(p.keyFile, maxFile)
 	if err != nil {
 		return err
 	}
 	pair, err := tls.X509KeyPair(pemText(cert), pemText(key))
 	if err != nil {
-		return fmt.Errorf("%s and %s are not a certificate and its key: %w; both must be PEM files, and the key must not be encrypted", c.certFile, c.keyFile, err)
+		return fmt.Errorf("%s and %s are not a certificate and its key: %w; both must be PEM files, and the key must not be encrypted", p.certFile, p.keyFile, err)
 	}
 	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-		return fmt.Errorf("%s: %w", c.certFile, err)
+		return fmt.Errorf("%s: %w", p.certFile, err)
 	}
-	c.pair, c.loaded = &pair, files
+	p.pair, p.loaded = &pair, files
 	return nil
 }
 

@@ -32,21 +32,21 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 }
 
 // reviewAfterCopy marks pending deliveries for review if MarkStoreReplaced was called.
-func (c *Dispatcher) reviewAfterCopy(ctx context.Context) error {
+func (dp *Dispatcher) reviewAfterCopy(ctx context.Context) error {
 	for {
-		at, err := storeio.View(ctx, c.options.Store, copiedAt)
+		at, err := storeio.View(ctx, dp.options.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
 		n := 0
 		if err == nil {
-			n, err = storeio.Update(ctx, c.options.Store, func(tx store.Tx) (int, error) { return c.reviewCopiedPage(tx, at) })
+			n, err = storeio.Update(ctx, dp.options.Store, func(tx store.Tx) (int, error) { return dp.reviewCopiedPage(tx, at) })
 		}
 		if err != nil {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)
 		}
 		if n > 0 {
-			c.log.Warn("the store is an older copy; its pending alerts may already have been sent", "deliveries", n, "see", "agentmbx relay admin alerts list")
+			dp.log.Warn("the store is an older copy; its pending alerts may already have been sent", "deliveries", n, "see", "agentmbx relay admin alerts list")
 		}
 	}
 }
@@ -55,22 +55,22 @@ func (c *Dispatcher) reviewAfterCopy(ctx context.Context) error {
 // alerts from before at. It then marks the deliveries that were due by at for review, and
 // returns their number. Later deliveries cannot have been sent. When none remain, it clears
 // the record that MarkStoreReplaced made.
-func (c *Dispatcher) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
+func (dp *Dispatcher) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
 	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil {
 		return 0, err
 	}
 	if alerts = slices.DeleteFunc(alerts, func(a store.Alert) bool { return !a.At.Before(at) }); len(alerts) > 0 {
-		return 0, c.convertAlerts(tx, alerts, at)
+		return 0, dp.convertAlerts(tx, alerts, at)
 	}
-	for _, ch := range c.settings.Load().Channels {
+	for _, ch := range dp.settings.Load().Channels {
 		due, err := tx.DueDeliveries(ch.Name(), at, updatePageSize)
 		for _, d := range due {
 			if d.StartedAt.IsZero() {
 				d.StartedAt = d.NextAt
 			}
 			sent := doubtful("the store is an older copy, so this alert may already have been sent")
-			err = errors.Join(err, tx.PutDelivery(c.applyResult(d, sent, c.now())))
+			err = errors.Join(err, tx.PutDelivery(dp.applyResult(d, sent, dp.now())))
 		}
 		if err != nil || len(due) > 0 {
 			return len(due), err

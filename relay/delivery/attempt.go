@@ -24,39 +24,39 @@ import (
 // attemptDelivery makes one attempt and returns the delivery's new state and the reason it
 // did not arrive. The state is "" if no attempt was made, because the delivery changed
 // concurrently or must wait for a quiet period to end. err reports a store failure.
-func (c *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
-	now := c.now()
-	if at := c.settings.Load().afterQuiet(d, now); at.After(now) {
+func (dp *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
+	now := dp.now()
+	if at := dp.settings.Load().afterQuiet(d, now); at.After(now) {
 		updated := d
 		updated.NextAt = at
-		return "", nil, ignoreChanged(c.commitTransition(ctx, transition{d, updated}))
+		return "", nil, ignoreChanged(dp.commitTransition(ctx, transition{d, updated}))
 	}
-	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: c.options.Relay, Alerts: d.Alerts, At: d.CreatedAt}
-	parts, sendErr := c.splitMessage(ch, m, &d)
+	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: dp.options.Relay, Alerts: d.Alerts, At: d.CreatedAt}
+	parts, sendErr := dp.splitMessage(ch, m, &d)
 	if sendErr != nil {
-		updated := c.applyResult(d, sendErr, now)
-		c.logAttempt(updated, sendErr)
-		return updated.State, sendErr, ignoreChanged(c.commitTransition(ctx, transition{d, updated}))
+		updated := dp.applyResult(d, sendErr, now)
+		dp.logAttempt(updated, sendErr)
+		return updated.State, sendErr, ignoreChanged(dp.commitTransition(ctx, transition{d, updated}))
 	}
 	m.Parts = len(parts)
 
 	sent := d
 	sent.State, sent.StartedAt, sent.NextAt, sent.To = store.DeliverySending, now, time.Time{}, ch.To()
 	sent.Attempts, sent.Parts = d.Attempts+1, len(parts)
-	if err := c.commitTransition(ctx, transition{d, sent}); errors.Is(err, errChanged) {
+	if err := dp.commitTransition(ctx, transition{d, sent}); errors.Is(err, errChanged) {
 		return "", nil, nil
 	} else if err != nil { // nothing was sent; if the commit took effect anyway, the next pass reverts it
-		c.addUnsaved(transition{sent, d})
+		dp.addUnsaved(transition{sent, d})
 		return "", nil, err
 	}
-	sendErr, err = c.sendParts(ctx, timeUp, ch, m, parts, &sent)
-	o := transition{sent, c.applyResult(sent, sendErr, c.now())}
-	c.logAttempt(o.to, sendErr)
+	sendErr, err = dp.sendParts(ctx, timeUp, ch, m, parts, &sent)
+	o := transition{sent, dp.applyResult(sent, sendErr, dp.now())}
+	dp.logAttempt(o.to, sendErr)
 	if err == nil {
-		err = ignoreChanged(c.commitTransition(withoutTerm(ctx), o))
+		err = ignoreChanged(dp.commitTransition(withoutTerm(ctx), o))
 	}
 	if err != nil { // the next pass stores the outcome
-		c.addUnsaved(o)
+		dp.addUnsaved(o)
 	}
 	if isConfirmed(sendErr) {
 		sendErr = nil
@@ -65,8 +65,8 @@ func (c *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, ch
 }
 
 // splitMessage returns the parts of a message, and updates d so that d.Confirmed refers to them.
-func (c *Dispatcher) splitMessage(ch Channel, m Message, d *store.Delivery) (parts []string, sendErr error) {
-	defer c.recoverPanic(ch, Fatal, &sendErr)
+func (dp *Dispatcher) splitMessage(ch Channel, m Message, d *store.Delivery) (parts []string, sendErr error) {
+	defer dp.recoverPanic(ch, Fatal, &sendErr)
 	if n, ok := ch.(ntfyChannel); ok {
 		parts = n.resumeParts(m, d)
 	} else {
@@ -92,7 +92,7 @@ func setMark(d *store.Delivery, mark string) {
 // sendParts sends the unconfirmed parts and records each confirmation in sent. sendErr is
 // the worst send error. err reports a store failure, in which case the last confirmation
 // exists only in sent and no further part was started.
-func (c *Dispatcher) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
+func (dp *Dispatcher) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
 	left := len(parts) - confirmedParts(*sent)
 	for i, text := range parts {
 		if sent.Confirmed>>i&1 == 1 {
@@ -102,13 +102,13 @@ func (c *Dispatcher) sendParts(ctx context.Context, timeUp func() bool, ch Chann
 		if timeUp() {
 			return worseError(sendErr, notSent("sending was interrupted before the last part")), nil
 		}
-		if c.checkOwnership(ctx, *sent) != nil {
+		if dp.checkOwnership(ctx, *sent) != nil {
 			return worseError(sendErr, notSent("sending stopped because this replica lost the database connection or is no longer the leader")), nil
 		}
-		e := c.sendPart(ctx, ch, m, i, text)
+		e := dp.sendPart(ctx, ch, m, i, text)
 		sendErr = worseError(sendErr, e)
 		if !isConfirmed(e) {
-			if !c.settings.Load().BestEffort {
+			if !dp.settings.Load().BestEffort {
 				return sendErr, nil
 			}
 			continue
@@ -118,7 +118,7 @@ func (c *Dispatcher) sendParts(ctx context.Context, timeUp func() bool, ch Chann
 		if left == 0 {
 			break // stored together with the outcome
 		}
-		if err := c.commitTransition(withoutTerm(ctx), transition{before, *sent}); err != nil {
+		if err := dp.commitTransition(withoutTerm(ctx), transition{before, *sent}); err != nil {
 			return worseError(sendErr, notSent("sending stopped because a confirmed part could not be recorded in the store")), ignoreChanged(err)
 		}
 	}
@@ -132,19 +132,19 @@ const (
 	shutdownGrace = 5 * time.Second
 )
 
-func (c *Dispatcher) sendPart(ctx context.Context, ch Channel, m Message, part int, text string) (sendErr error) {
+func (dp *Dispatcher) sendPart(ctx context.Context, ch Channel, m Message, part int, text string) (sendErr error) {
 	sending, cancel := context.WithTimeout(context.WithoutCancel(ctx), sendTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, cancel) })()
-	defer c.recoverPanic(ch, MaybeSent, &sendErr)
+	defer dp.recoverPanic(ch, MaybeSent, &sendErr)
 	return ch.Send(sending, m, part, text)
 }
 
 // recoverPanic turns a channel's panic into a send error, so that an alert cannot crash the
 // relay. It omits the panic value, which may contain secrets.
-func (c *Dispatcher) recoverPanic(ch Channel, as Class, sendErr *error) {
+func (dp *Dispatcher) recoverPanic(ch Channel, as Class, sendErr *error) {
 	if recover() != nil {
-		c.log.Error("alert channel panicked", "channel", ch.Name(), "stack", string(debug.Stack()))
+		dp.log.Error("alert channel panicked", "channel", ch.Name(), "stack", string(debug.Stack()))
 		*sendErr = &SendError{Class: as, Err: errors.New("internal error: see the relay's log")}
 	}
 }
@@ -172,7 +172,7 @@ func worseError(a, b error) error {
 
 // applyResult returns d in the state that follows an attempt that ended with sendErr. First
 // attempts, retries and crash recovery all use it.
-func (c *Dispatcher) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
+func (dp *Dispatcher) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
 	d.NextAt, d.EndedAt, d.Error = time.Time{}, now, safeErrorText(sendErr)
 	switch class := ClassOf(sendErr); {
 	case isConfirmed(sendErr):
@@ -183,7 +183,7 @@ func (c *Dispatcher) applyResult(d store.Delivery, sendErr error, now time.Time)
 		d.State = store.DeliveryFailed
 	default:
 		next := now.Add(max(backoffAfter(d.Attempts), retryAfterOf(sendErr)))
-		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, c.settings.Load().afterQuiet(d, next)
+		d.State, d.EndedAt, d.NextAt = store.DeliveryPending, time.Time{}, dp.settings.Load().afterQuiet(d, next)
 	}
 	return d
 }
@@ -226,21 +226,21 @@ func safeErrorText(sendErr error) string {
 	return "the channel did not report whether the alert arrived"
 }
 
-func (c *Dispatcher) logAttempt(d store.Delivery, sendErr error) {
+func (dp *Dispatcher) logAttempt(d store.Delivery, sendErr error) {
 	details := []any{"id", d.ID, "kind", d.Kind, "channel", d.Channel, "to", d.To, "attempts", d.Attempts}
 	if sendErr == nil {
-		c.log.Info("alert delivered", details...)
+		dp.log.Info("alert delivered", details...)
 		return
 	}
 	details = append(details, "confirmed_parts", confirmedParts(d), "parts", d.Parts, "err", safeErrorText(sendErr))
 	switch d.State {
 	case store.DeliveryDelivered:
-		c.log.Warn("alert delivered to only some recipients", details...)
+		dp.log.Warn("alert delivered to only some recipients", details...)
 	case store.DeliveryPending:
-		c.log.Warn("alert not sent; will retry", append(details, "next", d.NextAt.Format(time.RFC3339))...)
+		dp.log.Warn("alert not sent; will retry", append(details, "next", d.NextAt.Format(time.RFC3339))...)
 	case store.DeliveryReview:
-		c.log.Error("alert may have arrived; it needs review and will not be retried", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
+		dp.log.Error("alert may have arrived; it needs review and will not be retried", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
 	default:
-		c.log.Error("alert delivery failed", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
+		dp.log.Error("alert delivery failed", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
 	}
 }

@@ -118,11 +118,11 @@ type destination struct {
 	measure        func(string) int
 }
 
-func (p destination) Name() string             { return p.name }
-func (p destination) String() string           { return p.name } // keeps secrets out of log lines
-func (p destination) To() string               { return p.to }
-func (p destination) Mark() string             { return p.mark }
-func (p destination) Split(m Message) []string { return splitText(m.Text, p.maxLength, p.measure) }
+func (d destination) Name() string             { return d.name }
+func (d destination) String() string           { return d.name } // keeps secrets out of log lines
+func (d destination) To() string               { return d.to }
+func (d destination) Mark() string             { return d.mark }
+func (d destination) Split(m Message) []string { return splitText(m.Text, d.maxLength, d.measure) }
 
 // destinationMark returns a short hash of an address. It has only 16 bits, so that it
 // cannot be used to find a secret address.

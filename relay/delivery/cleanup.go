@@ -19,24 +19,24 @@ const (
 	updatePageSize = 500
 )
 
-func (c *Dispatcher) cleanupDue() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cleanedWith != c.settings.Load() || c.options.Now().Sub(c.cleanedAt).Abs() >= cleanupInterval
+func (dp *Dispatcher) cleanupDue() bool {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	return dp.cleanedWith != dp.settings.Load() || dp.options.Now().Sub(dp.cleanedAt).Abs() >= cleanupInterval
 }
 
 // cleanUp runs at start-up, after a reload and hourly. It prunes old finished deliveries
 // and applies revisePending to all pending ones.
-func (c *Dispatcher) cleanUp(ctx context.Context, timeUp func() bool) error {
-	if !c.cleanupDue() {
+func (dp *Dispatcher) cleanUp(ctx context.Context, timeUp func() bool) error {
+	if !dp.cleanupDue() {
 		return nil
 	}
-	now, settings := c.now(), c.settings.Load()
+	now, settings := dp.now(), dp.settings.Load()
 	for n := int64(updatePageSize); n == updatePageSize; {
 		if timeUp() {
 			return nil // the next pass continues
 		}
-		err := c.options.Store.Update(ctx, func(tx store.Tx) (err error) {
+		err := dp.options.Store.Update(ctx, func(tx store.Tx) (err error) {
 			n, err = tx.PruneDeliveries(now.Add(-finishedRetention), updatePageSize)
 			return err
 		})
@@ -49,22 +49,22 @@ func (c *Dispatcher) cleanUp(ctx context.Context, timeUp func() bool) error {
 			return nil
 		}
 		var err error
-		if n, err = c.revisePendingPage(ctx, now); err != nil {
+		if n, err = dp.revisePendingPage(ctx, now); err != nil {
 			return fmt.Errorf("update pending deliveries: %w", err)
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.cleanedAt, c.cleanedWith = c.options.Now(), settings
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	dp.cleanedAt, dp.cleanedWith = dp.options.Now(), settings
 	return nil
 }
 
 // revisePendingPage revises up to updatePageSize deliveries and returns their number.
-func (c *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int, error) {
+func (dp *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int, error) {
 	var changes []transition
-	err := c.options.Store.View(ctx, func(r store.Reader) error {
+	err := dp.options.Store.View(ctx, func(r store.Reader) error {
 		return r.Deliveries(store.DeliveryPending, nil, func(d store.Delivery) bool {
-			if is, ok := c.revisePending(d, now); ok {
+			if is, ok := dp.revisePending(d, now); ok {
 				changes = append(changes, transition{d, is})
 			}
 			return len(changes) < updatePageSize
@@ -73,7 +73,7 @@ func (c *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int,
 	if err != nil || len(changes) == 0 {
 		return 0, err
 	}
-	if err := c.options.Store.Update(ctx, func(tx store.Tx) error {
+	if err := dp.options.Store.Update(ctx, func(tx store.Tx) error {
 		for _, o := range changes {
 			if err := o.apply(tx, false); ignoreChanged(err) != nil {
 				return err
@@ -88,12 +88,12 @@ func (c *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int,
 	for _, o := range changes {
 		results[result{o.to.State, o.to.Channel, o.to.Error}]++
 	}
-	for l, n := range results {
-		switch l.state {
+	for r, n := range results {
+		switch r.state {
 		case store.DeliveryFailed:
-			c.log.Error("alert deliveries failed", "channel", l.channel, "deliveries", n, "err", l.why)
+			dp.log.Error("alert deliveries failed", "channel", r.channel, "deliveries", n, "err", r.why)
 		case store.DeliveryDiscarded:
-			c.log.Warn("alerts discarded", "channel", l.channel, "deliveries", n, "why", l.why)
+			dp.log.Warn("alerts discarded", "channel", r.channel, "deliveries", n, "why", r.why)
 		}
 	}
 	return len(changes), nil
@@ -102,8 +102,8 @@ func (c *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int,
 // revisePending returns the new form of a pending delivery, and whether it changed. The
 // delivery fails if its channel was removed or has been down for a day, and is discarded if
 // no rule matches it any more. It is rescheduled if it is due later than any rule allows.
-func (c *Dispatcher) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
-	s := c.settings.Load()
+func (dp *Dispatcher) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
+	s := dp.settings.Load()
 	rule, wanted := s.ruleFor(d.Kind, d.Channel)
 	why := ""
 	switch {
@@ -112,11 +112,11 @@ func (c *Dispatcher) revisePending(d store.Delivery, now time.Time) (store.Deliv
 	case !wanted && !d.Asked:
 		d.State, d.NextAt, d.EndedAt, d.Error = store.DeliveryDiscarded, time.Time{}, now, "no rule sends this kind to the channel any more"
 		return d, true
-	case c.isDownForADay(d.Channel) && now.Sub(d.CreatedAt) >= day && now.Sub(d.NextAt) >= maxOverdue: // most of a long queue never gets an attempt
+	case dp.isDownForADay(d.Channel) && now.Sub(d.CreatedAt) >= day && now.Sub(d.NextAt) >= maxOverdue: // most of a long queue never gets an attempt
 		why = "the channel has accepted no alerts for a day"
 	}
 	if why != "" {
-		return c.applyResult(d, fatal(why), now), true
+		return dp.applyResult(d, fatal(why), now), true
 	}
 	longest := maxRetryAfter
 	if awaitsFirstAttempt(d) {

@@ -30,14 +30,14 @@ const maxDirectBackoff = time.Minute
 //
 // The alert has no delivery, so only the log shows its outcome, and only this process
 // remembers it. An alert that may have arrived is not sent again.
-func (c *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool) {
+func (dp *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool) {
 	var group sync.WaitGroup
 	var waiting atomic.Bool
-	s := c.settings.Load()
+	s := dp.settings.Load()
 	for _, ch := range s.Channels {
 		if rule, ok := s.ruleForAlert(a, ch.Name()); ok {
 			group.Go(func() {
-				if !c.sendDirectTo(ctx, ch, rule, a) {
+				if !dp.sendDirectTo(ctx, ch, rule, a) {
 					waiting.Store(true)
 				}
 			})
@@ -47,11 +47,11 @@ func (c *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool) 
 	return !waiting.Load()
 }
 
-func (c *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
-	key, now := directKey{ch.Name(), a.Kind, a.Subject}, c.now()
-	c.mu.Lock()
-	last := c.direct[key]
-	c.mu.Unlock()
+func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
+	key, now := directKey{ch.Name(), a.Kind, a.Subject}, dp.now()
+	dp.mu.Lock()
+	last := dp.direct[key]
+	dp.mu.Unlock()
 	if last.alertAt.Equal(a.At) {
 		return true
 	}
@@ -61,12 +61,12 @@ func (c *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a 
 	if sentRecently || inQuietHours || backingOff {
 		return false
 	}
-	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: c.options.Relay, Alerts: 1, At: a.At}
-	parts, err := c.splitMessage(ch, m, &store.Delivery{})
+	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: dp.options.Relay, Alerts: 1, At: a.At}
+	parts, err := dp.splitMessage(ch, m, &store.Delivery{})
 	m.Parts = len(parts)
 	sent := 0
 	for ; sent < len(parts) && isConfirmed(err); sent++ {
-		err = c.sendPart(ctx, ch, m, sent, parts[sent])
+		err = dp.sendPart(ctx, ch, m, sent, parts[sent])
 	}
 	details := []any{"kind", a.Kind, "channel", ch.Name(), "to", ch.To()}
 	if done = sent > 1 || err == nil || ClassOf(err) != NotSent; done {
@@ -75,13 +75,13 @@ func (c *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a 
 		last.attempts++
 		last.retryAt = now.Add(max(min(backoffAfter(last.attempts), maxDirectBackoff), retryAfterOf(err)))
 	}
-	c.mu.Lock()
-	c.direct[key] = last
-	c.mu.Unlock()
+	dp.mu.Lock()
+	dp.direct[key] = last
+	dp.mu.Unlock()
 	if err == nil {
-		c.log.Info("alert delivered without the store", details...)
+		dp.log.Info("alert delivered without the store", details...)
 	} else {
-		c.log.Error("cannot deliver an alert without the store", append(details, "retry", !done, "err", safeErrorText(err))...)
+		dp.log.Error("cannot deliver an alert without the store", append(details, "retry", !done, "err", safeErrorText(err))...)
 	}
 	return done
 }

@@ -64,31 +64,31 @@ func New(o Options) *Dispatcher {
 // SetSettings replaces the channels and rules. An attempt in progress finishes on its
 // old channel. Pending deliveries go to the new channel of the same name; if there is
 // none, the next pass marks them failed, and the operator can resend them.
-func (c *Dispatcher) SetSettings(s Settings) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	old := c.settings.Swap(&s)
-	for name, h := range c.health {
+func (dp *Dispatcher) SetSettings(s Settings) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	old := dp.settings.Swap(&s)
+	for name, h := range dp.health {
 		if was, is := old.findChannel(name), s.findChannel(name); was == nil || is == nil || was.Mark() != is.Mark() {
-			delete(c.health, name)
+			delete(dp.health, name)
 			continue
 		}
 		// Keep the backoff, but do not give up on the queue: credentials may be fixed.
-		h.firstFailure = c.options.Now()
-		c.health[name] = h
+		h.firstFailure = dp.options.Now()
+		dp.health[name] = h
 	}
 }
 
 // now returns the current time at the store's precision.
-func (c *Dispatcher) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
+func (dp *Dispatcher) now() time.Time { return dp.options.Now().UTC().Truncate(time.Millisecond) }
 
 // Due reports whether a pass would have work to do at the given time. It does not wait for
 // a running pass.
-func (c *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
-	if c.hasUnsaved() || c.cleanupDue() {
+func (dp *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
+	if dp.hasUnsaved() || dp.cleanupDue() {
 		return true, nil
 	}
-	if left, err := c.hasInterrupted(r); err != nil || left {
+	if left, err := dp.hasInterrupted(r); err != nil || left {
 		return left, err
 	}
 	if alerts, err := r.Alerts(1); err != nil || len(alerts) > 0 {
@@ -97,8 +97,8 @@ func (c *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
 	if next, err := r.NextDelivery(); err != nil || next.IsZero() || next.After(at) {
 		return false, err
 	}
-	for _, ch := range c.settings.Load().Channels {
-		if due, err := c.nextDelivery(r, ch.Name(), at); err != nil || len(due) > 0 {
+	for _, ch := range dp.settings.Load().Channels {
+		if due, err := dp.nextDelivery(r, ch.Name(), at); err != nil || len(due) > 0 {
 			return err == nil, err
 		}
 	}
@@ -107,17 +107,17 @@ func (c *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
 
 // Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
 // any other delivery. Test returns ErrNoChannel for an unknown channel.
-func (c *Dispatcher) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	return storeio.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
+func (dp *Dispatcher) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
+	return storeio.Update(ctx, dp.options.Store, func(tx store.Tx) (store.Delivery, error) { return dp.AddTest(tx, channel, actor) })
 }
 
 // AddTest is like Test, but uses the caller's transaction.
-func (c *Dispatcher) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
-	ch, err := c.lookUpChannel(channel)
+func (dp *Dispatcher) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
+	ch, err := dp.lookUpChannel(channel)
 	if err != nil {
 		return store.Delivery{}, err
 	}
-	now := c.now()
+	now := dp.now()
 	d := store.Delivery{
 		ID: newID(), Channel: ch.Name(), To: ch.To(), Kind: KindTest, Alerts: 1,
 		Text:  fmt.Sprintf("Test alert requested by %s. This channel is working.", oneLine(actor)),
@@ -126,14 +126,14 @@ func (c *Dispatcher) AddTest(tx store.Tx, channel, actor string) (store.Delivery
 	return d, tx.PutDelivery(d)
 }
 
-// Knows returns ErrNoChannel if the channel is not in the settings.
-func (c *Dispatcher) Knows(channel string) error {
-	_, err := c.lookUpChannel(channel)
+// Knows checks a channel's name. It returns ErrNoChannel if the settings have no such channel.
+func (dp *Dispatcher) Knows(channel string) error {
+	_, err := dp.lookUpChannel(channel)
 	return err
 }
 
-func (c *Dispatcher) lookUpChannel(name string) (Channel, error) {
-	if ch := c.settings.Load().findChannel(name); ch != nil {
+func (dp *Dispatcher) lookUpChannel(name string) (Channel, error) {
+	if ch := dp.settings.Load().findChannel(name); ch != nil {
 		return ch, nil
 	}
 	return nil, fmt.Errorf("%.100q: %w", name, ErrNoChannel)

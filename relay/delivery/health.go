@@ -18,11 +18,11 @@ type channelHealth struct {
 
 // FailingChannels returns the last error of each channel whose last attempt failed. It omits
 // a first failure that is about to be retried.
-func (c *Dispatcher) FailingChannels() map[string]string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (dp *Dispatcher) FailingChannels() map[string]string {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
 	failing := map[string]string{}
-	for name, h := range c.health {
+	for name, h := range dp.health {
 		if h.problem != "" {
 			failing[name] = h.problem
 		}
@@ -33,14 +33,14 @@ func (c *Dispatcher) FailingChannels() map[string]string {
 // recordHealth records the result of an attempt and reports whether the channel is now
 // paused. A MaybeSent failure pauses it with growing backoff, because otherwise the whole
 // queue of a hanging channel would need review. A service's Retry-After also pauses it.
-func (c *Dispatcher) recordHealth(channel string, sendErr error) (paused bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (dp *Dispatcher) recordHealth(channel string, sendErr error) (paused bool) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
 	if sendErr == nil {
-		delete(c.health, channel)
+		delete(dp.health, channel)
 		return false
 	}
-	now, p := c.options.Now(), c.health[channel]
+	now, p := dp.options.Now(), dp.health[channel]
 	repeated := now.Sub(p.lastFailure) < day // ignore failures that are a day old
 	if !repeated {
 		p = channelHealth{firstFailure: now}
@@ -57,15 +57,15 @@ func (c *Dispatcher) recordHealth(channel string, sendErr error) (paused bool) {
 	if wait > 0 {
 		p.pausedUntil = now.Add(wait)
 	}
-	c.health[channel] = p
+	dp.health[channel] = p
 	return wait > 0
 }
 
 // nextDelivery returns the channel's next due delivery, if any. Tests and resends go first.
 // A paused channel gets only those requested since its last failure, because the operator
 // may have fixed it. The rest of its queue is not put at risk.
-func (c *Dispatcher) nextDelivery(r store.Reader, channel string, at time.Time) ([]store.Delivery, error) {
-	failed, paused := c.isPaused(channel)
+func (dp *Dispatcher) nextDelivery(r store.Reader, channel string, at time.Time) ([]store.Delivery, error) {
+	failed, paused := dp.isPaused(channel)
 	due, err := r.AskedDeliveries(channel, failed, at, 1)
 	if err != nil || len(due) > 0 || paused {
 		return due, err
@@ -74,10 +74,10 @@ func (c *Dispatcher) nextDelivery(r store.Reader, channel string, at time.Time) 
 }
 
 // isPaused reports whether a channel is paused, and the time of its last failure if so.
-func (c *Dispatcher) isPaused(channel string) (since time.Time, paused bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if p := c.health[channel]; c.options.Now().Before(p.pausedUntil) {
+func (dp *Dispatcher) isPaused(channel string) (since time.Time, paused bool) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	if p := dp.health[channel]; dp.options.Now().Before(p.pausedUntil) {
 		return p.lastFailure, true
 	}
 	return time.Time{}, false
@@ -85,9 +85,9 @@ func (c *Dispatcher) isPaused(channel string) (since time.Time, paused bool) {
 
 // isDownForADay reports whether a channel has failed for a day and was tried recently.
 // Attempts may be an hour apart if the service asks for that.
-func (c *Dispatcher) isDownForADay(channel string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	p, now := c.health[channel], c.options.Now()
+func (dp *Dispatcher) isDownForADay(channel string) bool {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	p, now := dp.health[channel], dp.options.Now()
 	return now.Sub(p.lastFailure) < 2*maxRetryAfter && now.Sub(p.firstFailure) >= day
 }

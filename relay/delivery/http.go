@@ -52,13 +52,13 @@ func newHTTPChannel(name string, u *url.URL, limit int, size func(string) int, o
 }
 
 // Send posts one part.
-func (p *httpChannel) Send(ctx context.Context, m Message, part int, text string) error {
-	header, body := p.encodeRequest(m, part, text)
-	a, err := p.postOnce(ctx, header, body)
+func (c *httpChannel) Send(ctx context.Context, m Message, part int, text string) error {
+	header, body := c.encodeRequest(m, part, text)
+	a, err := c.postOnce(ctx, header, body)
 	if err != nil {
 		return err
 	}
-	return p.classifyResponse(a)
+	return c.classifyResponse(a)
 }
 
 // newTransport returns a transport that never repeats a request. net/http retries when a
@@ -103,12 +103,12 @@ type response struct {
 // postOnce makes one request. Its error is NotSent if no connection was established,
 // including TLS and any proxy, because nothing is written before that. Otherwise it is
 // MaybeSent.
-func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []byte) (response, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.options.Timeout)
+func (c *httpChannel) postOnce(ctx context.Context, header http.Header, body []byte) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	var begun atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { begun.Store(true) }})
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
 	if err != nil {
 		return response{}, notSent("the request is invalid: check the URL") // unreachable after the settings were validated
 	}
@@ -116,7 +116,7 @@ func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []b
 	r.Header = header
 	r.Header.Set("User-Agent", cmp.Or(header.Get("User-Agent"), "agentmbx"))
 	// An http.Client would follow redirects and put the URL into its errors.
-	res, err := p.transport.RoundTrip(r)
+	res, err := c.transport.RoundTrip(r)
 	switch {
 	case err != nil && !begun.Load():
 		return response{}, cannotConnect(err)
@@ -144,7 +144,7 @@ func cannotConnect(err error) *SendError {
 // safeError is an error whose text this package wrote, so it contains no secrets.
 type safeError string
 
-func (r safeError) Error() string { return string(r) }
+func (e safeError) Error() string { return string(e) }
 
 // describeNetworkError returns a fixed description of a network error. The error's own text
 // may contain a secret URL or part of the response.

@@ -20,21 +20,21 @@ type serviceReply struct {
 }
 
 // classifyResponse returns nil if the response confirms the part, and a *SendError otherwise.
-func (p *httpChannel) classifyResponse(a response) error {
+func (c *httpChannel) classifyResponse(a response) error {
 	var r serviceReply
 	if a.complete {
-		r = p.parseResponse(a.status, a.body)
+		r = c.parseResponse(a.status, a.body)
 	}
 	text := "the server returned " + statusText(a.status)
 	if r.message != "" {
-		text += ": " + p.secrets.hideSecrets(oneLine(r.message))
+		text += ": " + c.secrets.hideSecrets(oneLine(r.message))
 	} else if a.hint != "" {
 		text += ": " + a.hint
 	}
 	switch s := a.status; {
 	case s == http.StatusTooManyRequests, r.blocked:
 		e := notSent(text)
-		e.RetryAfter = min(max(r.retryAfter, parseRetryAfter(a.header, p.options.Now)), maxRetryAfter)
+		e.RetryAfter = min(max(r.retryAfter, parseRetryAfter(a.header, c.options.Now)), maxRetryAfter)
 		return e
 	case s/100 == 2 && r.accepted:
 		return nil
@@ -99,14 +99,14 @@ func retryAfterSeconds(n float64) time.Duration {
 type secrets []string
 
 // hideSecrets returns s, or a placeholder if s contains part of a secret.
-func (all secrets) hideSecrets(s string) string {
-	for _, secret := range all {
+func (s secrets) hideSecrets(text string) string {
+	for _, secret := range s {
 		piece := min(12, len(secret))
 		for i := 0; piece > 0 && i+piece <= len(secret); i++ {
-			if strings.Contains(s, secret[i:i+piece]) {
+			if strings.Contains(text, secret[i:i+piece]) {
 				return "(response hidden: it contains a secret)"
 			}
 		}
 	}
-	return s
+	return text
 }

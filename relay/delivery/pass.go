@@ -30,10 +30,10 @@ const (
 //
 // It returns only store errors, because each delivery records its own outcome. The caller
 // must keep the passes of different processes from overlapping.
-func (c *Dispatcher) Pass(ctx context.Context) (detail string, err error) {
+func (dp *Dispatcher) Pass(ctx context.Context) (detail string, err error) {
 	select {
-	case c.passLock <- struct{}{}:
-		defer func() { <-c.passLock }()
+	case dp.passLock <- struct{}{}:
+		defer func() { <-dp.passLock }()
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -43,29 +43,29 @@ func (c *Dispatcher) Pass(ctx context.Context) (detail string, err error) {
 
 	// Before sending anything, store the unsaved outcomes and mark the deliveries that may
 	// already have been sent.
-	if err := c.retryStoreWrites(ctx); err != nil {
+	if err := dp.retryStoreWrites(ctx); err != nil {
 		return "", err
 	}
-	if err := c.recoverPeers(ctx); err != nil {
+	if err := dp.recoverPeers(ctx); err != nil {
 		return "", err
 	}
-	if err := c.reviewAfterCopy(ctx); err != nil {
+	if err := dp.reviewAfterCopy(ctx); err != nil {
 		return "", err
 	}
-	alerts, err := c.routeAlerts(ctx, timeUp)
-	err = errors.Join(err, c.cleanUp(ctx, timeUp))
-	more, states, err2 := c.drainChannels(ctx, timeUp)
+	alerts, err := dp.routeAlerts(ctx, timeUp)
+	err = errors.Join(err, dp.cleanUp(ctx, timeUp))
+	more, states, err2 := dp.drainChannels(ctx, timeUp)
 	return summarisePass(alerts+more, states), errors.Join(err, err2)
 }
 
 // drainChannels sends due deliveries on all channels concurrently. While any channel is
 // busy, it routes new alerts and restarts the idle channels. It returns the number of
 // alerts routed and the number of attempts by resulting state.
-func (c *Dispatcher) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
+func (dp *Dispatcher) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
 	states, left := map[string]int{}, map[string]int{} // left is each channel's remaining allowance
 	ended, running := make(chan drainResult), 0
 	begin := func() {
-		for _, ch := range c.settings.Load().Channels {
+		for _, ch := range dp.settings.Load().Channels {
 			n, known := left[ch.Name()]
 			if !known {
 				n = maxSends
@@ -73,7 +73,7 @@ func (c *Dispatcher) drainChannels(ctx context.Context, timeUp func() bool) (ale
 			if n > 0 {
 				left[ch.Name()] = 0 // prevents a second goroutine for this channel
 				running++
-				go func() { ended <- c.drainChannel(ctx, timeUp, ch.Name(), n) }()
+				go func() { ended <- dp.drainChannel(ctx, timeUp, ch.Name(), n) }()
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func (c *Dispatcher) drainChannels(ctx context.Context, timeUp func() bool) (ale
 				continue
 			}
 			var n int
-			n, err = c.routeAlerts(ctx, timeUp)
+			n, err = dp.routeAlerts(ctx, timeUp)
 			alerts += n
 			begin()
 		}
@@ -118,36 +118,36 @@ func summarisePass(alerts int, states map[string]int) string {
 }
 
 // retryStoreWrites repeats the commits that failed in earlier passes and in Recover.
-func (c *Dispatcher) retryStoreWrites(ctx context.Context) error {
-	c.mu.Lock()
-	unsaved, needsRecovery := c.unsaved, c.needsRecovery
-	c.mu.Unlock()
+func (dp *Dispatcher) retryStoreWrites(ctx context.Context) error {
+	dp.mu.Lock()
+	unsaved, needsRecovery := dp.unsaved, dp.needsRecovery
+	dp.mu.Unlock()
 	if needsRecovery {
-		if _, err := c.Recover(ctx); err != nil {
+		if _, err := dp.Recover(ctx); err != nil {
 			return err
 		}
 	}
 	for _, o := range unsaved {
-		if err := ignoreChanged(c.commitTransition(ctx, o)); err != nil {
+		if err := ignoreChanged(dp.commitTransition(ctx, o)); err != nil {
 			return err
 		}
-		c.mu.Lock()
-		c.unsaved = c.unsaved[1:]
-		c.mu.Unlock()
+		dp.mu.Lock()
+		dp.unsaved = dp.unsaved[1:]
+		dp.mu.Unlock()
 	}
 	return nil
 }
 
-func (c *Dispatcher) hasUnsaved() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.unsaved) > 0 || c.needsRecovery
+func (dp *Dispatcher) hasUnsaved() bool {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	return len(dp.unsaved) > 0 || dp.needsRecovery
 }
 
-func (c *Dispatcher) addUnsaved(o transition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.unsaved = append(c.unsaved, o)
+func (dp *Dispatcher) addUnsaved(t transition) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	dp.unsaved = append(dp.unsaved, t)
 }
 
 // drainResult is the result of drainChannel.
@@ -159,20 +159,20 @@ type drainResult struct {
 }
 
 // drainChannel sends up to left of a channel's due deliveries in order. It loads one at a time.
-func (c *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
+func (dp *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
 	t := drainResult{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !timeUp(); t.left-- {
-		due, err := storeio.View(ctx, c.options.Store, func(r store.Reader) ([]store.Delivery, error) { return c.nextDelivery(r, name, c.now()) })
+		due, err := storeio.View(ctx, dp.options.Store, func(r store.Reader) ([]store.Delivery, error) { return dp.nextDelivery(r, name, dp.now()) })
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("read due deliveries for channel %s: %w", name, err)
 			return t
 		}
-		ch := c.settings.Load().findChannel(name) // a reload may have replaced or removed it
+		ch := dp.settings.Load().findChannel(name) // a reload may have replaced or removed it
 		if ch == nil || len(due) == 0 {
 			return t
 		}
-		begun := c.options.Now()
-		state, sendErr, err := c.attemptDelivery(ctx, timeUp, ch, due[0])
+		begun := dp.options.Now()
+		state, sendErr, err := dp.attemptDelivery(ctx, timeUp, ch, due[0])
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("delivery %s: %w", due[0].ID, err)
 			return t
@@ -181,8 +181,8 @@ func (c *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name 
 			continue
 		}
 		t.states[state]++
-		paused := c.recordHealth(ch.Name(), sendErr)
-		failedSlowly := sendErr != nil && c.options.Now().Sub(begun) > slowAttempt
+		paused := dp.recordHealth(ch.Name(), sendErr)
+		failedSlowly := sendErr != nil && dp.options.Now().Sub(begun) > slowAttempt
 		if paused || failedSlowly {
 			t.left = 0
 			return t

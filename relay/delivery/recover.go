@@ -24,32 +24,32 @@ type Backlog struct {
 //
 // In a shared store those deliveries may belong to a live replica, so Recover marks none
 // unless ctx has the leader's term. The leader's passes call it when needed.
-func (c *Dispatcher) Recover(ctx context.Context) (b Backlog, err error) {
+func (dp *Dispatcher) Recover(ctx context.Context) (b Backlog, err error) {
 	defer func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.needsRecovery = err != nil
+		dp.mu.Lock()
+		defer dp.mu.Unlock()
+		dp.needsRecovery = err != nil
 	}()
-	exclusive := !c.shared || store.Term(ctx) != 0
+	exclusive := !dp.shared || store.Term(ctx) != 0
 	for n := updatePageSize; exclusive && n == updatePageSize; b.Found += int64(n) {
-		n, err = storeio.Update(ctx, c.options.Store, c.recoverPage)
+		n, err = storeio.Update(ctx, dp.options.Store, dp.recoverPage)
 		if err != nil {
 			return b, fmt.Errorf("recover interrupted alert deliveries: %w", err)
 		}
 	}
-	if err := c.options.Store.View(ctx, b.readCounts); err != nil {
+	if err := dp.options.Store.View(ctx, b.readCounts); err != nil {
 		return b, fmt.Errorf("count unresolved alert deliveries: %w", err)
 	}
 	if b.Review+b.Failed == 0 {
-		c.log.Debug("no unresolved alert deliveries")
+		dp.log.Debug("no unresolved alert deliveries")
 		return b, nil
 	}
-	c.log.Warn("unresolved alert deliveries", "needs_review", b.Review, "failed", b.Failed, "since", b.Since.Format(time.RFC3339),
+	dp.log.Warn("unresolved alert deliveries", "needs_review", b.Review, "failed", b.Failed, "since", b.Since.Format(time.RFC3339),
 		"found_now", b.Found, "see", "agentmbx relay admin alerts list")
 	return b, nil
 }
 
-func (c *Dispatcher) recoverPage(tx store.Tx) (int, error) {
+func (dp *Dispatcher) recoverPage(tx store.Tx) (int, error) {
 	var left []store.Delivery
 	if err := tx.Deliveries(store.DeliverySending, nil, func(d store.Delivery) bool {
 		left = append(left, d)
@@ -59,7 +59,7 @@ func (c *Dispatcher) recoverPage(tx store.Tx) (int, error) {
 	}
 	for _, d := range left {
 		interrupted := doubtful("the relay stopped while sending this alert")
-		if err := tx.PutDelivery(c.applyResult(d, interrupted, c.now())); err != nil {
+		if err := tx.PutDelivery(dp.applyResult(d, interrupted, dp.now())); err != nil {
 			return 0, err
 		}
 	}

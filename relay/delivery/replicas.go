@@ -9,8 +9,8 @@ import (
 
 // hasInterrupted reports whether a shared store has deliveries in the sending state. Between
 // passes, those belong to a process that died or lost the database.
-func (c *Dispatcher) hasInterrupted(r store.Reader) (bool, error) {
-	if !c.shared {
+func (dp *Dispatcher) hasInterrupted(r store.Reader) (bool, error) {
+	if !dp.shared {
 		return false, nil
 	}
 	counts, err := r.DeliveryCounts()
@@ -18,24 +18,24 @@ func (c *Dispatcher) hasInterrupted(r store.Reader) (bool, error) {
 }
 
 // recoverPeers calls Recover if another process's pass was interrupted.
-func (c *Dispatcher) recoverPeers(ctx context.Context) error {
-	if !c.shared {
+func (dp *Dispatcher) recoverPeers(ctx context.Context) error {
+	if !dp.shared {
 		return nil
 	}
-	left, err := storeio.View(ctx, c.options.Store, c.hasInterrupted)
+	left, err := storeio.View(ctx, dp.options.Store, dp.hasInterrupted)
 	if err == nil && left {
-		_, err = c.Recover(ctx)
+		_, err = dp.Recover(ctx)
 	}
 	return err
 }
 
 // checkOwnership returns an error unless d is still this process's to send. A suspended
 // replica may have lost its term, and the next leader may have marked d for review.
-func (c *Dispatcher) checkOwnership(ctx context.Context, d store.Delivery) error {
-	if !c.shared {
+func (dp *Dispatcher) checkOwnership(ctx context.Context, d store.Delivery) error {
+	if !dp.shared {
 		return nil
 	}
-	return c.options.Store.Update(ctx, func(tx store.Tx) error { return transition{d, d}.apply(tx, false) })
+	return dp.options.Store.Update(ctx, func(tx store.Tx) error { return transition{d, d}.apply(tx, false) })
 }
 
 // withoutTerm returns a context for recording how an attempt ended. That is safe even after

@@ -26,9 +26,9 @@ const (
 
 // routeAlerts replaces alerts with deliveries, and drops those that match no rule. Each
 // page is one transaction, so a crash neither loses nor duplicates an alert.
-func (c *Dispatcher) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
+func (dp *Dispatcher) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
 	for range maxAlertPages {
-		n, err := storeio.Update(ctx, c.options.Store, c.routePage)
+		n, err := storeio.Update(ctx, dp.options.Store, dp.routePage)
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}
@@ -40,21 +40,21 @@ func (c *Dispatcher) routeAlerts(ctx context.Context, timeUp func() bool) (alert
 	return alerts, nil
 }
 
-func (c *Dispatcher) routePage(tx store.Tx) (int, error) {
+func (dp *Dispatcher) routePage(tx store.Tx) (int, error) {
 	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil || len(alerts) == 0 {
 		return 0, err
 	}
-	return len(alerts), c.convertAlerts(tx, alerts, c.now())
+	return len(alerts), dp.convertAlerts(tx, alerts, dp.now())
 }
 
 // convertAlerts creates the deliveries for alerts and deletes the alerts.
-func (c *Dispatcher) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
+func (dp *Dispatcher) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
 	ids := make([]int64, len(alerts))
 	for i, a := range alerts {
 		ids[i] = a.ID
 	}
-	s := c.settings.Load()
+	s := dp.settings.Load()
 	for _, group := range groupAlerts(alerts) {
 		for _, ch := range s.Channels {
 			if err := s.assignAlerts(tx, ch, group, now); err != nil {

@@ -26,12 +26,12 @@ type limitedConn struct {
 	left int
 }
 
-func (t *limitedConn) Read(b []byte) (int, error) {
-	if t.left <= 0 {
+func (c *limitedConn) Read(b []byte) (int, error) {
+	if c.left <= 0 {
 		return 0, safeError("the server's response is too long")
 	}
-	n, err := t.Conn.Read(b[:min(len(b), t.left)])
-	t.left -= n
+	n, err := c.Conn.Read(b[:min(len(b), c.left)])
+	c.left -= n
 	return n, err
 }
 

@@ -23,17 +23,17 @@ func ignoreChanged(err error) error {
 // transition is a compare-and-swap of one stored delivery.
 type transition struct{ from, to store.Delivery }
 
-// apply stores o.to if the delivery still matches o.from, and returns errChanged otherwise.
-// With again, a delivery that already matches o.to is accepted too.
-func (o transition) apply(tx store.Tx, again bool) error {
-	got, err := tx.Delivery(o.from.ID)
+// apply stores t.to if the delivery still matches t.from, and returns errChanged otherwise.
+// With again, a delivery that already matches t.to is accepted too.
+func (t transition) apply(tx store.Tx, again bool) error {
+	got, err := tx.Delivery(t.from.ID)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return errChanged
 	case err != nil:
 		return err
-	case sameStage(got, o.from), again && sameStage(got, o.to):
-		return tx.PutDelivery(o.to)
+	case sameStage(got, t.from), again && sameStage(got, t.to):
+		return tx.PutDelivery(t.to)
 	}
 	return errChanged
 }
@@ -50,9 +50,9 @@ func sameStage(a, b store.Delivery) bool {
 // If a commit's outcome is unknown, it tries once more. It then writes the new state even
 // if that is already visible, because only an acknowledged commit is known to be on disk.
 // No other writer can have stored that state, because only one pass runs at a time.
-func (c *Dispatcher) commitTransition(ctx context.Context, o transition) (err error) {
+func (dp *Dispatcher) commitTransition(ctx context.Context, t transition) (err error) {
 	for _, again := range []bool{false, true} {
-		err = c.options.Store.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return o.apply(tx, again) })
+		err = dp.options.Store.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return t.apply(tx, again) })
 		if !errors.Is(err, store.ErrUnknownOutcome) {
 			break
 		}

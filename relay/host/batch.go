@@ -15,7 +15,7 @@ type rowKey struct {
 }
 
 func (r outboxRow) key() rowKey      { return rowKey{hostID: r.hostID, msg: r.msg} }
-func (o pendingReceipt) key() rowKey { return rowKey{o.hostID, o.msg, o.recipient, o.seq} }
+func (r pendingReceipt) key() rowKey { return rowKey{r.hostID, r.msg, r.recipient, r.seq} }
 
 func (b batch) isEmpty() bool { return len(b.rows)+len(b.receipts) == 0 }
 

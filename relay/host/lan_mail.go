@@ -102,9 +102,9 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 // postponed with the reason, so that it does not block the others.
 func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc wire.EncPublicKey, report *LANReport) (batch [][]byte, sealed, left []outboxRow, err error) {
 	size := 0
-	for i, l := range messages {
+	for i, row := range messages {
 		var sealedBytes []byte
-		env, err := hostdb.ReadValue(ctx, lt.db, l.load)
+		env, err := hostdb.ReadValue(ctx, lt.db, row.load)
 		if errors.Is(err, errNotQueued) {
 			continue
 		}
@@ -114,7 +114,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 			}
 		}
 		if cause := err; errors.Is(cause, errUnreadable) || errors.Is(cause, errSeal) {
-			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, l) }); err == nil {
+			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, row) }); err == nil {
 				report.Failed++
 				continue
 			}
@@ -127,7 +127,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 			return batch, sealed, messages[i:], nil
 		}
 		size += len(sealedBytes)
-		batch, sealed = append(batch, sealedBytes), append(sealed, l)
+		batch, sealed = append(batch, sealedBytes), append(sealed, row)
 	}
 	return batch, sealed, nil, nil
 }

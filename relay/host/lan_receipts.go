@@ -46,20 +46,20 @@ func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error)
 	return o, err
 }
 
-func (o pendingReceipt) deleteRow(t *tx) error {
-	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
+func (r pendingReceipt) deleteRow(t *tx) error {
+	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", r.msg, r.recipient, r.seq)
 }
 
 // postponeAfter records a failed attempt and schedules a retry. If the peer does not
 // support receipts, the retry is in an hour.
-func (o pendingReceipt) postponeAfter(t *tx, cause error) error {
-	wait := hostdb.RetryDelay(o.attempts)
-	f, reason := o.combinedFailure(cause)
+func (r pendingReceipt) postponeAfter(t *tx, cause error) error {
+	wait := hostdb.RetryDelay(r.attempts)
+	f, reason := r.combinedFailure(cause)
 	if isUnsupported(cause) {
 		wait, reason = unsupportedReceiptDelay, hostdb.ReceiptsUnsupported
 	}
 	return t.Exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
-		t.Now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
+		t.Now+wait.Milliseconds(), display.Line(reason), string(f), r.msg, r.recipient, r.seq)
 }
 
 func (lt *lanTransport) sendReceipts(ctx context.Context, all []pendingReceipt) (ReceiptReport, error) {

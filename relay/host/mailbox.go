@@ -194,23 +194,23 @@ func (h *Host) Notify(ctx context.Context, mailbox, id string) error {
 
 // Ack marks a message as done. note is a remark and did describes the action taken; both
 // may be empty.
-func (h *Host) Ack(ctx context.Context, mailbox, id, note, done string) (m Message, err error) {
-	if wire.UTF16Len(note) > 500 || wire.UTF16Len(done) > 200 {
+func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Message, err error) {
+	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
 		return Message{}, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
-	return h.markDelivery(ctx, mailbox, id, StateAcked, note, done)
+	return h.markDelivery(ctx, mailbox, id, StateAcked, note, did)
 }
 
 // markDelivery commits a delivery's new state and wakes the daemon to send the receipt.
-func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, done string) (Message, error) {
+func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
 	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, done) })
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
 }
 
 // advanceDelivery raises a delivery to state and, in the same transaction, queues a receipt
 // for the sending host. It changes nothing if the delivery is already in that state or a
 // later one.
-func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, done string) (Message, error) {
+func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Message, error) {
 	m := Message{Mailbox: mailbox}
 	var env []byte
 	var origin string
@@ -229,14 +229,14 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, done string) (Me
 	if stateRank[state] <= stateRank[m.State] {
 		return m, nil
 	}
-	m.State, m.Note, m.Did = state, note, done
-	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, done, id, mailbox)
+	m.State, m.Note, m.Did = state, note, did
+	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, did, id, mailbox)
 	if err == nil {
 		err = hostdb.MarkMailboxUsed(t, mailbox)
 	}
 	if err == nil && origin != "" {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
-			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: done,
+			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
 		}, mailbox, false)
 	}
 	return m, err

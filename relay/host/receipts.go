@@ -51,35 +51,35 @@ const signedByAnother = "receipt is not signed by the sending host"
 
 // handleRefusedReceipt signs a receipt again if the relay rejected it for being signed with
 // a former key. Otherwise it records the reason.
-func (h *Host) handleRefusedReceipt(t *tx, o pendingReceipt, refusal string) error {
-	r, err := wire.CheckReceipt(o.wire)
+func (h *Host) handleRefusedReceipt(t *tx, pending pendingReceipt, refusal string) error {
+	r, err := wire.CheckReceipt(pending.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
-		return t.Exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", o.relayError, o.msg, o.recipient, o.seq)
+		return t.Exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", pending.relayError, pending.msg, pending.recipient, pending.seq)
 	}
-	if err := o.deleteRow(t); err != nil {
+	if err := pending.deleteRow(t); err != nil {
 		return err
 	}
-	box, _, _ := wire.SplitAddress(o.recipient)
-	id, _, err := localMessageID(t, o.msg, o.hostID)
+	box, _, _ := wire.SplitAddress(pending.recipient)
+	id, _, err := localMessageID(t, pending.msg, pending.hostID)
 	if err != nil {
 		return err
 	}
-	if newer, err := t.Exists("SELECT 1 FROM deliveries WHERE msg = ? AND mailbox = ? AND seq > ?", id, box, o.seq); err != nil || newer {
+	if newer, err := t.Exists("SELECT 1 FROM deliveries WHERE msg = ? AND mailbox = ? AND seq > ?", id, box, pending.seq); err != nil || newer {
 		return err
 	}
-	return h.queueReceipt(t, id, o.hostID, r, box, true)
+	return h.queueReceipt(t, id, pending.hostID, r, box, true)
 }
 
 // markRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose
 // it unnoticed. A lost "delivered" receipt is replaced when the sender resends the message,
 // but nothing triggers that for later states, so those receipts are scheduled to be sent a
 // second time.
-func (o pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
-	r, err := wire.CheckReceipt(o.wire)
+func (r pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
+	receipt, err := wire.CheckReceipt(r.wire)
 	err = t.Exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
 		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
-		o.msg, o.recipient, o.hostID, o.seq, o.wire, t.Now+keep.Milliseconds(), err == nil && r.State != StateDelivered, t.Now+hostdb.FirstResend.Milliseconds())
-	return errors.Join(err, o.deleteRow(t))
+		r.msg, r.recipient, r.hostID, r.seq, r.wire, t.Now+keep.Milliseconds(), err == nil && receipt.State != StateDelivered, t.Now+hostdb.FirstResend.Milliseconds())
+	return errors.Join(err, r.deleteRow(t))
 }
 
 // confirmAgain queues new receipts for a duplicate message, whose sender evidently did not

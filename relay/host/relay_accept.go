@@ -57,41 +57,41 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 
 // applyResult handles the relay's result for one item. The item counts as accepted only if
 // the relay signed a statement for exactly these bytes, this target and this sender.
-func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+func (ps *pusher) applyResult(t *tx, it outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
-		if p.mail != nil {
+		if it.mail != nil {
 			report.Rejected++
 		}
-		return "", ps.recordRefusal(t, p, refusal)
+		return "", ps.recordRefusal(t, it, refusal)
 	}
 	if r.Status != resultAccepted && r.Status != resultDuplicate {
 		report.Failed++
-		return "", ps.recordBadAccept(t, p, "the relay's response has no result for this item")
+		return "", ps.recordBadAccept(t, it, "the relay's response has no result for this item")
 	}
-	a, target, err := checkAccept(r, ps.relayKey, own, p)
+	a, target, err := checkAccept(r, ps.relayKey, own, it)
 	if err != nil {
 		report.Failed++
-		return "", ps.recordBadAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
+		return "", ps.recordBadAccept(t, it, "the relay's signed accept is invalid: "+err.Error())
 	}
-	if p.receipt != nil {
+	if it.receipt != nil {
 		report.ReceiptsSent++
-		return a.Epoch, p.receipt.markRelayed(t, retention(ps.limits.RetentionDays))
+		return a.Epoch, it.receipt.markRelayed(t, retention(ps.limits.RetentionDays))
 	}
 	report.Accepted++
-	return a.Epoch, ps.recordAccept(t, p, a, target, r)
+	return a.Epoch, ps.recordAccept(t, it, a, target, r)
 }
 
-func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
+func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, it outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
 	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
 	if err != nil {
 		return a, wire.AcceptTarget{}, err
 	}
-	if a.SenderPubkey != own || a.ItemID != p.item.ID {
+	if a.SenderPubkey != own || a.ItemID != it.item.ID {
 		return a, wire.AcceptTarget{}, errors.New("wrong item ID or sender")
 	}
 	for _, target := range a.Targets {
-		if target.HostPubkey == p.item.Target {
-			if target.WireHash != p.hash {
+		if target.HostPubkey == it.item.Target {
+			if target.WireHash != it.hash {
 				return a, target, errors.New("wrong content hash")
 			}
 			return a, target, nil
@@ -102,30 +102,30 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoing
 
 // recordBadAccept records that the relay's result for an item was missing or invalid. The
 // item stays queued.
-func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
-	p.setRelayError(hostdb.FaultPush, reason)
-	if err := hostdb.Audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.Name+": "+reason); err != nil || p.mail == nil {
+func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
+	it.setRelayError(hostdb.FaultPush, reason)
+	if err := hostdb.Audit(t, "relay.bad_accept", it.item.ID+" for "+it.peer.Name+": "+reason); err != nil || it.mail == nil {
 		return err
 	}
-	return recordRelayError(t, p.mail, hostdb.FaultPush, reason)
+	return recordRelayError(t, it.mail, hostdb.FaultPush, reason)
 }
 
 // recordRefusal records a rejection. The item stays queued for both transports.
-func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
-	p.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
-	if p.fault == hostdb.FaultTarget {
+func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
+	it.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
+	if it.fault == hostdb.FaultTarget {
 		ps.transport.requestRotationLookup()
 	}
-	if p.receipt != nil {
-		return ps.transport.host.handleRefusedReceipt(t, *p.receipt, refusal)
+	if it.receipt != nil {
+		return ps.transport.host.handleRefusedReceipt(t, *it.receipt, refusal)
 	}
-	if err := hostdb.Audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.Name+": "+refusal); err != nil {
+	if err := hostdb.Audit(t, "relay.push_rejected", it.item.ID+" for "+it.peer.Name+": "+refusal); err != nil {
 		return err
 	}
 	if refusal == "conflict" {
-		return recordConflict(t, ps.session, p)
+		return recordConflict(t, ps.session, it)
 	}
-	return recordRelayError(t, p.mail, p.fault, p.relayError)
+	return recordRelayError(t, it.mail, it.fault, it.relayError)
 }
 
 // recordConflict handles a relay that accepted this message earlier with other bytes:
@@ -133,8 +133,8 @@ func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
 // message may well have arrived, so it gets the deadline of relayed mail and can
 // end as unconfirmed, but not as undelivered. It stays in the outbox, since a
 // rejection is not signed.
-func recordConflict(t *tx, s *session, p outgoingItem) error {
-	msg, hostID := p.mail.msg, p.mail.hostID
+func recordConflict(t *tx, s *session, it outgoingItem) error {
+	msg, hostID := it.mail.msg, it.mail.hostID
 	n, err := t.ExecCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, hostID)
 	if err != nil || n == 0 {
 		return err
@@ -142,7 +142,7 @@ func recordConflict(t *tx, s *session, p outgoingItem) error {
 	err = t.Exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
 		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
-		msg, hostID, s.url, p.item.Target[:], s.epoch, t.Now, (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds())
+		msg, hostID, s.url, it.item.Target[:], s.epoch, t.Now, (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds())
 	if err != nil {
 		return err
 	}
@@ -155,24 +155,24 @@ func recordConflict(t *tx, s *session, p outgoingItem) error {
 			return err
 		}
 	}
-	return recordRelayError(t, p.mail, hostdb.NoFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
+	return recordRelayError(t, it.mail, hostdb.NoFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
 }
 
 const notConfirmed = "it left the relay without being confirmed, and was sent again"
 
 // recordAccept moves a message from the outbox to relay_sent. Its sealed bytes are kept
 // until the recipient confirms it.
-func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
-	msg, hostID := p.mail.msg, p.mail.hostID
+func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
+	msg, hostID := it.mail.msg, it.mail.hostID
 	waiting, err := hostdb.InOutbox(t, msg, hostID)
 	if err != nil {
 		return err
 	}
-	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealedAt, t.Now)
+	at, deadline := clampAccept(a, ps.limits.RetentionDays, it.sealedAt, t.Now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
 		return t.Exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
-			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.Now, msg, hostID)
+			ps.url, it.item.Target[:], it.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.Now, msg, hostID)
 	}
 	// A routine resend within the same epoch keeps the first copy's accept time and deadline.
 	var resends, fetched int
@@ -183,7 +183,7 @@ func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire
 	}
 	if resent && r.Status == resultAccepted {
 		fetched++
-		if deadline < t.Now && p.peer.Confirms { // the deadline passed while this host was asleep
+		if deadline < t.Now && it.peer.Confirms { // the deadline passed while this host was asleep
 			deadline = t.Now + hostdb.DeadlineGrace.Milliseconds()
 		}
 	}
@@ -193,7 +193,7 @@ func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire
 	}
 	err = t.Exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
-		msg, hostID, ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
+		msg, hostID, ps.url, it.item.Target[:], it.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
 		t.Now, backoff.Double(hostdb.FirstResend, hostdb.MaxResend, resends).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err

@@ -30,8 +30,8 @@ type outgoingItem struct {
 }
 
 // jsonSize returns an upper bound on the item's size in a push request.
-func (p outgoingItem) jsonSize() int64 {
-	return int64(base64.StdEncoding.EncodedLen(len(p.item.Wire)) + len(p.item.ID) + 170)
+func (it outgoingItem) jsonSize() int64 {
+	return int64(base64.StdEncoding.EncodedLen(len(it.item.Wire)) + len(it.item.ID) + 170)
 }
 
 // pusher is the state of one pass's pushes.
@@ -118,24 +118,24 @@ func (s *session) translatePushError(cause error) error {
 
 // recordSingleFailure records an item that failed in a request of its own. If its size is
 // the likely cause, larger items are not tried in this pass.
-func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest []outgoingItem, cause error) error {
+func (ps *pusher) recordSingleFailure(ctx context.Context, it outgoingItem, rest []outgoingItem, cause error) error {
 	ps.report.Failed++
-	p.setRelayError(hostdb.FaultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.jsonSize(), cause))
+	it.setRelayError(hostdb.FaultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", it.jsonSize(), cause))
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
-		p.setRelayError(hostdb.FaultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.jsonSize()))
+		it.setRelayError(hostdb.FaultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", it.jsonSize()))
 		fallthrough
 	case 0:
 		for _, other := range rest {
-			if p.mail == nil || other.mail == nil || other.relayError != "" {
+			if it.mail == nil || other.mail == nil || other.relayError != "" {
 				continue
 			}
 			// Compare sealed sizes: JSON escapes inflate a stored body, but not a sealed one.
 			if _, err := ps.sealItem(ctx, &other); err != nil && !errors.Is(err, errNotQueued) {
 				return err
 			}
-			if other.relayError == "" && other.jsonSize() >= p.jsonSize() {
-				other.setRelayError(p.fault, p.relayError)
+			if other.relayError == "" && other.jsonSize() >= it.jsonSize() {
+				other.setRelayError(it.fault, it.relayError)
 			}
 		}
 	}

@@ -16,53 +16,53 @@ import (
 // the peer's host key has changed. In that case it seals the message again and returns the
 // previous bytes. An item that cannot be sealed is marked as failed. It may return
 // errNotQueued.
-func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
+func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, err error) {
 	var target, sealedBytes []byte
 	var env wire.Envelope
 	err = ps.db.Read(ctx, func(t *tx) (err error) {
-		if _, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID},
-			&target, &sealedBytes, &p.hash, &p.sealedAt); err != nil {
+		if _, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{it.mail.msg, it.mail.hostID},
+			&target, &sealedBytes, &it.hash, &it.sealedAt); err != nil {
 			return err
 		}
-		env, err = p.mail.load(t)
+		env, err = it.mail.load(t)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
-		p.setRelayError(hostdb.FaultMessage, err.Error())
+		it.setRelayError(hostdb.FaultMessage, err.Error())
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.Key, Wire: sealedBytes}
-	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && ps.features.Redeliver {
-		p.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
+	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: sealedBytes}
+	if sent, err := wire.ParseTime(env.TS); err == nil && it.mail.repush && ps.features.Redeliver {
+		it.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
 	}
-	if bytes.Equal(target, p.peer.Key[:]) {
+	if bytes.Equal(target, it.peer.Key[:]) {
 		return nil, nil
 	}
-	p.sealedAt = 0
-	enc := p.peer.EncKey
+	it.sealedAt = 0
+	enc := it.peer.EncKey
 	if enc.IsZero() {
-		lookup, cached := ps.encKeys[p.peer.HostID]
+		lookup, cached := ps.encKeys[it.peer.HostID]
 		if !cached {
-			if lookup, err = ps.fetchEncKey(ctx, p.peer); err != nil {
+			if lookup, err = ps.fetchEncKey(ctx, it.peer); err != nil {
 				return nil, err
 			}
-			ps.encKeys[p.peer.HostID] = lookup
+			ps.encKeys[it.peer.HostID] = lookup
 		}
 		if lookup.refused != "" {
 			ps.transport.requestRotationLookup()
-			p.setRelayError(hostdb.FaultTarget, "no encryption key for the peer: "+lookup.refused)
+			it.setRelayError(hostdb.FaultTarget, "no encryption key for the peer: "+lookup.refused)
 			return nil, nil
 		}
 		enc = lookup.enc
 	}
-	if p.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
-		p.setRelayError(hostdb.FaultMessage, sealError(err).Error())
+	if it.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
+		it.setRelayError(hostdb.FaultMessage, sealError(err).Error())
 		return nil, nil
 	}
-	p.hash = wire.HashHex(p.item.Wire)
+	it.hash = wire.HashHex(it.item.Wire)
 	return sealedBytes, nil
 }
 

@@ -70,14 +70,14 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 
 // pushV1 pushes one message and removes it from the outbox if the relay reports success. It
 // has to trust that response, because v1 has no signed accepts.
-func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayReport) error {
+func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayReport) error {
 	held := func(f hostdb.Fault, reason string) error {
 		report.Failed++
-		return s.db.Write(ctx, func(t *tx) error { return recordRelayError(t, p.mail, f, reason) })
+		return s.db.Write(ctx, func(t *tx) error { return recordRelayError(t, it.mail, f, reason) })
 	}
-	enc := p.peer.EncKey
+	enc := it.peer.EncKey
 	if enc.IsZero() {
-		got, err := s.client.V1EncKey(ctx, s.relayCaller(), p.peer.Name)
+		got, err := s.client.V1EncKey(ctx, s.relayCaller(), it.peer.Name)
 		switch {
 		case statusOf(err) == http.StatusNotFound:
 			return held(hostdb.FaultTarget, "no encryption key for the peer: none is published at the relay")
@@ -85,17 +85,17 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 			return s.translateError(err)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
-		if err != nil || !p.peer.Key.Verify(wire.EncKeyV1Payload(p.peer.Name, enc), got.Sig) {
+		if err != nil || !it.peer.Key.Verify(wire.EncKeyV1Payload(it.peer.Name, enc), got.Sig) {
 			return held(hostdb.FaultTarget, "no encryption key for the peer: the one at the relay is not signed by its paired key")
 		}
 	}
 	var env wire.Envelope
 	var recipients []byte
 	err := s.db.Read(ctx, func(t *tx) (err error) {
-		if env, err = p.mail.load(t); err != nil {
+		if env, err = it.mail.load(t); err != nil {
 			return err
 		}
-		_, err = t.Get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID}, &recipients)
+		_, err = t.Get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{it.mail.msg, it.mail.hostID}, &recipients)
 		return err
 	})
 	if errors.Is(err, errNotQueued) {
@@ -107,7 +107,7 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 	if err != nil {
 		return err
 	}
-	env.To = recipientsAt(env.To, p.peer.Name)        // v1 routes by the recipients' hosts
+	env.To = recipientsAt(env.To, it.peer.Name)       // v1 routes by the recipients' hosts
 	if len(env.To) == 0 || !allHaveHost(recipients) { // the other recipients would be dropped silently
 		return held(hostdb.FaultPush, "a v1 relay accepts only name@host recipients")
 	}
@@ -128,10 +128,10 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 	}
 	report.Accepted++
 	return s.db.Write(ctx, func(t *tx) error {
-		if err := hostdb.RemoveFromOutbox(t, p.mail.msg, p.mail.hostID); err != nil {
+		if err := hostdb.RemoveFromOutbox(t, it.mail.msg, it.mail.hostID); err != nil {
 			return err
 		}
-		return hostdb.SetRouteState(t, p.mail.msg, p.mail.hostID, "handed-over")
+		return hostdb.SetRouteState(t, it.mail.msg, it.mail.hostID, "handed-over")
 	})
 }
 

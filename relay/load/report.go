@@ -134,7 +134,7 @@ type Left struct {
 }
 
 // OK reports whether the run completed without faults or rejections.
-func (p Report) OK() bool { return p.Verdict == VerdictOK }
+func (r Report) OK() bool { return r.Verdict == VerdictOK }
 
 func (r *loadRun) buildReport(t tally, over time.Time) Report {
 	c := &r.counts
@@ -215,15 +215,15 @@ func (r *loadRun) listLimited() []Limited {
 }
 
 // chooseVerdict returns the worst verdict that applies, and a one-line summary.
-func (r *loadRun) chooseVerdict(p Report) (verdict, headline string) {
-	t := p.Totals
+func (r *loadRun) chooseVerdict(report Report) (verdict, headline string) {
+	t := report.Totals
 	var refusedItems int64
-	for _, n := range p.RefusedItems {
+	for _, n := range report.RefusedItems {
 		refusedItems += n
 	}
 	why, _ := r.stopReason.Load().(string)
 	switch {
-	case len(p.Faults) > 0:
+	case len(report.Faults) > 0:
 		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %d other faults", t.Lost, t.Duplicated, r.faults.total()-t.Lost-t.Duplicated)
 		if why != "" {
 			headline += "; stopped: " + why
@@ -231,9 +231,9 @@ func (r *loadRun) chooseVerdict(p Report) (verdict, headline string) {
 		return VerdictFaulty, headline
 	case why != "":
 		return VerdictStopped, "STOPPED: " + why
-	case t.Unanswered > 0 || p.Left.NotDrained > 0:
-		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: %d items got no response, and %d queues were not emptied", t.Unanswered, p.Left.NotDrained)
-	case len(p.Limited) > 0:
+	case t.Unanswered > 0 || report.Left.NotDrained > 0:
+		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: %d items got no response, and %d queues were not emptied", t.Unanswered, report.Left.NotDrained)
+	case len(report.Limited) > 0:
 		return VerdictLimited, "LIMITED: the relay's limits rejected part of the load, so the figures do not show its capacity"
 	case refusedItems > 0:
 		return VerdictRefused, fmt.Sprintf("REFUSED: the relay rejected %d items", refusedItems)

@@ -169,16 +169,16 @@ func countBounded(m *map[string]int64, name string) {
 	(*m)[name]++
 }
 
-func (f *rejections) countRequest(code string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	countBounded(&f.requests, code)
+func (r *rejections) countRequest(code string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	countBounded(&r.requests, code)
 }
 
-func (f *rejections) countLimit(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	countBounded(&f.limits, name)
+func (r *rejections) countLimit(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	countBounded(&r.limits, name)
 }
 
 // quotaLimits maps the protocol's quota:<which> reasons to limits. "sender share" may also
@@ -189,32 +189,32 @@ var quotaLimits = map[string]string{
 }
 
 // countItem counts a rejected item and reports whether a limit caused the rejection.
-func (f *rejections) countItem(why string) bool {
+func (r *rejections) countItem(why string) bool {
 	why, _, _ = strings.Cut(why, " exceeded")
 	if len(why) > 60 {
 		why = strings.ToValidUTF8(why[:60], "?")
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	countBounded(&f.items, why)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	countBounded(&r.items, why)
 	which, quota := strings.CutPrefix(why, "quota:")
 	switch limit := quotaLimits[which]; {
 	case why == "rate":
-		countBounded(&f.limits, "pushes_per_minute")
+		countBounded(&r.limits, "pushes_per_minute")
 	case limit != "":
-		countBounded(&f.limits, limit)
+		countBounded(&r.limits, limit)
 	case quota:
-		countBounded(&f.limits, "quota ("+which+")")
+		countBounded(&r.limits, "quota ("+which+")")
 	default:
 		return false
 	}
 	return true
 }
 
-func (f *rejections) total() (n int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, m := range []map[string]int64{f.requests, f.items} {
+func (r *rejections) total() (n int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range []map[string]int64{r.requests, r.items} {
 		for _, k := range m {
 			n += k
 		}

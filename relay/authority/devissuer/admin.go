@@ -28,8 +28,8 @@ type adminError struct {
 	text string
 }
 
-func (r adminError) Error() string { return r.text }
-func (r adminError) Unwrap() error { return r.kind }
+func (e adminError) Error() string { return e.text }
+func (e adminError) Unwrap() error { return e.kind }
 
 // adminErrorKinds maps the codes in admin responses to errors.
 var adminErrorKinds = map[string]error{"not_found": ErrNotFound, "refused": ErrRefused, "bad_call": ErrBadCall}

@@ -24,7 +24,7 @@ type oauthError struct {
 	Text   string `json:"error_description,omitempty"`
 }
 
-func (p *oauthError) Error() string { return p.Code + ": " + p.Text }
+func (e *oauthError) Error() string { return e.Code + ": " + e.Text }
 
 // Error codes from RFC 6749, 6750, 8628, 8707 and 9449.
 const (

@@ -62,7 +62,7 @@ func (i *Issuer) handleToken(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if id, claimed := v["client_id"]; claimed && id != h.ClientID {
+	if id, present := v["client_id"]; present && id != h.ClientID {
 		return nil, badClient("client_id and client_assertion name different clients")
 	}
 	resource := v["resource"]

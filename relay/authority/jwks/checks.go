@@ -77,45 +77,45 @@ func (a *Authority) newTokenCheck() *tokenCheck {
 }
 
 // firstFailed returns the first check that fails, or nil.
-func firstFailed(ctx context.Context, checks []check, e *tokenCheck) *check {
+func firstFailed(ctx context.Context, checks []check, tc *tokenCheck) *check {
 	for i := range checks {
-		if !checks[i].passes(ctx, e) {
+		if !checks[i].passes(ctx, tc) {
 			return &checks[i]
 		}
 	}
 	return nil
 }
 
-func proofSent(_ context.Context, e *tokenCheck) bool { return !isAbsent(e.applicant.Proof) }
+func proofSent(_ context.Context, tc *tokenCheck) bool { return !isAbsent(tc.applicant.Proof) }
 
-func proofRead(_ context.Context, e *tokenCheck) (ok bool) {
-	e.proof, ok = readProof([]byte(e.applicant.Proof))
-	e.rawToken = e.proof.token
+func proofRead(_ context.Context, tc *tokenCheck) (ok bool) {
+	tc.proof, ok = readProof([]byte(tc.applicant.Proof))
+	tc.rawToken = tc.proof.token
 	return ok
 }
 
-func accountSize(_ context.Context, e *tokenCheck) bool {
-	return e.rawToken != "" && len(e.rawToken) <= maxTokenSize
+func accountSize(_ context.Context, tc *tokenCheck) bool {
+	return tc.rawToken != "" && len(tc.rawToken) <= maxTokenSize
 }
 
 // accountForm refuses tokens of another type, such as deny tokens. typ is a media type:
 // case does not matter, and "application/" may be omitted (RFC 7515 §4.1.9).
-func accountForm(_ context.Context, e *tokenCheck) (ok bool) {
-	e.token, ok = readToken(e.rawToken)
-	typ := e.token.header.typ
+func accountForm(_ context.Context, tc *tokenCheck) (ok bool) {
+	tc.token, ok = readToken(tc.rawToken)
+	typ := tc.token.header.typ
 	subtype := strings.TrimPrefix(strings.ToLower(typ.value), "application/")
 	typeAllowed := !typ.present || subtype == "jwt" || subtype == "at+jwt"
 	return ok && typeAllowed
 }
 
-func noExtensions(_ context.Context, e *tokenCheck) bool { return !e.token.header.extended }
+func noExtensions(_ context.Context, tc *tokenCheck) bool { return !tc.token.header.extended }
 
-func algorithmSupported(_ context.Context, e *tokenCheck) bool {
-	_, ok := verifiers[e.token.header.alg.value]
+func algorithmSupported(_ context.Context, tc *tokenCheck) bool {
+	_, ok := verifiers[tc.token.header.alg.value]
 	return ok
 }
 
-func keyNamed(_ context.Context, e *tokenCheck) bool { return validKid(e.token.header.kid) }
+func keyNamed(_ context.Context, tc *tokenCheck) bool { return validKid(tc.token.header.kid) }
 
 func validKid(kid stringMember) bool {
 	return kid.value != "" && wire.UTF16Len(kid.value) <= maxKidLength
@@ -123,53 +123,53 @@ func validKid(kid stringMember) bool {
 
 // keysUsable looks up the token's key, fetching the key set if necessary, and reports
 // whether the set is current.
-func keysUsable(ctx context.Context, e *tokenCheck) (usable bool) {
-	e.key, e.known, usable = e.keys.findKey(ctx, e.token.header.kid.value)
+func keysUsable(ctx context.Context, tc *tokenCheck) (usable bool) {
+	tc.key, tc.known, usable = tc.keys.findKey(ctx, tc.token.header.kid.value)
 	return usable
 }
 
 // keyKnown also requires that the key allows the token's algorithm, so that a token cannot
 // choose how its key is used.
-func keyKnown(_ context.Context, e *tokenCheck) bool {
-	return e.known && e.key.allowsAlgorithm(e.token.header.alg.value)
+func keyKnown(_ context.Context, tc *tokenCheck) bool {
+	return tc.known && tc.key.allowsAlgorithm(tc.token.header.alg.value)
 }
 
-func signatureValid(_ context.Context, e *tokenCheck) bool {
-	return e.key.verifySignature(e.token.header.alg.value, e.token.signed, e.token.sig)
+func signatureValid(_ context.Context, tc *tokenCheck) bool {
+	return tc.key.verifySignature(tc.token.header.alg.value, tc.token.signed, tc.token.sig)
 }
 
-func issuerMatches(_ context.Context, e *tokenCheck) bool {
-	return e.token.claims.iss.value == e.issuer
+func issuerMatches(_ context.Context, tc *tokenCheck) bool {
+	return tc.token.claims.iss.value == tc.issuer
 }
 
 // audienceMatches requires the relay's URL once, and beside it only audiences that the operator listed.
-func audienceMatches(_ context.Context, e *tokenCheck) bool {
-	aud := e.token.claims.aud
-	i := slices.Index(aud, e.audience)
-	return i >= 0 && !slices.Contains(aud[i+1:], e.audience) && len(e.unlistedAudiences()) == 0
+func audienceMatches(_ context.Context, tc *tokenCheck) bool {
+	aud := tc.token.claims.aud
+	i := slices.Index(aud, tc.audience)
+	return i >= 0 && !slices.Contains(aud[i+1:], tc.audience) && len(tc.unlistedAudiences()) == 0
 }
 
-func (e *tokenCheck) unlistedAudiences() []string {
-	return slices.DeleteFunc(slices.Clone(e.token.claims.aud), func(aud string) bool {
-		return aud == e.audience || slices.Contains(e.extraAudiences, aud)
+func (tc *tokenCheck) unlistedAudiences() []string {
+	return slices.DeleteFunc(slices.Clone(tc.token.claims.aud), func(aud string) bool {
+		return aud == tc.audience || slices.Contains(tc.extraAudiences, aud)
 	})
 }
 
 // The next three checks ignore missing or malformed dates, which the claims check rejects.
 
-func notExpired(_ context.Context, e *tokenCheck) bool {
-	exp := e.token.claims.exp
-	return !exp.valid || e.now.Before(exp.at.Add(leeway))
+func notExpired(_ context.Context, tc *tokenCheck) bool {
+	exp := tc.token.claims.exp
+	return !exp.valid || tc.now.Before(exp.at.Add(leeway))
 }
 
-func notEarly(_ context.Context, e *tokenCheck) bool {
-	latest := e.now.Add(leeway)
-	c := e.token.claims
+func notEarly(_ context.Context, tc *tokenCheck) bool {
+	latest := tc.now.Add(leeway)
+	c := tc.token.claims
 	return !c.iat.at.After(latest) && !c.nbf.at.After(latest)
 }
 
-func lifetimeAllowed(_ context.Context, e *tokenCheck) bool {
-	c := e.token.claims
+func lifetimeAllowed(_ context.Context, tc *tokenCheck) bool {
+	c := tc.token.claims
 	if !c.exp.valid || !c.iat.valid {
 		return true // accountClaims reports these
 	}
@@ -177,8 +177,8 @@ func lifetimeAllowed(_ context.Context, e *tokenCheck) bool {
 	return 0 < life && life <= relay.LongestSession
 }
 
-func accountClaims(_ context.Context, e *tokenCheck) bool {
-	return len(e.token.claims.invalidClaims()) == 0
+func accountClaims(_ context.Context, tc *tokenCheck) bool {
+	return len(tc.token.claims.invalidClaims()) == 0
 }
 
 // invalidClaims returns the names of the claims of an account token that are missing or malformed.
@@ -218,38 +218,40 @@ func (c claims) hasValidDates() bool {
 
 // parsedCertificate parses the certificate on first use. Several checks need it, starting
 // with the token's binding to the cloud key.
-func (e *tokenCheck) parsedCertificate() certificate {
-	if e.cert == nil {
-		c := readCertificate(e.proof.payload, e.proof.sig)
-		e.cert = &c
+func (tc *tokenCheck) parsedCertificate() certificate {
+	if tc.cert == nil {
+		c := readCertificate(tc.proof.payload, tc.proof.sig)
+		tc.cert = &c
 	}
-	return *e.cert
+	return *tc.cert
 }
 
 // boundToCloudKey checks that cnf.jkt names the certified cloud key. It leaves a malformed
 // certificate to the next check.
-func boundToCloudKey(_ context.Context, e *tokenCheck) bool {
-	jkt, c := e.token.claims.jkt, e.parsedCertificate()
+func boundToCloudKey(_ context.Context, tc *tokenCheck) bool {
+	jkt, c := tc.token.claims.jkt, tc.parsedCertificate()
 	if !jkt.valid {
 		return false
 	}
 	return !c.wellFormed || jkt.value == c.cloud.Thumbprint()
 }
 
-func certificateRead(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().wellFormed }
-
-func certificateHost(_ context.Context, e *tokenCheck) bool {
-	return e.parsedCertificate().host == e.applicant.Key
+func certificateRead(_ context.Context, tc *tokenCheck) bool {
+	return tc.parsedCertificate().wellFormed
 }
 
-func certificateAudience(_ context.Context, e *tokenCheck) bool {
-	return e.parsedCertificate().aud == e.audience
+func certificateHost(_ context.Context, tc *tokenCheck) bool {
+	return tc.parsedCertificate().host == tc.applicant.Key
 }
 
-func certificateSigned(_ context.Context, e *tokenCheck) bool { return e.parsedCertificate().signed }
+func certificateAudience(_ context.Context, tc *tokenCheck) bool {
+	return tc.parsedCertificate().aud == tc.audience
+}
+
+func certificateSigned(_ context.Context, tc *tokenCheck) bool { return tc.parsedCertificate().signed }
 
 // cloudKeyHeld checks that the cloud key signed the challenge, which a thief of the token
 // and certificate cannot do.
-func cloudKeyHeld(_ context.Context, e *tokenCheck) bool {
-	return wire.VerifyCloudProof(e.parsedCertificate().cloud, e.proof.cloudSig, e.applicant.Challenge, e.applicant.Key, e.audience)
+func cloudKeyHeld(_ context.Context, tc *tokenCheck) bool {
+	return wire.VerifyCloudProof(tc.parsedCertificate().cloud, tc.proof.cloudSig, tc.applicant.Challenge, tc.applicant.Key, tc.audience)
 }

@@ -50,39 +50,39 @@ func denyErrorKind(code string) relay.Kind {
 	return relay.BadRequest
 }
 
-func denySize(_ context.Context, e *tokenCheck) bool {
-	return e.rawToken != "" && len(e.rawToken) <= maxDenyListSize
+func denySize(_ context.Context, tc *tokenCheck) bool {
+	return tc.rawToken != "" && len(tc.rawToken) <= maxDenyListSize
 }
 
-func denyForm(_ context.Context, e *tokenCheck) (ok bool) {
-	e.token, ok = readToken(e.rawToken)
-	return ok && e.token.header.typ.value == denyType
+func denyForm(_ context.Context, tc *tokenCheck) (ok bool) {
+	tc.token, ok = readToken(tc.rawToken)
+	return ok && tc.token.header.typ.value == denyType
 }
 
 // denyNotExpired allows no leeway, because the relay may forget a list's ID at exp and must
 // not apply the list twice.
-func denyNotExpired(_ context.Context, e *tokenCheck) bool {
-	exp := e.token.claims.exp
-	return !exp.valid || e.now.Before(exp.at)
+func denyNotExpired(_ context.Context, tc *tokenCheck) bool {
+	exp := tc.token.claims.exp
+	return !exp.valid || tc.now.Before(exp.at)
 }
 
-func denyClaims(_ context.Context, e *tokenCheck) bool {
-	return e.token.claims.hasValidDates() && e.token.claims.jti.isStorable()
+func denyClaims(_ context.Context, tc *tokenCheck) bool {
+	return tc.token.claims.hasValidDates() && tc.token.claims.jti.isStorable()
 }
 
-func denyEntries(_ context.Context, e *tokenCheck) bool {
-	doc := e.token.claims.deny
+func denyEntries(_ context.Context, tc *tokenCheck) bool {
+	doc := tc.token.claims.deny
 	var all []jsontext.Value
 	if doc.Kind() != '[' || wire.Decode(doc, &all) != nil {
 		return false
 	}
-	e.deny = make([]relay.DenyEntry, 0, len(all))
+	tc.deny = make([]relay.DenyEntry, 0, len(all))
 	for _, raw := range all {
 		entry, ok := readEntry(raw)
 		if !ok {
 			return false
 		}
-		e.deny = append(e.deny, entry)
+		tc.deny = append(tc.deny, entry)
 	}
 	return true
 }

@@ -63,8 +63,8 @@ func (s *keySet) lastDiscovered() string {
 	return s.discovered
 }
 
-func (w *fetcher) getKeySet(ctx context.Context, address string) (map[string]publicKey, error) {
-	doc, err := w.getDocument(ctx, address, maxKeySetSize)
+func (f *fetcher) getKeySet(ctx context.Context, address string) (map[string]publicKey, error) {
+	doc, err := f.getDocument(ctx, address, maxKeySetSize)
 	if err != nil {
 		return nil, err
 	}
@@ -81,10 +81,10 @@ func isNoKeySet(err error) bool {
 
 // discoverKeysURL returns the jwks_uri of the first valid discovery document.
 // Without one, it reports the first invalid document, or else an outage.
-func (w *fetcher) discoverKeysURL(ctx context.Context, issuer string) (string, error) {
+func (f *fetcher) discoverKeysURL(ctx context.Context, issuer string) (string, error) {
 	var invalid, down error
 	for _, address := range metadataURLs(issuer) {
-		doc, err := w.getDocument(ctx, address, maxMetadataSize)
+		doc, err := f.getDocument(ctx, address, maxMetadataSize)
 		switch {
 		case err == nil:
 			keysURL, err := readMetadata(doc, issuer)

@@ -96,10 +96,10 @@ type response struct {
 }
 
 // get fetches a URL. Its error is or wraps a fetchError, unless ctx was cancelled.
-func (w *fetcher) get(ctx context.Context, address, etag string, limit int64) (response, error) {
+func (f *fetcher) get(ctx context.Context, address, etag string, limit int64) (response, error) {
 	fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	got, err := w.doRequest(fetchCtx, address, etag, limit)
+	got, err := f.doRequest(fetchCtx, address, etag, limit)
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return response{}, ctx.Err()
 	}
@@ -124,8 +124,8 @@ func (o outageError) Unwrap() error { return o.error }
 func isOutage(err error) bool { return errors.As(err, new(outageError)) }
 
 // getDocument returns the body of a 200 response.
-func (w *fetcher) getDocument(ctx context.Context, address string, limit int64) ([]byte, error) {
-	got, err := w.get(ctx, address, "", limit)
+func (f *fetcher) getDocument(ctx context.Context, address string, limit int64) ([]byte, error) {
+	got, err := f.get(ctx, address, "", limit)
 	switch {
 	case err != nil:
 		return nil, err
@@ -137,7 +137,7 @@ func (w *fetcher) getDocument(ctx context.Context, address string, limit int64) 
 	return nil, badStatus(got.status)
 }
 
-func (w *fetcher) doRequest(ctx context.Context, address, etag string, limit int64) (response, error) {
+func (f *fetcher) doRequest(ctx context.Context, address, etag string, limit int64) (response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return response{}, err
@@ -146,7 +146,7 @@ func (w *fetcher) doRequest(ctx context.Context, address, etag string, limit int
 	if etag != "" {
 		req.Header.Set("If-None-Match", etag)
 	}
-	res, err := w.client.Do(req)
+	res, err := f.client.Do(req)
 	if err != nil {
 		return response{}, err
 	}

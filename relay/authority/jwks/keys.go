@@ -26,7 +26,7 @@ const (
 // the same text, which never quotes the response.
 type fetchError string
 
-func (t fetchError) Error() string { return string(t) }
+func (e fetchError) Error() string { return string(e) }
 
 const (
 	errNotJSON      = fetchError("the response is not valid JSON")
@@ -157,9 +157,9 @@ type jwkMembers struct {
 }
 
 // allowedAlgorithms returns the algorithms of the key's type, narrowed to its alg if it has one.
-func (k jwkMembers) allowedAlgorithms() []string {
+func (m jwkMembers) allowedAlgorithms() []string {
 	var algs []string
-	switch kty, crv := readString(k.Kty).value, readString(k.Crv).value; {
+	switch kty, crv := readString(m.Kty).value, readString(m.Crv).value; {
 	case kty == "OKP" && crv == "Ed25519":
 		algs = []string{"EdDSA"}
 	case kty == "EC" && crv == "P-256":
@@ -167,18 +167,18 @@ func (k jwkMembers) allowedAlgorithms() []string {
 	case kty == "RSA":
 		algs = []string{"RS256", "PS256"}
 	}
-	return slices.DeleteFunc(algs, func(alg string) bool { return k.Alg != nil && readString(k.Alg).value != alg })
+	return slices.DeleteFunc(algs, func(alg string) bool { return m.Alg != nil && readString(m.Alg).value != alg })
 }
 
 // forTokens reports whether the key's type, use, alg and key_ops allow it to sign tokens.
-func (k jwkMembers) forTokens() bool {
-	if len(k.allowedAlgorithms()) == 0 {
+func (m jwkMembers) forTokens() bool {
+	if len(m.allowedAlgorithms()) == 0 {
 		return false
 	}
-	if k.Use != nil && readString(k.Use).value != "sig" {
+	if m.Use != nil && readString(m.Use).value != "sig" {
 		return false
 	}
-	return k.KeyOps == nil || allowsVerify(k.KeyOps)
+	return m.KeyOps == nil || allowsVerify(m.KeyOps)
 }
 
 func allowsVerify(ops jsontext.Value) bool {
@@ -187,12 +187,12 @@ func allowsVerify(ops jsontext.Value) bool {
 }
 
 // curveKey returns the Ed25519 or P-256 key of a JWK. ok is false if it is malformed.
-func (k jwkMembers) curveKey() (_ publicKey, ok bool) {
-	p := publicKey{algs: k.allowedAlgorithms(), sigSize: 64, jwk: publicJWK{
-		Kty: readString(k.Kty).value, Crv: readString(k.Crv).value, Kid: readString(k.Kid).value, X: readString(k.X).value,
+func (m jwkMembers) curveKey() (_ publicKey, ok bool) {
+	p := publicKey{algs: m.allowedAlgorithms(), sigSize: 64, jwk: publicJWK{
+		Kty: readString(m.Kty).value, Crv: readString(m.Crv).value, Kid: readString(m.Kid).value, X: readString(m.X).value,
 	}}
 	if p.jwk.Kty == "EC" {
-		p.jwk.Y = readString(k.Y).value
+		p.jwk.Y = readString(m.Y).value
 	}
 	// Pass only these members to the library, so that it parses no certificates and
 	// interprets no use.

@@ -36,16 +36,16 @@ func addRSAKeys(usable map[string]publicKey, keys []jwkMembers) (skipped fetchEr
 
 // rsaKey returns the RSA key of a JWK. ok is false if the key is malformed or its
 // size is out of bounds.
-func (k jwkMembers) rsaKey() (_ publicKey, ok bool) {
-	n, nOK := decodeInt(readString(k.N).value)
-	e, eOK := decodeInt(readString(k.E).value)
+func (m jwkMembers) rsaKey() (_ publicKey, ok bool) {
+	n, nOK := decodeInt(readString(m.N).value)
+	e, eOK := decodeInt(readString(m.E).value)
 	if !nOK || n.BitLen() < minRSABits || n.BitLen() > maxRSABits || n.Bit(0) == 0 ||
 		!eOK || !e.IsInt64() || e.Int64() < 3 || e.Int64() > math.MaxInt32 || e.Bit(0) == 0 {
 		return publicKey{}, false
 	}
 	key := &rsa.PublicKey{N: n, E: int(e.Int64())}
-	return publicKey{algs: k.allowedAlgorithms(), key: key, sigSize: key.Size(), jwk: publicJWK{
-		Kty: "RSA", Kid: readString(k.Kid).value, Alg: readString(k.Alg).value, N: encodeInt(n), E: encodeInt(e),
+	return publicKey{algs: m.allowedAlgorithms(), key: key, sigSize: key.Size(), jwk: publicJWK{
+		Kty: "RSA", Kid: readString(m.Kid).value, Alg: readString(m.Alg).value, N: encodeInt(n), E: encodeInt(e),
 	}}, true
 }
 

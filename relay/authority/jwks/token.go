@@ -196,8 +196,8 @@ const maxTextLength = 200
 
 // isStorable reports whether the member is a non-empty, printable string of at most
 // maxTextLength. Deny entries use the same rule, so a denial can name any stored client.
-func (t stringMember) isStorable() bool {
-	return t.valid && t.value != "" && wire.UTF16Len(t.value) <= maxTextLength && display.Printable(t.value)
+func (m stringMember) isStorable() bool {
+	return m.valid && m.value != "" && wire.UTF16Len(m.value) <= maxTextLength && display.Printable(m.value)
 }
 
 // quoteForLog shortens untrusted text and quotes it in ASCII.

@@ -15,49 +15,49 @@ import (
 // than hashing it.
 type payloadBuilder []byte
 
-func (o payloadBuilder) addName(name string) payloadBuilder {
-	if o == nil {
-		o = append(make(payloadBuilder, 0, 400), '{')
+func (b payloadBuilder) addName(name string) payloadBuilder {
+	if b == nil {
+		b = append(make(payloadBuilder, 0, 400), '{')
 	} else {
-		o = append(o, ',')
+		b = append(b, ',')
 	}
-	o = append(o, '"')
-	o = append(o, name...)
-	return append(o, '"', ':')
+	b = append(b, '"')
+	b = append(b, name...)
+	return append(b, '"', ':')
 }
 
-func (o payloadBuilder) addNumber(name string, n int64) payloadBuilder {
-	return strconv.AppendInt(o.addName(name), n, 10)
+func (b payloadBuilder) addNumber(name string, n int64) payloadBuilder {
+	return strconv.AppendInt(b.addName(name), n, 10)
 }
 
-func (o payloadBuilder) addString(name, s string) payloadBuilder {
-	o = o.addName(name)
+func (b payloadBuilder) addString(name, s string) payloadBuilder {
+	b = b.addName(name)
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
-			o, _ = jsontext.AppendQuote(o, s) // replaces invalid UTF-8
-			return o
+			b, _ = jsontext.AppendQuote(b, s) // replaces invalid UTF-8
+			return b
 		}
 	}
-	o = append(o, '"')
-	o = append(o, s...)
-	return append(o, '"')
+	b = append(b, '"')
+	b = append(b, s...)
+	return append(b, '"')
 }
 
-func (o payloadBuilder) addKey(name string, k wire.PublicKey) payloadBuilder {
-	o = append(o.addName(name), '"')
-	o = base64.StdEncoding.AppendEncode(o, k[:])
-	return append(o, '"')
+func (b payloadBuilder) addKey(name string, k wire.PublicKey) payloadBuilder {
+	b = append(b.addName(name), '"')
+	b = base64.StdEncoding.AppendEncode(b, k[:])
+	return append(b, '"')
 }
 
-func (o payloadBuilder) addHash(name string, h [32]byte) payloadBuilder {
-	o = append(o.addName(name), '"')
-	o = hex.AppendEncode(o, h[:])
-	return append(o, '"')
+func (b payloadBuilder) addHash(name string, h [32]byte) payloadBuilder {
+	b = append(b.addName(name), '"')
+	b = hex.AppendEncode(b, h[:])
+	return append(b, '"')
 }
 
-func (o payloadBuilder) close() []byte {
-	if o == nil {
+func (b payloadBuilder) close() []byte {
+	if b == nil {
 		return []byte("{}")
 	}
-	return append(o, '}')
+	return append(b, '}')
 }

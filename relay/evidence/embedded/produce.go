@@ -55,15 +55,15 @@ func (Producer) Observe(tx store.Tx, e relay.Effect) error {
 }
 
 // addItem adds an item's metadata. It omits the target, which is the event's aggregate.
-func (o payloadBuilder) addItem(it store.Item) payloadBuilder {
-	return o.addNumber("bytes", it.Size).addString("item_id", it.ID).addString("kind", it.Kind).addString("sender_host", it.SenderHost).
+func (b payloadBuilder) addItem(it store.Item) payloadBuilder {
+	return b.addNumber("bytes", it.Size).addString("item_id", it.ID).addString("kind", it.Kind).addString("sender_host", it.SenderHost).
 		addKey("sender_pubkey", it.Sender).addNumber("seq", it.Seq).addHash("wire_hash", it.Hash)
 }
 
 // addHostEvent writes an event that is fenced by its host, so that a purge removes it. If
 // the host is no longer live, the relay's key fences it instead, because an earlier version
 // may have tombstoned the host's key.
-func addHostEvent(tx store.Tx, e relay.Effect, kind string, o payloadBuilder) error {
+func addHostEvent(tx store.Tx, e relay.Effect, kind string, b payloadBuilder) error {
 	host, in, err := readHostAndInfo(tx, e.Host)
 	if err != nil {
 		return err
@@ -73,17 +73,17 @@ func addHostEvent(tx store.Tx, e relay.Effect, kind string, o payloadBuilder) er
 	if host.Key.IsZero() || !host.Live() {
 		fence = in.RelayKey.String()
 	}
-	return tx.AddEvidence(newEvent(Organization(in.RelayKey, host.Account), key, fence, kind, e.At, o.close()))
+	return tx.AddEvidence(newEvent(Organization(in.RelayKey, host.Account), key, fence, kind, e.At, b.close()))
 }
 
 // addRelayEvent writes an event that is fenced by the relay's key, so that no purge removes
 // it. A zero about means the relay itself.
-func addRelayEvent(tx store.Tx, e relay.Effect, about wire.PublicKey, kind string, o payloadBuilder) error {
+func addRelayEvent(tx store.Tx, e relay.Effect, about wire.PublicKey, kind string, b payloadBuilder) error {
 	host, in, err := readHostAndInfo(tx, about)
 	if err != nil {
 		return err
 	}
-	return tx.AddEvidence(newEvent(Organization(in.RelayKey, host.Account), cmp.Or(about, in.RelayKey).String(), in.RelayKey.String(), kind, e.At, o.close()))
+	return tx.AddEvidence(newEvent(Organization(in.RelayKey, host.Account), cmp.Or(about, in.RelayKey).String(), in.RelayKey.String(), kind, e.At, b.close()))
 }
 
 // addPurgeEvent writes an event that is fenced by a purged key. It is never projected: its

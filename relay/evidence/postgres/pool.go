@@ -22,7 +22,7 @@ const beginSQL = "BEGIN ISOLATION LEVEL READ COMMITTED"
 
 // localSettings is a select list that sets, until the transaction ends, what the driver
 // and the schema depend on. The database's defaults, or an earlier client of a pooled
-// connection, may have left other values. It also names an unnamed connection.
+// connection, may have left other values. It also sets application_name if that is empty.
 const localSettings = `set_config('client_encoding', 'UTF8', true), set_config('DateStyle', 'ISO', true), set_config('row_security', 'on', true),
 	set_config('application_name', coalesce(nullif(current_setting('application_name'), ''), 'agentmbx evidence'), true)`
 

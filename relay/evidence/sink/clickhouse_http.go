@@ -168,7 +168,8 @@ var advice = map[int]string{
 // constraint or an expression that the operator added to the table.
 var dataErrors = []int{6, 25, 26, 27, 36, 38, 41, 69, 72, 131, 321, 376, 395, 469, 691}
 
-// rejectsData reports whether other rows, or fewer rows, might be accepted.
+// rejectsData reports whether the error is about the rows that were sent, so that a smaller
+// batch, or one without a faulty row, may succeed.
 func (e *ClickHouseError) rejectsData() bool {
 	return e.Status == http.StatusRequestEntityTooLarge || slices.Contains(dataErrors, e.Code)
 }

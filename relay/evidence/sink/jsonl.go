@@ -89,17 +89,17 @@ func resolveLinks(path string) (string, error) {
 }
 
 // loadRecent reads the recent event IDs from the last rotated files and opens the current file.
-func (s *JSONL) loadRecent() error {
-	rotated, err := s.file.rotatedFiles()
+func (j *JSONL) loadRecent() error {
+	rotated, err := j.file.rotatedFiles()
 	if err != nil {
 		return err
 	}
 	for _, path := range rotated[max(0, len(rotated)-rotatedFilesToScan):] {
-		if err := readLines(path, func(line []byte, complete bool) { s.indexLine(line, complete) }); err != nil {
+		if err := readLines(path, func(line []byte, complete bool) { j.indexLine(line, complete) }); err != nil {
 			return err
 		}
 	}
-	return s.file.open()
+	return j.file.open()
 }
 
 func readLines(path string, read func(line []byte, complete bool)) error {
@@ -118,7 +118,7 @@ const (
 
 // indexLine remembers the event ID of a complete line. It reports whether this sink may
 // have written the line, allowing for one that a crash truncated or filled with zeros.
-func (s *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
+func (j *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
 	hasPrefix := func(as string) bool {
 		n := min(len(line), len(as))
 		return string(line[:n]) == as[:n]
@@ -129,37 +129,37 @@ func (s *JSONL) indexLine(line []byte, complete bool) (recognised bool) {
 	const name = `"event_id":"` // the second member, so the payload need not be searched
 	if at := bytes.Index(line[:min(len(line), 100)], []byte(name)); complete && at >= 0 {
 		if id, err := uuid.ParseBytes(line[at+len(name):][:min(36, len(line)-at-len(name))]); err == nil {
-			s.seen.add(id)
+			j.seen.add(id)
 		}
 	}
 	return true
 }
 
 // Write appends the events that are new.
-func (s *JSONL) Write(_ context.Context, events []evidence.Event) (failed map[int]error, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (j *JSONL) Write(_ context.Context, events []evidence.Event) (failed map[int]error, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	var lines []any
 	batch := make(map[uuid.UUID]bool, len(events))
 	for _, e := range events {
-		if !s.seen.has(e.ID) && !batch[e.ID] {
+		if !j.seen.has(e.ID) && !batch[e.ID] {
 			batch[e.ID] = true
 			lines = append(lines, e)
 		}
 	}
-	if err := s.appendLines(lines); err != nil {
+	if err := j.appendLines(lines); err != nil {
 		return nil, err
 	}
 	for _, e := range events {
-		s.seen.add(e.ID)
+		j.seen.add(e.ID)
 	}
 	return nil, nil
 }
 
 // Bury appends a tombstone line for each resource.
-func (s *JSONL) Bury(_ context.Context, events []evidence.Event) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (j *JSONL) Bury(_ context.Context, events []evidence.Event) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	type tombstones struct {
 		Buried resourceRow `json:"buried"`
 	}
@@ -167,10 +167,10 @@ func (s *JSONL) Bury(_ context.Context, events []evidence.Event) error {
 	for _, r := range resourcesOf(events) {
 		lines = append(lines, tombstones{r})
 	}
-	return s.appendLines(lines)
+	return j.appendLines(lines)
 }
 
-func (s *JSONL) appendLines(lines []any) error {
+func (j *JSONL) appendLines(lines []any) error {
 	if len(lines) == 0 {
 		return nil
 	}
@@ -182,20 +182,20 @@ func (s *JSONL) appendLines(lines []any) error {
 			return err
 		}
 	}
-	return s.file.appendLines(b.Bytes())
+	return j.file.appendLines(b.Bytes())
 }
 
 // Prune removes rotated files that were last written before a time, oldest first, until it
 // has removed at least limit events. It returns their number. Tombstones in those files are
 // copied to the current file. The newest rotated file is always kept, because it determines
 // the next file number.
-func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
-	if err := s.Ready(ctx); err != nil {
+func (j *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, err error) {
+	j.pruning.Lock()
+	defer j.pruning.Unlock()
+	if err := j.Ready(ctx); err != nil {
 		return 0, err
 	}
-	rotated, err := s.file.rotatedFiles()
+	rotated, err := j.file.rotatedFiles()
 	if err != nil {
 		return 0, err
 	}
@@ -207,7 +207,7 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 		if n >= limit || !st.ModTime().Before(before) {
 			break
 		}
-		events, err := s.removeRotated(path)
+		events, err := j.removeRotated(path)
 		n += events
 		if err != nil {
 			return n, err
@@ -218,7 +218,7 @@ func (s *JSONL) Prune(ctx context.Context, before time.Time, limit int) (n int, 
 
 // removeRotated copies a rotated file's tombstones to the current file, removes the file
 // and returns its number of events. A crash in between only duplicates tombstones.
-func (s *JSONL) removeRotated(path string) (events int, err error) {
+func (j *JSONL) removeRotated(path string) (events int, err error) {
 	var tombstones bytes.Buffer
 	known := make(map[string]bool)
 	if err := readLines(path, func(line []byte, complete bool) {
@@ -233,9 +233,9 @@ func (s *JSONL) removeRotated(path string) (events int, err error) {
 		return 0, err
 	}
 	if tombstones.Len() > 0 {
-		s.mu.Lock()
-		err = s.file.appendLines(tombstones.Bytes())
-		s.mu.Unlock()
+		j.mu.Lock()
+		err = j.file.appendLines(tombstones.Bytes())
+		j.mu.Unlock()
 		if err != nil {
 			return 0, err
 		}
@@ -247,15 +247,15 @@ func (s *JSONL) removeRotated(path string) (events int, err error) {
 }
 
 // Ready checks that the file can be written.
-func (s *JSONL) Ready(context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.file.ensureCurrent()
+func (j *JSONL) Ready(context.Context) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.file.ensureCurrent()
 }
 
 // Close closes the file and releases its lock.
-func (s *JSONL) Close() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return errors.Join(s.file.close(), s.lock.Unlock())
+func (j *JSONL) Close() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return errors.Join(j.file.close(), j.lock.Unlock())
 }

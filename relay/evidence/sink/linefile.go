@@ -194,9 +194,9 @@ func (l *lineFile) rotatedFiles() (paths []string, err error) {
 	entries, err := os.ReadDir(filepath.Clean(dir + "."))
 	ext := filepath.Ext(name)
 	for _, e := range entries {
-		number, recognised := strings.CutPrefix(e.Name(), strings.TrimSuffix(name, ext)+".")
+		number, hasPrefix := strings.CutPrefix(e.Name(), strings.TrimSuffix(name, ext)+".")
 		number, hasExt := strings.CutSuffix(number, ext)
-		if _, err := strconv.ParseUint(number, 10, 32); recognised && hasExt && err == nil && len(number) == 6 {
+		if _, err := strconv.ParseUint(number, 10, 32); hasPrefix && hasExt && err == nil && len(number) == 6 {
 			paths = append(paths, dir+e.Name())
 		}
 	}

@@ -32,21 +32,21 @@ type cachedQuery[T any] struct {
 	err   error
 }
 
-func (a *cachedQuery[T]) get() (T, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if age := a.now().Sub(a.at); a.at.IsZero() || age < 0 || age >= cacheTTL {
+func (q *cachedQuery[T]) get() (T, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if age := q.now().Sub(q.at); q.at.IsZero() || age < 0 || age >= cacheTTL {
 		// Do not use a request's context, because other requests share the result.
 		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 		defer cancel()
-		a.value, a.err = a.query(ctx)
-		a.at = a.now()
+		q.value, q.err = q.query(ctx)
+		q.at = q.now()
 	}
-	return a.value, a.err
+	return q.value, q.err
 }
 
 // ServeHTTP serves GET and HEAD requests for /health, /ready and /metrics.
-func (s *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -58,18 +58,18 @@ func (s *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/health":
 		writeStatus(w, http.StatusOK)
 	case "/ready":
-		if _, err := s.ready.get(); err != nil {
+		if _, err := m.ready.get(); err != nil {
 			writeStatus(w, http.StatusServiceUnavailable, err.Error())
 			return
 		}
-		if problem := s.batchProblem(); problem != "" {
+		if problem := m.batchProblem(); problem != "" {
 			writeStatus(w, http.StatusServiceUnavailable, problem)
 			return
 		}
 		writeStatus(w, http.StatusOK)
 	case "/metrics":
-		promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{
-			ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelError),
+		promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+			ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(m.log.Handler(), slog.LevelError),
 		}).ServeHTTP(w, r)
 	default:
 		writeStatus(w, http.StatusNotFound, "not found: use /health, /ready or /metrics")
@@ -91,10 +91,10 @@ func writeStatus(w http.ResponseWriter, status int, problems ...string) {
 }
 
 // Serve serves l until ctx ends, and then closes it.
-func (s *Monitor) Serve(ctx context.Context, l net.Listener) error {
+func (m *Monitor) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
-		Handler: s, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute,
-		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute,
+		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(m.log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, server, l, time.Second, s.log)
+	return httpserve.Run(ctx, server, l, time.Second, m.log)
 }

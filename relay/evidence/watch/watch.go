@@ -110,48 +110,48 @@ func New(o Options) *Monitor {
 }
 
 // Batch counts a batch and remembers its result for /ready.
-func (s *Monitor) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
-	s.mu.Lock()
-	s.claimFailed = b.Claimed == 0 && result != evidence.Idle
+func (m *Monitor) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
+	m.mu.Lock()
+	m.claimFailed = b.Claimed == 0 && result != evidence.Idle
 	// A batch of only poison events may never have reached the sink, so it does not clear a
 	// sink error.
-	keepSinkError := s.lastResult == evidence.SinkError && result == evidence.Success && b.Delivered == 0
+	keepSinkError := m.lastResult == evidence.SinkError && result == evidence.Success && b.Delivered == 0
 	if b.Claimed > 0 && !keepSinkError {
-		s.lastResult = result
+		m.lastResult = result
 	}
-	s.mu.Unlock()
-	s.batches.WithLabelValues(labelValue(string(result), results)).Inc()
-	s.batchTime.Observe(took.Seconds())
-	s.claimed.Add(float64(b.Claimed))
-	s.delivered.Add(float64(b.Delivered))
-	s.retried.Add(float64(b.Retried))
-	s.deadLetter.Add(float64(b.Poisoned))
-	s.recovered.Add(float64(b.Recovered))
+	m.mu.Unlock()
+	m.batches.WithLabelValues(labelValue(string(result), results)).Inc()
+	m.batchTime.Observe(took.Seconds())
+	m.claimed.Add(float64(b.Claimed))
+	m.delivered.Add(float64(b.Delivered))
+	m.retried.Add(float64(b.Retried))
+	m.deadLetter.Add(float64(b.Poisoned))
+	m.recovered.Add(float64(b.Recovered))
 }
 
 // batchProblem returns a fixed description of why batches are failing, or "" if they are not.
-func (s *Monitor) batchProblem() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (m *Monitor) batchProblem() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	const why = "; see the relay's log"
 	switch {
-	case s.claimFailed:
+	case m.claimFailed:
 		return "the outbox: no events can be claimed" + why
-	case s.lastResult == "", s.lastResult == evidence.Success:
+	case m.lastResult == "", m.lastResult == evidence.Success:
 		return ""
-	case s.lastResult == evidence.SinkError:
+	case m.lastResult == evidence.SinkError:
 		return "the sink: the last batch failed" + why
 	}
 	return "the outbox: the last batch failed" + why
 }
 
 // Fenced records a fence lookup.
-func (s *Monitor) Fenced(found evidence.Fencing, took time.Duration) {
-	s.fenceTime.WithLabelValues(labelValue(string(found), fences)).Observe(took.Seconds())
+func (m *Monitor) Fenced(found evidence.Fencing, took time.Duration) {
+	m.fenceTime.WithLabelValues(labelValue(string(found), fences)).Observe(took.Seconds())
 }
 
 // Wrote records a write to the sink.
-func (s *Monitor) Wrote(took time.Duration) { s.deliveryTime.Observe(took.Seconds()) }
+func (m *Monitor) Wrote(took time.Duration) { m.deliveryTime.Observe(took.Seconds()) }
 
 var (
 	descEvents  = prometheus.NewDesc("ibex_relay_events", "Events in the outbox.", []string{"state"}, nil)

@@ -19,10 +19,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-func get(t *testing.T, s *Monitor, path string) (status int, body string) {
+func get(t *testing.T, m *Monitor, path string) (status int, body string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	s.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+	m.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 	return w.Code, w.Body.String()
 }
 

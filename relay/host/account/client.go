@@ -109,25 +109,25 @@ type request struct {
 }
 
 // encodeBody returns the request's content type and body.
-func (q request) encodeBody() (contentType string, body []byte) {
+func (r request) encodeBody() (contentType string, body []byte) {
 	switch {
-	case q.form == nil:
-		return "application/json", q.body
-	case !q.asJSON:
-		return "application/x-www-form-urlencoded", []byte(q.form.Encode())
+	case r.form == nil:
+		return "application/json", r.body
+	case !r.asJSON:
+		return "application/x-www-form-urlencoded", []byte(r.form.Encode())
 	}
 	fields := map[string]string{}
-	for name := range q.form {
-		fields[name] = q.form.Get(name)
+	for name := range r.form {
+		fields[name] = r.form.Get(name)
 	}
 	body, _ = json.Marshal(fields) // strings always encode
 	return "application/json", body
 }
 
 // redactSecrets returns s, unless it repeats part of a credential in the request.
-func (q request) redactSecrets(s string) string {
+func (r request) redactSecrets(s string) string {
 	const piece = 16
-	secrets := strings.Join([]string{q.bearer, q.proof, q.form.Get("device_code"), q.form.Get("client_assertion")}, "\n")
+	secrets := strings.Join([]string{r.bearer, r.proof, r.form.Get("device_code"), r.form.Get("client_assertion")}, "\n")
 	for i := 0; i+piece <= len(s); i++ {
 		if strings.Contains(secrets, s[i:i+piece]) {
 			return "(text withheld because it contains a credential)"
@@ -172,22 +172,22 @@ func (c *issuerClient) postJSON(ctx context.Context, what, to, bearer string, v 
 }
 
 // sendRequest makes one request. Its errors contain none of the request's credentials.
-func (c *issuerClient) sendRequest(parent context.Context, q request) ([]byte, error) {
+func (c *issuerClient) sendRequest(parent context.Context, call request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(parent, requestTimeout)
 	defer cancel()
-	contentType, doc := q.encodeBody()
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, q.url, bytes.NewReader(doc))
+	contentType, doc := call.encodeBody()
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, call.url, bytes.NewReader(doc))
 	if err != nil {
-		return nil, fmt.Errorf("%s: invalid URL", q.operation) // not reached: every URL was parsed
+		return nil, fmt.Errorf("%s: invalid URL", call.operation) // not reached: every URL was parsed
 	}
 	r.Header.Set("Content-Type", contentType)
 	r.Header.Set("Accept", "application/json")
 	r.Header.Set("User-Agent", "agentmbx")
-	if q.bearer != "" {
-		r.Header.Set("Authorization", "Bearer "+q.bearer)
+	if call.bearer != "" {
+		r.Header.Set("Authorization", "Bearer "+call.bearer)
 	}
-	if q.proof != "" {
-		r.Header.Set("DPoP", q.proof)
+	if call.proof != "" {
+		r.Header.Set("DPoP", call.proof)
 	}
 	// Use the transport directly, because an http.Client would follow redirects and put the
 	// URL into its errors.
@@ -197,29 +197,29 @@ func (c *issuerClient) sendRequest(parent context.Context, q request) ([]byte, e
 		defer res.Body.Close()
 		body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseBytes+1))
 		if nonce := res.Header.Get("DPoP-Nonce"); nonce != "" && len(nonce) <= maxNonceBytes {
-			c.nonce, c.nonceURL = nonce, q.url
+			c.nonce, c.nonceURL = nonce, call.url
 		}
 	}
 	switch {
 	case parent.Err() != nil:
-		return nil, fmt.Errorf("%s: %w", q.operation, parent.Err())
+		return nil, fmt.Errorf("%s: %w", call.operation, parent.Err())
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("%s: %w: no response within %s", q.operation, errUnreachable, requestTimeout)
+		return nil, fmt.Errorf("%s: %w: no response within %s", call.operation, errUnreachable, requestTimeout)
 	case outbound.Failure(err) != nil:
-		return nil, fmt.Errorf("%s: %w: %w", q.operation, errUnreachable, outbound.Failure(err))
+		return nil, fmt.Errorf("%s: %w: %w", call.operation, errUnreachable, outbound.Failure(err))
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %s", q.operation, errUnreachable, q.redactSecrets(sanitise(err.Error())))
+		return nil, fmt.Errorf("%s: %w: %s", call.operation, errUnreachable, call.redactSecrets(sanitise(err.Error())))
 	case res.StatusCode/100 != 2:
-		return nil, c.responseError(q, res, body)
+		return nil, c.responseError(call, res, body)
 	case len(body) > maxResponseBytes:
-		return nil, fmt.Errorf("%s: the response is over %d bytes: check the issuer's URL", q.operation, maxResponseBytes)
+		return nil, fmt.Errorf("%s: the response is over %d bytes: check the issuer's URL", call.operation, maxResponseBytes)
 	}
 	return body, nil
 }
 
 // responseError reads an error response: OAuth's, or Better Auth's {"message": …}.
-func (c *issuerClient) responseError(q request, res *http.Response, body []byte) error {
-	e := &IssuerError{What: q.operation, Status: res.StatusCode}
+func (c *issuerClient) responseError(r request, res *http.Response, body []byte) error {
+	e := &IssuerError{What: r.operation, Status: res.StatusCode}
 	if date, err := http.ParseTime(res.Header.Get("Date")); err == nil {
 		e.Skew = date.Sub(c.now())
 	}
@@ -233,9 +233,9 @@ func (c *issuerClient) responseError(q request, res *http.Response, body []byte)
 	}
 	code := jsonString(m.Error)
 	if validCode(code) {
-		e.Code, code = q.redactSecrets(code), ""
+		e.Code, code = r.redactSecrets(code), ""
 	}
-	e.Text = q.redactSecrets(sanitise(cmp.Or(jsonString(m.Description), code, jsonString(m.Message))))
+	e.Text = r.redactSecrets(sanitise(cmp.Or(jsonString(m.Description), code, jsonString(m.Message))))
 	return e
 }
 

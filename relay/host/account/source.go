@@ -248,10 +248,10 @@ type limitedBuffer struct {
 	overflowed bool
 }
 
-func (w *limitedBuffer) Write(p []byte) (int, error) {
-	if w.overflowed = w.overflowed || len(p) > w.left; w.overflowed {
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	if b.overflowed = b.overflowed || len(p) > b.left; b.overflowed {
 		return 0, errOutput
 	}
-	w.left -= len(p)
-	return w.b.Write(p)
+	b.left -= len(p)
+	return b.b.Write(p)
 }

@@ -46,39 +46,39 @@ func requirePeer(handle func(*request, Peer) (any, error)) func(*request) (any, 
 // authenticatePeer returns the peer that signed the request. It checks the name and the
 // time before it reads the body, then the signature and the rate limit. It calls Node.Seen
 // only if all four pass.
-func (c *request) authenticatePeer() (Peer, error) {
-	hp, ok := readSignatureHeaders(c.r.Header)
+func (r *request) authenticatePeer() (Peer, error) {
+	hp, ok := readSignatureHeaders(r.r.Header)
 	if !ok {
 		return Peer{}, errBadSignature
 	}
-	p, err := c.findPeer(hp.host)
+	p, err := r.findPeer(hp.host)
 	if err != nil {
 		return Peer{}, err
 	}
-	if wire.CheckLANHopTime(hp.ts, c.now()) != nil {
+	if wire.CheckLANHopTime(hp.ts, r.now()) != nil {
 		return Peer{}, errBadSignature
 	}
-	if err := c.readBody(); err != nil {
+	if err := r.readBody(); err != nil {
 		return Peer{}, err
 	}
-	if len(c.body) > 0 { // the peer may have been removed or replaced during a slow upload
-		if p, err = c.findPeer(hp.host); err != nil {
+	if len(r.body) > 0 { // the peer may have been removed or replaced during a slow upload
+		if p, err = r.findPeer(hp.host); err != nil {
 			return Peer{}, err
 		}
 	}
-	if !wire.VerifyLANHop(p.Key, hp.sig, c.r.Method, c.path, hp.ts, c.body) {
+	if !wire.VerifyLANHop(p.Key, hp.sig, r.r.Method, r.path, hp.ts, r.body) {
 		return Peer{}, errBadSignature
 	}
-	if !c.peers.Allow(p.Key.String(), c.now()) {
+	if !r.peers.Allow(p.Key.String(), r.now()) {
 		return Peer{}, errTooMany
 	}
 	at, _ := wire.ParseTime(hp.ts) // CheckLANHopTime has validated it
-	c.node.Seen(c.ctx, p, listenAddr(c.r.RemoteAddr, hp.port), at)
+	r.node.Seen(r.ctx, p, listenAddr(r.r.RemoteAddr, hp.port), at)
 	return p, nil
 }
 
-func (c *request) findPeer(name string) (Peer, error) {
-	p, err := c.node.Peer(c.ctx, name)
+func (r *request) findPeer(name string) (Peer, error) {
+	p, err := r.node.Peer(r.ctx, name)
 	if errors.Is(err, ErrRefused) {
 		return Peer{}, errBadSignature
 	} else if err != nil {

@@ -54,27 +54,27 @@ func (b *budget) releaseBytes(addr string, n int) {
 
 // readBody reads the request body into c.body. It fails as soon as the body exceeds
 // MaxBody, regardless of Content-Length.
-func (c *request) readBody() error {
+func (r *request) readBody() error {
 	// Clear the deadline afterwards. net/http keeps reading to detect a disconnect, so a
 	// deadline would cancel the request while it is being handled.
-	defer func() { _ = c.rc.SetReadDeadline(time.Time{}) }()
-	if !c.bodyUnread {
+	defer func() { _ = r.rc.SetReadDeadline(time.Time{}) }()
+	if !r.bodyUnread {
 		return nil
 	}
-	if c.r.ContentLength > MaxBody {
+	if r.r.ContentLength > MaxBody {
 		return errTooLarge
 	}
-	body := c.slowTransfers.Body(c.rc, c.r.Body, bodyGrace, func() int64 { return int64(c.reserved) })
+	body := r.slowTransfers.Body(r.rc, r.r.Body, bodyGrace, func() int64 { return int64(r.reserved) })
 	defer body.Release()
 	var b []byte
 	for {
 		if len(b) == cap(b) {
 			// Allow one byte more than MaxBody, to detect an oversized body of unknown length.
 			size := min(max(initialBufferBytes, 2*cap(b)), MaxBody+1)
-			if !c.bodies.reserveBytes(c.remote, size-cap(b)) {
+			if !r.bodies.reserveBytes(r.remote, size-cap(b)) {
 				return errBusy
 			}
-			c.reserved += size - cap(b)
+			r.reserved += size - cap(b)
 			b = append(make([]byte, 0, size), b...)
 		}
 		n, err := body.Read(b[len(b):cap(b)])
@@ -83,7 +83,7 @@ func (c *request) readBody() error {
 		case len(b) > MaxBody:
 			return errTooLarge
 		case err == io.EOF:
-			c.body, c.bodyUnread = b, false
+			r.body, r.bodyUnread = b, false
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return errSlow
@@ -94,9 +94,9 @@ func (c *request) readBody() error {
 }
 
 // releaseBody returns the body's memory to the budget.
-func (c *request) releaseBody() {
-	if c.reserved > 0 {
-		c.bodies.releaseBytes(c.remote, c.reserved)
-		c.reserved = 0
+func (r *request) releaseBody() {
+	if r.reserved > 0 {
+		r.bodies.releaseBytes(r.remote, r.reserved)
+		r.reserved = 0
 	}
 }

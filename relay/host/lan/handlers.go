@@ -6,16 +6,16 @@ import (
 )
 
 // handleEnvelopes serves POST /v2/envelopes.
-func (c *request) handleEnvelopes(p Peer) (any, error) {
-	return handleList(c, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
-		return c.node.Envelopes(ctx, p, l)
+func (r *request) handleEnvelopes(p Peer) (any, error) {
+	return handleList(r, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
+		return r.node.Envelopes(ctx, p, l)
 	})
 }
 
 // handleReceipts serves POST /v1/receipts.
-func (c *request) handleReceipts(p Peer) (any, error) {
-	return handleList(c, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
-		return c.node.Receipts(ctx, p, l)
+func (r *request) handleReceipts(p Peer) (any, error) {
+	return handleList(r, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
+		return r.node.Receipts(ctx, p, l)
 	})
 }
 
@@ -27,12 +27,12 @@ type results[T any] struct {
 // handleList passes the list in the body to the node. It fails the request if the node
 // returns the wrong number of results, so that the peer resends the list instead of giving
 // up on items without a result.
-func handleList[T any](c *request, member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
-	list, err := parseList(c.body, member, limit)
+func handleList[T any](r *request, member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
+	list, err := parseList(r.body, member, limit)
 	if err != nil {
 		return nil, err
 	}
-	got, err := do(c.ctx, list)
+	got, err := do(r.ctx, list)
 	if err != nil {
 		return nil, err
 	}
@@ -54,17 +54,17 @@ type encKeyResponse struct {
 }
 
 // handleEncKey serves GET /v1/enc-key.
-func (c *request) handleEncKey(Peer) (any, error) {
-	pub, sig, err := c.node.EncKey(c.ctx)
+func (r *request) handleEncKey(Peer) (any, error) {
+	pub, sig, err := r.node.EncKey(r.ctx)
 	if err != nil {
 		return nil, err
 	}
-	return encKeyResponse{1, c.node.Identity().Host, pub.String(), sig}, nil
+	return encKeyResponse{1, r.node.Identity().Host, pub.String(), sig}, nil
 }
 
 // handleUnpair serves POST /v1/unpair.
-func (c *request) handleUnpair(p Peer) (any, error) {
-	if err := c.node.Unpair(c.ctx, p); err != nil {
+func (r *request) handleUnpair(p Peer) (any, error) {
+	if err := r.node.Unpair(r.ctx, p); err != nil {
 		return nil, err
 	}
 	return struct {

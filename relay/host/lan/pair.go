@@ -75,12 +75,12 @@ type helloResponse struct {
 }
 
 // handleHello serves GET /v1/pair/hello.
-func (c *request) handleHello() (any, error) {
-	if !c.hellos.Allow(c.remote, c.now()) {
+func (r *request) handleHello() (any, error) {
+	if !r.hellos.Allow(r.remote, r.now()) {
 		return nil, errTooMany
 	}
-	id := c.node.Identity()
-	return helloResponse{1, id.Host, id.HostKey.String(), orNull(id.OwnerKey), c.nonces.issueNonce(c.now())}, nil
+	id := r.node.Identity()
+	return helloResponse{1, id.Host, id.HostKey.String(), orNull(id.OwnerKey), r.nonces.issueNonce(r.now())}, nil
 }
 
 // orNull returns a pointer to s, or nil if s is empty.
@@ -100,22 +100,22 @@ type joinResponse struct {
 
 // handleJoin serves POST /v1/pair/join. The first well-formed request consumes its nonce,
 // even if the pairing fails.
-func (c *request) handleJoin() (any, error) {
-	if !c.joins.Allow(c.remote, c.now()) {
+func (r *request) handleJoin() (any, error) {
+	if !r.joins.Allow(r.remote, r.now()) {
 		return nil, errTooMany
 	}
-	if err := c.readBody(); err != nil {
+	if err := r.readBody(); err != nil {
 		return nil, err
 	}
-	j, err := parseJoin(c.body)
+	j, err := parseJoin(r.body)
 	if err != nil {
 		return nil, err
 	}
-	if !c.nonces.consumeNonce(j.NonceA, c.now()) {
+	if !r.nonces.consumeNonce(j.NonceA, r.now()) {
 		return nil, errNonce
 	}
-	id := c.node.Identity()
-	mac, err := c.node.Join(c.ctx, Join{
+	id := r.node.Identity()
+	mac, err := r.node.Join(r.ctx, Join{
 		Host: j.Host, HostKey: j.HostKey, OwnerKey: j.OwnerKey, Addr: j.Addr, MAC: j.MAC,
 		Transcript: wire.Transcript(
 			wire.PairSide{Host: id.Host, HostKey: id.HostKey, OwnerKey: id.OwnerKey, Nonce: j.NonceA},
@@ -130,12 +130,12 @@ func (c *request) handleJoin() (any, error) {
 
 // handleRotate serves POST /v1/rotate. The request is unsigned, because each record has its
 // own signatures.
-func (c *request) handleRotate() (any, error) {
-	if !c.rotations.Allow(c.remote, c.now()) {
+func (r *request) handleRotate() (any, error) {
+	if !r.rotations.Allow(r.remote, r.now()) {
 		return nil, errTooMany
 	}
-	if err := c.readBody(); err != nil {
+	if err := r.readBody(); err != nil {
 		return nil, err
 	}
-	return handleList(c, "records", MaxRotations, c.node.Rotate)
+	return handleList(r, "records", MaxRotations, r.node.Rotate)
 }

@@ -93,87 +93,87 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (c *request) dispatchRoute() (any, error) {
-	rt, ok := routes[c.path]
+func (r *request) dispatchRoute() (any, error) {
+	rt, ok := routes[r.path]
 	if !ok {
 		return nil, errPath
 	}
-	if c.r.Method != rt.method {
-		c.w.Header().Set("Allow", rt.method)
+	if r.r.Method != rt.method {
+		r.w.Header().Set("Allow", rt.method)
 		return nil, errMethod
 	}
-	return rt.handle(c)
+	return rt.handle(r)
 }
 
 // handlePanic logs a panic and responds with a 500 that reveals no details.
-func (c *request) handlePanic(p any) {
-	c.log.Error("request panicked", "method", c.r.Method, "path", c.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-	if c.responseStarted {
+func (r *request) handlePanic(p any) {
+	r.log.Error("request panicked", "method", r.r.Method, "path", r.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	if r.responseStarted {
 		panic(http.ErrAbortHandler) // a partial response must not look complete
 	}
-	c.writeError(http.StatusInternalServerError, "internal error")
+	r.writeError(http.StatusInternalServerError, "internal error")
 }
 
 // respondWithError sends the status for err. The details of a Node's error are never sent
 // to the client.
-func (c *request) respondWithError(err error) {
+func (r *request) respondWithError(err error) {
 	var httpErr *httpError
 	switch {
 	case errors.As(err, &httpErr):
-		c.writeError(httpErr.status, httpErr.text)
+		r.writeError(httpErr.status, httpErr.text)
 	case errors.Is(err, ErrShape):
-		c.writeError(http.StatusBadRequest, ErrShape.Error())
+		r.writeError(http.StatusBadRequest, ErrShape.Error())
 	case errors.Is(err, ErrRefused):
-		c.writeError(http.StatusUnauthorized, ErrRefused.Error())
+		r.writeError(http.StatusUnauthorized, ErrRefused.Error())
 	case errors.Is(err, ErrConflict):
-		c.writeError(http.StatusConflict, ErrConflict.Error())
+		r.writeError(http.StatusConflict, ErrConflict.Error())
 	default:
-		if c.ctx.Err() == nil { // do not log a client's disconnect
-			c.log.Error("request failed", "method", c.r.Method, "path", c.logPath(), "err", err)
+		if r.ctx.Err() == nil { // do not log a client's disconnect
+			r.log.Error("request failed", "method", r.r.Method, "path", r.logPath(), "err", err)
 		}
-		c.writeError(http.StatusInternalServerError, "internal error")
+		r.writeError(http.StatusInternalServerError, "internal error")
 	}
 }
 
-func (c *request) logPath() string { return printable(c.path) }
+func (r *request) logPath() string { return printable(r.path) }
 
-func (c *request) writeError(status int, text string) {
-	c.writeJSON(status, struct {
+func (r *request) writeError(status int, text string) {
+	r.writeJSON(status, struct {
 		Error string `json:"error"`
 	}{text})
 }
 
 // writeJSON sends a complete JSON response.
-func (c *request) writeJSON(status int, v any) {
+func (r *request) writeJSON(status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic("lan: answer: " + err.Error()) // every response type can be encoded
 	}
-	out := c.slowTransfers.Response(c.w, writeGrace, responseTimeout, int64(c.reserved))
+	out := r.slowTransfers.Response(r.w, writeGrace, responseTimeout, int64(r.reserved))
 	defer out.Release()
-	h := c.w.Header()
+	h := r.w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	if c.bodyUnread {
+	if r.bodyUnread {
 		// Close the connection, because the rest of the body would be parsed as the next
 		// request. This also stops net/http from reading the body before it responds.
 		h.Set("Connection", "close")
 	}
-	c.responseStarted = true
-	c.w.WriteHeader(status)
+	r.responseStarted = true
+	r.w.WriteHeader(status)
 	_, _ = out.Write(b) // an error means that the client disconnected
 }
 
 // drainBody briefly discards the body of a rejected request, so that a client that is still
 // sending receives the response instead of a reset.
-func (c *request) drainBody() {
-	c.releaseBody()
+func (r *request) drainBody() {
+	r.releaseBody()
 	// A client that waits for 100 Continue sends no body.
-	if c.rc.Flush() != nil || c.r.Header.Get("Expect") != "" {
+	if r.rc.Flush() != nil || r.r.Header.Get("Expect") != "" {
 		return
 	}
-	_ = c.rc.SetReadDeadline(time.Now().Add(drainTimeout))
-	_, _ = io.CopyN(io.Discard, c.r.Body, drainBytes)
+	_ = r.rc.SetReadDeadline(time.Now().Add(drainTimeout))
+	_, _ = io.CopyN(io.Discard, r.r.Body, drainBytes)
 }

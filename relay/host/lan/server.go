@@ -99,11 +99,11 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 }
 
 // handleStatus serves GET /v1/status.
-func (c *request) handleStatus() (any, error) {
-	id := c.node.Identity()
+func (r *request) handleStatus() (any, error) {
+	id := r.node.Identity()
 	return Status{
 		Service: service, V: 1, Host: id.Host, HostPubkey: id.HostKey,
-		Version: c.version, StartedAt: wire.FormatTime(c.started),
+		Version: r.version, StartedAt: wire.FormatTime(r.started),
 	}, nil
 }
 

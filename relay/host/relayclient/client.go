@@ -110,38 +110,38 @@ type response struct {
 
 // fetch sends a request that must succeed, and returns the result of parse for the
 // response body.
-func fetch[T any](ctx context.Context, c *Client, q request, parse func(body []byte) (T, error)) (v T, err error) {
-	a, err := c.roundTrip(ctx, q)
+func fetch[T any](ctx context.Context, c *Client, r request, parse func(body []byte) (T, error)) (v T, err error) {
+	a, err := c.roundTrip(ctx, r)
 	if err != nil {
 		return v, err
 	}
 	if a.status != http.StatusOK {
-		return v, q.statusError(a)
+		return v, r.statusError(a)
 	}
 	v, err = parse(a.body)
-	return v, q.wrapError(err)
+	return v, r.wrapError(err)
 }
 
 // roundTrip sends a request and reads the response, whatever its status.
-func (c *Client) roundTrip(caller context.Context, q request) (a response, err error) {
-	ctx, watchdog := progress.Watch(caller, c.timeout, q.wait)
+func (c *Client) roundTrip(caller context.Context, call request) (a response, err error) {
+	ctx, watchdog := progress.Watch(caller, c.timeout, call.wait)
 	defer watchdog.Stop()
-	r, err := c.newHTTPRequest(ctx, q)
+	r, err := c.newHTTPRequest(ctx, call)
 	if err != nil {
-		return a, q.wrapError(err)
+		return a, call.wrapError(err)
 	}
 	// Use the transport directly, because an http.Client would follow redirects and put the
 	// URL into its errors.
 	res, err := watchdog.RoundTrip(c.transport, r)
 	if err != nil {
-		return a, q.unreachableError(ctx, err)
+		return a, call.unreachableError(ctx, err)
 	}
 	defer res.Body.Close()
 	a.status, a.hint = res.StatusCode, outbound.Hint(res)
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
 	switch {
 	case a.status == http.StatusOK:
-		a.body, err = readBounded(res, q.maxBytes)
+		a.body, err = readBounded(res, call.maxBytes)
 	case a.status > http.StatusOK: // a 1xx response has no body, and reading its connection could block
 		// The status is enough, so ignore a body that cannot be read.
 		if a.body, err = readBounded(res, maxSmallResponse); err != nil && ctx.Err() == nil {
@@ -150,50 +150,50 @@ func (c *Client) roundTrip(caller context.Context, q request) (a response, err e
 	}
 	switch {
 	case errors.Is(err, ErrBadResponse):
-		return a, q.wrapError(err)
+		return a, call.wrapError(err)
 	case err != nil:
-		return a, q.unreachableError(ctx, err)
+		return a, call.unreachableError(ctx, err)
 	}
 	return a, nil
 }
 
-func (c *Client) newHTTPRequest(ctx context.Context, q request) (*http.Request, error) {
+func (c *Client) newHTTPRequest(ctx context.Context, call request) (*http.Request, error) {
 	var body io.Reader
-	if q.body != nil {
-		body = bytes.NewReader(q.body)
+	if call.body != nil {
+		body = bytes.NewReader(call.body)
 	}
-	r, err := http.NewRequestWithContext(ctx, q.method, c.base+q.target, body)
+	r, err := http.NewRequestWithContext(ctx, call.method, c.base+call.target, body)
 	if err != nil {
 		return nil, errors.New("invalid request URL") // not reached: base was parsed, and this package builds the targets
 	}
 	r.Header.Set("Accept", "application/json")
 	r.Header.Set("User-Agent", "agentmbx")
-	if q.body != nil {
+	if call.body != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}
-	if q.caller == nil {
+	if call.caller == nil {
 		return r, nil
 	}
-	return r, c.signRequest(r, q)
+	return r, c.signRequest(r, call)
 }
 
 // signRequest adds the signature headers. The signed path excludes the relay URL's path
 // prefix.
-func (c *Client) signRequest(r *http.Request, q request) error {
-	if q.caller.Key.IsZero() || !wire.ValidHostName(q.caller.Host) {
+func (c *Client) signRequest(r *http.Request, call request) error {
+	if call.caller.Key.IsZero() || !wire.ValidHostName(call.caller.Host) {
 		return errCaller
 	}
-	path := q.target
+	path := call.target
 	if strings.HasPrefix(path, "/v1/") {
 		path, _, _ = strings.Cut(path, "?")
 	}
-	ts, sig := wire.SignHop(q.caller.Key, q.method, path, q.body, c.now())
-	r.Header.Set(wire.HeaderHost, q.caller.Host)
+	ts, sig := wire.SignHop(call.caller.Key, call.method, path, call.body, c.now())
+	r.Header.Set(wire.HeaderHost, call.caller.Host)
 	r.Header.Set(wire.HeaderURL, c.base)
 	r.Header.Set(wire.HeaderTS, ts)
 	r.Header.Set(wire.HeaderSig, sig)
-	if !q.noKey {
-		r.Header.Set(wire.HeaderKey, q.caller.Key.Public().String())
+	if !call.noKey {
+		r.Header.Set(wire.HeaderKey, call.caller.Key.Public().String())
 	}
 	return nil
 }

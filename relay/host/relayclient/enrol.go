@@ -48,9 +48,9 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 }
 
 // sendExpectingOK sends a request whose response must be {"ok":true}.
-func (c *Client) sendExpectingOK(ctx context.Context, q request) error {
-	q.maxBytes = maxSmallResponse
-	_, err := fetch(ctx, c, q, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
+func (c *Client) sendExpectingOK(ctx context.Context, r request) error {
+	r.maxBytes = maxSmallResponse
+	_, err := fetch(ctx, c, r, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
 	return err
 }
 

@@ -40,9 +40,9 @@ func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) 
 	return c.fetchEncKey(ctx, request{target: "/v2/relay/enc-key?pubkey=" + url.QueryEscape(key.String()), caller: &caller})
 }
 
-func (c *Client) fetchEncKey(ctx context.Context, q request) (EncKey, error) {
-	q.operation, q.method, q.maxBytes = "look up an encryption key", "GET", maxSmallResponse
-	return fetch(ctx, c, q, parseEncKey)
+func (c *Client) fetchEncKey(ctx context.Context, r request) (EncKey, error) {
+	r.operation, r.method, r.maxBytes = "look up an encryption key", "GET", maxSmallResponse
+	return fetch(ctx, c, r, parseEncKey)
 }
 
 func parseEncKey(body []byte) (EncKey, error) {

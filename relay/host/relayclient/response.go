@@ -27,9 +27,9 @@ var (
 )
 
 // wrapError prefixes err, if it is not nil, with the request's operation.
-func (q *request) wrapError(err error) error {
+func (r *request) wrapError(err error) error {
 	if err != nil {
-		return fmt.Errorf("%s: %w", q.operation, err)
+		return fmt.Errorf("%s: %w", r.operation, err)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (e *StatusError) Error() string {
 
 // statusError converts an error response to a *StatusError. It keeps each valid member of
 // the body and tolerates any other body, such as a proxy's error page.
-func (q *request) statusError(a response) error {
+func (r *request) statusError(a response) error {
 	e := &StatusError{Status: a.status, Date: a.date}
 	var m struct {
 		Error jsontext.Value `json:"error"`
@@ -123,14 +123,14 @@ func (q *request) statusError(a response) error {
 		Head  jsontext.Value `json:"head_seq"`
 	}
 	if wire.Decode(a.body, &m) == nil {
-		e.Reason = q.redactSecret(printable(jsonString(m.Error)))
-		if s := jsonString(m.Code); validCode(s) && q.redactSecret(s) == s {
+		e.Reason = r.redactSecret(printable(jsonString(m.Error)))
+		if s := jsonString(m.Code); validCode(s) && r.redactSecret(s) == s {
 			e.Code = s
 		}
-		if s := jsonString(m.Check); validCode(s) && q.redactSecret(s) == s {
+		if s := jsonString(m.Check); validCode(s) && r.redactSecret(s) == s {
 			e.ReasonCode = s
 		}
-		if s := jsonString(m.Epoch); isLabel(&s) && q.redactSecret(s) == s {
+		if s := jsonString(m.Epoch); isLabel(&s) && r.redactSecret(s) == s {
 			e.Epoch = s
 		}
 		if n, ok := jsonInteger(m.Head); ok && n > 0 {
@@ -141,7 +141,7 @@ func (q *request) statusError(a response) error {
 	} else {
 		e.Reason, e.MaybeProxy = a.hint, a.hint != ""
 	}
-	return q.wrapError(e)
+	return r.wrapError(e)
 }
 
 func validCode(s string) bool {
@@ -172,23 +172,23 @@ func jsonInteger(v jsontext.Value) (int64, bool) {
 }
 
 // unreachableError returns the error for a request that got no response.
-func (q *request) unreachableError(ctx context.Context, err error) error {
+func (r *request) unreachableError(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
 			ended = cause
 		}
-		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, ended)
+		return fmt.Errorf("%s: %w: %w", r.operation, ErrUnreachable, ended)
 	}
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
-		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, proxyErr)
+		return fmt.Errorf("%s: %w: %w", r.operation, ErrUnreachable, proxyErr)
 	}
-	cause := &connectionError{text: q.redactSecret(printable(err.Error()))}
+	cause := &connectionError{text: r.redactSecret(printable(err.Error()))}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		cause.tls = e
 	} else if e, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		cause.tls = e
 	}
-	return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, cause)
+	return fmt.Errorf("%s: %w: %w", r.operation, ErrUnreachable, cause)
 }
 
 // connectionError replaces a transport's error, whose message may quote any amount of the
@@ -202,10 +202,10 @@ func (e *connectionError) Error() string { return e.text }
 func (e *connectionError) Unwrap() error { return e.tls }
 
 // redactSecret returns s, or a placeholder if s contains part of the request's secret.
-func (q *request) redactSecret(s string) string {
+func (r *request) redactSecret(s string) string {
 	const piece = 12
-	for i := 0; i+piece <= len(s) && len(q.secret) > 0; i++ {
-		if bytes.Contains(q.secret, []byte(s[i:i+piece])) {
+	for i := 0; i+piece <= len(s) && len(r.secret) > 0; i++ {
+		if bytes.Contains(r.secret, []byte(s[i:i+piece])) {
 			return "(text withheld because it contains a credential)"
 		}
 	}

@@ -1,8 +1,9 @@
 // Package budget limits the bytes that concurrent requests hold.
 //
-// A request takes memory as it needs it, but only while all that it may still need is
-// free. The last request that grew can therefore always finish, so requests never wait
-// for each other in a cycle. Large requests leave an eighth of a pool to small ones.
+// A request declares the most memory that it may need, and then claims it in steps. A step
+// is granted only if that maximum would fit too. The last request that grew can therefore
+// always finish, so requests never wait for each other in a cycle. Large requests leave an
+// eighth of a pool to small ones.
 package budget
 
 import (

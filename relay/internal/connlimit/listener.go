@@ -24,7 +24,7 @@ type Listener struct {
 
 	accepted chan acceptResult
 	resumed  chan *Conn
-	freed    chan struct{} // a connection has left active
+	freed    chan struct{} // signalled when a connection is removed from the active map
 	closed   context.Context
 	close    context.CancelFunc
 

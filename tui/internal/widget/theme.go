@@ -7,45 +7,45 @@ import "strings"
 // background colour.
 type Theme struct{}
 
-func (l *Theme) applyStyle(code, s string) string {
-	if l == nil || s == "" {
+func (t *Theme) applyStyle(code, s string) string {
+	if t == nil || s == "" {
 		return s
 	}
 	return "\x1b[" + code + "m" + s + "\x1b[0m"
 }
 
 // Strong makes s bold.
-func (l *Theme) Strong(s string) string { return l.applyStyle("1", s) }
+func (t *Theme) Strong(s string) string { return t.applyStyle("1", s) }
 
 // Faint makes s dim.
-func (l *Theme) Faint(s string) string { return l.applyStyle("2", s) }
+func (t *Theme) Faint(s string) string { return t.applyStyle("2", s) }
 
 // Alarm makes s bold red.
-func (l *Theme) Alarm(s string) string { return l.applyStyle("1;31", s) }
+func (t *Theme) Alarm(s string) string { return t.applyStyle("1;31", s) }
 
 // Warn makes s yellow.
-func (l *Theme) Warn(s string) string { return l.applyStyle("33", s) }
+func (t *Theme) Warn(s string) string { return t.applyStyle("33", s) }
 
 // Good makes s green.
-func (l *Theme) Good(s string) string { return l.applyStyle("32", s) }
+func (t *Theme) Good(s string) string { return t.applyStyle("32", s) }
 
 // Key makes s bold cyan.
-func (l *Theme) Key(s string) string { return l.applyStyle("1;36", s) }
+func (t *Theme) Key(s string) string { return t.applyStyle("1;36", s) }
 
 // Heading makes s bold and underlined.
-func (l *Theme) Heading(s string) string { return l.applyStyle("1;4", s) }
+func (t *Theme) Heading(s string) string { return t.applyStyle("1;4", s) }
 
 // Selected draws s in reverse video.
-func (l *Theme) Selected(s string) string { return l.applyStyle("7", s) }
+func (t *Theme) Selected(s string) string { return t.applyStyle("7", s) }
 
 // Chart makes s cyan.
-func (l *Theme) Chart(s string) string { return l.applyStyle("36", s) }
+func (t *Theme) Chart(s string) string { return t.applyStyle("36", s) }
 
 // GreyOut restyles a whole view as faint text, to show that it is out of date.
-func (l *Theme) GreyOut(view string) string {
+func (t *Theme) GreyOut(view string) string {
 	lines := strings.Split(view, "\n")
 	for i, s := range lines {
-		lines[i] = l.Faint(StripStyles(s))
+		lines[i] = t.Faint(StripStyles(s))
 	}
 	return strings.Join(lines, "\n")
 }

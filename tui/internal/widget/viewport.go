@@ -40,7 +40,7 @@ func Scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
 }
 
 // ScrolledView draws sanitised lines from the offset top, with the position if some are hidden.
-func ScrolledView(l *Theme, lines []string, top, w, h int) string {
+func ScrolledView(t *Theme, lines []string, top, w, h int) string {
 	if len(lines) <= h || h < 2 {
 		return Block(lines, w, h)
 	}
@@ -50,7 +50,7 @@ func ScrolledView(l *Theme, lines []string, top, w, h int) string {
 		visible[i] = strings.TrimRight(visible[i], " ")
 	}
 	position := fmt.Sprintf("lines %d-%d of %d (j/k to scroll)", v.YOffset+1, v.YOffset+v.Height, len(lines))
-	return Block(append(visible, l.Faint(Truncate(position, w))), w, h)
+	return Block(append(visible, t.Faint(Truncate(position, w))), w, h)
 }
 
 // MaxWrapped limits the rows of one wrapped line: enough for 100,000 wide characters in

@@ -91,7 +91,7 @@ func respond(f func(*http.Request) ([]byte, error)) http.HandlerFunc {
 	}
 }
 
-func (s *bareLog) handlePush(r *http.Request) ([]byte, error) {
+func (l *bareLog) handlePush(r *http.Request) ([]byte, error) {
 	sender, err := wire.ParsePublicKey(r.Header.Get(wire.HeaderKey))
 	if err != nil {
 		return nil, err
@@ -112,16 +112,16 @@ func (s *bareLog) handlePush(r *http.Request) ([]byte, error) {
 			return nil, errors.New("an item needs exactly one valid target")
 		}
 	}
-	g := s.appendItems(sender, items)
+	g := l.appendItems(sender, items)
 
 	// Sign while the disk works. The response still waits for the sync.
 	now := time.Now()
 	out := append(make([]byte, 0, 768*len(items)), `{"results":[`...)
 	for i, it := range items {
-		t, seq := it.Targets[0], s.seq.Add(1)
+		t, seq := it.Targets[0], l.seq.Add(1)
 		hash := wire.Hash(t.Wire)
 		targets := []wire.AcceptTarget{{HostPubkey: t.Key, Seq: seq, WireHash: hex.EncodeToString(hash[:])}}
-		accept, sig := wire.SignAccept(s.key, wire.NewAccept(s.pub, "bare", sender, it.ID, targets, now))
+		accept, sig := wire.SignAccept(l.key, wire.NewAccept(l.pub, "bare", sender, it.ID, targets, now))
 		if i > 0 {
 			out = append(out, ',')
 		}
@@ -135,14 +135,14 @@ func (s *bareLog) handlePush(r *http.Request) ([]byte, error) {
 var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendItems appends items to the open group.
-func (s *bareLog) appendItems(sender wire.PublicKey, items []wire.PushItem) *group {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.open == nil {
-		s.open = &group{records: (*recordBuffers.Get().(*[]byte))[:0], synced: make(chan struct{})}
-		s.wake <- struct{}{}
+func (l *bareLog) appendItems(sender wire.PublicKey, items []wire.PushItem) *group {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open == nil {
+		l.open = &group{records: (*recordBuffers.Get().(*[]byte))[:0], synced: make(chan struct{})}
+		l.wake <- struct{}{}
 	}
-	g := s.open
+	g := l.open
 	for _, it := range items {
 		t := it.Targets[0]
 		g.records = binary.BigEndian.AppendUint32(g.records, uint32(len(sender)+len(t.Key)+len(t.Wire)))
@@ -152,37 +152,37 @@ func (s *bareLog) appendItems(sender wire.PublicKey, items []wire.PushItem) *gro
 }
 
 // commitGroups writes and syncs one group at a time.
-func (s *bareLog) commitGroups() {
-	for range s.wake {
-		s.mu.Lock()
-		g := s.open
-		s.open = nil
-		s.mu.Unlock()
+func (l *bareLog) commitGroups() {
+	for range l.wake {
+		l.mu.Lock()
+		g := l.open
+		l.open = nil
+		l.mu.Unlock()
 
 		records := append(g.records, 0, 0, 0, 0) // the next group overwrites this end marker
-		s.fileMu.Lock()
-		_, err := s.file.WriteAt(records, s.end)
-		g.err = errors.Join(err, datasync(s.file))
-		s.end += int64(len(g.records))
-		s.fileMu.Unlock()
+		l.fileMu.Lock()
+		_, err := l.file.WriteAt(records, l.end)
+		g.err = errors.Join(err, datasync(l.file))
+		l.end += int64(len(g.records))
+		l.fileMu.Unlock()
 		recordBuffers.Put(&records)
 		close(g.synced)
 	}
 }
 
 // handleCollect counts the records in the file and empties the log.
-func (s *bareLog) handleCollect(*http.Request) ([]byte, error) {
-	s.fileMu.Lock()
-	defer s.fileMu.Unlock()
-	r := bufio.NewReaderSize(io.NewSectionReader(s.file, 0, math.MaxInt64), 1<<20)
+func (l *bareLog) handleCollect(*http.Request) ([]byte, error) {
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
+	r := bufio.NewReaderSize(io.NewSectionReader(l.file, 0, math.MaxInt64), 1<<20)
 	for n := int64(0); ; n++ {
 		var size uint32
 		if err := binary.Read(r, binary.BigEndian, &size); err != nil {
 			return nil, err
 		}
 		if size == 0 {
-			s.end = 0
-			_, err := s.file.WriteAt(make([]byte, 4), 0)
+			l.end = 0
+			_, err := l.file.WriteAt(make([]byte, 4), 0)
 			return strconv.AppendInt(nil, n, 10), err
 		}
 		if _, err := r.Discard(int(size)); err != nil {

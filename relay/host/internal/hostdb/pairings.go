@@ -10,7 +10,8 @@ import (
 
 const pairingsFact = "pairings"
 
-// Pairings holds this host's part in pairings through a relay, oldest first.
+// Pairings holds the pairing links that this host has created (Offers) or used (Joins),
+// oldest first.
 type Pairings struct {
 	Offers  []PairOffer `json:"offers,omitempty"`
 	Joins   []PairJoin  `json:"joins,omitempty"`

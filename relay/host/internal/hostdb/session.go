@@ -26,23 +26,23 @@ type Session struct {
 }
 
 // Expired reports whether the token has expired, according to now or to the relay's state.
-func (r Session) Expired(now int64, state string) bool {
-	if r.Ends <= 0 {
+func (s Session) Expired(now int64, state string) bool {
+	if s.Ends <= 0 {
 		return false
 	}
-	return r.Ends <= now || state == RelaySessionExpired
+	return s.Ends <= now || state == RelaySessionExpired
 }
 
 // LoadSession returns the session with a relay, or the zero value if there is none.
-func LoadSession(t *Tx, url string) (r Session, err error) {
+func LoadSession(t *Tx, url string) (s Session, err error) {
 	_, err = t.Get("SELECT source, ends, renew_at, trouble, reason FROM sessions WHERE url = ?", []any{url},
-		&r.Source, &r.Ends, &r.RenewAt, &r.RenewError, &r.Reason)
-	return r, err
+		&s.Source, &s.Ends, &s.RenewAt, &s.RenewError, &s.Reason)
+	return s, err
 }
 
-// Save stores r as the session with the relay at url.
-func (r Session) Save(t *Tx, url string) error {
+// Save stores s as the session with the relay at url.
+func (s Session) Save(t *Tx, url string) error {
 	return t.Exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
 		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
-		url, string(r.Source), r.Ends, r.RenewAt, display.Line(r.RenewError), display.Line(r.Reason))
+		url, string(s.Source), s.Ends, s.RenewAt, display.Line(s.RenewError), display.Line(s.Reason))
 }
