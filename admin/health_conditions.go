@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
@@ -51,7 +50,7 @@ const conditionsTimeout = 3 * time.Second
 
 // Conditions implements [ConditionLister].
 func (l *Local) Conditions(ctx context.Context) ([]Condition, error) {
-	status, err := l.sharedStatus(ctx)
+	status, err := l.statusCall.Share(ctx, l.log, conditionsTimeout, l.Status)
 	if err == nil {
 		return append([]Condition{}, status.Conditions...), nil
 	}
@@ -65,29 +64,6 @@ func (l *Local) Conditions(ctx context.Context) ([]Condition, error) {
 		list = append(list, l.exportCondition(c))
 	}
 	return list, nil
-}
-
-// sharedStatus waits for Status for at most conditionsTimeout. Concurrent callers share one
-// call, so that a store that hangs blocks only one goroutine.
-func (l *Local) sharedStatus(ctx context.Context) (Status, error) {
-	result := l.statusCalls.DoChan("", func() (s any, err error) {
-		defer func() {
-			if p := recover(); p != nil {
-				s, err = Status{}, fmt.Errorf("panic: %v", p)
-			}
-		}()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), conditionsTimeout)
-		defer cancel()
-		return l.Status(ctx)
-	})
-	select {
-	case r := <-result:
-		return r.Val.(Status), r.Err
-	case <-time.After(conditionsTimeout):
-		return Status{}, context.DeadlineExceeded
-	case <-ctx.Done():
-		return Status{}, ctx.Err()
-	}
 }
 
 // KnownConditions returns this process's conditions as of its last check. It never blocks.

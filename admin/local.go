@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"filippo.io/age"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/internal/health"
@@ -138,7 +137,7 @@ type Local struct {
 	monitor  *health.Monitor
 	origin   originCheck
 
-	statusCalls singleflight.Group // see sharedStatus
+	statusCall fault.Single[Status] // shared by concurrent calls of Conditions
 
 	backupWarning atomic.Value // a string
 }

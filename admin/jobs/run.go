@@ -6,13 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -242,28 +242,15 @@ func (r *Runner) callJob(l *localRun) (detail string, err error) {
 	timeout := cmp.Or(max(l.job.Timeout, 0), defaultTimeout)
 	ctx, cancel := context.WithTimeoutCause(l.ctx, timeout, fmt.Errorf("timed out after %s", timeout))
 	defer cancel()
-	type outcome struct {
-		detail string
-		err    error
+	call := fault.Isolate(ctx, r.log.With("job", l.job.Name), func(ctx context.Context) (string, error) { return l.job.Do(ctx, l.task) })
+	detail, err = call.Wait(context.Background(), 0) // without a limit, because runs of a job must not overlap
+	if errors.Is(err, fault.ErrExited) {
+		err = fmt.Errorf("the job %w", err)
 	}
-	ended := make(chan outcome, 1)
-	go func() { // a separate goroutine, so that runtime.Goexit ends only the run
-		o := outcome{err: errors.New("the job exited without a result")}
-		defer func() {
-			if p := recover(); p != nil {
-				o = outcome{err: fmt.Errorf("panic: %v", p)}
-				r.log.Error("a job panicked", "job", l.job.Name, "panic", p, "stack", string(debug.Stack()))
-			}
-			ended <- o
-		}()
-		detail, err := l.job.Do(ctx, l.task)
-		o = outcome{detail, err}
-	}()
-	o := <-ended
-	if o.err != nil && ctx.Err() != nil {
-		o.err = &cancelledError{context.Cause(ctx), o.err}
+	if err != nil && ctx.Err() != nil {
+		err = &cancelledError{context.Cause(ctx), err}
 	}
-	return o.detail, o.err
+	return detail, err
 }
 
 // cancelledError is the error of a run that failed after its context was done.

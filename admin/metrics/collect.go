@@ -3,8 +3,6 @@ package metrics
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,19 +17,6 @@ import (
 // statusTimeout is how long a scrape waits for the Status of a relay.
 const statusTimeout = 5 * time.Second
 
-// statusSampler shares one Status call among concurrent scrapes, so that a hung store
-// blocks only one goroutine.
-type statusSampler struct {
-	mu      sync.Mutex
-	current *sample // the call in progress, or nil
-}
-
-type sample struct {
-	done   chan struct{}
-	status admin.Status
-	err    error
-}
-
 var errNotServing = errors.New("the relay is not serving yet")
 
 // readStatus returns the relay's status, waiting at most statusTimeout.
@@ -39,36 +24,7 @@ func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	if a == nil {
 		return admin.Status{}, errNotServing
 	}
-	x := &m.sampler
-	x.mu.Lock()
-	s := x.current
-	if s == nil {
-		s = &sample{done: make(chan struct{})}
-		x.current = s
-		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
-			defer cancel()
-			defer func() {
-				if p := recover(); p != nil {
-					s.err = fmt.Errorf("panic: %v", p)
-				}
-				x.mu.Lock()
-				x.current = nil
-				x.mu.Unlock()
-				close(s.done)
-			}()
-			s.status, s.err = a.source.Status(ctx)
-		}()
-	}
-	x.mu.Unlock()
-	timeout := time.NewTimer(statusTimeout)
-	defer timeout.Stop()
-	select {
-	case <-s.done:
-		return s.status, s.err
-	case <-timeout.C:
-		return admin.Status{}, errors.New("timed out reading the relay's status")
-	}
+	return m.statusCall.Share(context.Background(), m.o.Log, statusTimeout, a.source.Status)
 }
 
 // collector converts a Status to metrics. If the status cannot be read, it sets agentmbx_up

@@ -25,6 +25,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -47,11 +48,11 @@ type Options struct {
 
 // Metrics records the relay's metrics and serves scrapes. It is safe for concurrent use.
 type Metrics struct {
-	o        Options
-	registry *prometheus.Registry
-	source   atomic.Pointer[attachedRelay]
-	sampler  statusSampler
-	page     pageCache
+	o          Options
+	registry   *prometheus.Registry
+	source     atomic.Pointer[attachedRelay]
+	statusCall fault.Single[admin.Status] // shared by concurrent scrapes
+	page       pageCache
 
 	retention atomic.Int64 // a time.Duration
 

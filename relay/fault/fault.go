@@ -3,6 +3,8 @@
 // Reports travel with the logger, so code that can log a failure can also report it. A
 // failure makes the relay unhealthy until the same operation is reported to have succeeded.
 // Never report a client's bad request.
+//
+// [Isolate] and [Single] turn a call that hangs or panics into an error.
 package fault
 
 import (

@@ -68,7 +68,7 @@ func (f *folder) freeForMail(ctx context.Context, reusable int64) bool {
 	if v := f.scanNow(ctx, f.FolderTimeout); v.err != nil || len(v.list) < 2 {
 		return false
 	}
-	removed, _ := runAbandonable(ctx, f, true, func(ctx context.Context) (bool, error) {
+	removed, _ := runInFolder(ctx, f, func(ctx context.Context) (bool, error) {
 		if !f.inUse.tryAcquire() {
 			return false, nil
 		}
@@ -87,7 +87,7 @@ func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 	if err := f.checkReady(ctx); err != nil {
 		return nil, err
 	}
-	return runAbandonable(ctx, f, true, func(ctx context.Context) ([]backup.Decision, error) {
+	return runInFolder(ctx, f, func(ctx context.Context) ([]backup.Decision, error) {
 		if dryRun {
 			return f.currentFolder().Plan(ctx)
 		}

@@ -3,7 +3,6 @@ package health
 import (
 	"context"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -23,7 +23,8 @@ const (
 	retryEvery  = 5 * time.Second // between checks while something fails or is about to alert
 	minPause    = time.Second     // between any two checks
 	stepTimeout = 10 * time.Second
-	maxUnsaved  = 200 // changes that wait for the store
+	stepGrace   = 250 * time.Millisecond // for a step to return its own error after the timeout
+	maxUnsaved  = 200                    // changes that wait for the store
 )
 
 // Probe tests one part of the relay by using it.
@@ -61,7 +62,7 @@ type Monitor struct {
 	// Ping, if not nil, is called about every CheckEvery while the relay is healthy.
 	Ping func(context.Context) error
 
-	running   sync.Map                  // the names of the steps that have not returned
+	steps     sync.Map                  // the *fault.Single of each step, by name
 	repairs   atomic.Int64              // how often Recheck has found the store repaired
 	checkedAt atomic.Pointer[time.Time] // by the system clock; nil until Run begins
 
@@ -224,41 +225,18 @@ func (c dueAlert) alert() store.Alert {
 	return store.Alert{At: c.at, Kind: c.Alert, Subject: subject, Text: c.Message()}
 }
 
-// runStep runs step in its own goroutine, and returns an error if that panics or takes longer
-// than timeout. A step that still hangs is not started again.
-func runStep[T any](ctx context.Context, m *Monitor, name string, timeout time.Duration, step func(context.Context) (T, error)) (T, error) {
-	type result struct {
-		value T
-		err   error
-	}
-	hung := result{err: fmt.Errorf("no response in %s", timeout)}
-	if _, busy := m.running.LoadOrStore(name, true); busy {
-		return hung.value, hung.err
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// runStep returns an error if step panics or takes longer than timeout. A step that still
+// hangs is not started again, and fails at once, so that it cannot delay every check.
+func runStep[T any](ctx context.Context, m *Monitor, name string, timeout time.Duration, step func(context.Context) (T, error)) (value T, err error) {
+	errHung := fmt.Errorf("no response in %s", timeout)
+	stepCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	done := make(chan result, 1)
-	go func() {
-		var r result
-		defer func() {
-			if p := recover(); p != nil {
-				m.log.Error("a health check panicked", "check", name, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-				r.err = fmt.Errorf("panic: %v", p)
-			}
-			m.running.Delete(name)
-			done <- r
-		}()
-		r.value, r.err = step(ctx)
-	}()
-	select {
-	case r := <-done:
-		return r.value, r.err
-	case <-ctx.Done():
+	single, _ := m.steps.LoadOrStore(name, new(fault.Single[T]))
+	call, started := single.(*fault.Single[T]).Isolate(stepCtx, m.log.With("check", name), step)
+	if !started {
+		return value, errHung
 	}
-	select { // a step that heeds its context ends now, and its own error says more
-	case r := <-done:
-		return r.value, r.err
-	case <-time.After(250 * time.Millisecond):
-		return hung.value, hung.err
-	}
+	waitCtx, stop := context.WithTimeoutCause(ctx, timeout, errHung) // a step must not return errHung as its own
+	defer stop()
+	return call.Wait(waitCtx, stepGrace)
 }
