@@ -117,7 +117,7 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 		} else if err := m.folder.acquire(ctx); err != nil {
 			return o, err
 		} else {
-			defer m.folder.inUse.release()
+			defer m.folder.release()
 		}
 		r, o, err := m.createBackup(ctx, t, a, target)
 		o.detail = r.File + ": " + o.detail

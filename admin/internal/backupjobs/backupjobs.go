@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
@@ -74,10 +75,10 @@ type Manager struct {
 func New(o Options) *Manager {
 	e := &env{Options: o}
 	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
-	m := &Manager{env: e, folder: &folder{env: e, inUse: make(semaphore, 1)}}
+	m := &Manager{env: e, folder: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
 		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded}, o.Key)
-		m.bucket = &bucket{env: e, writing: make(semaphore, 1), wake: make(chan struct{}, 1)}
+		m.bucket = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1)}
 	}
 	return m
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
@@ -42,8 +44,8 @@ const (
 // bucket keeps the off-site backups and the revocation record current.
 type bucket struct {
 	*env
-	writing semaphore     // held during an upload, a prune or a change of a manifest
-	wake    chan struct{} // asks for an audit
+	writing *semaphore.Weighted // held during an upload, a prune or a change of a manifest
+	wake    chan struct{}       // asks for an audit
 
 	mu       sync.Mutex
 	list     []offsite.Backup

@@ -109,7 +109,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Manife
 	if err := b.acquire(ctx); err != nil {
 		return Outcome{}, err
 	}
-	defer b.writing.release()
+	defer b.release()
 	if err := t.Check(ctx); err != nil {
 		return Outcome{}, err
 	}
@@ -152,7 +152,14 @@ func (b *bucket) logNotes(notes []string) (detail string) {
 	return detail
 }
 
-func (b *bucket) acquire(ctx context.Context) error { return b.writing.acquire(ctx, "an upload") }
+func (b *bucket) acquire(ctx context.Context) error {
+	if err := b.writing.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("wait for an upload: %w", err)
+	}
+	return nil
+}
+
+func (b *bucket) release() { b.writing.Release(1) }
 
 func (b *bucket) storeCreated(ctx context.Context) (time.Time, error) {
 	in, err := storeio.View(ctx, b.Store, store.Reader.Info)
@@ -167,7 +174,7 @@ func (b *bucket) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 	if err := b.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer b.writing.release()
+	defer b.release()
 	if !dryRun {
 		if err := cmp.Or(b.checkUpload(true), b.checkNoUpload(ctx)); err != nil {
 			return nil, err

@@ -71,7 +71,7 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 func (m *Manager) markOffsite(ctx context.Context, b offsite.Backup, r backup.Report, verifyErr error) {
 	err := m.bucket.acquire(ctx)
 	if err == nil {
-		defer m.bucket.writing.release()
+		defer m.bucket.release()
 		err = m.Bucket.Mark(ctx, m.Key, b, r, verifyErr)
 	}
 	if err == nil {

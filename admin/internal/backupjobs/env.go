@@ -3,7 +3,6 @@ package backupjobs
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -87,27 +86,3 @@ func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
 	}
 	return s.Access(ctx)
 }
-
-// semaphore is a lock whose waiters can be cancelled. It must have a capacity of one.
-type semaphore chan struct{}
-
-// acquire waits for the lock. holder describes its other users, for the error.
-func (s semaphore) acquire(ctx context.Context, holder string) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for %s: %w", holder, ctx.Err())
-	}
-}
-
-func (s semaphore) tryAcquire() bool {
-	select {
-	case s <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
-func (s semaphore) release() { <-s }

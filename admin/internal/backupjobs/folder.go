@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
@@ -44,7 +47,8 @@ type folderScan struct {
 // folder monitors the backup folder and serialises the work in it.
 type folder struct {
 	*env
-	inUse semaphore // held while backups are added or removed
+	lock  *semaphore.Weighted // held while backups are added or removed
+	inUse atomic.Bool         // lock is held; testing the lock itself could make a tryAcquire fail
 
 	mu      sync.Mutex
 	scan    *folderScan // nil while none runs
@@ -54,7 +58,24 @@ type folder struct {
 }
 
 func (f *folder) acquire(ctx context.Context) error {
-	return f.inUse.acquire(ctx, "another backup or drill")
+	if err := f.lock.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("wait for another backup or drill: %w", err)
+	}
+	f.inUse.Store(true)
+	return nil
+}
+
+func (f *folder) tryAcquire() bool {
+	if !f.lock.TryAcquire(1) {
+		return false
+	}
+	f.inUse.Store(true)
+	return true
+}
+
+func (f *folder) release() {
+	f.inUse.Store(false)
+	f.lock.Release(1)
 }
 
 func (f *folder) lastView() folderView {
@@ -89,7 +110,7 @@ func (f *folder) startScan(first func()) (s *folderScan, started bool) {
 		if err == nil {
 			list, err = f.Folder.List(context.Background())
 		}
-		if len(f.inUse) == 0 { // a running job's temporary files would skew the result
+		if !f.inUse.Load() { // a running job's temporary files would skew the result
 			f.measureShortfall(list)
 		}
 		f.mu.Lock()
@@ -148,15 +169,15 @@ func (s *folderScan) wait(ctx context.Context, c <-chan struct{}, timeout time.D
 // beginCleanup removes temporary files and tests the folder, in the background if it is slow.
 func (f *folder) beginCleanup() {
 	f.removePartials(f.Folder.InStore())
-	if !f.inUse.tryAcquire() {
+	if !f.tryAcquire() {
 		return
 	}
 	s, started := f.startScan(func() {
-		defer f.inUse.release()
+		defer f.release()
 		f.cleanUp()
 	})
 	if !started {
-		f.inUse.release()
+		f.release()
 		return
 	}
 	f.mu.Lock()
@@ -194,7 +215,7 @@ func (f *folder) removePartials(dir *backup.Folder) {
 	}
 }
 
-// testWrite runs the write test. The caller holds inUse.
+// testWrite runs the write test. The caller holds f.lock.
 func (f *folder) testWrite() {
 	shared, err := f.Folder.Probe()
 	if shared {
@@ -205,13 +226,13 @@ func (f *folder) testWrite() {
 
 // retestWrite repeats a failed write test, so that the problem clears once it is fixed.
 func (f *folder) retestWrite() {
-	if f.lastView().unwritable != nil && f.inUse.tryAcquire() {
-		defer f.inUse.release()
+	if f.lastView().unwritable != nil && f.tryAcquire() {
+		defer f.release()
 		f.testWrite()
 	}
 }
 
-// markAsKnown records that the folder holds backups. The caller holds inUse.
+// markAsKnown records that the folder holds backups. The caller holds f.lock.
 func (f *folder) markAsKnown() {
 	if err := f.Folder.Remember(); err != nil {
 		f.Log.Warn("cannot mark the backup folder; an unmounted disk will not be detected", "err", err)

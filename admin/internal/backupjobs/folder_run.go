@@ -20,7 +20,7 @@ func (f *folder) runExclusive(ctx context.Context, job func(context.Context) (Ou
 		if err := f.acquire(ctx); err != nil {
 			return Outcome{}, err
 		}
-		defer f.inUse.release()
+		defer f.release()
 		return job(ctx)
 	})
 	if err == nil { // a failure has its own alert

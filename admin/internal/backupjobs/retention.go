@@ -69,10 +69,10 @@ func (f *folder) freeForMail(ctx context.Context, reusable int64) bool {
 		return false
 	}
 	removed, _ := runInFolder(ctx, f, func(ctx context.Context) (bool, error) {
-		if !f.inUse.tryAcquire() {
+		if !f.tryAcquire() {
 			return false, nil
 		}
-		defer f.inUse.release()
+		defer f.release()
 		done, err := f.currentFolder().FreeForMail(ctx, reusable)
 		f.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
 		return len(done) > 0, nil
@@ -91,10 +91,10 @@ func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 		if dryRun {
 			return f.currentFolder().Plan(ctx)
 		}
-		if !f.inUse.tryAcquire() {
+		if !f.tryAcquire() {
 			return nil, fmt.Errorf("%w: a backup or a drill is running: try again when it has finished", errkind.ErrRefused)
 		}
-		defer f.inUse.release()
+		defer f.release()
 		done, err := f.currentFolder().Prune(ctx)
 		return done, errors.Join(err, f.logPrune(ctx, done, actor, reason))
 	})
