@@ -8,9 +8,9 @@ import (
 	"os"
 )
 
-// checksumOffset is the position of a copy'c checksum: the four header bytes of SQLite's
-// user_version. The checksum detects a changed byte even without the backup'c manifest.
-// SQLite'c own check misses changes in free space and in text values. Opening a store for
+// checksumOffset is the position of a copy's checksum: the four header bytes of SQLite's
+// user_version. The checksum detects a changed byte even without the backup's manifest.
+// SQLite's own check misses changes in free space and in text values. Opening a store for
 // writing clears the checksum.
 const checksumOffset = 60
 
