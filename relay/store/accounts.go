@@ -16,7 +16,10 @@ const (
 
 // Purged reports whether the key belongs to an account that is or was being purged.
 func (e Enrolment) Purged() bool {
-	return !e.Live() && (e.AuthorizedBy == AuthorizedPurging || e.AuthorizedBy == AuthorizedPurged)
+	if e.Live() {
+		return false
+	}
+	return e.AuthorizedBy == AuthorizedPurging || e.AuthorizedBy == AuthorizedPurged
 }
 
 // PolicyForgotten is the kind of the policy that marks a host key as forgotten until it

@@ -14,6 +14,9 @@
 // Store, Reader and Tx are released and gain no methods. Later features are separate
 // interfaces, such as [PolicyReader] and [PolicyTx], which a backend may omit.
 //
+// No more such interfaces are added. The relay calls every method through the concrete Reader
+// and Tx of package relay/store/capability, so a new method is added to those.
+//
 // The relay decides what a store supports from the store itself and from its first View
 // and first Update. A later transaction that lacks one of those interfaces is an error.
 // A wrapper must therefore forward every optional interface of the Store, Reader and Tx

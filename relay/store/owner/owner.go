@@ -43,7 +43,10 @@ func chownToFolderOwner(f *os.File) {
 		return
 	}
 	to, is := sysStat(folder), sysStat(created)
-	if to == nil || is == nil || to.Uid == 0 || is.Uid != 0 || !created.IsDir() && is.Nlink != 1 {
+	if to == nil || is == nil || to.Uid == 0 || is.Uid != 0 {
+		return
+	}
+	if !created.IsDir() && is.Nlink != 1 { // a hard link to a file elsewhere
 		return
 	}
 	_ = f.Chown(int(to.Uid), int(to.Gid))

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,10 @@ func withConn(ctx context.Context, url string, fn func(c *pgx.Conn) error) error
 	}
 	c, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
-		return cmp.Or(ctx.Err(), translateError(err))
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return translateError(err)
 	}
 	defer closeConn(c.PgConn())
 	return useConn(ctx, c, fn)
@@ -32,7 +34,8 @@ func withConn(ctx context.Context, url string, fn func(c *pgx.Conn) error) error
 // useConn runs fn on c, and converts those of its errors that come from the driver.
 func useConn(ctx context.Context, c *pgx.Conn, fn func(c *pgx.Conn) error) error {
 	err := fn(c)
-	if lost := c.IsClosed() || errors.As(err, new(*net.OpError)); !lost && !errors.As(err, new(*pgconn.PgError)) || isOutage(err) {
+	fromDriver := c.IsClosed() || errors.As(err, new(*net.OpError)) || errors.As(err, new(*pgconn.PgError))
+	if !fromDriver || isOutage(err) {
 		return err
 	}
 	if err != nil && ctx.Err() != nil {

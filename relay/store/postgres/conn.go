@@ -64,7 +64,8 @@ func (c *conn) setUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.proxied = pid != c.PgConn().PID(); c.proxied {
+	c.proxied = pid != c.PgConn().PID()
+	if c.proxied {
 		c.stateQuery = selectState(server.expression)
 		return nil
 	}
@@ -133,7 +134,10 @@ func (c *conn) runPipeline(ctx context.Context, queue []request) (atCommit bool,
 		// The server skips the rest after an error, so its error before the COMMIT is a known outcome.
 		commits = queue[0].commits
 		// A new connection finds out again which functions it may call, and has the latest credentials.
-		c.broken = c.broken || (queue[0].readsState || queue[0].notifies) && isWithheld(err)
+		callsFunction := queue[0].readsState || queue[0].notifies
+		if callsFunction && isWithheld(err) {
+			c.broken = true
+		}
 	}
 	return err != nil && commits, refused, err
 }
@@ -146,7 +150,8 @@ func (c *conn) send(ctx context.Context, queue []request) ([]*statement, error) 
 			r.sql = c.stateQuery
 		}
 		st := c.statementFor(r)
-		if st.name == "" || !st.prepared && !parsing[st] {
+		parsed := st.prepared || parsing[st]
+		if st.name == "" || !parsed {
 			out.SendParse(&pgproto3.Parse{Name: st.name, Query: r.sql})
 			parsing[st] = true
 		}
@@ -160,7 +165,14 @@ func (c *conn) send(ctx context.Context, queue []request) ([]*statement, error) 
 	out.SendSync(&pgproto3.Sync{})
 	// Unlike out.Flush, this keeps reading during a long write, so that neither side blocks.
 	p := c.PgConn().StartPipeline(ctx)
-	return sent, cmp.Or(p.Flush(), p.Close())
+	flushErr := p.Flush()
+	closeErr := p.Close()
+	return sent, cmp.Or(flushErr, closeErr)
+}
+
+// leaveTransaction rolls back a failed transaction, and reports whether c can run queries again.
+func (c *conn) leaveTransaction(ctx context.Context) bool {
+	return c.reusable() || c.PgConn().Exec(ctx, "ROLLBACK").Close() == nil
 }
 
 func (c *conn) statementFor(r request) *statement {

@@ -32,7 +32,10 @@ func ExclusiveLoad(ctx context.Context, url string, fn func(*Transfer) error) er
 		return err
 	}
 	err := Exclusive(ctx, url, fn)
-	if !marked || err == nil || ctx.Err() != nil || isOutage(err) && !errors.Is(err, ErrRejected) {
+	if !marked || err == nil || ctx.Err() != nil {
+		return err
+	}
+	if isOutage(err) && !errors.Is(err, ErrRejected) {
 		return err
 	}
 	// A refusal changes nothing.

@@ -55,7 +55,8 @@ func tryStatement(ctx context.Context, c *pgx.Conn, query string) error {
 		return c.PgConn().Exec(ctx, query).Close()
 	}
 	err := c.PgConn().Exec(ctx, "SAVEPOINT attempt; "+query).Close()
-	return cmp.Or(c.PgConn().Exec(ctx, "ROLLBACK TO attempt; RELEASE attempt").Close(), err)
+	rollbackErr := c.PgConn().Exec(ctx, "ROLLBACK TO attempt; RELEASE attempt").Close()
+	return cmp.Or(rollbackErr, err)
 }
 
 // isWithheld reports whether err may mean that the server refuses to run a function.

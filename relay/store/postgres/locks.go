@@ -118,7 +118,8 @@ func withLocks(ctx context.Context, c *pgx.Conn, log *slog.Logger, lock, fn func
 		if locked || !hasCode(err, codeLockNotAvailable) {
 			return err
 		}
-		if err = handleLockTimeout(ctx, c, log); time.Now().After(deadline) {
+		err = handleLockTimeout(ctx, c, log)
+		if time.Now().After(deadline) {
 			return err
 		}
 	}

@@ -136,9 +136,13 @@ func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {
 
 // checkStore returns the version of the schema, or 0 if the store is to be created.
 func checkStore(ctx context.Context, c *pgx.Conn, o Options) (version int, err error) {
-	if found, err := storeExists(ctx, c); err != nil || !found && o.Create && !o.Key.IsZero() {
+	found, err := storeExists(ctx, c)
+	switch {
+	case err != nil:
 		return 0, err
-	} else if !found {
+	case !found && o.Create && !o.Key.IsZero():
+		return 0, nil
+	case !found:
 		return 0, fmt.Errorf("%w in the database", sqlite.ErrNoStore)
 	}
 	if err := c.QueryRow(ctx, "SELECT version FROM "+schema+".writer").Scan(&version); err != nil {

@@ -156,7 +156,10 @@ func (p *pool) discard(c *conn) {
 // grow opens a connection for each waiting caller. After a failure it leaves that to
 // maintain, unless there is no connection to wait for. The caller holds p.mu.
 func (p *pool) grow() {
-	for p.dialing < len(p.waiting) && (p.dialErr == nil || p.open+p.dialing == 0) && p.canDial() {
+	for p.dialing < len(p.waiting) && p.canDial() {
+		if p.dialErr != nil && p.open+p.dialing != 0 {
+			return
+		}
 		p.startDial()
 	}
 }

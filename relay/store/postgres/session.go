@@ -211,7 +211,7 @@ func (s *session) roundTrip(queue []request, first bool) error {
 	case hasCode(err, codeNoStatement, codeDuplicateStatement):
 		proxy.changesSessions.Store(true)
 		c.broken, err = true, unavailableError("a pooler changed the connection's session: try again")
-	case hasCode(err, codeLockNotAvailable) && (c.reusable() || c.PgConn().Exec(ctx, "ROLLBACK").Close() == nil):
+	case hasCode(err, codeLockNotAvailable) && c.leaveTransaction(ctx):
 		err = handleLockTimeout(ctx, c.Conn, s.pool.log)
 	default:
 		err = translateError(err)

@@ -51,7 +51,8 @@ func (r sharedReader) Lease() (store.Lease, error) {
 }
 
 func (t *tx) SetLease(l store.Lease) error {
-	if l.Expires = l.Expires.Truncate(time.Millisecond); !l.Expires.IsZero() {
+	l.Expires = l.Expires.Truncate(time.Millisecond)
+	if !l.Expires.IsZero() {
 		l.Expires = l.Expires.UTC()
 	}
 	t.state.lease = l

@@ -50,8 +50,9 @@ func exclusive(ctx context.Context, url string, idle time.Duration, fn func(*Tra
 			}
 			result = fn(t)
 			lost = result != nil && c.IsClosed() && ctx.Err() == nil
+			fromDatabase := c.IsClosed() || serverError(result) != nil
 			switch {
-			case result != nil && (c.IsClosed() || serverError(result) != nil):
+			case result != nil && fromDatabase:
 				return result
 			case result != nil || !t.changed: // withConn would take a bucket's error for the database's
 				return errRollBack

@@ -69,7 +69,7 @@ var binaryResults = []int16{pgtype.BinaryFormatCode}
 func decodeRow(types []uint32, values [][]byte) (tables.Row, error) {
 	row := make(tables.Row, len(values))
 	for i, b := range values {
-		if len(values) != len(types) || b != nil && !hasValidSize(types[i], b) {
+		if len(values) != len(types) || !hasValidSize(types[i], b) {
 			return nil, errors.New("the columns of a query have changed")
 		}
 		row[i] = decodeValue(types[i], b)
@@ -78,7 +78,18 @@ func decodeRow(types []uint32, values [][]byte) (tables.Row, error) {
 }
 
 func hasValidSize(oid uint32, b []byte) bool {
-	return (oid != pgtype.Int8OID || len(b) == 8) && (oid != pgtype.Int4OID || len(b) == 4) && (oid != pgtype.BoolOID || len(b) == 1)
+	if b == nil { // NULL
+		return true
+	}
+	switch oid {
+	case pgtype.Int8OID:
+		return len(b) == 8
+	case pgtype.Int4OID:
+		return len(b) == 4
+	case pgtype.BoolOID:
+		return len(b) == 1
+	}
+	return true
 }
 
 // decodeValue copies a value in binary format to the type that SQLite would return.
@@ -120,7 +131,8 @@ func encodeText(s string) string {
 	var out strings.Builder
 	for len(s) > 0 {
 		r, n := utf8.DecodeRuneInString(s)
-		if r == 0 || r >= escapeBase || r == utf8.RuneError && n == 1 {
+		invalid := r == utf8.RuneError && n == 1
+		if r == 0 || r >= escapeBase || invalid {
 			for i := range n {
 				out.WriteRune(escapeBase + rune(s[i]))
 			}

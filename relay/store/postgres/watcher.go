@@ -125,7 +125,8 @@ func (w *watcher) run() {
 		p.hostsStamp, p.ok, p.at = st.hostsStamp, err == nil, time.Now()
 		if err == nil && st.readOnly {
 			err = errReadOnly
-			w.store.pool.reset() // a connection keeps the defaults that it started with
+			// An open connection may stay read-only after the database accepts writes again.
+			w.store.pool.reset()
 		}
 		w.recordResult(err)
 		close(p.done)

@@ -161,11 +161,14 @@ func (w *writer) runAndCommit(calls []*call) error {
 			err = w.runInNewTx(group[:1])
 		}
 		rest = slices.Concat(group, rest)
-	case err != nil && (len(group) != 1 || !errors.Is(group[0].err, err)): // a lone call keeps the context that it added to err
+	case err != nil && len(group) == 1 && errors.Is(group[0].err, err):
+		// A lone call keeps the context that it added to err.
+	case err != nil:
 		failCalls(group, err)
 	}
 	if len(rest) > 0 && !isOutage(err) {
-		return cmp.Or(w.runInNewTx(rest), err)
+		restErr := w.runInNewTx(rest)
+		return cmp.Or(restErr, err)
 	}
 	if len(rest) > 0 {
 		failCalls(rest, unavailableError("an earlier write failed"))
@@ -319,7 +322,8 @@ func (w *writer) recordResult(err error) {
 	if errors.Is(err, store.ErrFull) {
 		w.store.fullAt.Store(new(time.Now()))
 	}
-	if err = cmp.Or(err, w.blocked); errors.Is(err, store.ErrUnavailable) {
+	err = cmp.Or(err, w.blocked)
+	if errors.Is(err, store.ErrUnavailable) {
 		w.store.writeProblem.Store(&err)
 	} else {
 		w.store.writeProblem.Store(nil)

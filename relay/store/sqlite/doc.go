@@ -100,9 +100,9 @@
 // [Store.Copy] makes an online copy inside one read transaction. [OpenFile] opens
 // such a finished file as immutable, without a lock or a WAL.
 //
-// [PrepareRestore] turns a copy into the next store. It merges revocations, rotations and
-// denials as [Access] values, so the same rules apply to the replaced store, a
-// salvaged store and an off-site record.
+// [PrepareRestore] turns a copy into the next store. It merges revocations, rotations,
+// denials and policies as [revocation.Record] values, so the same rules apply to the
+// replaced store, a salvaged store and an off-site record.
 //
 // [Import] validates every value of a TypeScript relay's store, builds a new store
 // under a temporary name, checks it and renames it. It never writes to the source.

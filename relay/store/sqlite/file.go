@@ -96,7 +96,7 @@ func (f *File) Rows() (map[string]int64, error) {
 }
 
 // Signed is a signed record in a store at rest. [dbfile.Signed] describes its fields.
-type Signed dbfile.Signed
+type Signed = dbfile.Signed
 
 // Kinds of signed record.
 const (
@@ -108,7 +108,7 @@ const (
 
 // Signed calls each for every signed record, and stops at its first error.
 func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
-	return f.db.EachSigned(ctx, func(s dbfile.Signed) error { return each(Signed(s)) })
+	return f.db.EachSigned(ctx, each)
 }
 
 // Close closes the file.

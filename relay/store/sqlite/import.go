@@ -57,7 +57,7 @@ type ImportOptions struct {
 
 // Imported is the result of an import, and its entry in the relay log. [tsimport.Result]
 // describes its fields.
-type Imported tsimport.Result
+type Imported = tsimport.Result
 
 // Import creates a store in o.Dir from a TypeScript relay's store. It preserves the relay
 // key, the epoch, the sequence numbers and every queued item byte for byte, so hosts notice
@@ -65,8 +65,8 @@ type Imported tsimport.Result
 // source is not modified.
 //
 // Import leaves nothing behind when it refuses with ErrStoreExists, ErrInUse (a relay has
-// the source open, or recently had), ErrOtherKey, ErrNotImportable (the source is damaged or is
-// not such a store; the error names the table and row), ErrNewerSchema or store.ErrFull.
+// the source open, or recently had), ErrOtherKey, ErrNotImportable (the source is damaged or
+// is not such a store; the error names the table and row), ErrNewerSchema or store.ErrFull.
 func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	if o.Lock == nil {
 		return Imported{}, errors.New("import: the caller must hold the store's lock")
@@ -88,8 +88,7 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
 	path := filepath.Join(o.Dir, importPartialName)
-	result, err := job.Build(ctx, path)
-	imported := Imported(result)
+	imported, err := job.Build(ctx, path)
 	if err != nil {
 		return imported, err
 	}
@@ -136,8 +135,7 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 		return Imported{}, err
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
-	result, err := job.Build(ctx, filepath.Join(scratch, importPartialName))
-	return Imported(result), err
+	return job.Build(ctx, filepath.Join(scratch, importPartialName))
 }
 
 // newJob returns the import that o describes, with defaults for the unset functions.
@@ -164,10 +162,11 @@ func (o ImportOptions) newJob() *tsimport.Job {
 func checkNoStore(dir string) error {
 	st, err := os.Lstat(filepath.Join(dir, FileName))
 	switch {
-	case err == nil && (st.Size() > 0 || !st.Mode().IsRegular()):
-		return fmt.Errorf("%s: %w: an import never overwrites one; choose another --store-dir", filepath.Join(dir, FileName), ErrStoreExists)
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
 		return err
+	case st.Size() > 0 || !st.Mode().IsRegular():
+		return fmt.Errorf("%s: %w: an import never overwrites one; choose another --store-dir", filepath.Join(dir, FileName), ErrStoreExists)
 	}
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		if _, err := os.Lstat(filepath.Join(dir, FileName+suffix)); err == nil {
@@ -180,8 +179,8 @@ func checkNoStore(dir string) error {
 // ErrInterrupted means that an import or restore was interrupted before it created the store.
 var ErrInterrupted = errors.New("it was interrupted")
 
-// CheckInterruptedImport returns ErrInterrupted if dir holds an interrupted import and no store. Otherwise
-// the relay would create an empty store and serve it at the old relay's address.
+// CheckInterruptedImport returns ErrInterrupted if dir holds an interrupted import and no
+// store. Otherwise the relay would create an empty store and serve it at the old relay's address.
 func CheckInterruptedImport(dir string) error {
 	exists, err := Exists(dir)
 	if err != nil || exists {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Checkpoint checkpoints the WAL or recovers the journal of the database at path, leaving a
+// Checkpoint applies the WAL or recovers the journal of the database at path, leaving a
 // single file. No process may have it open. After a crash, or an error for which Unwritable
 // is true, the store's contents are intact, whether or not it was checkpointed.
 func Checkpoint(path string) (err error) {

@@ -7,7 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -46,48 +45,48 @@ type RestoreOptions struct {
 // its fields.
 type MergeResult = merge.Result
 
-// ErrReplaced marks an error of [PrepareRestore] that comes from the replaced store and not from
-// the new one. If the error is also [Damaged], a PrepareRestore without that store can succeed.
+// ErrReplaced marks an error of [PrepareRestore] that comes from the replaced store and not
+// from the new one. If the error is also [Damaged], a restore without that store can succeed.
 var ErrReplaced = merge.ErrReplaced
 
-// PrepareRestore turns the file at path, a private copy of a backup, into the successor of the
-// closed store in the file current ("" for none). It sets a new epoch and heartbeat,
+// PrepareRestore turns the file at path, a private copy of a backup, into the successor
+// of the closed store in the file current ("" for none). It sets a new epoch and heartbeat,
 // requests a backup, merges the changes that a restore must preserve, and checks the
 // result in full. On success the file is synced and has no journal.
 //
-// Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
+// Unless o.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
-func PrepareRestore(ctx context.Context, path, current string, r RestoreOptions) (MergeResult, error) {
-	if err := revrecord.ValidateAll(r.Access); err != nil {
+func PrepareRestore(ctx context.Context, path, current string, o RestoreOptions) (MergeResult, error) {
+	if err := revrecord.ValidateAll(o.Access); err != nil {
 		return MergeResult{}, err
 	}
-	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Records: r.Access, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
-	if r.Salvage != nil {
-		o.Salvage = r.Salvage.db
+	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable, Report: o.recordRestore}
+	if o.Salvage != nil {
+		opts.Salvage = o.Salvage.db
 	}
-	return merge.Run(ctx, path, current, o)
+	return merge.Run(ctx, path, current, opts)
 }
 
 // recordRestore writes the log entry, the alert and the evidence of a restore.
-func (r RestoreOptions) recordRestore(t *tx, result MergeResult) error {
-	if r.Finish != nil {
-		receipt, err := r.Finish(result)
+func (o RestoreOptions) recordRestore(t *tx, result MergeResult) error {
+	if o.Finish != nil {
+		receipt, err := o.Finish(result)
 		if err != nil {
 			return err
 		}
-		if err := t.AppendLog(r.At, "restore", receipt); err != nil {
+		if err := t.AppendLog(o.At, "restore", receipt); err != nil {
 			return err
 		}
 	}
-	if r.Alert != nil {
-		if err := t.AddAlert(r.Alert(result)); err != nil {
+	if o.Alert != nil {
+		if err := t.AddAlert(o.Alert(result)); err != nil {
 			return err
 		}
 	}
-	if r.Evidence == nil {
+	if o.Evidence == nil {
 		return nil
 	}
-	if r.EvidenceIfOn {
+	if o.EvidenceIfOn {
 		if err := t.FlushCounters(); err != nil { // RecordsEvidence reads a total
 			return err
 		}
@@ -99,7 +98,7 @@ func (r RestoreOptions) recordRestore(t *tx, result MergeResult) error {
 	if err != nil {
 		return err
 	}
-	e, err := r.Evidence(in.RelayKey, result)
+	e, err := o.Evidence(in.RelayKey, result)
 	if err != nil {
 		return err
 	}
@@ -114,7 +113,7 @@ type Salvage struct{ db *salvage.DB }
 // changes neither. Signed records that verify rejects are dropped. now dates rows
 // that are rebuilt from indexes. It returns ErrNotAStore if no row can be read.
 func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Signed) error) (*Salvage, error) {
-	db, err := salvage.Open(ctx, path, now, func(s dbfile.Signed) error { return verify(Signed(s)) })
+	db, err := salvage.Open(ctx, path, now, verify)
 	if err != nil {
 		return nil, err
 	}

@@ -295,7 +295,8 @@ func prepareDir(dir string, create bool) error {
 	if err != nil {
 		return err
 	}
-	if (hasStore || !slices.ContainsFunc(entries, isForeignEntry)) && st.Mode().Perm()&0o077 != 0 {
+	isStoreFolder := hasStore || !slices.ContainsFunc(entries, isForeignEntry)
+	if isStoreFolder && st.Mode().Perm()&0o077 != 0 {
 		_ = os.Chmod(dir, 0o700) // fails on another user's folder; the files are still 0600
 	}
 	return nil

@@ -97,7 +97,9 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	}
 	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
 	leftovers := []string{partial, base, base + ".age", identityPath}
-	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), dbfile.ClearChecksum(s.writer.conn)); err != nil {
+	spaceErr := s.checkUpgradeSpace(schema, leftovers)
+	clearErr := dbfile.ClearChecksum(s.writer.conn)
+	if err := cmp.Or(spaceErr, clearErr); err != nil {
 		return "", dbfile.TranslateError(err, s.path)
 	}
 	// Reading the file directly would drop the locks of a connection that has it open.
@@ -182,9 +184,9 @@ func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
 	if err != nil {
 		return err
 	}
-	sealed := io.MultiReader(io.NewSectionReader(in, 0, checksumOffset), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.expectedSum())), io.NewSectionReader(in, checksumOffset+4, size))
+	contents := io.MultiReader(io.NewSectionReader(in, 0, checksumOffset), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.expectedSum())), io.NewSectionReader(in, checksumOffset+4, size))
 	if len(recipients) > 0 {
-		if sealed, err = age.EncryptReader(sealed, recipients...); err != nil {
+		if contents, err = age.EncryptReader(contents, recipients...); err != nil {
 			return err
 		}
 	}
@@ -194,7 +196,7 @@ func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	written, read := sha256.New(), sha256.New()
-	n, err := io.Copy(io.MultiWriter(out, written), sealed)
+	n, err := io.Copy(io.MultiWriter(out, written), contents)
 	if err := errors.Join(err, out.Sync()); err != nil {
 		return err
 	}

@@ -92,14 +92,15 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	before := w.space.reusable.Load()
 	missing := w.checkpointShortfall()
 	tight := !w.space.hasFreeSpace() || w.walOversized
-	if missing <= 0 && (tight || before == 0) {
+	checkpointFirst := tight || before == 0
+	if checkpointFirst && missing <= 0 {
 		// Behind a long reader, a vacuum would only make the WAL longer.
 		if done, err := w.resetWAL(); err != nil || !done {
 			return false, err
 		}
 	}
-	// If no checkpoint fits, the space that is left is for acks, unless a vacuum
-	// shrinks the database enough. Moving pages in a damaged file can damage more.
+	// A vacuum writes to the WAL, which uses up the space that acks need. It is worth that
+	// only if it frees enough for a checkpoint. Moving pages in a damaged file can damage more.
 	if before == 0 || before < missing || w.store.Damage() != nil {
 		return false, nil
 	}
@@ -110,7 +111,8 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	w.measureFiles()
 	left := w.space.reusable.Load()
 	more = 0 < left && left < before
-	if (tight || !more) && w.checkpointShortfall() <= 0 {
+	shrinkFile := tight || !more
+	if shrinkFile && w.checkpointShortfall() <= 0 {
 		_, err = w.resetWAL()
 	}
 	return more && err == nil, err

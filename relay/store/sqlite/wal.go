@@ -26,7 +26,8 @@ func (w *writer) measureFiles() {
 		w.space.reusable.Store(pages * w.space.pageSize)
 	}
 	pending := int64(0)
-	if w.walOversized = w.walSize() > w.space.walLimit.Load(); w.walOversized {
+	w.walOversized = w.walSize() > w.space.walLimit.Load()
+	if w.walOversized {
 		pending = w.checkpointGrowth()
 	}
 	w.space.pending.Store(pending)
@@ -94,9 +95,12 @@ func (w *writer) boundWAL() {
 // waits for short readers, but only once for a long one such as a backup.
 func (w *writer) resetWAL() (copied bool, err error) {
 	c, err := w.runCheckpoint("PASSIVE")
-	sameReader := c.done+1 == w.blockedAt
-	if err != nil || sameReader && !c.isComplete() {
+	if err != nil {
 		return false, err
+	}
+	sameReader := c.done+1 == w.blockedAt
+	if sameReader && !c.isComplete() {
+		return false, nil
 	}
 	mode, wait := "RESTART", readerWait
 	if w.walOversized {
@@ -155,7 +159,11 @@ func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 // turns automatic checkpoints off instead, because a partial checkpoint would use up the
 // space that acks need.
 func (w *writer) checkpointWhenLow() {
-	if w.conn == nil || !w.space.low.Load() && !w.checkpointedWhileLow && !w.autoCheckpointOff {
+	if w.conn == nil {
+		return
+	}
+	wasLow := w.checkpointedWhileLow || w.autoCheckpointOff
+	if !w.space.low.Load() && !wasLow {
 		return
 	}
 	if !w.space.low.Load() { // space is available again

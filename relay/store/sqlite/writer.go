@@ -291,7 +291,10 @@ func (w *writer) runCall(c *call) (mustRestart bool, err error) {
 
 // culpritUnknown reports whether err may have been caused by any single call in a group.
 func culpritUnknown(err error) bool {
-	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
+	if Damaged(err) {
+		return true
+	}
+	return errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
 }
 
 // commitGroup commits the group's transaction. Writes to a deleted or replaced file succeed

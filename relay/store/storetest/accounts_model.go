@@ -52,7 +52,10 @@ func (m *model) DenyList(id string) (store.DenyList, error) {
 func (m *model) NewestDenyList(source string) (newest store.DenyList, err error) {
 	err = store.ErrNotFound
 	for _, l := range m.denyLists {
-		if l.Source == source && (err != nil || cmp.Or(l.IAT.Compare(newest.IAT), cmp.Compare(l.ID, newest.ID)) > 0) {
+		if l.Source != source {
+			continue
+		}
+		if err != nil || cmp.Or(l.IAT.Compare(newest.IAT), cmp.Compare(l.ID, newest.ID)) > 0 {
 			newest, err = l, nil
 		}
 	}

@@ -98,10 +98,11 @@ func (m *model) DeliveryCounts() (map[string]int64, error) {
 
 func (m *model) PutDelivery(d store.Delivery) error {
 	ended := d.State != store.DeliveryPending && d.State != store.DeliverySending
+	started := d.State == store.DeliverySending || d.State == store.DeliveryReview
 	switch {
 	case d.ID == "" || d.Channel == "" || d.Kind == "" || d.Alerts < 1 || !slices.Contains(store.DeliveryStates, d.State),
 		d.NextAt.IsZero() == (d.State == store.DeliveryPending), d.EndedAt.IsZero() == ended,
-		d.StartedAt.IsZero() && (d.State == store.DeliverySending || d.State == store.DeliveryReview),
+		started && d.StartedAt.IsZero(),
 		d.Attempts < 0 || d.Parts < 0 || d.Parts > store.DeliveryParts || d.Confirmed>>d.Parts != 0:
 		return errors.New("no such delivery can be")
 	}
@@ -111,7 +112,8 @@ func (m *model) PutDelivery(d store.Delivery) error {
 
 func (m *model) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 	list := m.deliveriesBy(func(d store.Delivery) bool {
-		return (d.State == store.DeliveryDelivered || d.State == store.DeliveryDiscarded) && d.EndedAt.Before(ended)
+		settled := d.State == store.DeliveryDelivered || d.State == store.DeliveryDiscarded
+		return settled && d.EndedAt.Before(ended)
 	}, endedAt)
 	list = list[:min(limit, len(list))]
 	for _, d := range list {

@@ -57,7 +57,10 @@ func isWaiting(e modelEvent) bool {
 }
 
 func (m *model) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
-	list := m.findEvents(func(e modelEvent) bool { return isWaiting(e) && (e.isNew || !e.AvailableAt.After(at)) })
+	list := m.findEvents(func(e modelEvent) bool {
+		available := e.isNew || !e.AvailableAt.After(at)
+		return isWaiting(e) && available
+	})
 	slices.SortStableFunc(list, func(a, b modelEvent) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	return plainEvents(list, limit), nil
 }
@@ -78,7 +81,7 @@ func (m *model) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error)
 
 func (m *model) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
 	list := m.findEvents(func(e modelEvent) bool {
-		return e.State == store.EvidencePoison && (before == 0 || e.ID < before)
+		return e.State == store.EvidencePoison && isBeforeCursor(e.ID, before)
 	})
 	slices.Reverse(list)
 	return plainEvents(list, limit), nil
@@ -90,7 +93,8 @@ func (m *model) EvidenceCounts() (store.EvidenceCounts, error) {
 		c.ByState[state] = 0
 	}
 	first := func(at *time.Time, is bool, t time.Time) {
-		if is && (at.IsZero() || t.Before(*at)) {
+		earliest := at.IsZero() || t.Before(*at)
+		if is && earliest {
 			*at = t
 		}
 	}

@@ -262,7 +262,8 @@ var heldTests = []subtest{
 					if it.Target == to {
 						held = append(held, string(it.Wire))
 						why := "new"
-						if tt.oldHeld && (!tt.newHeld || it.Seq > 1) {
+						isNewKeysHold := tt.newHeld && it.Seq <= 1
+						if tt.oldHeld && !isNewKeysHold {
 							why = "old"
 						}
 						want(h, tt.name+": held because", it.Reason, why)
@@ -286,7 +287,8 @@ var heldTests = []subtest{
 				return keyNames(get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) }))
 			}
 			want(h, tt.name+": prunable", prunable(), []string(nil))
-			rowHeld := tt.newHeld || tt.oldHeld && tt.oldText == "new"
+			inheritsHold := tt.oldHeld && tt.oldText == "new"
+			rowHeld := tt.newHeld || inheritsHold
 			h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: to, Seq: 1, Held: rowHeld}) })
 			want(h, tt.name+": prunable without the row's item", prunable(), []string{"both"})
 			h.Write(func(tx store.Tx) error {

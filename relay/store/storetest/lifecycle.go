@@ -157,7 +157,7 @@ var lifecycleTests = []subtest{
 					id := fmt.Sprintf("%d-%d", w, i)
 					h.queueItems(Key("a"), Key("b"), id)
 					if _, missing := h.readDedup(Key("b"), id, Key("a")); missing != nil {
-						h.Errorf("item %s: got %v right after the answer; want it seen", id, missing)
+						h.Errorf("item %s: got %v right after Update returned; want it seen", id, missing)
 					}
 				}
 			})
@@ -176,7 +176,8 @@ var lifecycleTests = []subtest{
 		for range 20 {
 			ran := false
 			err := h.View(ctx, func(r store.Reader) error { ran = true; _, err := r.Info(); return err })
-			if err != nil && (ran || !errors.Is(err, context.Canceled)) {
+			refused := !ran && errors.Is(err, context.Canceled)
+			if err != nil && !refused {
 				h.Errorf("view: got %v, run %v; want nil, or context.Canceled and not run", err, ran)
 			}
 		}
@@ -185,7 +186,7 @@ var lifecycleTests = []subtest{
 		h.queueItems(Key("a"), Key("b"), "one")
 		z, err := h.Size(h.Context())
 		if err != nil || z.Data+z.Log <= 0 || z.Free < 0 || z.Low {
-			h.Errorf("size: got %+v, %v; want bytes in use and room left", z, err)
+			h.Errorf("size: got %+v, %v; want bytes in use and free space", z, err)
 		}
 	}},
 }

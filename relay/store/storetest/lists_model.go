@@ -27,11 +27,18 @@ func (m *model) Queue(target wire.PublicKey) (store.Queue, error) {
 	return q, nil
 }
 
+// matchesFilter reports whether value equals filter. An empty filter matches every value.
+func matchesFilter(value, filter string) bool { return filter == "" || value == filter }
+
+// isBeforeCursor reports whether id is less than cursor. Every ID is before the cursor 0.
+func isBeforeCursor(id, cursor int64) bool { return cursor == 0 || id < cursor }
+
 // listAfter sorts list and calls each for the elements that follow the cursor after.
 func listAfter[T any](list []T, order func(a, b T) int, after *T, each func(T) bool) error {
 	slices.SortFunc(list, order)
 	for _, v := range list {
-		if (after == nil || order(v, *after) > 0) && !each(v) {
+		follows := after == nil || order(v, *after) > 0
+		if follows && !each(v) {
 			break
 		}
 	}
@@ -44,7 +51,14 @@ func (m *model) Queues(by store.QueueOrder, after *store.Queue, each func(store.
 	var list []store.Queue
 	for t := range m.next {
 		q, _ := m.Queue(t)
-		if q.Items > 0 && (by != store.ByBytes || q.MiB() > 0) && (by != store.ByOldest || !q.Oldest.IsZero()) {
+		listed := true
+		switch by {
+		case store.ByBytes:
+			listed = q.MiB() > 0
+		case store.ByOldest:
+			listed = !q.Oldest.IsZero()
+		}
+		if q.Items > 0 && listed {
 			list = append(list, q)
 		}
 	}
@@ -149,7 +163,7 @@ func (m *model) SetSeen(host wire.PublicKey, at time.Time) error {
 
 func (m *model) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
 	for _, d := range slices.Backward(m.denials) {
-		if (before == 0 || d.ID < before) && (hostFP == "" || d.HostFP == hostFP) && !each(d) {
+		if isBeforeCursor(d.ID, before) && matchesFilter(d.HostFP, hostFP) && !each(d) {
 			break
 		}
 	}

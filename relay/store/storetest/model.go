@@ -179,7 +179,8 @@ func (m *model) LiveInAccount(account, name string) (store.Enrolment, error) {
 
 func (m *model) Denied(fp, client string, at time.Time) (store.Denial, error) {
 	for _, d := range m.denials {
-		if (d.HostFP == "" || d.HostFP == fp) && (d.ClientID == "" || d.ClientID == client) && (d.Until.IsZero() || d.Until.After(at)) {
+		inForce := d.Until.IsZero() || d.Until.After(at)
+		if matchesFilter(fp, d.HostFP) && matchesFilter(client, d.ClientID) && inForce {
 			return d, nil
 		}
 	}
@@ -288,7 +289,7 @@ func (m *model) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKe
 
 func (m *model) Log(op string, before int64, limit int) (list []store.Op, _ error) {
 	for _, o := range slices.Backward(m.ops) {
-		if (op == "" || o.Op == op) && (before == 0 || o.ID < before) && len(list) < limit {
+		if matchesFilter(o.Op, op) && isBeforeCursor(o.ID, before) && len(list) < limit {
 			list = append(list, o)
 		}
 	}
@@ -386,7 +387,7 @@ func (m *model) AppendLog(at time.Time, op string, receipt []byte) error {
 
 func (m *model) Runs(job string, before int64, limit int) (list []store.Run, _ error) {
 	for _, r := range slices.Backward(m.runs) {
-		if (job == "" || r.Job == job) && (before == 0 || r.ID < before) && len(list) < limit {
+		if matchesFilter(r.Job, job) && isBeforeCursor(r.ID, before) && len(list) < limit {
 			list = append(list, r)
 		}
 	}

@@ -98,7 +98,8 @@ func testRandomWrites(h *Harness) {
 		if expectedErr == nil {
 			m = next
 		}
-		if !slices.Equal(got, expected) || (err == nil) != (expectedErr == nil) || err != nil && !panics && !errors.Is(err, expectedErr) {
+		otherError := err != nil && !panics && !errors.Is(err, expectedErr)
+		if !slices.Equal(got, expected) || (err == nil) != (expectedErr == nil) || otherError {
 			h.Fatalf("write %d: got %q, %v; want %q, %v\n%s", i, got, err, expected, expectedErr, w.recentSteps())
 		}
 		if i%100 == 57 {

@@ -224,8 +224,9 @@ func testConcurrentFailures(h *Harness) {
 	wg.Wait()
 	for i, err := range errs {
 		_, missing := h.readDedup(Key("s"), fmt.Sprint("item-", i), queues[i%3])
-		if fails := i%6 >= 1 && i%6 <= 4; fails != (err != nil) || fails != (missing != nil) {
-			h.Errorf("caller %d: got answer %v, stored %v; want a failure to be %v", i, err, missing == nil, fails)
+		fails := i%6 >= 1 && i%6 <= 4
+		if fails != (err != nil) || fails != (missing != nil) {
+			h.Errorf("caller %d: got %v, stored %v; want a failure to be %v", i, err, missing == nil, fails)
 		}
 	}
 	if err := h.Check(h.Context()); err != nil {

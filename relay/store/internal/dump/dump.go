@@ -47,7 +47,8 @@ func (src Source) WithProgress(total int64, progress func(done, total int64)) So
 	var done, reported int64
 	return func(ctx context.Context, t Table, each func(Row) error) error {
 		return src(ctx, t, func(r Row) error {
-			if done += size(r); done-reported >= 1<<20 || reported == 0 {
+			done += size(r)
+			if done-reported >= 1<<20 || reported == 0 {
 				reported = done
 				progress(done, max(total, done))
 			}

@@ -39,7 +39,8 @@ type Conn struct {
 	Fault func(query string, done bool) error
 }
 
-// statement is a query and what it does to the caches.
+// statement is a prepared query. Its flags say whether it writes, whether it invalidates the
+// cache of hosts, and whether buffered items must be inserted before it runs.
 type statement struct {
 	driverStatement // nil on a remote connection
 

@@ -93,12 +93,20 @@ func (r Reader) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
 	list := make([]store.Evidence, 0, limit)
 	for len(list) < limit && len(due)+len(fresh) > 0 {
 		from := &due
-		if len(due) == 0 || len(fresh) > 0 && cmp.Or(fresh[0].AvailableAt.Compare(due[0].AvailableAt), cmp.Compare(fresh[0].ID, due[0].ID)) < 0 {
+		if startsEarlier(fresh, due) {
 			from = &fresh
 		}
 		list, *from = append(list, (*from)[0]), (*from)[1:]
 	}
 	return list, nil
+}
+
+// startsEarlier reports whether the first event of a is due before that of b, or b is empty.
+func startsEarlier(a, b []store.Evidence) bool {
+	if len(a) == 0 || len(b) == 0 {
+		return len(b) == 0
+	}
+	return cmp.Or(a[0].AvailableAt.Compare(b[0].AvailableAt), cmp.Compare(a[0].ID, b[0].ID)) < 0
 }
 
 func (r Reader) StaleEvidence(claimed time.Time, limit int) ([]store.Evidence, error) {
@@ -173,7 +181,8 @@ func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.
 		}
 	}
 	for _, at := range since {
-		if c.Oldest.IsZero() || !at.IsZero() && at.Before(c.Oldest) {
+		isOlder := !at.IsZero() && at.Before(c.Oldest)
+		if c.Oldest.IsZero() || isOlder {
 			c.Oldest = at
 		}
 	}

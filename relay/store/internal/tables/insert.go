@@ -57,7 +57,8 @@ func (c *Conn) insertItem(it store.Item) error {
 	c.Writes++
 	b.wires = append(b.wires, it.Wire...)
 	it.Wire = b.wires[len(b.wires)-len(it.Wire):]
-	if b.items = append(b.items, it); len(b.items) == BufferedRows || len(b.wires) >= BufferedBytes {
+	b.items = append(b.items, it)
+	if len(b.items) == BufferedRows || len(b.wires) >= BufferedBytes {
 		return c.FlushInserts()
 	}
 	return nil

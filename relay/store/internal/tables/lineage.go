@@ -79,7 +79,8 @@ func (t *Tx) JoinLineages(r store.Rotation) error {
 	}
 	current, size := merged.current, kept.size+1
 	if kept.id != merged.id {
-		if size += merged.size; merged.size > kept.size {
+		size += merged.size
+		if merged.size > kept.size {
 			kept, merged = merged, kept
 		}
 		if err := t.Conn.Run("UPDATE former_keys SET lineage = ? WHERE lineage = ?", kept.id, merged.id); err != nil {

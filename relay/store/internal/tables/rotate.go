@@ -92,7 +92,7 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 		}
 		if isDuplicate && existing.Hash == it.Hash {
 			if it.Held {
-				if err := t.holdCopy(it, to, existing.Seq); err != nil {
+				if err := t.holdDuplicate(it, to, existing.Seq); err != nil {
 					return 0, err
 				}
 			}
@@ -124,14 +124,14 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 	return moved, nil
 }
 
-// holdCopy holds the copy of a held item in key's queue, if it is still there, with the
-// same time, actor and reason.
-func (t *Tx) holdCopy(it store.Item, key wire.PublicKey, seq int64) error {
+// holdDuplicate holds the duplicate of the held item it, which is at seq in key's queue, with
+// the same time, actor and reason. It does nothing if the duplicate has left the queue.
+func (t *Tx) holdDuplicate(it store.Item, key wire.PublicKey, seq int64) error {
 	existing, err := t.Item(key, seq)
-	if errors.Is(err, store.ErrNotFound) || err == nil && existing.ID != it.ID {
+	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
-	if err != nil {
+	if err != nil || existing.ID != it.ID {
 		return err
 	}
 	h, err := t.HeldItem(it.Target, it.Seq)
@@ -147,7 +147,8 @@ func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	oldList, err := t.SenderList(from)
 	if err == nil {
 		newList, err := t.SenderList(to)
-		if errors.Is(err, store.ErrNotFound) || err == nil && oldList.IAT.After(newList.IAT) {
+		oldIsNewer := err == nil && oldList.IAT.After(newList.IAT)
+		if errors.Is(err, store.ErrNotFound) || oldIsNewer {
 			oldList.Target = to
 			err = t.PutSenderList(oldList)
 		}

@@ -63,7 +63,8 @@ func checkPages(c *tables.Conn) (faults []error, err error) {
 		}
 		return nil
 	}, "PRAGMA integrity_check")
-	if (len(faults) > 0 || err != nil) && sqliteos.FailedReads() != failedReads {
+	failed := len(faults) > 0 || err != nil
+	if failed && sqliteos.FailedReads() != failedReads {
 		return nil, ErrUnreadPages
 	}
 	if err != nil {

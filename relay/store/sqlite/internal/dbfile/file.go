@@ -167,7 +167,8 @@ func readHeader(path string) (h [100]byte, err error) {
 		return h, fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
 	}
 	cookie, id := binary.BigEndian.Uint32(h[40:]), binary.BigEndian.Uint32(h[68:])
-	if id != ApplicationID && (id != 0 || cookie != 0) {
+	isBlank := id == 0 && cookie == 0
+	if id != ApplicationID && !isBlank {
 		return h, fmt.Errorf("%s: %w: it is another program's database", path, ErrNotAStore)
 	}
 	return h, nil
@@ -177,10 +178,13 @@ func readHeader(path string) (h [100]byte, err error) {
 // not know. SQLite would report such a file as read-only.
 func CheckFormat(path string) (h [100]byte, err error) {
 	h, err = readHeader(path)
-	if err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
+	if err != nil {
+		return h, err
+	}
+	if h[18] > 2 || h[19] > 2 || h[47] > 4 { // write, read and schema format
 		return h, fmt.Errorf("%s: %w: its header has an unknown file format", path, tables.ErrDamaged)
 	}
-	return h, err
+	return h, nil
 }
 
 // checkNotTruncated is like CheckFormat, but also refuses a file that is shorter than its header says.

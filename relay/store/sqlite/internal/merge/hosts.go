@@ -39,10 +39,13 @@ func (m *merger) mergeEncKeys() error {
 			return err
 		}
 		was, err := m.tx.EncKey(host)
-		if err == nil && (k.EncPub == was.EncPub && k.Sig == was.Sig || !m.descends && !k.At.After(was.At)) {
-			return nil
-		}
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
+		if err == nil {
+			same := k.EncPub == was.EncPub && k.Sig == was.Sig
+			newer := m.descends || k.At.After(was.At)
+			if same || !newer {
+				return nil
+			}
+		} else if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 		m.result.EncAds++
@@ -60,10 +63,13 @@ func (m *merger) mergeEncAds() error {
 			return err
 		}
 		was, err := m.tx.EncAd(host)
-		if err == nil && (bytes.Equal(ad.Record, was.Record) && ad.Sig == was.Sig || !m.descends && !signedAfter(ad, was)) {
-			return nil
-		}
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
+		if err == nil {
+			same := bytes.Equal(ad.Record, was.Record) && ad.Sig == was.Sig
+			newer := m.descends || signedAfter(ad, was)
+			if same || !newer {
+				return nil
+			}
+		} else if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 		m.result.EncAdRecords++

@@ -379,10 +379,14 @@ func (m *merger) countNewerMail() error {
 			return nil // the usual case: the backup has this item
 		}
 		d, acked, err := m.tx.FindAcked(key, m.tx.RecentKeys)
-		if redelivered := acked && accepted.After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
+		if err != nil {
+			return err
+		}
+		redelivered := acked && accepted.After(d.AcceptedAt)
+		if d.Seq == 0 || redelivered {
 			m.result.NewerMail++
 		}
-		return err
+		return nil
 	}
 	if m.opts.Salvage != nil {
 		return m.opts.Salvage.EachQueued(ctx, count)

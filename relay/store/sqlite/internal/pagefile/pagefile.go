@@ -295,11 +295,17 @@ func decodeVarint(b []byte) (v int64, rest []byte) {
 func (p *File) Roots() (roots map[string]int64, intact bool) {
 	roots = map[string]int64{}
 	add := func(r Row) {
-		if v := r.Values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
+		v := r.Values
+		if len(v) != 5 {
+			return
+		}
+		hasRoot := v.Text(0) == "table" || v.Text(0) == "index"
+		if hasRoot && roots[v.Text(1)] == 0 {
 			roots[v.Text(1)] = v.Int(3)
 		}
 	}
-	if intact = len(p.Walk(1, add)) == 0 && len(roots) > 0; !intact {
+	intact = len(p.Walk(1, add)) == 0 && len(roots) > 0
+	if !intact {
 		p.Scan(add)
 	}
 	return roots, intact

@@ -10,9 +10,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// recoverAccess looks elsewhere for revocations, denials and rotations that their
+// recoverRevocationRecord searches for the revocations, denials and rotations that their
 // tables did not yield: on pages that no b-tree leads to, in the log and in indexes.
-func (s *DB) recoverAccess(p *pagefile.File, schemaIntact bool, now time.Time) {
+func (s *DB) recoverRevocationRecord(p *pagefile.File, schemaIntact bool, now time.Time) {
 	if !schemaIntact { // a root from a free page may have led to another table
 		s.recordLoss("enrolments")
 		s.recordLoss("deny")

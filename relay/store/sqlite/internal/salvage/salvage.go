@@ -114,7 +114,8 @@ func (s *DB) copyTables(p *pagefile.File, now time.Time) (err error) {
 	var schemaIntact bool
 	s.roots, schemaIntact = p.Roots()
 	for _, table := range salvagedTables {
-		if table.name == "items" || table.name != "meta" && s.Info.Schema < table.since {
+		inSchema := table.name == "meta" || s.Info.Schema >= table.since // the schema is read from meta
+		if table.name == "items" || !inSchema {
 			continue
 		}
 		insert := s.newInserter(table.name)
@@ -134,7 +135,7 @@ func (s *DB) copyTables(p *pagefile.File, now time.Time) (err error) {
 		}
 		s.exec("INSERT OR REPLACE INTO meta VALUES ('schema_version', ?)", newest)
 	}
-	s.recoverAccess(p, schemaIntact, now)
+	s.recoverRevocationRecord(p, schemaIntact, now)
 	return s.err
 }
 
@@ -204,7 +205,10 @@ func isTimeColumn(name string) bool {
 func isConsistentRow(table string, v tables.Row) bool {
 	switch table {
 	case "enrolments": // host_fp exists since schema 3
-		return len(v) == 8 || len(v) > 8 && v.Text(8) == v.Key(0).Fingerprint()
+		if len(v) > 8 {
+			return v.Text(8) == v.Key(0).Fingerprint()
+		}
+		return len(v) == 8
 	case "deny":
 		return len(v) == 7 && v.Text(1)+v.Text(2) != ""
 	case "quarantine":

@@ -37,7 +37,8 @@ func (o *Job) checkFreeSpace() error {
 	if err != nil {
 		return nil // a full disk will fail the writes instead
 	}
-	if need += store.LeastFree(size); free < need {
+	need += store.LeastFree(size)
+	if free < need {
 		return fmt.Errorf("%s: %w: %d bytes are free, the import needs about %d", o.Dir, store.ErrFull, free, need)
 	}
 	return nil

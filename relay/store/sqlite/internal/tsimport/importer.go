@@ -176,7 +176,8 @@ func (i *importer) copySenderLists() error {
 		l := store.SenderList{Target: r.keyColumn("target_pubkey"), IAT: r.timeColumn("iat"), Record: r.jsonColumn("record"), Sig: r.signatureColumn("sig")}
 		raw := r.jsonColumn("senders")
 		var texts []string
-		if r.err == nil && json.Unmarshal(raw, &texts) != nil || texts == nil {
+		malformed := r.err == nil && json.Unmarshal(raw, &texts) != nil
+		if malformed || texts == nil {
 			_ = r.reject("senders", "expected a JSON array of keys")
 		}
 		if len(texts) > wire.MaxSenders {
