@@ -70,8 +70,8 @@ type StoreFacts struct {
 	InsideErr error // why that is unknown
 	Folder    Folder
 	Exists    bool
-	ExistsErr error // why that is unknown
-	CutOff    bool
+	ExistsErr error              // why that is unknown
+	CutOff    bool               // a restore or import was interrupted
 	Closed    []InaccessibleFile // files that the relay's user cannot open
 	Fault     error              // why this version cannot open the store
 

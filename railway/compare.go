@@ -129,7 +129,7 @@ func (c Comparison) Text() string {
 	return "no response: " + c.Error + "; check the URL and the deployment's log"
 }
 
-// Compare calls ask, at least once, until the epoch changes or wait has passed. It stops
+// Compare calls fetch, at least once, until the epoch changes or wait has passed. It stops
 // at once if the key differs. progress, which may be nil, receives each change of status.
 func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch func(context.Context) (Snapshot, error), progress func(string)) (Comparison, error) {
 	began := time.Now()

@@ -92,14 +92,14 @@ func newApp(o Options) app {
 
 // newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
 func newSession(o Options, contexts []Context, firstID int) app {
-	d := env{contexts: contexts, relayName: o.relayName(), svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
+	e := env{contexts: contexts, relayName: o.relayName(), svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
 	if _, saved := findByID(o.Contexts, o.Context, contextName); saved {
-		d.contextFlag = "--context " + input.ShellQuote(o.Context)
+		e.contextFlag = "--context " + input.ShellQuote(o.Context)
 	}
 	if o.Colour {
-		d.theme = &widget.Theme{}
+		e.theme = &widget.Theme{}
 	}
-	m := app{env: d, relay: relayState{readOnly: o.ReadOnly}, options: o, now: o.Now()}
+	m := app{env: e, relay: relayState{readOnly: o.ReadOnly}, options: o, now: o.Now()}
 	for i, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
 		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: firstID + i})
 	}

@@ -21,7 +21,7 @@ type filterQuery struct {
 	terms          []string // each must match an ID, name or other text of a row
 }
 
-// filterByTerms filters f by the terms of w.
+// filterByTerms filters f by the terms of q.
 func filterByTerms[T any](f fetchFunc[T], q filterQuery, texts func(T) []string) fetchFunc[T] {
 	for _, term := range q.terms {
 		f = filterByText(f, term, texts)

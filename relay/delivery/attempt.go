@@ -50,18 +50,18 @@ func (dp *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, c
 		return "", nil, err
 	}
 	sendErr, err = dp.sendParts(ctx, timeUp, ch, m, parts, &sent)
-	o := transition{sent, dp.applyResult(sent, sendErr, dp.now())}
-	dp.logAttempt(o.to, sendErr)
+	t := transition{sent, dp.applyResult(sent, sendErr, dp.now())}
+	dp.logAttempt(t.to, sendErr)
 	if err == nil {
-		err = ignoreChanged(dp.commitTransition(withoutTerm(ctx), o))
+		err = ignoreChanged(dp.commitTransition(withoutTerm(ctx), t))
 	}
 	if err != nil { // the next pass stores the outcome
-		dp.addUnsaved(o)
+		dp.addUnsaved(t)
 	}
 	if isConfirmed(sendErr) {
 		sendErr = nil
 	}
-	return o.to.State, sendErr, err
+	return t.to.State, sendErr, err
 }
 
 // splitMessage returns the parts of a message, and updates d so that d.Confirmed refers to them.

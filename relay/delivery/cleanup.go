@@ -74,8 +74,8 @@ func (dp *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int
 		return 0, err
 	}
 	if err := dp.options.Store.Update(ctx, func(tx store.Tx) error {
-		for _, o := range changes {
-			if err := o.apply(tx, false); ignoreChanged(err) != nil {
+		for _, t := range changes {
+			if err := t.apply(tx, false); ignoreChanged(err) != nil {
 				return err
 			}
 		}
@@ -85,8 +85,8 @@ func (dp *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int
 	}
 	type result struct{ state, channel, why string }
 	results := map[result]int{}
-	for _, o := range changes {
-		results[result{o.to.State, o.to.Channel, o.to.Error}]++
+	for _, t := range changes {
+		results[result{t.to.State, t.to.Channel, t.to.Error}]++
 	}
 	for r, n := range results {
 		switch r.state {

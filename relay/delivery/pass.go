@@ -127,8 +127,8 @@ func (dp *Dispatcher) retryStoreWrites(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, o := range unsaved {
-		if err := ignoreChanged(dp.commitTransition(ctx, o)); err != nil {
+	for _, t := range unsaved {
+		if err := ignoreChanged(dp.commitTransition(ctx, t)); err != nil {
 			return err
 		}
 		dp.mu.Lock()

@@ -44,7 +44,7 @@ func sameStage(a, b store.Delivery) bool {
 	return a.State == b.State && a.Attempts == b.Attempts && a.Alerts == b.Alerts && a.StartedAt.Equal(b.StartedAt) && a.NextAt.Equal(b.NextAt)
 }
 
-// commitTransition applies o in a transaction, even if ctx is cancelled. The change is
+// commitTransition applies t in a transaction, even if ctx is cancelled. The change is
 // durable only if it returns nil.
 //
 // If a commit's outcome is unknown, it tries once more. It then writes the new state even

@@ -52,7 +52,7 @@ func (b *budget) releaseBytes(addr string, n int) {
 	}
 }
 
-// readBody reads the request body into c.body. It fails as soon as the body exceeds
+// readBody reads the request body into r.body. It fails as soon as the body exceeds
 // MaxBody, regardless of Content-Length.
 func (r *request) readBody() error {
 	// Clear the deadline afterwards. net/http keeps reading to detect a disconnect, so a
