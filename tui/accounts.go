@@ -28,7 +28,7 @@ func newAccounts(p pane, filter string) screen {
 				Cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), formatSize(a.Bytes), formatAgo(now, a.LastSeen)}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Account], error) {
-			return callReader(ctx, p.svc, admin.AccountReader.Accounts, admin.AccountFilter{Paging: paging})
+			return p.svc.Accounts(ctx, admin.AccountFilter{Paging: paging})
 		},
 		open:    newAccount,
 		actions: accountActions(),
@@ -39,7 +39,7 @@ func newAccount(p pane, a admin.Account) screen {
 	return newDetailScreen(p, detailSpec[admin.Account]{
 		title: a.Name,
 		fetch: func(ctx context.Context, _ string) (admin.Account, error) {
-			return callReader(ctx, p.svc, admin.AccountReader.Account, a.Name)
+			return p.svc.Account(ctx, a.Name)
 		},
 		lines: func(m detailScreen[admin.Account], w, h int) []string {
 			var list []detailRow
@@ -67,12 +67,12 @@ func accountActions() []rowAction[admin.Account] {
 
 // accountDialog completes d so that confirming it calls change on account a.
 func accountDialog(p pane, a admin.Account, d dialog,
-	change func(admin.AccountWriter, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
+	change func(admin.API, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
 ) dialog {
 	d.needsReason = true
 	d.lines = append([]string{a.Name, countOf(a.Hosts, "host") + ", " + countOf(a.Items, "item") + " queued", ""}, d.lines...)
 	d.onConfirm = p.submitWrite(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
-		r, err := callWriter(ctx, p.svc, change, admin.AccountAction{Action: action, Account: a.Name})
+		r, err := change(p.svc, ctx, admin.AccountAction{Action: action, Account: a.Name})
 		return report(r.Account), err
 	})
 	return d
@@ -84,12 +84,12 @@ func accountResult(state string) func(admin.Account) result {
 
 func blockAccountDialog(p pane, rows []admin.Account) dialog {
 	return accountDialog(p, rows[0], dialog{title: "Block this account?", reasonHint: "; sent to its hosts",
-		lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}, admin.AccountWriter.BlockAccount, accountResult("blocked"))
+		lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}, admin.API.BlockAccount, accountResult("blocked"))
 }
 
 func unblockAccountDialog(p pane, rows []admin.Account) dialog {
 	return accountDialog(p, rows[0], dialog{title: "Unblock this account?", reasonOptional: true,
-		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountResult("unblocked"))
+		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.API.UnblockAccount, accountResult("unblocked"))
 }
 
 func purgeAccountDialog(p pane, rows []admin.Account) dialog {
@@ -98,7 +98,7 @@ func purgeAccountDialog(p pane, rows []admin.Account) dialog {
 		word = "purge"
 	}
 	return accountDialog(p, rows[0], dialog{title: "Purge this account permanently?", confirmWord: word,
-		lines: []string{"This revokes its keys and removes its mail and metadata."}}, admin.AccountWriter.PurgeAccount,
+		lines: []string{"This revokes its keys and removes its mail and metadata."}}, admin.API.PurgeAccount,
 		func(a admin.Account) result {
 			if a.Progress != nil || a.Purge == nil {
 				return accountResult("being purged; press enter to see the progress")(a)

@@ -122,21 +122,3 @@ func withProgress(err error, done, total int) error {
 	}
 	return fmt.Errorf("stopped after at least %d of %d: %v", done, total, err) // not wrapped: an unsent batch would read as "nothing was changed"
 }
-
-// callReader calls a method of one of the service's optional read interfaces.
-func callReader[I, A, R any](ctx context.Context, svc admin.Service, method func(I, context.Context, A) (R, error), arg A) (r R, err error) {
-	reader, err := admin.Reading[I](svc)
-	if err != nil {
-		return r, err
-	}
-	return method(reader, ctx, arg)
-}
-
-// callWriter calls a method of one of the service's optional write interfaces.
-func callWriter[I, A, R any](ctx context.Context, svc admin.Service, method func(I, context.Context, A) (R, error), arg A) (r R, err error) {
-	writer, err := admin.Writing[I](svc)
-	if err != nil {
-		return r, err
-	}
-	return method(writer, ctx, arg)
-}

@@ -92,7 +92,7 @@ func newApp(o Options) app {
 
 // newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
 func newSession(o Options, contexts []Context, firstID int) app {
-	e := env{contexts: contexts, relayName: o.relayName(), svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
+	e := env{contexts: contexts, relayName: o.relayName(), svc: admin.AsAPI(o.Service), actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
 	if _, saved := findByID(o.Contexts, o.Context, contextName); saved {
 		e.contextFlag = "--context " + input.ShellQuote(o.Context)
 	}

@@ -49,12 +49,12 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 				Cells: []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmp.Or(j.Address, "-"), formatAge(now, j.Since), note}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.JoinRequest], error) {
-			return callReader(ctx, p.svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: paging, State: state})
+			return p.svc.JoinRequests(ctx, admin.JoinFilter{Paging: paging, State: state})
 		},
 		detail: joinRequestDetails,
 		actions: []rowAction[relay.JoinRequest]{
-			joinAction("Approve", "a", relay.StateApproved, admin.ApprovalWriter.Approve),
-			joinAction("Reject", "x", relay.StateRejected, admin.ApprovalWriter.Reject),
+			joinAction("Approve", "a", relay.StateApproved, admin.API.Approve),
+			joinAction("Reject", "x", relay.StateRejected, admin.API.Reject),
 			{key: widget.Bind("approve a key", "n"), noRow: true, dialog: approveKeyDialog},
 			{key: widget.Bind("invites", "i"), noRow: true, run: func(relay.JoinRequest) tea.Cmd { return jumpTo("invites", "") }},
 		},
@@ -63,7 +63,7 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 
 // findPending returns a filter for the pending hosts that match text. With inPart, part of
 // a name or fingerprint is enough. It returns "" if none match or the request fails.
-func findPending(ctx context.Context, svc admin.Service, text string, inPart bool) string {
+func findPending(ctx context.Context, svc admin.API, text string, inPart bool) string {
 	if len(text) > maxFilterBytes || isMessageID(text) {
 		return ""
 	}
@@ -72,7 +72,7 @@ func findPending(ctx context.Context, svc admin.Service, text string, inPart boo
 	} else if fp, err := wire.ParseFingerprint(text); err == nil {
 		text = fp
 	}
-	page, err := callReader(ctx, svc, admin.ApprovalReader.JoinRequests, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: text})
+	page, err := svc.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: text})
 	if err != nil || !slices.ContainsFunc(page.Items, func(j relay.JoinRequest) bool { return inPart || strings.EqualFold(j.Name, text) }) {
 		return ""
 	}
@@ -96,7 +96,7 @@ func joinRequestDetails(now time.Time, j relay.JoinRequest) []detailRow {
 	return list
 }
 
-type decideFunc func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error)
+type decideFunc func(admin.API, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error)
 
 // joinAction is the action that puts the selected hosts into a state.
 func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinRequest] {
@@ -126,7 +126,7 @@ func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
 	return dialog{title: "Approve a key in advance?", needsReason: true, reasonOptional: true,
 		lines:     []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
 		fields:    []formField{{label: "key", required: true}},
-		onConfirm: submitDecision(p, admin.ApprovalWriter.Approve, nil, func(d dialog) []string { return []string{d.fieldValue("key")} }),
+		onConfirm: submitDecision(p, admin.API.Approve, nil, func(d dialog) []string { return []string{d.fieldValue("key")} }),
 	}
 }
 
@@ -139,7 +139,7 @@ func submitDecision(p pane, decide decideFunc, names map[wire.PublicKey]string, 
 		for batch := range slices.Chunk(hosts(d), decisionBatch) {
 			seen := maps.Clone(names)
 			maps.DeleteFunc(seen, func(k wire.PublicKey, _ string) bool { return !slices.Contains(batch, k.String()) })
-			part, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: batch, Names: seen})
+			part, err := decide(p.svc, ctx, admin.ApprovalAction{Action: a, Hosts: batch, Names: seen})
 			if err != nil || len(part.Hosts) == 0 {
 				return result{}, withProgress(err, len(r.Hosts), len(hosts(d)))
 			}
@@ -166,7 +166,7 @@ func newInvites(p pane, filter string) screen {
 			return widget.Row{ID: i.ID, Faint: i.State != store.InviteOpen, Cells: []string{i.ID, i.State, uses(i), expires, i.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.Invite], error) {
-			return callReader(ctx, p.svc, admin.ApprovalReader.Invites, paging)
+			return p.svc.Invites(ctx, paging)
 		},
 		detail: func(now time.Time, i relay.Invite) []detailRow {
 			return []detailRow{{label: "invite", text: i.ID}, {label: "state", text: i.State}, {label: "uses", text: uses(i)},
@@ -188,7 +188,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
 			create, _ := parseInviteForm(d) // already checked by validate
 			create.Action = a
-			r, err := callWriter(ctx, p.svc, admin.ApprovalWriter.CreateInvite, create)
+			r, err := p.svc.CreateInvite(ctx, create)
 			if err != nil {
 				return result{}, err
 			}
@@ -217,7 +217,7 @@ func revokeInviteDialog(p pane, rows []relay.Invite) dialog {
 	return dialog{title: "Revoke invite " + id + "?", needsReason: true,
 		lines: []string{"Its token stops working permanently. Hosts that enrolled with it stay enrolled."},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			_, err := callWriter(ctx, p.svc, admin.ApprovalWriter.RevokeInvite, admin.RevokeInviteAction{Action: a, ID: id})
+			_, err := p.svc.RevokeInvite(ctx, admin.RevokeInviteAction{Action: a, ID: id})
 			return result{text: "revoked invite " + id}, err
 		}),
 	}

@@ -172,7 +172,7 @@ func (m app) showFiltered(at int, text string) (app, tea.Cmd) {
 
 // findHosts returns the hosts that text names exactly or, failing that, up to two that
 // it matches in part.
-func findHosts(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
+func findHosts(ctx context.Context, svc admin.API, text string) ([]admin.Enrolment, error) {
 	if len(text) > maxFilterBytes { // too long for a host, but it may be a message ID
 		return nil, nil
 	}

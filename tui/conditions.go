@@ -31,10 +31,7 @@ func newConditions(p pane, filter string) screen {
 			{key: widget.Bind("describe", "d"), run: func(c admin.Condition) tea.Cmd { return sendMsg(describeCondition(c)) }},
 		},
 		fetch: func(ctx context.Context, _ admin.Paging) (page admin.Page[admin.Condition], err error) {
-			lister, err := admin.Reading[admin.ConditionLister](p.svc)
-			if err == nil {
-				page.Items, err = lister.Conditions(ctx)
-			}
+			page.Items, err = p.svc.Conditions(ctx)
 			return page, err
 		},
 	})
@@ -78,7 +75,7 @@ func acknowledgeDialog(p pane, rows []admin.Condition) dialog {
 	return dialog{title: "Acknowledge " + id + "?", needsReason: true, reasonOptional: true,
 		lines: []string{acknowledgeWarnings[id]},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			_, err := callWriter(ctx, p.svc, admin.Acknowledger.Acknowledge, admin.AcknowledgeAction{Action: a, ID: id})
+			_, err := p.svc.Acknowledge(ctx, admin.AcknowledgeAction{Action: a, ID: id})
 			return result{text: "acknowledged " + id}, err
 		})}
 }

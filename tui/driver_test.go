@@ -219,7 +219,7 @@ func copyTo(dst *string) func(*Options) {
 }
 
 // fake returns the service, which must be a fakeService.
-func (s *driver) fake() *fakeService { return s.app.svc.(*fakeService) }
+func (s *driver) fake() *fakeService { return s.app.options.Service.(*fakeService) }
 
 // assertCalls fails the test unless exactly these calls were made.
 func (s *driver) assertCalls(want ...string) *driver {

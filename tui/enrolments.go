@@ -153,7 +153,7 @@ func (v enrolmentsView) footerKeys(m listScreen[admin.Enrolment]) []key.Binding 
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
-func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time.Time) fetchFunc[admin.Enrolment] {
+func enrolmentsMatching(svc admin.API, state, text string, notSeenSince time.Time) fetchFunc[admin.Enrolment] {
 	return searchHosts(text, func(ctx context.Context, text string, p admin.Paging) (admin.Page[admin.Enrolment], error) {
 		return svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: p, Text: text, State: state, NotSeenSince: notSeenSince})
 	}, func(e admin.Enrolment) []string { return []string{e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID} })

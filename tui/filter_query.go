@@ -85,7 +85,7 @@ func (q *filterQuery) setField(name, value string, now time.Time) error {
 }
 
 // resolveOneHost returns the key of the one host that text matches, or the zero key if text is empty.
-func resolveOneHost(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
+func resolveOneHost(ctx context.Context, svc admin.API, text string) (wire.PublicKey, error) {
 	if text == "" {
 		return wire.PublicKey{}, nil
 	}

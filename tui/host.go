@@ -49,7 +49,7 @@ func newHost(p pane, e admin.Enrolment) screen {
 	})
 }
 
-func fetchHost(ctx context.Context, svc admin.Service, key wire.PublicKey) (v hostDetails, err error) {
+func fetchHost(ctx context.Context, svc admin.API, key wire.PublicKey) (v hostDetails, err error) {
 	if v.enrolment, err = svc.Enrolment(ctx, key); err != nil {
 		return v, err
 	}

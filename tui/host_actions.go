@@ -210,17 +210,13 @@ func forgetDialog(p pane, hosts []admin.Enrolment, idleSince time.Time) dialog {
 		lines:       dialogText(hosts, enrolmentLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
 		needsReason: true,
 		onConfirm: p.submitWrite(func(ctx context.Context, action admin.Action, _ dialog) (result, error) {
-			forgetter, err := admin.Writing[admin.Forgetter](p.svc)
-			if err != nil {
-				return result{}, err
-			}
 			var all admin.HostsResult
 			for batch := range slices.Chunk(hosts, relay.MaxForget) {
 				a := admin.ForgetAction{Action: action, NotSeenSince: idleSince}
 				for _, e := range batch {
 					a.Keys = append(a.Keys, e.Key)
 				}
-				r, err := forgetter.Forget(ctx, a)
+				r, err := p.svc.Forget(ctx, a)
 				if err != nil {
 					return result{}, withProgress(err, all.Done, len(hosts))
 				}

@@ -281,7 +281,7 @@ func TestRunIsRefused(t *testing.T) {
 
 func TestBackupsTracksRunStartedElsewhere(t *testing.T) {
 	t.Parallel()
-	m := newBackups(pane{env: env{svc: newFullService()}})
+	m := newBackups(pane{env: env{svc: admin.AsAPI(newFullService())}})
 	run := jobs.Run{ID: 7, Job: admin.JobBackup, StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
 	m, _ = m.update(tickMsg(clock))
 	m, cmd := m.update(response[backupsData]{value: backupsData{running: &run}})

@@ -37,7 +37,7 @@ func maintenanceAction(on bool, word string) rowAction[admin.Status] {
 			}
 			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, needsReason: true, reasonOptional: !on,
 				onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-					_, err := callWriter(ctx, p.svc, admin.MaintenanceSetter.SetMaintenance, admin.MaintenanceAction{Action: a, On: on})
+					_, err := p.svc.SetMaintenance(ctx, admin.MaintenanceAction{Action: a, On: on})
 					return result{text: "maintenance mode is " + word}, err
 				})}
 		},

@@ -201,7 +201,7 @@ func (d *endlessSearchService) Queues(context.Context, admin.QueueFilter) (p adm
 // esc clears the filter.
 func TestSearchOnScreen(t *testing.T) {
 	t.Parallel()
-	var m screen = newQueues(pane{env: env{svc: &endlessSearchService{fakeService: newEmptyService()}}})
+	var m screen = newQueues(pane{env: env{svc: admin.AsAPI(&endlessSearchService{fakeService: newEmptyService()})}})
 	m, _ = m.update(tea.WindowSizeMsg{Width: 80, Height: 20})
 	m, _ = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("/")})
 	m, _ = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("x")})

@@ -76,7 +76,7 @@ func queueRow(now time.Time, q admin.Queue) widget.Row {
 func hostName(h admin.Host) string { return cmp.Or(h.Name, "(no name)") }
 
 // fetchQueue returns a host's queue, or nil if it is empty.
-func fetchQueue(ctx context.Context, svc admin.Service, target wire.PublicKey) (*admin.Queue, error) {
+func fetchQueue(ctx context.Context, svc admin.API, target wire.PublicKey) (*admin.Queue, error) {
 	p, err := svc.Queues(ctx, admin.QueueFilter{Paging: admin.Paging{Limit: 1}, Target: target})
 	if len(p.Items) == 0 {
 		return nil, err

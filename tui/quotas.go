@@ -48,12 +48,8 @@ func quotaID(u relay.QuotaUsage) string {
 }
 
 // fetchQuotas lists the quotas, those of the hosts with this name, and the defaults.
-func fetchQuotas(ctx context.Context, svc admin.Service, host string) ([]relay.QuotaUsage, error) {
-	lister, err := admin.Reading[admin.QuotaLister](svc)
-	if err != nil {
-		return nil, err
-	}
-	q, err := lister.Quotas(ctx, relay.QuotaSubject{})
+func fetchQuotas(ctx context.Context, svc admin.API, host string) ([]relay.QuotaUsage, error) {
+	q, err := svc.Quotas(ctx, relay.QuotaSubject{})
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +61,7 @@ func fetchQuotas(ctx context.Context, svc admin.Service, host string) ([]relay.Q
 		if slices.ContainsFunc(q.Items, func(u relay.QuotaUsage) bool { return u.Kind == relay.QuotaOfHost && u.Host.Key == e.Key }) {
 			continue
 		}
-		own, err := lister.Quotas(ctx, relay.QuotaSubject{Host: e.Key})
+		own, err := svc.Quotas(ctx, relay.QuotaSubject{Host: e.Key})
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +74,7 @@ func fetchQuotas(ctx context.Context, svc admin.Service, host string) ([]relay.Q
 }
 
 // liveHostsNamed returns the enrolled hosts with a name, fingerprint or key.
-func liveHostsNamed(ctx context.Context, svc admin.Service, text string) ([]admin.Enrolment, error) {
+func liveHostsNamed(ctx context.Context, svc admin.API, text string) ([]admin.Enrolment, error) {
 	if text == "" || len(text) > maxFilterBytes {
 		return nil, nil
 	}
@@ -180,7 +176,7 @@ func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (rel
 			return result{}, err
 		}
 		q, _ := parseQuotaForm(d) // checked by the dialog
-		return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.SetQuota, admin.SetQuotaAction{QuotaAction: a, Quota: q}))
+		return describeQuotaChange(p.svc.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: q}))
 	})
 	return d
 }
@@ -229,7 +225,7 @@ func unsetQuotaDialog(p pane, rows []relay.QuotaUsage) dialog {
 	return dialog{
 		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, needsReason: true, reasonOptional: true,
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.UnsetQuota, admin.QuotaAction{Action: a, QuotaSubject: rows[0].Subject()}))
+			return describeQuotaChange(p.svc.UnsetQuota(ctx, admin.QuotaAction{Action: a, QuotaSubject: rows[0].Subject()}))
 		}),
 	}
 }

@@ -37,7 +37,7 @@ func newReplicas(p pane, filter string) screen {
 			}
 		},
 		fetch: func(ctx context.Context, _ admin.Paging) (page admin.Page[admin.Replica], err error) {
-			page.Items, err = admin.ListReplicas(ctx, p.svc)
+			page.Items, err = p.svc.Replicas(ctx)
 			return page, err
 		},
 	})

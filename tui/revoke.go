@@ -36,7 +36,7 @@ func revokeStolenDialog(p pane, hosts []admin.Enrolment) dialog {
 	d.onConfirm = p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		var lines []string
 		done, err := applyToHosts(hosts, "revoked", func(e admin.Enrolment) (string, error) {
-			r, err := callWriter(ctx, p.svc, admin.StolenRevoker.RevokeStolen, admin.HostAction{Action: a, Key: e.Key})
+			r, err := p.svc.RevokeStolen(ctx, admin.HostAction{Action: a, Key: e.Key})
 			if err == nil {
 				lines = slices.Concat(lines, []string{hostText(r.Enrolment.Host) + ": held " + countOf(r.Held, "item") + " that it sent"}, r.Advice())
 			}

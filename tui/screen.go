@@ -39,7 +39,7 @@ type screen interface {
 
 // env holds the dependencies that every screen shares.
 type env struct {
-	svc         admin.Service
+	svc         admin.API
 	actor       string
 	storeDir    string
 	relayName   string // the current context, or else the relay's URL or folder

@@ -23,7 +23,7 @@ type senderRow struct {
 }
 
 // fetchSenders reads only one page of blocked hosts, the most recent, to limit the cost of a refresh.
-func fetchSenders(svc admin.Service, target admin.Host) fetchFunc[senderRow] {
+func fetchSenders(svc admin.API, target admin.Host) fetchFunc[senderRow] {
 	return func(ctx context.Context, p admin.Paging) (admin.Page[senderRow], error) {
 		shares, errShares := svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: target.Key})
 		blocked, errBlocked := svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: admin.StateBlocked})

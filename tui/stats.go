@@ -57,7 +57,7 @@ func newStats(p pane, arg string) screen {
 		title: "Stats", modes: modes, lines: statsLines,
 		fetch: func(ctx context.Context, mode string) (v statsView, err error) {
 			v.period = statsPeriods[statsPeriodIndex(mode)]
-			v.report, err = callReader(ctx, p.svc, admin.StatsReader.Stats, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
+			v.report, err = p.svc.Stats(ctx, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
 			return v, err
 		},
 	})

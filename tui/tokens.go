@@ -26,7 +26,7 @@ func newTokens(p pane, filter string) screen {
 			return widget.Row{Faint: !isActive(t), Cells: []string{t.Name, t.Permission(), t.State, formatAgo(now, t.ExpiresAt), formatAgo(now, t.LastUsedAt), t.CreatedBy}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[relay.AdminToken], error) {
-			return callReader(ctx, p.svc, admin.TokenLister.Tokens, paging)
+			return p.svc.Tokens(ctx, paging)
 		},
 		detail: func(now time.Time, t relay.AdminToken) []detailRow {
 			return []detailRow{{label: "token", text: t.Name}, {label: "access", text: t.Permission()}, {label: "state", text: t.State},
@@ -50,7 +50,7 @@ func createTokenDialog(p pane, _ []relay.AdminToken) dialog {
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
 			create, _ := parseTokenForm(d) // already checked by validate
 			create.Action = a
-			r, err := callWriter(ctx, p.svc, admin.TokenWriter.CreateToken, create)
+			r, err := p.svc.CreateToken(ctx, create)
 			return result{text: "created token " + r.Name + " with " + r.Permission() + " access", value: r.Token, created: r.ID,
 				lines: []string{"The token is shown only once. Its holder saves it in a private file and runs:", "agentmbx relay context add RELAY --url ADMIN_URL --token-file FILE"}}, err
 		}),
@@ -81,7 +81,7 @@ func revokeTokenDialog(p pane, rows []relay.AdminToken) dialog {
 	return dialog{title: "Revoke token " + name + "?", confirmWord: name, needsReason: true, reasonOptional: true,
 		lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access."},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			r, err := callWriter(ctx, p.svc, admin.TokenWriter.RevokeToken, admin.RevokeTokenAction{Action: a, Name: name})
+			r, err := p.svc.RevokeToken(ctx, admin.RevokeTokenAction{Action: a, Name: name})
 			done := result{text: "revoked token " + name}
 			if len(r.Created) > 0 {
 				done.lines = []string{"These tokens were created with it and still work: " + strings.Join(r.Created, ", ")}

@@ -22,7 +22,7 @@ func newTrace(p pane, id string) screen {
 			if id == "" {
 				return admin.Trace{Diagnosis: "Press : and enter a message ID. To find the ID, run agentmbx sent on the sending host."}, nil
 			}
-			return callReader(ctx, p.svc, admin.Tracer.Trace, admin.TraceQuery{ID: id})
+			return p.svc.Trace(ctx, admin.TraceQuery{ID: id})
 		},
 		lines: traceLines,
 		actions: []rowAction[admin.Trace]{{
@@ -80,7 +80,7 @@ func newRejections(p pane, filter string) screen {
 			return widget.Row{Cells: []string{r.From(), r.To(), display.Count(r.Count), formatAge(now, r.LastAt), r.Reason}}
 		},
 		fetch: func(ctx context.Context, paging admin.Paging) (admin.Page[admin.Rejection], error) {
-			return callReader(ctx, p.svc, admin.RejectionLister.Rejections, admin.RejectionFilter{Paging: paging})
+			return p.svc.Rejections(ctx, admin.RejectionFilter{Paging: paging})
 		},
 		detail: func(now time.Time, r admin.Rejection) []detailRow {
 			return []detailRow{

@@ -49,6 +49,6 @@ func searchMessages(m listScreen[admin.TracedItem]) fetchFunc[admin.TracedItem] 
 			return admin.Page[admin.TracedItem]{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, errors.Unwrap(err))
 		}
 		f.Paging = paging
-		return callReader(ctx, m.svc, admin.MessageLister.Messages, f)
+		return m.svc.Messages(ctx, f)
 	}, text, func(it admin.TracedItem) []string { return m.tableRow(it).Cells })
 }

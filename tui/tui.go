@@ -21,7 +21,7 @@
 //			columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "AGE", Width: 7, AlignRight: true}},
 //			id:      func(g Gadget) string { return g.ID },
 //			row:     func(now time.Time, g Gadget) widget.Row { return widget.Row{Cells: []string{g.Name, formatAge(now, g.At)}} },
-//			fetch:   fetchGadgets, // uses callReader(ctx, p.svc, GadgetReader.Gadgets, paging)
+//			fetch:   fetchGadgets, // uses p.svc.Gadgets(ctx, paging)
 //			actions: []rowAction[Gadget]{{key: widget.Bind("delete", "x"), dialog: func(p pane, rows []Gadget) dialog {
 //				return dialog{title: "Delete " + rows[0].Name + "?", needsReason: true,
 //					onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
