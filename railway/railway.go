@@ -67,7 +67,7 @@ type Platform struct {
 // Fault describes a variable with an invalid value. It omits the value, which is untrusted.
 type Fault struct {
 	Name string `json:"name"`
-	Want string `json:"want"` // the required form, such as "a port number"
+	Want string `json:"want"` // the required form, such as "one line of text"
 }
 
 // Error names the variable and the form that it should have.

@@ -57,7 +57,7 @@ func New(o Options) *Dispatcher {
 	}
 	c := &Dispatcher{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}, direct: map[directKey]directSend{}}
 	c.settings.Store(&o.Settings)
-	c.shared = capability.Open(o.Store).Shared != nil
+	c.shared = capability.Open(o.Store).IsShared()
 	return c
 }
 

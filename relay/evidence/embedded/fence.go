@@ -44,11 +44,7 @@ func lookUpFence(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 // hasPolicy reports whether the store has a policy about a key. That is all that remains
 // of a host that was forgotten, or whose rejection a restore merged.
 func hasPolicy(r store.Reader, key wire.PublicKey) (bool, error) {
-	policies, err := capability.Policies(r)
-	if policies == nil {
-		return false, err
-	}
-	list, err := policies.PoliciesOf(key.String())
+	list, err := capability.ReaderOf(r).PoliciesOf(key.String())
 	return len(list) > 0, err
 }
 

@@ -59,15 +59,15 @@ func currentMarker(r store.Reader) (marker, error) {
 	if err != nil || m != (marker{}) {
 		return m, err
 	}
-	history, err := capability.Optional[store.EvidenceHistory](r)
-	if history == nil {
+	v := capability.ReaderOf(r)
+	if ok, err := v.Supports(capability.EvidenceHistory); !ok {
 		return m, err
 	}
 	s, _, err := ReadSetting(r)
 	if err != nil {
 		return m, err
 	}
-	last, err := history.DeliveredEvidence(0, 1)
+	last, err := v.DeliveredEvidence(0, 1)
 	if len(last) > 0 && last[0].DeliveredAt.After(s.Since) {
 		m = marker{Event: last[0].EventID, Session: last[0].ResourceID, At: last[0].At}
 	}

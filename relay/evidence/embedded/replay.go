@@ -21,11 +21,7 @@ const replayBatchSize = 1000
 type eventLister func(r store.Reader, before int64, limit int) ([]store.Evidence, error)
 
 func deliveredEvents(r store.Reader, before int64, limit int) ([]store.Evidence, error) {
-	history, err := capability.Require[store.EvidenceHistory](r)
-	if err != nil {
-		return nil, err
-	}
-	return history.DeliveredEvidence(before, limit)
+	return capability.ReaderOf(r).DeliveredEvidence(before, limit)
 }
 
 // replayEvents makes the listed events that match pending again. They are due from the time they

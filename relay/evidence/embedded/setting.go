@@ -25,22 +25,23 @@ type Setting struct {
 // ReadSetting returns the store's setting. If the store has none, as when version 0.6
 // wrote it, found is false and On reports whether the store has ever recorded an event.
 func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
-	if _, err := capability.Policies(r); err != nil {
+	v := capability.ReaderOf(r)
+	p, err := v.Policy(store.PolicyEvidence, "")
+	missing := errors.Is(err, store.ErrNotFound)
+	if err != nil && !missing {
 		return s, false, err
 	}
-	history, err := capability.Optional[store.EvidenceHistory](r)
-	if history == nil {
+	if ok, err := v.Supports(capability.EvidenceHistory); !ok {
 		return s, false, err
 	}
-	p, err := history.Policy(store.PolicyEvidence, "")
-	if errors.Is(err, store.ErrNotFound) {
-		s.On, err = history.RecordsEvidence()
+	if missing {
+		s.On, err = v.RecordsEvidence()
 		return s, false, err
 	}
-	if err == nil && json.Unmarshal(p.Value, &s) != nil {
+	if json.Unmarshal(p.Value, &s) != nil {
 		return Setting{On: true}, false, nil // keep recording until the next start rewrites the setting
 	}
-	return s, err == nil, err
+	return s, true, nil
 }
 
 // SaveSetting stores the setting of a relay that is starting, if it has changed. It sets Since.
@@ -65,11 +66,7 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		return err
 	}
 	if err := st.Update(ctx, func(tx store.Tx) error {
-		policies, err := capability.Require[store.PolicyTx](tx)
-		if err != nil {
-			return err
-		}
-		return policies.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
+		return capability.TxOf(tx).SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
 	}); err != nil {
 		return fmt.Errorf("store the evidence setting: %w", err)
 	}
