@@ -14,6 +14,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 	"github.com/charmbracelet/x/term"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	_ "github.com/agentmbx/agentmbx/tui/noquery"
 )
 
@@ -61,30 +62,20 @@ func Run(ctx context.Context, o Options) error {
 		}
 	}()
 
-	w := &terminalConn{onLost: lost, onInterrupt: func() { end(nil) }}
-	in, out := w.wrapInput(o.In), w.wrapOutput(o.Out)
-	w.in = in
+	conn := &terminalConn{onLost: lost, onInterrupt: func() { end(nil) }}
+	in, out := conn.wrapInput(o.In), conn.wrapOutput(o.Out)
+	conn.in = in
 	o.copyToClipboard = func(s string) {
 		_, _ = out.Write([]byte("\x1b]52;c;" + base64.StdEncoding.EncodeToString([]byte(s)) + "\a")) // terminalConn reports write errors
 	}
 	p := tea.NewProgram(newApp(o), tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out),
 		tea.WithAltScreen(), tea.WithoutSignalHandler(), tea.WithFPS(fps))
-	done := make(chan error, 1)
-	go func() {
+	_, err := fault.Isolate(ctx, nil, func(context.Context) (tea.Model, error) {
 		_, _ = out.Write([]byte(noWrap)) // terminalConn reports write errors
-		_, err := p.Run()
+		model, err := p.Run()
 		_, _ = out.Write([]byte(restoreWrap))
-		done <- err
-	}()
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		select {
-		case err = <-done:
-		case <-time.After(shutdownTimeout):
-		}
-	}
+		return model, err
+	}).Wait(ctx, shutdownTimeout)
 	switch {
 	case errors.Is(context.Cause(ctx), ErrLost):
 		return ErrLost

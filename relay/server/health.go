@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -42,7 +41,7 @@ func healthBody(ok bool, problems ...string) []byte {
 func (c *call) checkReadiness() (problems []string, ready bool) {
 	var h health
 	if !c.relay.Shared() {
-		c.readHealth(c.ctx, func(result health) { h = result })
+		h = c.readHealth(c.ctx, nil)
 	} else if h.err = c.relay.StoreProblem(); h.err == nil {
 		h = c.sharedHealth()
 	}
@@ -69,16 +68,18 @@ type health struct {
 	jobs   []string // from Options.Problems
 }
 
-// readHealth calls report after each of its steps, with the result so far.
-func (s *Server) readHealth(ctx context.Context, report func(health)) {
-	h := health{jobs: []string{"the jobs were not checked because the database is slow to respond"}}
+// readHealth reads the store's status and then the jobs' problems. In between, it stores
+// the result so far in partial, unless that is nil.
+func (s *Server) readHealth(ctx context.Context, partial *atomic.Pointer[health]) (h health) {
 	h.status, h.err = s.relay.Status(ctx)
-	report(h)
-	h.jobs = nil
-	if s.problems != nil && !errors.Is(h.err, store.ErrUnavailable) {
-		h.jobs = s.problems(ctx)
+	if s.problems == nil || errors.Is(h.err, store.ErrUnavailable) {
+		return h
 	}
-	report(h)
+	if partial != nil {
+		partial.Store(&health{status: h.status, err: h.err, jobs: []string{"the jobs were not checked because the database is slow to respond"}})
+	}
+	h.jobs = s.problems(ctx)
+	return h
 }
 
 var errSlowStore = fmt.Errorf("%w: it is slow to respond", store.ErrUnavailable)
@@ -86,43 +87,25 @@ var errSlowStore = fmt.Errorf("%w: it is slow to respond", store.ErrUnavailable)
 // readyChecks lets concurrent requests share one read of a shared store. The read takes
 // many round trips and anyone can ask for it, so it must not occupy every connection.
 type readyChecks struct {
-	mu      sync.Mutex
-	running *readyCheck // nil between reads
-}
-
-type readyCheck struct {
-	result atomic.Pointer[health]
-	done   chan struct{}
+	read    fault.Single[health]
+	partial atomic.Pointer[health] // what the running read knows so far, or nil
 }
 
 // sharedHealth returns what is known after at most Timeouts.Ready. A context cannot
-// interrupt a query, so the read has its own goroutine.
+// interrupt a query, so the read is isolated.
 func (s *Server) sharedHealth() health {
-	s.checks.mu.Lock()
-	check := s.checks.running
-	if check == nil {
-		check = &readyCheck{done: make(chan struct{})}
-		check.result.Store(&health{err: errSlowStore})
-		s.checks.running = check
-		go s.runCheck(check)
+	read, _ := s.checks.read.Isolate(context.Background(), s.log, func(ctx context.Context) (health, error) {
+		defer s.checks.partial.Store(nil)
+		return s.readHealth(ctx, &s.checks.partial), nil
+	})
+	ctx, cancel := context.WithTimeoutCause(context.Background(), s.times.Ready, errSlowStore)
+	defer cancel()
+	h, err := read.Wait(ctx, 0)
+	if err == nil {
+		return h
 	}
-	s.checks.mu.Unlock()
-	select {
-	case <-check.done:
-	case <-time.After(s.times.Ready):
+	if partial := s.checks.partial.Load(); partial != nil && errors.Is(err, errSlowStore) {
+		return *partial
 	}
-	return *check.result.Load()
-}
-
-func (s *Server) runCheck(check *readyCheck) {
-	defer func() {
-		if p := recover(); p != nil {
-			check.result.Store(&health{err: fmt.Errorf("panic: %v", p)})
-		}
-		s.checks.mu.Lock()
-		s.checks.running = nil
-		s.checks.mu.Unlock()
-		close(check.done)
-	}()
-	s.readHealth(context.Background(), func(h health) { check.result.Store(&h) })
+	return health{err: err}
 }
