@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -13,30 +14,30 @@ import (
 
 func (r *rig) blockAccount(account string) {
 	r.t.Helper()
-	testkit.Equal(r.t, "block "+account, testkit.Must(r.relay.BlockAccount(r.t.Context(), account, operator)), true)
+	testkit.Equal(r.t, "block "+account, testkit.Must(r.Relay.BlockAccount(r.t.Context(), account, operator)), true)
 }
 
 func TestBlockAccount(t *testing.T) {
 	t.Parallel()
 	bubble(t, "every way in", func(t *testing.T) {
 		r := newRig(t, withAccounts)
-		ann, bob := r.enrol("ann", "acme"), r.enrol("bob", "other")
+		ann, bob := r.Enrol("ann", "acme"), r.Enrol("bob", "other")
 		waiting, verified := r.poll(t.Context(), ann, relay.PullQuery{}), r.caller(ann)
 		r.blockAccount("acme")
 		_, err := waiting.wantResult("long poll", 0)
 		testkit.Contains(t, "reason", refused(t, "long poll", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
-		_, err = r.relay.Push(t.Context(), verified, []wire.PushItem{mail(ann, bob)})
+		_, err = r.Relay.Push(t.Context(), verified, []wire.PushItem{relaytest.Mail(ann, bob)})
 		refused(t, "push that was verified earlier", err, relay.Unauthorized, "DENIED")
-		refused(t, "new key", r.tryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
-		refused(t, "other account", r.tryEnrol(ann, "", "other"), relay.Forbidden, "DENIED")
-		refused(t, "no account", r.tryEnrol(ann, ""), relay.Forbidden, "DENIED")
+		refused(t, "new key", r.TryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
+		refused(t, "other account", r.TryEnrol(ann, "", "other"), relay.Forbidden, "DENIED")
+		refused(t, "no account", r.TryEnrol(ann, ""), relay.Forbidden, "DENIED")
 		_, err = r.rotate(ann, wiretest.NewHost("ann"))
 		refused(t, "rotation from it", err, relay.BadRequest, "DENIED")
-		_, err = r.rotate(r.enrol("ann", "other"), ann)
+		_, err = r.rotate(r.Enrol("ann", "other"), ann)
 		refused(t, "rotation to it", err, relay.BadRequest, "DENIED")
 
-		r.pushed(bob, mail(bob, ann), "accepted")
-		testkit.Equal(t, "unblocked", testkit.Must(r.relay.UnblockAccount(t.Context(), "acme", operator)), true)
+		r.pushed(bob, relaytest.Mail(bob, ann), "accepted")
+		testkit.Equal(t, "unblocked", testkit.Must(r.Relay.UnblockAccount(t.Context(), "acme", operator)), true)
 		testkit.Equal(t, "waiting mail", len(r.pull(ann, relay.PullQuery{}).Items), 1)
 	})
 }
@@ -44,8 +45,8 @@ func TestBlockAccount(t *testing.T) {
 func TestAccountNamedLikeAKey(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	decoy := r.enrol("decoy")
-	ann := r.enrol("ann", decoy.Pub().String())
+	decoy := r.Enrol("decoy")
+	ann := r.Enrol("ann", decoy.Pub().String())
 	r.blockAccount(decoy.Pub().String())
 	r.rotated(decoy)
 	_, err := r.authenticate(ann)
@@ -56,7 +57,7 @@ func TestBadAccountNames(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for _, name := range []string{"", "a\nb", "\x1b[2J", "\xff", strings.Repeat("a", 201)} {
-		if _, err := r.relay.BlockAccount(t.Context(), name, operator); !errors.Is(err, relay.ErrBadAction) {
+		if _, err := r.Relay.BlockAccount(t.Context(), name, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%q: got %v; want a bad request", name, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,7 +17,7 @@ import (
 // denials returns the stored denials of a host, newest first.
 func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 	r.t.Helper()
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		return v.Denials(h.Pub().Fingerprint(), 0, func(d store.Denial) bool { list = append(list, d); return true })
 	})
 	return list
@@ -25,7 +26,7 @@ func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 // block blocks a host and reports whether that changed anything.
 func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Action) bool {
 	r.t.Helper()
-	changed, err := r.relay.Block(r.t.Context(), key, until, d)
+	changed, err := r.Relay.Block(r.t.Context(), key, until, d)
 	testkit.Succeeds(r.t, "block", err)
 	return changed
 }
@@ -37,16 +38,16 @@ func because(reason string) relay.Action { return relay.Action{Actor: operator.A
 func TestBlockAndUnblock(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	testkit.Equal(t, "block", r.block(beta.Pub(), t0.Add(time.Hour), operator), true)
 	entry := r.lastLogEntry("block")
 	testkit.Equal(t, "host", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
 	_, err := r.authenticate(beta)
 	testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
-	refused(t, "enrol", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
+	refused(t, "enrol", r.TryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(beta, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	e, _ := r.enrolment(beta)
 	testkit.Equal(t, "live", e.Live(), true)
 
@@ -58,7 +59,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	testkit.Equal(t, "identical block", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
 	testkit.Equal(t, "the store", r.dump(), before)
 
-	r.clock.Add(time.Hour) // the block expires
+	r.Clock.Advance(time.Hour) // the block expires
 	r.caller(beta)
 	testkit.Equal(t, "block, until it is unblocked", r.block(beta.Pub(), time.Time{}, because("one")), true)
 	testkit.Equal(t, "block for another reason", r.block(beta.Pub(), time.Time{}, because("two")), true)
@@ -67,7 +68,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	if len(d) != 2 || d[0].Reason != "two" {
 		t.Fatalf("denials: got %+v; want the newest and the expired one", d)
 	}
-	r.clock.Add(1000 * day)
+	r.Clock.Advance(1000 * day)
 	_, err = r.authenticate(beta)
 	refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 	for what, other := range map[string]relay.DenialRef{
@@ -75,11 +76,11 @@ func TestBlockAndUnblock(t *testing.T) {
 		"of another time":          {ID: d[0].ID, AddedAt: d[0].AddedAt.Add(time.Millisecond)},
 		"with another denial's id": {ID: d[1].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt},
 	} {
-		if _, err := r.relay.Unblock(t.Context(), other, operator); !errors.Is(err, store.ErrNotFound) {
+		if _, err := r.Relay.Unblock(t.Context(), other, operator); !errors.Is(err, store.ErrNotFound) {
 			t.Errorf("unblock %s: got %v; want not found", what, err)
 		}
 	}
-	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt}, operator)
+	was, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt}, operator)
 	testkit.Succeeds(t, "unblock", err)
 	testkit.Equal(t, "what it was", was.Reason+was.HostFP, "two"+beta.Pub().Fingerprint())
 	testkit.Equal(t, "log entry", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
@@ -91,14 +92,14 @@ func TestBlockAndUnblock(t *testing.T) {
 func TestBlocksAndOtherDenials(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	beta := r.enrol("beta")
-	testkit.Succeeds(t, "a denial of the issuer", r.store.Update(t.Context(), func(tx store.Tx) error {
+	beta := r.Enrol("beta")
+	testkit.Succeeds(t, "a denial of the issuer", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: beta.Pub().Fingerprint(), Reason: "stolen", Source: "issuer", AddedAt: t0})
 	}))
 	testkit.Equal(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
 	d := r.denials(beta)
 	testkit.Equal(t, "denials", len(d), 2)
-	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID}, operator)
+	_, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID}, operator)
 	testkit.Succeeds(t, "unblock", err)
 	_, err = r.authenticate(beta)
 	testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
@@ -110,35 +111,35 @@ func TestBlockOfAnUnknownHost(t *testing.T) {
 	r := newRig(t)
 	h := wiretest.NewHost("mallory")
 	testkit.Equal(t, "block", r.block(h.Pub(), time.Time{}, operator), true)
-	refused(t, "enrol", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
-	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.denials(h)[0].ID}, operator)
+	refused(t, "enrol", r.TryEnrol(h, ""), relay.Forbidden, "DENIED")
+	_, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: r.denials(h)[0].ID}, operator)
 	testkit.Succeeds(t, "unblock", err)
-	testkit.Succeeds(t, "enrol", r.tryEnrol(h, ""))
+	testkit.Succeeds(t, "enrol", r.TryEnrol(h, ""))
 }
 
 func TestInvalidHostActionsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha := r.enrol("alpha")
+	alpha := r.Enrol("alpha")
 	before := r.dump()
 	for _, tt := range []struct {
 		name string
 		do   func() error
 		want error
 	}{
-		{"a block that ends now", func() error { _, err := r.relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadAction},
+		{"a block that ends now", func() error { _, err := r.Relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadAction},
 		{"a block without a key", func() error {
-			_, err := r.relay.Block(t.Context(), relay.ItemRef{}.Target, time.Time{}, operator)
+			_, err := r.Relay.Block(t.Context(), relay.ItemRef{}.Target, time.Time{}, operator)
 			return err
 		}, relay.ErrBadAction},
 		{"revoke an unknown key", func() error {
-			_, err := r.relay.RevokeHost(t.Context(), wiretest.NewHost("x").Pub(), operator)
+			_, err := r.Relay.RevokeHost(t.Context(), wiretest.NewHost("x").Pub(), operator)
 			return err
 		}, store.ErrNotFound},
-		{"no such denial", func() error { _, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: 7}, operator); return err }, store.ErrNotFound},
-		{"negative id", func() error { _, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: -1}, operator); return err }, store.ErrNotFound},
+		{"no such denial", func() error { _, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: 7}, operator); return err }, store.ErrNotFound},
+		{"negative id", func() error { _, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: -1}, operator); return err }, store.ErrNotFound},
 		{"largest id", func() error {
-			_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: math.MaxInt64}, operator)
+			_, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: math.MaxInt64}, operator)
 			return err
 		}, store.ErrNotFound},
 	} {
@@ -147,12 +148,12 @@ func TestInvalidHostActionsAreRefused(t *testing.T) {
 		}
 	}
 	testkit.Equal(t, "the store", r.dump(), before)
-	was, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
+	was, err := r.Relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	testkit.Equal(t, "revoked", was, true)
 	testkit.Succeeds(t, "revoke", err)
 	testkit.Equal(t, "host", r.lastLogEntry("revoke").Host.Name, "alpha")
 	before = r.dump()
-	was, err = r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
+	was, err = r.Relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	testkit.Succeeds(t, "revoke again", err)
 	testkit.Equal(t, "revoked again", was, false)
 	testkit.Equal(t, "the store", r.dump(), before)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,7 +25,7 @@ func byKey(h *wiretest.Host) relay.DenyEntry {
 
 func (r *rig) deny(source, token string) relay.DenyResult {
 	r.t.Helper()
-	res, err := r.relay.ApplyDenyList(r.t.Context(), source, token)
+	res, err := r.Relay.ApplyDenyList(r.t.Context(), source, token)
 	testkit.Succeeds(r.t, "deny", err)
 	return res
 }
@@ -32,7 +33,7 @@ func (r *rig) deny(source, token string) relay.DenyResult {
 // allDenials lists every denial, newest first.
 func (r *rig) allDenials() (list []store.Denial) {
 	r.t.Helper()
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		return v.Denials("", 0, func(d store.Denial) bool { list = append(list, d); return true })
 	})
 	return list
@@ -59,8 +60,8 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
 			r := newRig(t, hosted)
-			alpha := r.enrol("alpha", session{Account: "acme", Client: "c-2", For: 15 * time.Minute}.proof())
-			beta := r.enrol("beta", quarter.proof())
+			alpha := r.Enrol("alpha", session{Account: "acme", Client: "c-2", For: 15 * time.Minute}.proof())
+			beta := r.Enrol("beta", quarter.proof())
 			e := tt.entry(beta)
 			e.Reason = "stolen"
 			p, other := r.poll(t.Context(), beta, relay.PullQuery{}), r.poll(t.Context(), alpha, relay.PullQuery{})
@@ -75,10 +76,10 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 				refused(t, "poll", err, relay.Unauthorized, "DENIED")
 				_, err = r.authenticate(beta)
 				testkit.Equal(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
-				refused(t, "enrol", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
-				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail is still queued
+				refused(t, "enrol", r.TryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
+				r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted") // its mail is still queued
 			}
-			r.pushed(alpha, mail(alpha, alpha), "accepted")
+			r.pushed(alpha, relaytest.Mail(alpha, alpha), "accepted")
 			if tt.hit {
 				return
 			}
@@ -92,12 +93,12 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 func TestDeniedCredentialIsReplaced(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
-	beta := r.enrol("beta", quarter.proof())
+	beta := r.Enrol("beta", quarter.proof())
 	r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{HostFP: beta.Pub().Fingerprint(), ClientID: "c-1"}, relay.DenyEntry{ClientID: "c-1"}))
-	refused(t, "the old one", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
+	refused(t, "the old one", r.TryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
 	next := quarter
 	next.Client = "c-2"
-	testkit.Succeeds(t, "a new one", r.tryEnrol(beta, "", next.proof()))
+	testkit.Succeeds(t, "a new one", r.TryEnrol(beta, "", next.proof()))
 	r.caller(beta)
 	e, _ := r.enrolment(beta)
 	testkit.Equal(t, "client", e.ClientID, "c-2")
@@ -111,7 +112,7 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(h))).Added, 1)
 	again := func(what, token, code string) {
 		t.Helper()
-		_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, token)
+		_, err := r.Relay.ApplyDenyList(t.Context(), relay.SourceIssuer, token)
 		refused(t, what, err, relay.Conflict, code)
 	}
 	before := r.dump()
@@ -120,14 +121,14 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	again("an older one", list("l-0", -time.Second, byKey(wiretest.NewHost("x"))), "OLDER")
 	testkit.Equal(t, "the store", r.dump(), before)
 	testkit.Equal(t, "of the same second", r.deny(relay.SourceIssuer, list("l-2", 0, byKey(h))).Added, 0)
-	_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, "junk")
+	_, err := r.Relay.ApplyDenyList(t.Context(), relay.SourceIssuer, "junk")
 	refused(t, "junk", err, relay.Unauthorized, "TOKEN_SIGNATURE")
 
 	// Fetched lists are ordered separately, so one may be older than a pushed list.
 	pulled := list("l-3", -time.Hour, byKey(wiretest.NewHost("y")))
 	testkit.Equal(t, "pulled", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Added: 1})
 	testkit.Equal(t, "pulled again", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Known: true})
-	_, err = r.relay.ApplyDenyList(t.Context(), relay.SourceIssuerList, list("l-4", -2*time.Hour))
+	_, err = r.Relay.ApplyDenyList(t.Context(), relay.SourceIssuerList, list("l-4", -2*time.Hour))
 	refused(t, "an older one pulled", err, relay.Conflict, "OLDER")
 	r.restart()
 	again("after a restart", list("l-1", 0, byKey(h)), "SEEN")
@@ -149,9 +150,9 @@ func TestDenialsEnd(t *testing.T) {
 	testkit.Equal(t, "added", r.deny(relay.SourceIssuerList, list("l-1", 0, entries...)).Added, 3)
 	denied := func(after time.Duration, want ...bool) {
 		t.Helper()
-		r.clock.Set(t0.Add(after))
+		r.Clock.Set(t0.Add(after))
 		for i, h := range []*wiretest.Host{past, soon, never} {
-			err := r.tryEnrol(h, "", quarter.proof())
+			err := r.TryEnrol(h, "", quarter.proof())
 			if _, refusal := err.(*relay.Error); refusal != want[i] {
 				t.Errorf("%s after %s: got %v; want denied %v", h.Name, after, err, want[i])
 			}
@@ -165,18 +166,18 @@ func TestDenialsEnd(t *testing.T) {
 
 	prune := func(want int64) {
 		t.Helper()
-		n, err := r.relay.PruneDenials(t.Context())
+		n, err := r.Relay.PruneDenials(t.Context())
 		testkit.Succeeds(t, "prune", err)
 		testkit.Equal(t, "pruned", n, want)
 	}
-	r.clock.Set(t0.Add(day + 16*time.Minute))
+	r.Clock.Set(t0.Add(day + 16*time.Minute))
 	prune(0)
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	prune(1)
-	r.clock.Add(day)
+	r.Clock.Advance(day)
 	prune(1)
 	testkit.Equal(t, "left", len(r.allDenials()), 1)
-	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.allDenials()[0].ID}, operator)
+	_, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: r.allDenials()[0].ID}, operator)
 	testkit.Succeeds(t, "remove", err)
 	denied(3*day, false, false, false)
 }
@@ -185,7 +186,7 @@ func TestDenialsEnd(t *testing.T) {
 func TestDenialsFollowRotations(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
-	first := r.enrol("beta", quarter.proof())
+	first := r.Enrol("beta", quarter.proof())
 	last := r.rotated(r.rotated(first))
 	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(first))).Added, 2)
 	_, err := r.authenticate(last)
@@ -193,7 +194,7 @@ func TestDenialsFollowRotations(t *testing.T) {
 	_, err = r.rotate(last, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
 
-	gamma := r.enrol("gamma", session{Account: "acme", Client: "c-3", For: 15 * time.Minute}.proof())
+	gamma := r.Enrol("gamma", session{Account: "acme", Client: "c-3", For: 15 * time.Minute}.proof())
 	r.deny(relay.SourceIssuer, list("l-2", 0, relay.DenyEntry{ClientID: "c-3"}))
 	_, err = r.rotate(gamma, wiretest.NewHost("gamma"))
 	refused(t, "rotate of a denied credential", err, relay.BadRequest, "DENIED")
@@ -206,16 +207,16 @@ func TestOperatorDenialsFollowRotations(t *testing.T) {
 		deny func(r *rig, first *wiretest.Host) (bool, error)
 	}{
 		{"a denial", func(r *rig, first *wiretest.Host) (bool, error) {
-			_, changed, err := r.relay.AddDenial(r.t.Context(), relay.DenialSpec{HostFP: first.Pub().Fingerprint()}, because("lost"))
+			_, changed, err := r.Relay.AddDenial(r.t.Context(), relay.DenialSpec{HostFP: first.Pub().Fingerprint()}, because("lost"))
 			return changed, err
 		}},
 		{"a block", func(r *rig, first *wiretest.Host) (bool, error) {
-			return r.relay.Block(r.t.Context(), first.Pub(), time.Time{}, because("lost"))
+			return r.Relay.Block(r.t.Context(), first.Pub(), time.Time{}, because("lost"))
 		}},
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
 			r := newRig(t)
-			first := r.enrol("beta")
+			first := r.Enrol("beta")
 			last := r.rotated(r.rotated(first))
 			p := r.poll(t.Context(), last, relay.PullQuery{})
 			changed, err := tt.deny(r, first)
@@ -244,7 +245,7 @@ func TestLongDenyList(t *testing.T) {
 	for i := range 1201 {
 		entries = append(entries, relay.DenyEntry{ClientID: fmt.Sprintf("c-%d", i), Reason: "closed"})
 	}
-	testkit.Succeeds(t, "a part", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "a part", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{ClientID: "c-7", Reason: "closed", Source: relay.SourceIssuer, AddedAt: t0})
 	}))
 	testkit.Equal(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, entries...)).Added, 1200)
@@ -271,7 +272,7 @@ func TestDenialOfManyHosts(t *testing.T) {
 		r := newRig(t, hosted)
 		var hosts []*wiretest.Host
 		for i := range 130 {
-			hosts = append(hosts, r.enrol(fmt.Sprintf("h%d", i), quarter.proof()))
+			hosts = append(hosts, r.Enrol(fmt.Sprintf("h%d", i), quarter.proof()))
 		}
 		var polls []*poll
 		for _, h := range hosts {
@@ -291,7 +292,7 @@ func TestDenialOfManyKeys(t *testing.T) {
 	t.Parallel()
 	bubble(t, "rotated often", func(t *testing.T) {
 		r := newRig(t, hosted, limits(func(l *relay.Limits) { l.RotationsPerDay = 1000 }))
-		h := r.enrol("beta", quarter.proof())
+		h := r.Enrol("beta", quarter.proof())
 		for range 110 {
 			h = r.rotated(h)
 		}
@@ -320,19 +321,19 @@ func TestDryDenialWakesNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "dry", func(t *testing.T) {
 		r := newRig(t, hosted)
-		beta := r.rotatedBehind(r.enrol("beta", quarter.proof()))
+		beta := r.rotatedBehind(r.Enrol("beta", quarter.proof()))
 		p := r.poll(t.Context(), beta, relay.PullQuery{})
 		dry := because("lost")
 		dry.Dry = true
-		_, changed, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, dry)
+		_, changed, err := r.Relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, dry)
 		testkit.Succeeds(t, "dry run", err)
 		testkit.Equal(t, "changed", changed, true)
 		p.wantWaiting("after a dry run")
-		d, _, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, because("lost"))
+		d, _, err := r.Relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, because("lost"))
 		testkit.Succeeds(t, "deny", err)
 		_, err = p.wantResult("poll", 0)
 		refused(t, "poll", err, relay.Unauthorized, "DENIED")
-		_, err = r.relay.Unblock(t.Context(), relay.DenialRef{ID: d.ID}, operator)
+		_, err = r.Relay.Unblock(t.Context(), relay.DenialRef{ID: d.ID}, operator)
 		testkit.Succeeds(t, "remove", err)
 		entry := r.lastLogEntry("unblock")
 		testkit.Equal(t, "host", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
@@ -343,10 +344,10 @@ func TestDryDenialWakesNoPoll(t *testing.T) {
 func TestOperatorDenies(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
-	beta := r.enrol("beta", quarter.proof())
+	beta := r.Enrol("beta", quarter.proof())
 	add := func(s relay.DenialSpec) (store.Denial, bool) {
 		t.Helper()
-		d, changed, err := r.relay.AddDenial(t.Context(), s, because("lost"))
+		d, changed, err := r.Relay.AddDenial(t.Context(), s, because("lost"))
 		testkit.Succeeds(t, "add", err)
 		return d, changed
 	}
@@ -361,7 +362,7 @@ func TestOperatorDenies(t *testing.T) {
 	longer, changed := add(relay.DenialSpec{ClientID: "c-1", Until: t0.Add(time.Hour)})
 	testkit.Equal(t, "changed", changed, true)
 	testkit.Equal(t, "denials", len(r.allDenials()), 1)
-	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: longer.ID}, operator)
+	was, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: longer.ID}, operator)
 	testkit.Succeeds(t, "remove", err)
 	testkit.Equal(t, "removed", was.ClientID, "c-1")
 	r.caller(beta)
@@ -369,14 +370,14 @@ func TestOperatorDenies(t *testing.T) {
 	dry := because("lost")
 	dry.Dry = true
 	before := r.dump()
-	_, changed, err = r.relay.AddDenial(t.Context(), relay.DenialSpec{HostFP: beta.Pub().Fingerprint(), ClientID: "c-1"}, dry)
+	_, changed, err = r.Relay.AddDenial(t.Context(), relay.DenialSpec{HostFP: beta.Pub().Fingerprint(), ClientID: "c-1"}, dry)
 	testkit.Succeeds(t, "dry run", err)
 	testkit.Equal(t, "changed", changed, true)
 	for _, bad := range []relay.DenialSpec{
 		{}, {HostFP: "nobody"}, {ClientID: strings.Repeat("c", 201)}, {ClientID: "a\x1b[2J"}, {ClientID: "a\xff"},
 		{ClientID: "c-1", Until: t0},
 	} {
-		if _, _, err := r.relay.AddDenial(t.Context(), bad, operator); err == nil {
+		if _, _, err := r.Relay.AddDenial(t.Context(), bad, operator); err == nil {
 			t.Errorf("%+v: got no error; want a refusal", bad)
 		}
 	}
@@ -386,7 +387,7 @@ func TestOperatorDenies(t *testing.T) {
 func TestDenyOnARelayWithoutIssuer(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	_, err := r.relay.ApplyDenyList(t.Context(), relay.SourceIssuer, list("l-1", 0))
+	_, err := r.Relay.ApplyDenyList(t.Context(), relay.SourceIssuer, list("l-1", 0))
 	refused(t, "deny", err, relay.NotFound, "NOT_FOUND")
 }
 

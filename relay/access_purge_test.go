@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -20,23 +21,23 @@ func (r *rig) finishPurges() {
 	r.t.Helper()
 	for {
 		account, due := "", false
-		r.view(func(v store.Reader) (err error) { account, due, err = relay.NextPurge(v); return err })
+		r.View(func(v store.Reader) (err error) { account, due, err = relay.NextPurge(v); return err })
 		if !due {
 			return
 		}
-		testkit.Must(r.relay.ContinuePurge(r.t.Context(), account))
+		testkit.Must(r.Relay.ContinuePurge(r.t.Context(), account))
 	}
 }
 
 func (r *rig) purge(account string) relay.PurgeCounts {
 	r.t.Helper()
-	testkit.Must(r.relay.StartPurge(r.t.Context(), account, operator))
+	testkit.Must(r.Relay.StartPurge(r.t.Context(), account, operator))
 	r.finishPurges()
 	return r.purged(account)
 }
 
 func (r *rig) purged(account string) (n relay.PurgeCounts) {
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		s, err := relay.ReadAccountState(v, account)
 		n = s.Purge.PurgeCounts
 		return err
@@ -52,26 +53,26 @@ type purgeFixture struct {
 }
 
 func (r *rig) accountToPurge() (d purgeFixture) {
-	d.outsider = r.enrol("outsider", "other")
-	first, idle := r.enrol("secret-1"), r.enrol("secret-2", "acme")
-	r.pushed(first, mail(first, d.outsider), "accepted")
-	r.pushed(idle, mail(idle, d.outsider), "accepted")
+	d.outsider = r.Enrol("outsider", "other")
+	first, idle := r.Enrol("secret-1"), r.Enrol("secret-2", "acme")
+	r.pushed(first, relaytest.Mail(first, d.outsider), "accepted")
+	r.pushed(idle, relaytest.Mail(idle, d.outsider), "accepted")
 	second := r.rotated(first) // the first key never had the account
-	testkit.Succeeds(r.t, "join the account", r.tryEnrol(second, "", "acme"))
+	testkit.Succeeds(r.t, "join the account", r.TryEnrol(second, "", "acme"))
 	third := r.rotated(second)
-	r.pushed(idle, mail(idle, third), "accepted")
+	r.pushed(idle, relaytest.Mail(idle, third), "accepted")
 	r.encKey(third)
 	for _, s := range []relay.QuotaSubject{{Account: "acme"}, {Host: third.Pub()}} {
 		r.setQuota(s, relay.Quota{Items: 100})
 	}
 	r.publishChain(wiretest.NewHost("secret-1"), first, second, third)
 	testkit.Succeeds(r.t, "publish", r.publish(third, t0, d.outsider, idle))
-	queued, held, sent := mail(d.outsider, third), mail(d.outsider, third), mail(third, d.outsider)
+	queued, held, sent := relaytest.Mail(d.outsider, third), relaytest.Mail(d.outsider, third), relaytest.Mail(third, d.outsider)
 	r.pushed(d.outsider, queued, "accepted")
 	r.pushAndHold(d.outsider, third, held)
 	r.pushAndHold(third, d.outsider, sent)
-	r.push(third, item("envelope", "junk", to(d.outsider, []byte("junk"))))
-	testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
+	r.push(third, relaytest.Item("envelope", "junk", relaytest.Target(d.outsider, []byte("junk"))))
+	testkit.Succeeds(r.t, "heartbeat", r.Relay.WriteHeartbeat(r.t.Context()))
 	testkit.Equal(r.t, "forget", r.forget(idle), "")
 	d.keys, d.unread = []*wiretest.Host{first, second, third, idle}, []string{queued.ID, held.ID}
 	return d
@@ -80,7 +81,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 // wantGone checks that only the log, policies and revocations still refer to the account.
 func (r *rig) wantGone(d purgeFixture) {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
+	testkit.Succeeds(r.t, "heartbeat", r.Relay.WriteHeartbeat(r.t.Context()))
 	var dump string
 	for line := range strings.Lines(r.dump()) {
 		removedPolicy := strings.Contains(line, "-quota") && strings.Contains(line, "<nil>")
@@ -96,7 +97,7 @@ func (r *rig) wantGone(d purgeFixture) {
 	for _, h := range d.keys {
 		key := h.Pub()
 		testkit.Equal(r.t, "rows with a purged key", strings.Count(dump, fmt.Sprint(key[:])), 1)
-		refused(r.t, "enrol a purged key", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
+		refused(r.t, "enrol a purged key", r.TryEnrol(h, ""), relay.Forbidden, "REVOKED")
 	}
 	r.wantNotice(d.outsider, d.unread...)
 }
@@ -106,15 +107,15 @@ func TestPurge(t *testing.T) {
 	r := newRig(t, withAccounts)
 	d := r.accountToPurge()
 	before := r.dump()
-	testkit.Must(r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann", Dry: true}))
+	testkit.Must(r.Relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann", Dry: true}))
 	testkit.Equal(t, "store after a dry run", r.dump(), before)
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		testkit.Equal(t, "plan", testkit.Must(relay.PlanPurge(v, "acme")), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3})
 		return nil
 	})
 	testkit.Equal(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 4, Sent: 3, Received: 3, Notices: 2, DedupRows: 6})
 	r.wantGone(d)
-	refused(t, "new key", r.tryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
+	refused(t, "new key", r.TryEnrol(wiretest.NewHost("new"), "", "acme"), relay.Forbidden, "DENIED")
 }
 
 func TestPurgeSurvivesARestore(t *testing.T) {
@@ -139,15 +140,15 @@ func TestPurgeSurvivesARestore(t *testing.T) {
 func TestRepeatedPurgeSparesNewHosts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	old := r.enrol("old", "acme")
+	old := r.Enrol("old", "acme")
 	before := r.snapshot()
-	testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
-	_, err := r.relay.UnblockAccount(t.Context(), "acme", operator)
+	testkit.Must(r.Relay.StartPurge(t.Context(), "acme", operator))
+	_, err := r.Relay.UnblockAccount(t.Context(), "acme", operator)
 	refused(t, "unblock during the purge", err, relay.Conflict, "PURGING")
 	r.finishPurges()
-	testkit.Must(r.relay.UnblockAccount(t.Context(), "acme", operator))
+	testkit.Must(r.Relay.UnblockAccount(t.Context(), "acme", operator))
 	r.restore(before, withOldStore)
-	fresh := r.enrol("fresh", "acme")
+	fresh := r.Enrol("fresh", "acme")
 	r.finishPurges()
 	r.caller(fresh)
 	e, _ := r.enrolment(old)
@@ -157,9 +158,9 @@ func TestRepeatedPurgeSparesNewHosts(t *testing.T) {
 func TestPurgeSparesAHostThatChangedAccount(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	former := r.enrol("ann", "acme")
+	former := r.Enrol("ann", "acme")
 	ann := r.rotated(former)
-	testkit.Succeeds(t, "change the account", r.tryEnrol(ann, "", "other"))
+	testkit.Succeeds(t, "change the account", r.TryEnrol(ann, "", "other"))
 	testkit.Equal(t, "purged keys", r.purge("acme").Keys, 0)
 	r.caller(ann)
 	e, _ := r.enrolment(former)
@@ -169,17 +170,17 @@ func TestPurgeSparesAHostThatChangedAccount(t *testing.T) {
 func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
-	ann, bob, eve := r.enrol("ann", "acme"), r.enrol("bob"), r.enrol("eve")
-	r.push(bob, mail(bob, ann), mail(bob, ann))
-	r.pushed(eve, mail(eve, bob), "accepted")
-	r.pushed(ann, mail(ann, bob), "accepted")
+	ann, bob, eve := r.Enrol("ann", "acme"), r.Enrol("bob"), r.Enrol("eve")
+	r.push(bob, relaytest.Mail(bob, ann), relaytest.Mail(bob, ann))
+	r.pushed(eve, relaytest.Mail(eve, bob), "accepted")
+	r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
 	r.full.Store(true) // the disk is full too
 	testkit.Equal(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 1, Sent: 1, Received: 2, Notices: 1, SendersFull: 1, DedupRows: 3})
 }
 
 // insertMany stores n envelopes without the cost of sealing them.
 func (r *rig) insertMany(from, target *wiretest.Host, n int) {
-	testkit.Succeeds(r.t, "fill", r.store.Update(r.t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(r.t, "fill", r.Store.Update(r.t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < n && err == nil; i++ {
 			body := []byte(fmt.Sprint(i))
 			_, err = tx.Insert(store.Item{Target: target.Pub(), Sender: from.Pub(), Kind: store.KindEnvelope, ID: string(body),
@@ -193,13 +194,13 @@ func (r *rig) insertMany(from, target *wiretest.Host, n int) {
 func TestPurgeResumes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	ann, bob, eve := r.enrol("ann", "acme"), r.enrol("bob"), r.enrol("eve")
+	ann, bob, eve := r.Enrol("ann", "acme"), r.Enrol("bob"), r.Enrol("eve")
 	r.insertMany(eve, bob, 300)
 	r.insertMany(ann, bob, 600)
 	r.insertMany(eve, ann, 700)
 	r.full.Store(true)
-	testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
-	testkit.Equal(t, "finished in one call", testkit.Must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+	testkit.Must(r.Relay.StartPurge(t.Context(), "acme", operator))
+	testkit.Equal(t, "finished in one call", testkit.Must(r.Relay.ContinuePurge(t.Context(), "acme")), false)
 	r.full.Store(false)
 	r.restart()
 	var overlapping sync.WaitGroup
@@ -216,13 +217,13 @@ func TestRestoreDuringAPurge(t *testing.T) {
 	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withAccounts)
-			ann, bob := r.enrol("secret", "acme"), r.enrol("bob")
+			ann, bob := r.Enrol("secret", "acme"), r.Enrol("bob")
 			r.insertMany(ann, bob, 1400)
 			before := r.snapshot()
-			d := purgeFixture{keys: []*wiretest.Host{ann, r.rotated(ann), r.enrol("secret-2", "acme")}, outsider: bob}
+			d := purgeFixture{keys: []*wiretest.Host{ann, r.rotated(ann), r.Enrol("secret-2", "acme")}, outsider: bob}
 			r.full.Store(true)
-			testkit.Must(r.relay.StartPurge(t.Context(), "acme", operator))
-			testkit.Equal(t, "finished", testkit.Must(r.relay.ContinuePurge(t.Context(), "acme")), false)
+			testkit.Must(r.Relay.StartPurge(t.Context(), "acme", operator))
+			testkit.Equal(t, "finished", testkit.Must(r.Relay.ContinuePurge(t.Context(), "acme")), false)
 			r.full.Store(false)
 			during := r.snapshot()
 			for _, snapshot := range []string{before, during} {
@@ -240,11 +241,11 @@ func BenchmarkPurge(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
 		r := newRig(b, withAccounts, limits(func(l *relay.Limits) { l.PushesPerMinute, l.MaxQueueItems, l.MaxSenderItems = 1e6, 1e6, 1e6 }))
-		ann, bob, eve := r.enrol("ann", "acme"), r.enrol("bob"), r.enrol("eve")
+		ann, bob, eve := r.Enrol("ann", "acme"), r.Enrol("bob"), r.Enrol("eve")
 		r.insertMany(ann, bob, 10_000)
 		r.insertMany(bob, ann, 10_000)
 		for i := range 20 {
-			r.insertMany(r.enrol(fmt.Sprint("host", i)), eve, 10_000)
+			r.insertMany(r.Enrol(fmt.Sprint("host", i)), eve, 10_000)
 			r.ack(eve, int64(i+1)*10_000)
 		}
 		b.StartTimer()
@@ -252,7 +253,7 @@ func BenchmarkPurge(b *testing.B) {
 		go func() { purged <- r.purge("acme") }()
 		var took []time.Duration
 		for len(purged) == 0 {
-			it, start := mail(bob, eve), time.Now()
+			it, start := relaytest.Mail(bob, eve), time.Now()
 			r.pushed(bob, it, "accepted")
 			took = append(took, time.Since(start))
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -30,7 +31,7 @@ var restoreSources = []string{withOldStore, withDamagedStore, withRecord, withNo
 // snapshot copies the store as a backup does.
 func (r *rig) snapshot() (path string) {
 	path = filepath.Join(r.t.TempDir(), sqlite.FileName)
-	testkit.Succeeds(r.t, "copy", r.store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
+	testkit.Succeeds(r.t, "copy", r.Store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
 	return path
 }
 
@@ -39,22 +40,22 @@ func (r *rig) snapshot() (path string) {
 func (r *rig) restore(snapshot, source string, records ...revocation.Record) string {
 	r.t.Helper()
 	ctx, current := r.t.Context(), ""
-	renewal := sqlite.RestoreOptions{Epoch: r.epoch() + "+", At: r.clock.Now(), Access: records}
+	renewal := sqlite.RestoreOptions{Epoch: r.Epoch() + "+", At: r.Clock.Now(), Access: records}
 	switch source {
 	case withOldStore:
 		current = r.snapshot()
 	case withDamagedStore:
-		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.clock.Now(), func(sqlite.Signed) error { return nil }))
+		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.Clock.Now(), func(sqlite.Signed) error { return nil }))
 		defer renewal.Salvage.Close()
 	case withRecord:
-		renewal.Access = append(records, testkit.Must(r.store.RevocationRecord(ctx)))
+		renewal.Access = append(records, testkit.Must(r.Store.RevocationRecord(ctx)))
 	}
-	r.close()
-	r.dir = r.t.TempDir()
-	path := filepath.Join(r.dir, sqlite.FileName)
+	r.Stop()
+	r.Dir = r.t.TempDir()
+	path := filepath.Join(r.Dir, sqlite.FileName)
 	testkit.Succeeds(r.t, "copy", os.WriteFile(path, testkit.Must(os.ReadFile(snapshot)), 0o600))
 	done := testkit.Must(sqlite.PrepareRestore(ctx, path, current, renewal))
-	r.open()
+	r.Start()
 	return strings.Join(done.Warnings, "\n")
 }
 
@@ -72,11 +73,11 @@ func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
 	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withApproval)
-			r.clock.Add(time.Hour)
+			r.Clock.Advance(time.Hour)
 			early := r.admitted("early")
-			r.clock.Set(t0) // the clock was ahead
+			r.Clock.Set(t0) // the clock was ahead
 			old, back, bob := r.admitted("rotates"), r.admitted("back"), r.admitted("bob")
-			r.pushed(old, mail(old, bob), "accepted")
+			r.pushed(old, relaytest.Mail(old, bob), "accepted")
 			backup := r.snapshot()
 			next := r.rotated(old)
 			testkit.Equal(t, "forget", r.forget(early)+r.forget(next)+r.forget(back), "")
@@ -91,7 +92,7 @@ func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
 			_, err := r.rotate(old, next)
 			refused(t, "the replayed rotation", err, relay.NotFound, "NOT_ENROLLED")
 			r.caller(back)
-			r.clock.Add(15 * day)
+			r.Clock.Advance(15 * day)
 			testkit.Equal(t, "notices to the forgotten sender", r.sweep().Skipped.NotEnrolled, 1)
 		})
 	}
@@ -101,9 +102,9 @@ func TestRestoreKeepsRejectedHostsOut(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	empty := r.snapshot()
-	unknown := r.enrol("stranger")
+	unknown := r.Enrol("stranger")
 	backup := r.snapshot()
-	r.setup.RequireApproval = true
+	r.RequireApproval = true
 	r.restore(empty, withNothing)
 	r.reject(unknown)
 
@@ -118,13 +119,13 @@ func TestRevocationAlsoEndsTheKeysRotatedMeanwhile(t *testing.T) {
 	stolen := r.admitted("laptop")
 	backup := r.snapshot()
 	r.revoke(stolen)
-	record := testkit.Must(r.store.RevocationRecord(t.Context()))
+	record := testkit.Must(r.Store.RevocationRecord(t.Context()))
 	r.restore(backup, withNothing)
-	r.clock.Add(time.Minute)
+	r.Clock.Advance(time.Minute)
 	next := r.rotated(r.rotated(stolen))
 
 	r.restore(backup, withOldStore, record)
-	if e := testkit.Must(storeio.View(t.Context(), r.store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
+	if e := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
 		t.Error("the key that descends from the revoked one is live")
 	}
 }

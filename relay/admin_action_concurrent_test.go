@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,13 +19,13 @@ import (
 func TestAdminActionsDuringTraffic(t *testing.T) {
 	t.Parallel()
 	r, ctx := newRig(t, withAccounts), t.Context()
-	sender, target, doomed := r.enrol("sender"), r.enrol("target"), r.enrol("doomed", "acme")
+	sender, target, doomed := r.Enrol("sender"), r.Enrol("target"), r.Enrol("doomed", "acme")
 	r.requireApproval(true)
 	from, accepted := r.caller(sender), int64(0)
 	var all sync.WaitGroup
 	for _, step := range []func(i int) error{
 		func(int) error {
-			results, err := r.relay.Push(ctx, from, []wire.PushItem{mail(sender, target), mail(sender, doomed)})
+			results, err := r.Relay.Push(ctx, from, []wire.PushItem{relaytest.Mail(sender, target), relaytest.Mail(sender, doomed)})
 			if e, ok := errors.AsType[*relay.Error](err); ok && e.Code == "MAINTENANCE" {
 				return nil
 			}
@@ -34,11 +35,11 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 			return err
 		},
 		func(i int) error {
-			_, _, err := r.relay.SetMaintenance(ctx, i%4 == 2, operator)
+			_, _, err := r.Relay.SetMaintenance(ctx, i%4 == 2, operator)
 			return err
 		},
 		func(i int) error {
-			_, _, err := r.relay.SetQuota(ctx, relay.QuotaSubject{Host: target.Pub()}, relay.Quota{Items: int64(1 + i/2)}, operator)
+			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Host: target.Pub()}, relay.Quota{Items: int64(1 + i/2)}, operator)
 			return err
 		},
 		func(i int) error {
@@ -47,22 +48,22 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 				return errors.New("a host enrolled without approval")
 			}
 			keys := []wire.PublicKey{h.Pub()}
-			_, approveErr := r.relay.Approve(ctx, keys, operator)
+			_, approveErr := r.Relay.Approve(ctx, keys, operator)
 			joinErr := r.join(h, "", "")
-			_, err := r.relay.ForgetHosts(ctx, keys, time.Time{}, operator)
+			_, err := r.Relay.ForgetHosts(ctx, keys, time.Time{}, operator)
 			return errors.Join(approveErr, joinErr, err)
 		},
 		func(int) error {
-			_, startErr := r.relay.StartPurge(ctx, "acme", operator)
-			_, err := r.relay.ContinuePurge(ctx, "acme")
+			_, startErr := r.Relay.StartPurge(ctx, "acme", operator)
+			_, err := r.Relay.ContinuePurge(ctx, "acme")
 			return errors.Join(startErr, err)
 		},
-		func(int) error { return errors.Join(r.relay.WriteHeartbeat(ctx), r.relay.RecordStats(ctx)) },
+		func(int) error { return errors.Join(r.Relay.WriteHeartbeat(ctx), r.Relay.RecordStats(ctx)) },
 		func(int) error {
-			_, statusErr := r.relay.Status(ctx)
-			_, statsErr := r.relay.Stats(ctx, t0, 0)
-			_, err := r.relay.Rejections(ctx)
-			return errors.Join(statusErr, statsErr, err, r.store.View(ctx, func(v store.Reader) error { _, err := r.relay.Quotas(v); return err }))
+			_, statusErr := r.Relay.Status(ctx)
+			_, statsErr := r.Relay.Stats(ctx, t0, 0)
+			_, err := r.Relay.Rejections(ctx)
+			return errors.Join(statusErr, statsErr, err, r.Store.View(ctx, func(v store.Reader) error { _, err := r.Relay.Quotas(v); return err }))
 		},
 	} {
 		all.Go(func() {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -108,16 +109,12 @@ func runCrashWorker(dir string) error {
 	}
 }
 
-func callerOf(h *wiretest.Host) relay.Caller {
-	return relay.Caller{Enrolment: store.Enrolment{Key: h.Pub(), Name: h.Name}}
-}
-
 // pushAndModerate pushes items. Of every four, it leaves one queued, holds one, releases
 // one and discards one. It then pushes each item again, which must be a duplicate.
 func (d *crashWorker) pushAndModerate(h *wiretest.Host) error {
 	for i := 0; ; i++ {
-		it := mail(h, d.beta)
-		res, err := d.Push(context.Background(), callerOf(h), []wire.PushItem{it})
+		it := relaytest.Mail(h, d.beta)
+		res, err := d.Push(context.Background(), relaytest.Caller(h), []wire.PushItem{it})
 		if err != nil || res[0].Status != "accepted" {
 			return fmt.Errorf("push: %v, %v", res, err)
 		}
@@ -128,7 +125,7 @@ func (d *crashWorker) pushAndModerate(h *wiretest.Host) error {
 				return err
 			}
 		}
-		res, err = d.Push(context.Background(), callerOf(h), []wire.PushItem{it})
+		res, err = d.Push(context.Background(), relaytest.Caller(h), []wire.PushItem{it})
 		if err != nil || res[0].Status != "duplicate" {
 			return fmt.Errorf("retry of %s: %v, %v", it.ID, res, err)
 		}
@@ -176,7 +173,7 @@ func (d *crashWorker) moderateHeld(left []relay.ItemRef) (err error) {
 
 func (d *crashWorker) pullAndAck() error {
 	for after := int64(0); ; {
-		p, err := d.Pull(context.Background(), callerOf(d.beta), relay.PullQuery{After: after, Limit: 8, Wait: time.Second})
+		p, err := d.Pull(context.Background(), relaytest.Caller(d.beta), relay.PullQuery{After: after, Limit: 8, Wait: time.Second})
 		if err != nil {
 			return err
 		}
@@ -185,7 +182,7 @@ func (d *crashWorker) pullAndAck() error {
 		}
 		after = p.LastSeq
 		if len(p.Items) > 0 {
-			if _, err := d.Ack(context.Background(), callerOf(d.beta), p.Epoch, float64(after)); err != nil {
+			if _, err := d.Ack(context.Background(), relaytest.Caller(d.beta), p.Epoch, float64(after)); err != nil {
 				return err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -63,7 +64,7 @@ func (r *rig) wantSkipped(what string, do itemActionFunc, ref relay.ItemRef, pro
 func (r *rig) heldItems() string {
 	r.t.Helper()
 	var items []store.Item
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool { items = append(items, it.Item); return true })
 	})
 	return seqs(items)
@@ -109,7 +110,7 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 	if len(page.Items) != 1 || page.Items[0].Kind != store.KindExpired {
 		r.t.Fatalf("queue of %s: got %s; want a notice alone", h.Name, seqs(page.Items))
 	}
-	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
+	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.Key.Public())
 	testkit.Succeeds(r.t, "parse and verify the notice", err)
 	testkit.Equal(r.t, "its id", page.Items[0].ID, n.ID())
 	return n
@@ -118,7 +119,7 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 // dump returns every row of every table as text.
 func (r *rig) dump() string {
 	r.t.Helper()
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(r.Dir, sqlite.FileName)+"?mode=ro")
 	testkit.Succeeds(r.t, "open the file", err)
 	defer db.Close()
 	db.SetMaxOpenConns(1)
@@ -160,8 +161,8 @@ func queryRows(t testing.TB, db *sql.DB, query string) (list []string) {
 func TestAdminActionsValidateArguments(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	many := make([]relay.ItemRef, relay.MaxItems+1)
 	for i := range many {
@@ -169,7 +170,7 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 	}
 	good := ref(beta, 1, it)
 	before := r.dump()
-	for _, do := range []itemActionFunc{r.relay.Hold, r.relay.Release, r.relay.Discard} {
+	for _, do := range []itemActionFunc{r.Relay.Hold, r.Relay.Release, r.Relay.Discard} {
 		for _, tt := range []struct {
 			name string
 			refs []relay.ItemRef
@@ -192,7 +193,7 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 		}
 	}
 	testkit.Equal(t, "the store", r.dump(), before)
-	list := r.outcomes(r.relay.Hold, append([]relay.ItemRef{good}, many[1:relay.MaxItems]...)...) // exactly the limit
+	list := r.outcomes(r.Relay.Hold, append([]relay.ItemRef{good}, many[1:relay.MaxItems]...)...) // exactly the limit
 	testkit.Equal(t, "the one that is there", list[0].Done, true)
 	testkit.Equal(t, "one that is not", list[1].Problem, relay.ProblemGone)
 }
@@ -201,12 +202,12 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 func TestDryRunsChangeNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	one, two, held := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	one, two, held := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, one, two, held)
-	r.mustApply(r.relay.Hold, ref(beta, 3, held))
-	r.push(alpha, item("nonsense", "x")) // records a refusal to dismiss
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	r.mustApply(r.Relay.Hold, ref(beta, 3, held))
+	r.push(alpha, relaytest.Item("nonsense", "x")) // records a refusal to dismiss
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
 	denial := r.denials(alpha)[0].ID
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "x"}
@@ -219,20 +220,20 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		do func(relay.Action) string
 	}{
 		{"hold", func(d relay.Action) string {
-			return output(r.relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), gone}, d))
+			return output(r.Relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), gone}, d))
 		}},
 		{"release", func(d relay.Action) string {
-			return output(r.relay.Release(t.Context(), []relay.ItemRef{ref(beta, 1, one)}, d))
+			return output(r.Relay.Release(t.Context(), []relay.ItemRef{ref(beta, 1, one)}, d))
 		}},
 		{"discard", func(d relay.Action) string {
-			return output(r.relay.Discard(t.Context(), []relay.ItemRef{gone, ref(beta, 3, held)}, d))
+			return output(r.Relay.Discard(t.Context(), []relay.ItemRef{gone, ref(beta, 3, held)}, d))
 		}},
-		{"dismiss-refused", func(d relay.Action) string { return output(r.relay.Dismiss(t.Context(), nil, d)) }},
-		{"block", func(d relay.Action) string { return output(r.relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
+		{"dismiss-refused", func(d relay.Action) string { return output(r.Relay.Dismiss(t.Context(), nil, d)) }},
+		{"block", func(d relay.Action) string { return output(r.Relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
 		{"unblock", func(d relay.Action) string {
-			return output(r.relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d))
+			return output(r.Relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d))
 		}},
-		{"revoke", func(d relay.Action) string { return output(r.relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
+		{"revoke", func(d relay.Action) string { return output(r.Relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
 	} {
 		dry := operator
 		dry.Dry = true
@@ -244,7 +245,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		testkit.Equal(t, tt.op+": lines in the log", len(r.log(tt.op)), lines+1)
 		r.lastLogEntry(tt.op)
 	}
-	testkit.Equal(t, "refusals", len(testkit.Must(r.relay.Refusals(t.Context()))), 0)
+	testkit.Equal(t, "refusals", len(testkit.Must(r.Relay.Refusals(t.Context()))), 0)
 }
 
 // An admin action that fails half-way changes nothing, and does not affect the pushes in
@@ -253,11 +254,11 @@ func TestAdminActionIsAtomic(t *testing.T) {
 	t.Parallel()
 	fail := &failingObserver{kind: relay.Held, after: 1}
 	r := newRig(t, func(s *setup) { s.Observers = []relay.Observer{fail} })
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	one, two := mail(alpha, beta), mail(alpha, beta)
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	one, two := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, one, two)
 	before := r.dump()
-	_, err := r.relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), ref(beta, 2, two)}, operator)
+	_, err := r.Relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), ref(beta, 2, two)}, operator)
 	if !errors.Is(err, errObserver) {
 		t.Fatalf("hold: got %v; want the observer's error", err)
 	}
@@ -269,11 +270,11 @@ func TestAdminActionIsAtomic(t *testing.T) {
 	const n = 20
 	items := make([]wire.PushItem, n)
 	for i := range items {
-		items[i] = mail(gamma, beta)
+		items[i] = relaytest.Mail(gamma, beta)
 	}
 	for i := range n {
 		go func() {
-			_, err := r.relay.Hold(context.Background(), []relay.ItemRef{ref(beta, 1+int64(i)%2, []wire.PushItem{one, two}[i%2])}, operator)
+			_, err := r.Relay.Hold(context.Background(), []relay.ItemRef{ref(beta, 1+int64(i)%2, []wire.PushItem{one, two}[i%2])}, operator)
 			if !errors.Is(err, errObserver) {
 				results <- fmt.Errorf("hold: got %v; want the observer's error", err)
 				return
@@ -281,7 +282,7 @@ func TestAdminActionIsAtomic(t *testing.T) {
 			results <- nil
 		}()
 		go func() {
-			res, err := r.relay.Push(context.Background(), caller, []wire.PushItem{items[i]})
+			res, err := r.Relay.Push(context.Background(), caller, []wire.PushItem{items[i]})
 			if err == nil && res[0].Status != "accepted" {
 				err = errors.New(res[0].Status)
 			}

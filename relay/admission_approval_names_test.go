@@ -65,10 +65,10 @@ func TestApprovalCoversTheNameInThePlan(t *testing.T) {
 	printer := wiretest.NewHost("printer")
 	desk := withName(printer, "desk")
 	r.wantRefusedJoin(printer, "", wire.ReasonPending)
-	r.clock.Add(25 * time.Hour)
+	r.Clock.Advance(25 * time.Hour)
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
 	r.wantPendingName("desk")
-	_, err := r.relay.ApproveNamed(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
+	_, err := r.Relay.ApproveNamed(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
 	testkit.Succeeds(t, "approve", err)
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
 	testkit.Succeeds(t, "enrol under the name that was seen", r.join(printer, "", ""))
@@ -90,8 +90,8 @@ func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
 func TestNameOfARevokedHostIsInUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	stolen := withName(r.enrol("laptop"), "printer")
-	testkit.Succeeds(t, "rename", r.tryEnrol(stolen, ""))
+	stolen := withName(r.Enrol("laptop"), "printer")
+	testkit.Succeeds(t, "rename", r.TryEnrol(stolen, ""))
 	r.revoke(stolen)
 	r.requireApproval(true)
 	for _, name := range []string{"Laptop", "printer", "new"} {
@@ -111,7 +111,7 @@ func TestApplicantsWithAName(t *testing.T) {
 	backup := r.snapshot()
 	want := func(step string, n int) {
 		t.Helper()
-		list := testkit.Must(storeio.View(t.Context(), r.store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.relay.Applicants(v, "LAPTOP") }))
+		list := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.Applicants(v, "LAPTOP") }))
 		testkit.Equal(t, step, len(list), n)
 	}
 	var hosts []*wiretest.Host
@@ -125,7 +125,7 @@ func TestApplicantsWithAName(t *testing.T) {
 	testkit.Succeeds(t, "enrol", r.join(hosts[0], "", ""))
 	r.reject(hosts[1])
 	want("one enrolled and one rejected", 1)
-	testkit.Must(r.relay.RotateEpoch(t.Context(), "ann", ""))
+	testkit.Must(r.Relay.RotateEpoch(t.Context(), "ann", ""))
 	want("in a new epoch", 1)
 	r.restore(backup, withOldStore)
 	want("after a restore", 2)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -19,21 +20,22 @@ func withApproval(s *setup) { s.RequireApproval = true }
 
 // requireApproval restarts the relay with approval turned on or off.
 func (r *rig) requireApproval(on bool) {
-	r.setup.RequireApproval = on
+	r.RequireApproval = on
 	r.restart()
 }
 
 // join tries to enrol from an address, with an invite unless token is "".
 func (r *rig) join(h *wiretest.Host, addr, token string) error {
-	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	challenge, err := r.Relay.Challenge(h.Name, h.Pub().String())
 	if err != nil {
 		return err
 	}
-	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
+	q := relaytest.EnrolRequest(h, challenge, "")
+	q.Addr = addr
 	if token != "" {
 		q.Proof = testkit.Must(json.Marshal(wire.InviteProof{Token: token}))
 	}
-	return r.relay.Enrol(context.Background(), q)
+	return r.Relay.Enrol(context.Background(), q)
 }
 
 // wantRefusedJoin checks that h gets 403 DENIED with the given reason, and returns the text.
@@ -49,19 +51,19 @@ func (r *rig) wantRefusedJoin(h *wiretest.Host, token, reason string) string {
 
 func (r *rig) approve(h *wiretest.Host) {
 	r.t.Helper()
-	_, err := r.relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+	_, err := r.Relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
 	testkit.Succeeds(r.t, "approve "+h.Name, err)
 }
 
 func (r *rig) reject(h *wiretest.Host) {
 	r.t.Helper()
-	_, err := r.relay.Reject(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+	_, err := r.Relay.Reject(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
 	testkit.Succeeds(r.t, "reject "+h.Name, err)
 }
 
 func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) { list, err = r.relay.Pending(v); return err })
+	r.View(func(v store.Reader) (err error) { list, err = r.Relay.Pending(v); return err })
 	return list
 }
 
@@ -73,7 +75,7 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 	testkit.Equal(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
 
-	dry := testkit.Must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Action{Actor: "ann", Dry: true}))
+	dry := testkit.Must(r.Relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Action{Actor: "ann", Dry: true}))
 	testkit.Equal(t, "dry run", dry[0].Changed, true)
 	testkit.Equal(t, "pending after a dry run", len(r.pendingHosts()), 1)
 	r.wantRefusedJoin(h, "", wire.ReasonPending)
@@ -99,10 +101,10 @@ func TestRejectionLastsUntilApproval(t *testing.T) {
 	testkit.Succeeds(t, "enrol", r.join(h, "", ""))
 
 	both := []wire.PublicKey{other.Pub(), h.Pub()}
-	_, err := r.relay.Reject(t.Context(), both, operator)
+	_, err := r.Relay.Reject(t.Context(), both, operator)
 	refused(t, "reject an enrolled host", err, relay.Conflict, "ENROLLED")
 	r.revoke(h)
-	_, err = r.relay.Approve(t.Context(), both, operator)
+	_, err = r.Relay.Approve(t.Context(), both, operator)
 	refused(t, "approve a revoked host", err, relay.Conflict, "REVOKED")
 	refused(t, "enrol a revoked host", r.join(h, "", r.invite(1)), relay.Forbidden, "REVOKED")
 	r.wantRefusedJoin(other, "", wire.ReasonPending) // neither failed call changed it
@@ -131,8 +133,8 @@ func TestRotationAdmitsNoUnapprovedHost(t *testing.T) {
 	testkit.Equal(t, "name in use", r.pendingHosts()[0].NameInUse, true)
 	_, err := r.rotate(unknown, next)
 	refused(t, "rotate a pending key", err, relay.NotFound, "NOT_ENROLLED")
-	record := wire.MakeRotation(unknown.Key, member.Key, member.Name, member.Enc.Public(), r.clock.Now())
-	testkit.Succeeds(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
+	record := wire.MakeRotation(unknown.Key, member.Key, member.Name, member.Enc.Public(), r.Clock.Now())
+	testkit.Succeeds(t, "publish", r.Relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
 	r.wantRefusedJoin(unknown, "", wire.ReasonPending)
 	r.wantRefusedJoin(next, "", wire.ReasonPending)
 }
@@ -142,7 +144,7 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t)
 			backup := r.snapshot()
-			early, revoked := r.enrol("early"), r.enrol("revoked")
+			early, revoked := r.Enrol("early"), r.Enrol("revoked")
 			r.requireApproval(true)
 			testkit.Succeeds(t, "enrol again", r.join(early, "", ""))
 			approved, invited, rejected := wiretest.NewHost("approved"), wiretest.NewHost("invited"), wiretest.NewHost("rejected")
@@ -173,7 +175,7 @@ func TestPendingListIsBounded(t *testing.T) {
 	r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	updates.Store(0)
 	for range 20 {
-		r.clock.Add(time.Minute)
+		r.Clock.Advance(time.Minute)
 		r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	}
 	testkit.Equal(t, "transactions for retries", updates.Load(), 0)
@@ -186,9 +188,9 @@ func TestPendingListIsBounded(t *testing.T) {
 	testkit.Equal(t, "pending", len(list), 500)
 	testkit.Equal(t, "oldest", list[0].Key, mine.Pub())
 
-	r.clock.Add(23 * time.Hour)
+	r.Clock.Advance(23 * time.Hour)
 	r.wantRefusedJoin(mine, "", wire.ReasonPending)
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	testkit.Equal(t, "pending after a day", len(r.pendingHosts()), 1)
 	r.restart()
 	testkit.Equal(t, "pending after a restart", len(r.pendingHosts()), 1)

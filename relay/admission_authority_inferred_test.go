@@ -18,14 +18,14 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 	type step func(*rig)
 	logEntry := func(op string, entry func(now time.Time) any) step {
 		return func(r *rig) {
-			now := r.clock.Now()
-			testkit.Succeeds(r.t, "log "+op, r.store.Update(r.t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, now, op, entry(now)) }))
+			now := r.Clock.Now()
+			testkit.Succeeds(r.t, "log "+op, r.Store.Update(r.t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, now, op, entry(now)) }))
 		}
 	}
 	var (
 		private  step = func(r *rig) { r.requireApproval(true) }
 		open     step = func(r *rig) { r.requireApproval(false) }
-		host     step = func(r *rig) { r.enrol("laptop") }
+		host     step = func(r *rig) { r.Enrol("laptop") }
 		invite   step = func(r *rig) { r.invite(1) }
 		approve  step = func(r *rig) { r.approve(wiretest.NewHost("expected")) }
 		reject   step = func(r *rig) { r.reject(wiretest.NewHost("unwanted")) }
@@ -33,8 +33,8 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 		invited  step = func(r *rig) { testkit.Succeeds(r.t, "join", r.join(wiretest.NewHost("guest"), "", r.invite(1))) }
 		asks     step = func(r *rig) { r.wantRefusedJoin(wiretest.NewHost("waiting"), "", wire.ReasonPending) }
 		hosted   step = func(r *rig) {
-			testkit.Succeeds(r.t, "save keys", r.store.Update(r.t.Context(), func(tx store.Tx) error {
-				return storeio.SetStateJSON(tx, "jwks", map[string]any{"issuer": "https://accounts.example", "fetched_at": r.clock.Now()})
+			testkit.Succeeds(r.t, "save keys", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
+				return storeio.SetStateJSON(tx, "jwks", map[string]any{"issuer": "https://accounts.example", "fetched_at": r.Clock.Now()})
 			}))
 		}
 		started  = logEntry("start", func(time.Time) any { return struct{}{} })
@@ -65,7 +65,7 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t)
 			for _, do := range c.steps {
-				r.clock.Add(time.Second)
+				r.Clock.Advance(time.Second)
 				do(r)
 			}
 			for range 2 {
@@ -75,7 +75,7 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 				testkit.Equal(t, "unconfirmed", got.Inferred, c.want != "")
 			}
 			if c.want == "" {
-				r.enrol("visitor")
+				r.Enrol("visitor")
 			}
 		})
 	}

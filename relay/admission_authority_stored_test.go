@@ -26,27 +26,27 @@ func withAuthority(name string) func(*setup) {
 // syncAuthority syncs while another replica has the stored authority, or none does.
 func (r *rig) syncAuthority(inUse bool) {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "sync the authority", r.relay.SyncAuthority(r.t.Context(), func(store.Reader, string) (bool, error) { return inUse, nil }))
+	testkit.Succeeds(r.t, "sync the authority", r.Relay.SyncAuthority(r.t.Context(), func(store.Reader, string) (bool, error) { return inUse, nil }))
 }
 
 func (r *rig) storedAuthority() (a relay.StoredAuthority) {
-	r.view(func(v store.Reader) (err error) { a, err = relay.ReadAuthority(v); return err })
+	r.View(func(v store.Reader) (err error) { a, err = relay.ReadAuthority(v); return err })
 	return a
 }
 
 // restartWith restarts the relay as the daemon does.
 func (r *rig) restartWith(name string) {
 	r.t.Helper()
-	withAuthority(name)(&r.setup)
-	r.setup.Remember.Stored = r.storedAuthority()
+	withAuthority(name)(&r.Config)
+	r.Remember.Stored = r.storedAuthority()
 	r.restart()
 	r.syncAuthority(false)
 }
 
 func (r *rig) unreviewed() string {
 	var keys []string
-	r.view(func(v store.Reader) error {
-		return r.relay.Unreviewed(v, wire.PublicKey{}, func(j relay.JoinRequest) bool { keys = append(keys, j.Key.String()); return true })
+	r.View(func(v store.Reader) error {
+		return r.Relay.Unreviewed(v, wire.PublicKey{}, func(j relay.JoinRequest) bool { keys = append(keys, j.Key.String()); return true })
 	})
 	return strings.Join(keys, " ")
 }
@@ -58,16 +58,16 @@ func TestOnlyAnExplicitSettingOpensTheRelay(t *testing.T) {
 	r.restartWith(relay.AuthorityApproval)
 	first := r.storedAuthority()
 	for _, name := range []string{relay.AuthorityApproval, ""} {
-		r.clock.Add(time.Second)
+		r.Clock.Advance(time.Second)
 		r.restartWith(name)
 		r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 		testkit.Equal(t, "stored authority", r.storedAuthority(), first)
 	}
 	for _, name := range []string{relay.AuthorityHostKey, relay.AuthorityHostKey, ""} {
 		r.restartWith(name)
-		r.enrol("visitor")
+		r.Enrol("visitor")
 	}
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		testkit.Equal(t, "log entries", len(testkit.Must(v.Log("authority", 0, 10))), 1)
 		alerts := testkit.Must(v.Alerts(10))
 		testkit.Equal(t, "alerts", len(alerts), 1)
@@ -86,7 +86,7 @@ func TestAuthorityIsInferredAndStoredOnAFullDisk(t *testing.T) {
 	testkit.Equal(t, "after the change", r.storedAuthority().Name, relay.AuthorityHostKey)
 
 	hosted := newRig(t)
-	testkit.Succeeds(t, "save keys", hosted.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "save keys", hosted.Store.Update(t.Context(), func(tx store.Tx) error {
 		return storeio.SetStateJSON(tx, "jwks", map[string]string{"issuer": "https://accounts.example"})
 	}))
 	testkit.Equal(t, "hosted", hosted.storedAuthority().String(), "jwks (issuer https://accounts.example)")
@@ -99,7 +99,7 @@ func TestRestoreOfAnOpenStoreKeepsTheRelayPrivate(t *testing.T) {
 			r.restartWith(relay.AuthorityHostKey)
 			backup := r.snapshot()
 			r.restartWith(relay.AuthorityApproval)
-			withAuthority("")(&r.setup)
+			withAuthority("")(&r.Config)
 			r.restore(backup, source)
 			r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 		})
@@ -110,7 +110,7 @@ func TestRunningRelayRestoresALostAuthority(t *testing.T) {
 	r := newRig(t)
 	r.restartWith(relay.AuthorityApproval)
 	r.restartWith("")
-	testkit.Succeeds(t, "go back in time", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "go back in time", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", ChangedAt: t0})
 	}))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
@@ -123,7 +123,7 @@ func TestReviewFollowsRotationUntilTheOperatorDecides(t *testing.T) {
 	r.restartWith(relay.AuthorityApproval)
 	r.admitted("member")
 	r.restartWith(relay.AuthorityHostKey)
-	mine, stranger := r.rotated(r.enrol("mine")), r.enrol("stranger")
+	mine, stranger := r.rotated(r.Enrol("mine")), r.Enrol("stranger")
 	r.restartWith(relay.AuthorityApproval)
 	stranger = r.rotated(stranger)
 	testkit.Contains(t, "unreviewed", r.unreviewed(), mine.Pub().String())
@@ -144,7 +144,7 @@ func TestEnrolmentReadsTheAuthorityInItsTransaction(t *testing.T) {
 		}}).wrap
 	})
 	beforeUpdate.Store(new(func() {
-		testkit.Succeeds(t, "require approval", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "require approval", r.Store.Update(t.Context(), func(tx store.Tx) error {
 			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", Value: []byte(`{"name":"approval","serial":1}`), ChangedAt: t0})
 		}))
 	}))
@@ -160,16 +160,16 @@ func TestOpenReplicaDoesNotUndoAPrivateAuthority(t *testing.T) {
 	early.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 
 	late := c.start(withAuthority(relay.AuthorityHostKey))
-	late.clock.Add(16 * time.Minute)
+	late.Clock.Advance(16 * time.Minute)
 	late.syncAuthority(true)
 	late.syncAuthority(false)
-	testkit.Equal(t, "after a lasting mistake", late.relay.AuthorityState().Stored.Name, relay.AuthorityApproval)
+	testkit.Equal(t, "after a lasting mistake", late.Relay.AuthorityState().Stored.Name, relay.AuthorityApproval)
 
 	// A replica that opens the relay before it sees the private one is overruled.
 	racing := c.start(withAuthority(relay.AuthorityHostKey))
 	racing.syncAuthority(false)
 	private.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
-	visitor := racing.enrol("visitor")
+	visitor := racing.Enrol("visitor")
 	private.syncAuthority(false)
 	racing.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 	testkit.Equal(t, "unreviewed", private.unreviewed(), visitor.Pub().String())
@@ -178,7 +178,7 @@ func TestOpenReplicaDoesNotUndoAPrivateAuthority(t *testing.T) {
 func TestReplicaWithoutAnIssuerServesNoHostOfAHostedRelay(t *testing.T) {
 	c := newCluster(t)
 	unset := c.start(withAuthority(""))
-	early := unset.enrol("early")
+	early := unset.Enrol("early")
 	c.start(withAuthority(relay.AuthorityJWKS)).syncAuthority(false)
 	refused(t, "enrol", unset.join(wiretest.NewHost("stranger"), "", ""), relay.Unavailable, "AUTHORITY")
 	unset.syncAuthority(false)

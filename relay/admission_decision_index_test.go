@@ -49,21 +49,21 @@ func (s rowCountingStore) View(ctx context.Context, fn func(store.Reader) error)
 
 // findDecisions returns the keys that a term finds, and the number of rows read.
 func (r *rig) findDecisions(term string) (keys []wire.PublicKey, rows int) {
-	r.view(func(v store.Reader) error {
-		return r.relay.FindDecisions(rowCounter{v, v.(store.PolicyReader), &rows}, []string{term}, wire.PublicKey{},
+	r.View(func(v store.Reader) error {
+		return r.Relay.FindDecisions(rowCounter{v, v.(store.PolicyReader), &rows}, []string{term}, wire.PublicKey{},
 			func(j relay.JoinRequest) bool { keys = append(keys, j.Key); return true })
 	})
 	return keys, rows
 }
 
 func (r *rig) backfill() {
-	for testkit.Must(r.relay.BackfillApprovals(r.t.Context())) {
+	for testkit.Must(r.Relay.BackfillApprovals(r.t.Context())) {
 	}
 }
 
 // addAsRelease stores n decisions as version 0.7.0 does, without indexing them.
 func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
-	var st store.Store = r.store
+	var st store.Store = r.Store
 	if r.shared != nil {
 		st = r.shared
 	}
@@ -87,8 +87,8 @@ func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
 func (r *rig) wantDecisions(step string, indexed bool) {
 	r.t.Helper()
 	want := map[string][]wire.PublicKey{relay.StateApproved: nil, relay.StateRejected: nil, storetest.Key("unknown").Fingerprint(): nil}
-	r.view(func(v store.Reader) error {
-		return r.relay.Decisions(v, wire.PublicKey{}, func(j relay.JoinRequest) bool {
+	r.View(func(v store.Reader) error {
+		return r.Relay.Decisions(v, wire.PublicKey{}, func(j relay.JoinRequest) bool {
 			if want[j.State] = append(want[j.State], j.Key); len(want[j.State]) < 3 {
 				want[j.Fingerprint] = []wire.PublicKey{j.Key}
 			}
@@ -109,7 +109,7 @@ func TestDecisionSearchReadsOnlyItsResults(t *testing.T) {
 			a.addAsRelease("enrolled", n, relay.StateApproved, true)
 			a.addAsRelease("approved", n, relay.StateApproved, false)
 			b.wantDecisions("after approvals by 0.7.0", false)
-			testkit.Must(a.relay.BackfillApprovals(t.Context()))
+			testkit.Must(a.Relay.BackfillApprovals(t.Context()))
 			b.approve(wiretest.NewHost("meanwhile"))
 			b.wantDecisions("during the rebuild", false)
 			b.backfill()
@@ -155,7 +155,7 @@ func TestStartDoesNotReadEveryHost(t *testing.T) {
 		r := newRig(t)
 		r.restartWith(relay.AuthorityApproval)
 		r.addAsRelease("host", (i+1)*(relay.MaxItems+1), relay.StateApproved, true)
-		r.setup.Wrap = func(s store.Store) store.Store { return rowCountingStore{s, &rows[i]} }
+		r.Wrap = func(s store.Store) store.Store { return rowCountingStore{s, &rows[i]} }
 		r.restartWith(relay.AuthorityApproval)
 	}
 	testkit.Equal(t, "rows read with twice the hosts", rows[1], rows[0])
@@ -166,14 +166,14 @@ func TestHostsChangeDuringTheBackfill(t *testing.T) {
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
 	r.addAsRelease("a", 2*relay.MaxItems, relay.StateApproved, true)
-	rotating, revoked, forgotten, approved := r.enrol("rotating"), r.enrol("revoked"), r.enrol("forgotten"), r.enrol("reviewed")
+	rotating, revoked, forgotten, approved := r.Enrol("rotating"), r.Enrol("revoked"), r.Enrol("forgotten"), r.Enrol("reviewed")
 	r.restartWith(relay.AuthorityApproval)
 	testkit.Equal(t, "unreviewed at the start", r.unreviewed(), "")
 	r.caller(rotating)
 	testkit.Succeeds(t, "enrol again", r.join(rotating, "", ""))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 
-	for testkit.Must(r.relay.BackfillApprovals(t.Context())) {
+	for testkit.Must(r.Relay.BackfillApprovals(t.Context())) {
 		hook.beforeUpdate = func() { // between the scan and the write of the last batch
 			hook.beforeUpdate = nil
 			rotating = r.rotated(rotating)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -20,21 +21,21 @@ import (
 // invite creates an invite that lasts a day and returns its token.
 func (r *rig) invite(uses int) string {
 	r.t.Helper()
-	_, token, err := r.relay.CreateInvite(r.t.Context(), uses, day, operator)
+	_, token, err := r.Relay.CreateInvite(r.t.Context(), uses, day, operator)
 	testkit.Succeeds(r.t, "create an invite", err)
 	return token
 }
 
 func (r *rig) revokeInvite(token string) {
 	r.t.Helper()
-	_, _, err := r.relay.RevokeInvite(r.t.Context(), testkit.Must(wire.ParseInvite(token)).ID(), operator)
+	_, _, err := r.Relay.RevokeInvite(r.t.Context(), testkit.Must(wire.ParseInvite(token)).ID(), operator)
 	testkit.Succeeds(r.t, "revoke an invite", err)
 }
 
 func (r *rig) onlyInvite() relay.Invite {
 	r.t.Helper()
 	var list []relay.Invite
-	testkit.Succeeds(r.t, "list", r.store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.relay.Invites(v); return err }))
+	testkit.Succeeds(r.t, "list", r.Store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.Relay.Invites(v); return err }))
 	if len(list) != 1 {
 		r.t.Fatalf("got %d invites; want 1", len(list))
 	}
@@ -79,12 +80,12 @@ func TestOpenInvitesOfAHost(t *testing.T) {
 		{"rotated twice", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { return r.rotated(r.rotated(h)) }, 1},
 		{"host revoked", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.revoke(h); return h }, 1},
 		{"host forgotten", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host {
-			testkit.Equal(r.t, "forgotten", testkit.Must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
+			testkit.Equal(r.t, "forgotten", testkit.Must(r.Relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
 			return h
 		}, 1},
 		{"spent", 1, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 0},
 		{"invite revoked", 2, func(r *rig, h *wiretest.Host, token string) *wiretest.Host { r.revokeInvite(token); return h }, 0},
-		{"expired", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.clock.Add(day); return h }, 0},
+		{"expired", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.Clock.Advance(day); return h }, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withApproval)
@@ -93,7 +94,7 @@ func TestOpenInvitesOfAHost(t *testing.T) {
 			testkit.Succeeds(t, "enrol", r.join(h, "", token))
 			key := tt.change(r, h, token).Pub()
 			var list []relay.Invite
-			testkit.Succeeds(t, "list", r.store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.relay.OpenInvitesOf(v, key); return err }))
+			testkit.Succeeds(t, "list", r.Store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.Relay.OpenInvitesOf(v, key); return err }))
 			testkit.Equal(t, "invites", len(list), tt.want)
 			for _, i := range list {
 				testkit.Equal(t, "ID", i.ID, testkit.Must(wire.ParseInvite(token)).ID())
@@ -105,13 +106,13 @@ func TestOpenInvitesOfAHost(t *testing.T) {
 func TestUnusableInvites(t *testing.T) {
 	r := newRig(t, withApproval)
 	expired := r.invite(1)
-	r.clock.Add(day)
+	r.Clock.Advance(day)
 	revoked := r.invite(1)
 	r.revokeInvite(revoked)
 	for state, token := range map[string]string{"expired": expired, "revoked": revoked, "unknown": wire.NewInvite().Token(), "malformed": "mbxi_'"} {
 		testkit.HasPrefix(t, "refusal", r.wantRefusedJoin(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
 	}
-	r.clock.Add(32 * day)
+	r.Clock.Advance(32 * day)
 	r.invite(1)
 	testkit.Equal(t, "the invite that is left", r.onlyInvite().State, store.InviteOpen)
 }
@@ -122,18 +123,18 @@ func TestInviteLimits(t *testing.T) {
 		uses int
 		life time.Duration
 	}{{0, day}, {relay.MaxInviteUses + 1, day}, {1, 0}, {1, relay.MaxInviteLife + 1}} {
-		if _, _, err := r.relay.CreateInvite(t.Context(), c.uses, c.life, operator); !errors.Is(err, relay.ErrBadAction) {
+		if _, _, err := r.Relay.CreateInvite(t.Context(), c.uses, c.life, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%+v: got %v; want a bad request", c, err)
 		}
 	}
 	open := testkit.Must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
-	testkit.Succeeds(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "fill", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < 1000 && err == nil; i++ {
 			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
 		}
 		return err
 	}))
-	_, _, err := r.relay.CreateInvite(t.Context(), 1, day, operator)
+	_, _, err := r.Relay.CreateInvite(t.Context(), 1, day, operator)
 	refused(t, "invite 1,001", err, relay.Conflict, "FULL")
 }
 
@@ -169,9 +170,9 @@ func FuzzEnrolProof(f *testing.F) {
 	r.invite(1)
 	h := wiretest.NewHost("laptop")
 	f.Fuzz(func(t *testing.T, proof []byte) {
-		challenge := testkit.Must(r.relay.Challenge(h.Name, h.Pub().String()))
-		err := r.relay.Enrol(t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof,
-			Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
-		refused(t, "enrol", err, relay.Forbidden, "DENIED")
+		challenge := testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String()))
+		q := relaytest.EnrolRequest(h, challenge, "")
+		q.Proof = proof
+		refused(t, "enrol", r.Relay.Enrol(t.Context(), q), relay.Forbidden, "DENIED")
 	})
 }

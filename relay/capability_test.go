@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -30,13 +31,13 @@ func TestStoreWithoutOptionalInterfaces(t *testing.T) {
 		s.Wrap = func(st store.Store) store.Store { return basicStore{st} }
 		s.Limits.RotationsPerDay = 0
 	})
-	testkit.Equal(t, "features", testkit.Must(r.relay.Info(t.Context(), nil)).Features, relay.Features{})
-	a := r.enrol("alpha")
+	testkit.Equal(t, "features", testkit.Must(r.Relay.Info(t.Context(), nil)).Features, relay.Features{})
+	a := r.Enrol("alpha")
 	b := r.rotated(a)
-	_, _, err := r.relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
+	_, _, err := r.Relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
 	refused(t, "lookup", err, relay.NotFound, "NOT_FOUND")
-	refused(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), chain(a, b)), relay.NotFound, "NOT_FOUND")
-	it := withRedeliver(mail(b, b))
+	refused(t, "publish", r.Relay.PublishRotations(t.Context(), r.caller(b), chain(a, b)), relay.NotFound, "NOT_FOUND")
+	it := withRedeliver(relaytest.Mail(b, b))
 	r.pushed(b, it, "accepted")
 	r.ack(b, 1)
 	r.pushed(b, it, "duplicate")
@@ -58,16 +59,16 @@ func TestStoreWithAnySubsetOfCapabilities(t *testing.T) {
 		t.Run(fmt.Sprintf("%04b", set), func(t *testing.T) {
 			r := newRig(t, withAccounts, func(s *setup) { s.Wrap = (&subsetStore{views: set, updates: set}).wrap })
 			protocol := set&hasProtocol != 0
-			testkit.Equal(t, "features", testkit.Must(r.relay.Info(t.Context(), nil)).Features, relay.Features{Rotations: protocol, Redeliver: protocol})
-			host := r.rotated(r.enrol("alpha", "acme"))
-			r.pushed(host, mail(host, host), "accepted")
+			testkit.Equal(t, "features", testkit.Must(r.Relay.Info(t.Context(), nil)).Features, relay.Features{Rotations: protocol, Redeliver: protocol})
+			host := r.rotated(r.Enrol("alpha", "acme"))
+			r.pushed(host, relaytest.Mail(host, host), "accepted")
 			testkit.Equal(t, "acked", r.ack(host, 1).Deleted, 1)
-			testkit.Succeeds(t, "record stats", r.relay.RecordStats(t.Context()))
-			_, err := r.relay.Stats(t.Context(), t0, 0)
+			testkit.Succeeds(t, "record stats", r.Relay.RecordStats(t.Context()))
+			_, err := r.Relay.Stats(t.Context(), t0, 0)
 			wantErrorIf(t, "stats", err, set&hasRecords == 0, errors.ErrUnsupported)
 
 			canBlock := set&hasPolicies != 0 && set&hasAccounts != 0
-			_, err = r.relay.BlockAccount(t.Context(), "acme", operator)
+			_, err = r.Relay.BlockAccount(t.Context(), "acme", operator)
 			wantErrorIf(t, "block", err, !canBlock, errors.ErrUnsupported)
 			_, err = r.authenticate(host)
 			testkit.Equal(t, "refused after the block", err != nil, canBlock)
@@ -79,9 +80,9 @@ func TestTransactionThatLosesACapabilityFails(t *testing.T) {
 	t.Parallel()
 	st := &subsetStore{views: hasAll, updates: hasAll}
 	r := newRig(t, withAccounts, func(s *setup) { s.Wrap = st.wrap })
-	host, blocked := r.enrol("alpha", "acme"), r.enrol("beta", "evil")
+	host, blocked := r.Enrol("alpha", "acme"), r.Enrol("beta", "evil")
 	caller, blockedCaller := r.caller(host), r.caller(blocked)
-	testkit.Must(r.relay.BlockAccount(t.Context(), "evil", operator))
+	testkit.Must(r.Relay.BlockAccount(t.Context(), "evil", operator))
 	for set := range capabilitySet(hasAll + 1) {
 		st.views, st.updates = set, set
 		check := func(what string, err error, needs capabilitySet) {
@@ -89,16 +90,16 @@ func TestTransactionThatLosesACapabilityFails(t *testing.T) {
 			needs |= hasPolicies
 			wantErrorIf(t, fmt.Sprintf("%s with %04b", what, set), err, set&needs != needs, capability.ErrHidden)
 		}
-		_, err := r.relay.Info(t.Context(), nil)
+		_, err := r.Relay.Info(t.Context(), nil)
 		check("info", err, hasProtocol)
-		_, err = r.relay.Push(t.Context(), caller, []wire.PushItem{mail(host, host)})
+		_, err = r.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(host, host)})
 		check("push", err, hasProtocol)
-		_, err = r.relay.BlockAccount(t.Context(), fmt.Sprint("account", set), operator)
+		_, err = r.Relay.BlockAccount(t.Context(), fmt.Sprint("account", set), operator)
 		check("block", err, hasAccounts)
-		check("record stats", r.relay.RecordStats(t.Context()), hasRecords)
+		check("record stats", r.Relay.RecordStats(t.Context()), hasRecords)
 
 		_, errHop := r.authenticate(blocked)
-		_, errPush := r.relay.Push(t.Context(), blockedCaller, []wire.PushItem{mail(blocked, host)})
+		_, errPush := r.Relay.Push(t.Context(), blockedCaller, []wire.PushItem{relaytest.Mail(blocked, host)})
 		if errHop == nil || errPush == nil {
 			t.Errorf("blocked host with %04b: got %v and %v; want two errors", set, errHop, errPush)
 		}
@@ -110,8 +111,8 @@ func TestStartRefusesPoliciesInOnlyOneKindOfTransaction(t *testing.T) {
 	r := newRig(t)
 	for views := range capabilitySet(hasAll + 1) {
 		for _, updates := range []capabilitySet{views, views ^ hasPolicies} {
-			o := r.setup.Options
-			o.Store = &subsetStore{r.store, views, updates}
+			o := r.Options
+			o.Store = &subsetStore{r.Store, views, updates}
 			_, err := relay.New(t.Context(), o)
 			wantErrorIf(t, fmt.Sprintf("views %04b, updates %04b", views, updates), err, views != updates, capability.ErrHidden)
 		}
@@ -123,22 +124,22 @@ func TestStartRefusesPoliciesInOnlyOneKindOfTransaction(t *testing.T) {
 func TestWrapperCannotHideStoredPolicies(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, func(s *setup) { s.Wrap = func(st store.Store) store.Store { return basicStore{st} } })
-	host := r.enrol("alpha", "acme")
+	host := r.Enrol("alpha", "acme")
 	r.caller(host)
-	direct := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
+	direct := relay.Detached(relay.Options{Store: r.Store, Now: r.Clock.Now})
 	testkit.Must(direct.BlockAccount(t.Context(), "acme", operator))
 
 	_, err := r.authenticate(host)
 	wantErrorIf(t, "request", err, true, capability.ErrHidden)
-	_, err = r.relay.Status(t.Context())
+	_, err = r.Relay.Status(t.Context())
 	wantErrorIf(t, "status", err, true, capability.ErrHidden)
-	err = basicStore{r.store}.View(t.Context(), func(v store.Reader) error {
+	err = basicStore{r.Store}.View(t.Context(), func(v store.Reader) error {
 		_, err := relay.ReadAccountState(v, "acme")
 		return err
 	})
 	wantErrorIf(t, "read through the wrapper", err, true, capability.ErrHidden)
-	o := r.setup.Options
-	o.Store = basicStore{r.store}
+	o := r.Options
+	o.Store = basicStore{r.Store}
 	_, err = relay.New(t.Context(), o)
 	wantErrorIf(t, "start", err, true, capability.ErrHidden)
 
@@ -167,8 +168,8 @@ func (plainViews) Problem() error    { return nil }
 func TestStartRefusesAPartlySharedStore(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	for _, st := range []store.Store{replicaViews{basicStore{r.store}}, plainViews{r.store}} {
-		o := r.setup.Options
+	for _, st := range []store.Store{replicaViews{basicStore{r.Store}}, plainViews{r.Store}} {
+		o := r.Options
 		o.Store = st
 		_, err := relay.New(t.Context(), o)
 		wantErrorIf(t, fmt.Sprintf("%T", st), err, true, capability.ErrHidden)
@@ -184,7 +185,7 @@ func TestWrappedReaderOfASharedStoreCannotHideMaintenance(t *testing.T) {
 		})
 	}
 	testkit.Succeeds(t, "read without policies", read())
-	_, _, err := r.relay.SetMaintenance(t.Context(), true, operator)
+	_, _, err := r.Relay.SetMaintenance(t.Context(), true, operator)
 	testkit.Succeeds(t, "turn maintenance on", err)
 	wantErrorIf(t, "read in maintenance", read(), true, capability.ErrHidden)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -21,7 +22,7 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 	for at := 0; at < expiring; at += 200 {
 		var items []wire.PushItem
 		for range min(200, expiring-at) {
-			items = append(items, mail(from, to))
+			items = append(items, relaytest.Mail(from, to))
 		}
 		for _, res := range r.push(from, items...) {
 			testkit.Equal(r.t, "pushed", res.Status, "accepted")
@@ -29,7 +30,7 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 	}
 	var wires [][]byte
 	for range lasting {
-		wires = append(wires, wireOf(mail(from, to)))
+		wires = append(wires, wireOf(relaytest.Mail(from, to)))
 	}
 	if lasting > 0 {
 		testkit.Equal(r.t, "v1 mail stored", r.pushV1(from, wires...).Stored, lasting)
@@ -40,15 +41,15 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	r.t.Helper()
 	before := r.totals()
-	s, err := r.relay.Sweep(r.t.Context())
+	s, err := r.Relay.Sweep(r.t.Context())
 	var held *relay.HeldSweepError
 	if !errors.As(err, &held) {
 		r.t.Fatalf("sweep: got %+v, %v; want it held", s, err)
 	}
-	if _, err := r.relay.PlanSweep(r.t.Context(), false); !errors.As(err, new(*relay.HeldSweepError)) {
+	if _, err := r.Relay.PlanSweep(r.t.Context(), false); !errors.As(err, new(*relay.HeldSweepError)) {
 		r.t.Errorf("dry run: got %v; want it held", err)
 	}
-	testkit.Equal(r.t, "items in a confirmed dry run", testkit.Must(r.relay.PlanSweep(r.t.Context(), true)), held.Expire)
+	testkit.Equal(r.t, "items in a confirmed dry run", testkit.Must(r.Relay.PlanSweep(r.t.Context(), true)), held.Expire)
 	testkit.Equal(r.t, "items after a held sweep", r.totals(), before)
 	testkit.Equal(r.t, "receipt of a held sweep", s, relay.SweepResult{At: s.At})
 	return held
@@ -56,12 +57,12 @@ func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 
 func (r *rig) recordClockJump() {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "suspect the clock", r.relay.SuspectClock(r.t.Context(), "it moved by 960h"))
+	testkit.Succeeds(r.t, "suspect the clock", r.Relay.SuspectClock(r.t.Context(), "it moved by 960h"))
 }
 
 func (r *rig) status() relay.Status {
 	r.t.Helper()
-	s, err := r.relay.Status(r.t.Context())
+	s, err := r.Relay.Status(r.t.Context())
 	testkit.Succeeds(r.t, "status", err)
 	return s
 }
@@ -99,10 +100,10 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t)
-			alpha, beta := r.enrol("alpha"), r.enrol("beta")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 			r.queueMail(alpha, beta, tt.expiring, tt.lasting)
-			r.clock.Add(40 * day)
-			testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+			r.Clock.Advance(40 * day)
+			testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 			if tt.suspect {
 				r.recordClockJump()
 				testkit.Equal(t, "shown", r.status().Clock.Why, "it moved by 960h")
@@ -112,24 +113,24 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 				testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, int64(tt.expiring))
 				if tt.suspect {
 					testkit.Equal(t, "suspected after", r.status().Clock != nil, true)
-					r.clock.Add(time.Hour)
+					r.Clock.Advance(time.Hour)
 					r.sweep()
 				}
 				testkit.Equal(t, "suspected after", r.status().Clock != nil, false)
 				r.queueMail(alpha, beta, 150, 0)
-				r.clock.Add(15 * day)
+				r.Clock.Advance(15 * day)
 				r.sweep() // not held, because the jump was cleared
 				testkit.Equal(t, "left", len(r.queue(beta)), tt.lasting)
 				return
 			}
 			held := r.wantHeldSweep()
 			testkit.Equal(t, "count", fmt.Sprint(held.Expire, " of ", held.Of), fmt.Sprint(tt.expiring, " of ", tt.expiring+tt.lasting))
-			testkit.Equal(t, "until", held.Until, r.clock.Now().Add(time.Hour))
+			testkit.Equal(t, "until", held.Until, r.Clock.Now().Add(time.Hour))
 			s := r.status()
 			testkit.Equal(t, "problems", strings.Join(s.Problems, "|"), held.Error())
 			testkit.Contains(t, "problem", held.Error(), fmt.Sprintf("%d of %d items would expire after a clock jump", tt.expiring, tt.expiring+tt.lasting))
 			testkit.Contains(t, "problem", held.Error(), "relay admin jobs run sweep --confirm")
-			testkit.Equal(t, "shown", *s.Clock, relay.ClockStatus{Why: "it moved by 960h", Since: r.clock.Now(), HeldUntil: held.Until, Expire: held.Expire, Of: held.Of})
+			testkit.Equal(t, "shown", *s.Clock, relay.ClockStatus{Why: "it moved by 960h", Since: r.Clock.Now(), HeldUntil: held.Until, Expire: held.Expire, Of: held.Of})
 			testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held")
 		})
 	}
@@ -139,10 +140,10 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 // due to expire.
 func newHeldSweepRig(t *testing.T) (*rig, *wiretest.Host) {
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.queueMail(alpha, beta, 150, 20)
-	r.clock.Add(40 * day)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	r.Clock.Advance(40 * day)
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	r.recordClockJump()
 	r.wantHeldSweep()
 	return r, beta
@@ -152,12 +153,12 @@ func TestAHeldSweepRunsAfterAnHour(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
 	for range 5 {
-		r.clock.Add(10 * time.Minute)
+		r.Clock.Advance(10 * time.Minute)
 		r.wantHeldSweep()
 	}
-	r.clock.Add(10*time.Minute - time.Millisecond)
+	r.Clock.Advance(10*time.Minute - time.Millisecond)
 	r.wantHeldSweep()
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 150)
 	testkit.Equal(t, "left", len(r.queue(beta)), 20)
 	testkit.Equal(t, "suspected", r.status().Clock != nil, false)
@@ -167,13 +168,13 @@ func TestAHeldSweepRunsAfterAnHour(t *testing.T) {
 func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
-	s, err := r.relay.SweepConfirmed(t.Context())
+	s, err := r.Relay.SweepConfirmed(t.Context())
 	testkit.Succeeds(t, "confirm", err)
 	testkit.Equal(t, "expired", s.Expired.Envelopes, 150)
 	testkit.Equal(t, "left", len(r.queue(beta)), 20)
 	testkit.Equal(t, "problems", len(r.status().Problems), 0)
 	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
-	_, err = r.relay.SweepConfirmed(t.Context()) // without a jump, this is an ordinary sweep
+	_, err = r.Relay.SweepConfirmed(t.Context()) // without a jump, this is an ordinary sweep
 	testkit.Succeeds(t, "confirm again", err)
 	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
 }
@@ -181,12 +182,12 @@ func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
-	r.clock.Add(-40 * day)
+	r.Clock.Advance(-40 * day)
 	r.recordClockJump()
 	testkit.Equal(t, "sweep", r.sweep().Expired, relay.ExpiredCounts{})
 	testkit.Equal(t, "left", len(r.queue(beta)), 170)
 	testkit.Equal(t, "problems", len(r.status().Problems), 0)
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	r.sweep()
 	testkit.Equal(t, "suspected", r.status().Clock != nil, false)
 	testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held clock-jump clock-settled")
@@ -197,11 +198,11 @@ func TestAHoldSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
 	first := r.wantHeldSweep()
-	r.clock.Add(5 * time.Minute)
+	r.Clock.Advance(5 * time.Minute)
 	r.restart()
 	testkit.Equal(t, "shown at once", r.status().Clock.HeldUntil, first.Until)
 	testkit.Equal(t, "until", r.wantHeldSweep().Until, first.Until)
-	r.clock.Set(first.Until)
+	r.Clock.Set(first.Until)
 	testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 150)
 	testkit.Equal(t, "left", len(r.queue(beta)), 20)
 }
@@ -211,15 +212,15 @@ func TestAHoldSurvivesARestart(t *testing.T) {
 func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	t.Parallel()
 	r, _ := newHeldSweepRig(t)
-	r.clock.Add(-9 * time.Minute) // too small to count as a jump
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
-	testkit.Equal(t, "hold that starts in the future", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
-	r.clock.Add(day)
+	r.Clock.Advance(-9 * time.Minute) // too small to count as a jump
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
+	testkit.Equal(t, "hold that starts in the future", r.wantHeldSweep().Until, r.Clock.Now().Add(time.Hour))
+	r.Clock.Advance(day)
 	r.recordClockJump()
-	testkit.Equal(t, "after another jump", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
-	testkit.Succeeds(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
+	testkit.Equal(t, "after another jump", r.wantHeldSweep().Until, r.Clock.Now().Add(time.Hour))
+	testkit.Succeeds(t, "corrupt the record", r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
 	held := r.wantHeldSweep()
-	testkit.Equal(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
+	testkit.Equal(t, "a record that can't be read", held.Until, r.Clock.Now().Add(time.Hour))
 	testkit.Contains(t, "why", held.Why, "is unreadable")
 }
 
@@ -227,16 +228,16 @@ func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
 	r.queueMail(alpha, beta, 101, 0)
-	r.clock.Add(40 * day)
+	r.Clock.Advance(40 * day)
 	r.recordClockJump()
 	r.wantHeldSweep()
 	testkit.Equal(t, "known while held", r.dedup(alpha, it), true)
-	_, err := r.relay.SweepConfirmed(t.Context())
+	_, err := r.Relay.SweepConfirmed(t.Context())
 	testkit.Succeeds(t, "confirm", err)
 	testkit.Equal(t, "known after", r.dedup(alpha, it), false)
 }
@@ -258,22 +259,22 @@ func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t)
-			r.clock.Add(tt.away)
+			r.Clock.Advance(tt.away)
 			r.restart()
 			testkit.Equal(t, "suspected", r.status().Clock != nil, tt.suspect)
 			r.restart()
 			testkit.Equal(t, "after another start", r.status().Clock != nil, tt.suspect)
 			r.sweep()
 			testkit.Equal(t, "after a sweep of an empty store", r.status().Clock != nil, tt.suspect)
-			r.clock.Add(time.Hour)
+			r.Clock.Advance(time.Hour)
 			r.sweep()
 			testkit.Equal(t, "after an hour", r.status().Clock != nil, false)
 		})
 	}
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.queueMail(alpha, beta, 150, 0)
-	r.clock.Add(40 * day)
+	r.Clock.Advance(40 * day)
 	r.restart()
 	held := r.wantHeldSweep()
 	testkit.Contains(t, "why", held.Why, "heartbeat is 960h")
@@ -283,7 +284,7 @@ func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 		HeldSince time.Time `json:"held_since"`
 	}
 	testkit.Succeeds(t, "decode", json.Unmarshal(r.log("sweep-held")[0].Receipt, &entry))
-	if entry.Why != held.Why || entry.Expire != 150 || !entry.HeldSince.Equal(r.clock.Now()) {
+	if entry.Why != held.Why || entry.Expire != 150 || !entry.HeldSince.Equal(r.Clock.Now()) {
 		t.Errorf("line in the log: got %+v; want why, how many and since when", entry)
 	}
 }
@@ -294,19 +295,19 @@ func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 	t.Parallel()
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.queueMail(alpha, beta, 150, 0)
-	r.clock.Add(40 * day)
+	r.Clock.Advance(40 * day)
 	hook.failing.Store(true)
-	if err := r.relay.SuspectClock(t.Context(), "it moved"); err == nil {
+	if err := r.Relay.SuspectClock(t.Context(), "it moved"); err == nil {
 		t.Error("suspect on a failing store: got nil; want its error")
 	}
 	until := r.wantHeldSweep().Until
 	testkit.Equal(t, "shown", r.status().Clock.HeldUntil, until)
-	r.clock.Add(10 * time.Minute)
+	r.Clock.Advance(10 * time.Minute)
 	hook.failing.Store(false)
 	testkit.Equal(t, "until", r.wantHeldSweep().Until, until)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	r.restart()
 	testkit.Equal(t, "until, after a restart", r.wantHeldSweep().Until, until)
 }
@@ -316,10 +317,10 @@ func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.clock.Add(40 * day)
-	d := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	r.Clock.Advance(40 * day)
+	d := relay.Detached(relay.Options{Store: r.Store, Limits: relay.DefaultLimits(), Now: r.Clock.Now})
 	_, swept := d.Sweep(t.Context())
 	_, confirmed := d.SweepConfirmed(t.Context())
 	for i, err := range []error{swept, confirmed, d.WriteHeartbeat(t.Context())} {
@@ -335,15 +336,15 @@ func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 func TestClockJumpKeepsDedupRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
-	r.clock.Add(40 * day)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	r.Clock.Advance(40 * day)
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	r.recordClockJump()
 	testkit.Equal(t, "pruned", r.sweep().Pruned, int64(0))
 	testkit.Equal(t, "known", r.dedup(alpha, it), true)
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	testkit.Equal(t, "pruned after an hour", r.sweep().Pruned, int64(1))
 }

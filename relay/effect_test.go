@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -92,52 +93,52 @@ func TestEffects(t *testing.T) {
 	o.name(alpha, "alpha")
 	o.name(beta, "beta")
 	o.name(next, "next")
-	first, second := mail(alpha, beta), mail(alpha, beta)
+	first, second := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	steps := []struct {
 		name string
 		do   func() error
 		want []string
 	}{
-		{"enrol", func() error { return r.tryEnrol(alpha, "") }, []string{"enrolled alpha seq 0 count 0"}},
-		{"enrol again, nothing new", func() error { return r.tryEnrol(alpha, "") }, nil},
-		{"enrol another", func() error { return r.tryEnrol(beta, "") }, []string{"enrolled beta seq 0 count 0"}},
+		{"enrol", func() error { return r.TryEnrol(alpha, "") }, []string{"enrolled alpha seq 0 count 0"}},
+		{"enrol again, nothing new", func() error { return r.TryEnrol(alpha, "") }, nil},
+		{"enrol another", func() error { return r.TryEnrol(beta, "") }, []string{"enrolled beta seq 0 count 0"}},
 		{"publish", func() error { return r.publish(beta, t0, alpha) }, []string{"listed beta seq 0 count 1"}},
 		{"push", func() error {
-			_, err := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{first, second, first, item("nonsense", "x")})
+			_, err := r.Relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{first, second, first, relaytest.Item("nonsense", "x")})
 			return err
 		}, []string{"accepted beta seq 1 count 0", "accepted beta seq 2 count 0"}},
 		{"v1 push", func() error {
-			_, err := r.relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(first), wireOf(mail(alpha, beta))})
+			_, err := r.Relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(first), wireOf(relaytest.Mail(alpha, beta))})
 			return err
 		}, []string{"accepted beta seq 3 count 0"}},
-		{"ack", func() error { _, err := r.relay.Ack(t.Context(), r.caller(beta), r.epoch(), 1); return err },
+		{"ack", func() error { _, err := r.Relay.Ack(t.Context(), r.caller(beta), r.Epoch(), 1); return err },
 			[]string{"acked beta seq 1 count 1"}},
-		{"v1 ack", func() error { return r.relay.AckV1(t.Context(), r.caller(beta), 1) }, []string{"acked beta seq 1 count 0"}},
-		{"hold", func() error { r.mustApply(r.relay.Hold, ref(beta, 2, second)); return nil }, []string{"held beta seq 2 count 0"}},
-		{"hold again", func() error { r.outcomes(r.relay.Hold, ref(beta, 2, second)); return nil }, nil},
-		{"release", func() error { r.mustApply(r.relay.Release, ref(beta, 2, second)); return nil }, []string{"released beta seq 4 count 0"}},
+		{"v1 ack", func() error { return r.Relay.AckV1(t.Context(), r.caller(beta), 1) }, []string{"acked beta seq 1 count 0"}},
+		{"hold", func() error { r.mustApply(r.Relay.Hold, ref(beta, 2, second)); return nil }, []string{"held beta seq 2 count 0"}},
+		{"hold again", func() error { r.outcomes(r.Relay.Hold, ref(beta, 2, second)); return nil }, nil},
+		{"release", func() error { r.mustApply(r.Relay.Release, ref(beta, 2, second)); return nil }, []string{"released beta seq 4 count 0"}},
 		{"discard", func() error {
-			r.mustApply(r.relay.Hold, ref(beta, 4, second))
-			r.mustApply(r.relay.Discard, ref(beta, 4, second))
+			r.mustApply(r.Relay.Hold, ref(beta, 4, second))
+			r.mustApply(r.Relay.Discard, ref(beta, 4, second))
 			return nil
 		}, []string{"accepted alpha seq 1 count 0", "discarded beta seq 4 count 0", "held beta seq 4 count 0"}},
-		{"block", func() error { _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, operator); return err },
+		{"block", func() error { _, err := r.Relay.Block(t.Context(), beta.Pub(), time.Time{}, operator); return err },
 			[]string{"denied beta seq 0 count 0"}},
-		{"block again", func() error { _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, operator); return err }, nil},
+		{"block again", func() error { _, err := r.Relay.Block(t.Context(), beta.Pub(), time.Time{}, operator); return err }, nil},
 		{"unblock", func() error {
-			_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.denials(beta)[0].ID}, operator)
+			_, err := r.Relay.Unblock(t.Context(), relay.DenialRef{ID: r.denials(beta)[0].ID}, operator)
 			return err
 		},
 			[]string{"undenied beta seq 0 count 0"}},
-		{"dismiss", func() error { _, err := r.relay.Dismiss(t.Context(), nil, operator); return err }, nil},
+		{"dismiss", func() error { _, err := r.Relay.Dismiss(t.Context(), nil, operator); return err }, nil},
 		{"rotate", func() error { _, err := r.rotate(beta, next); return err }, []string{"rotated beta next seq 0 count 1"}},
-		{"expire", func() error { r.clock.Add(14 * day); _, err := r.relay.Sweep(t.Context()); return err },
+		{"expire", func() error { r.Clock.Advance(14 * day); _, err := r.Relay.Sweep(t.Context()); return err },
 			[]string{"expired alpha seq 1 count 0", "swept seq 0 count 0"}},
-		{"epoch", func() error { _, err := r.relay.RotateEpoch(t.Context(), "test", "why not"); return err },
+		{"epoch", func() error { _, err := r.Relay.RotateEpoch(t.Context(), "test", "why not"); return err },
 			[]string{"epoch-rotated seq 0 count 0"}},
-		{"revoke", func() error { _, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, []string{"revoked alpha seq 0 count 0"}},
-		{"revoke again", func() error { _, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, nil},
-		{"beat", func() error { return r.relay.WriteHeartbeat(t.Context()) }, nil},
+		{"revoke", func() error { _, err := r.Relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, []string{"revoked alpha seq 0 count 0"}},
+		{"revoke again", func() error { _, err := r.Relay.RevokeHost(t.Context(), alpha.Pub(), operator); return err }, nil},
+		{"beat", func() error { return r.Relay.WriteHeartbeat(t.Context()) }, nil},
 	}
 	for _, tt := range steps {
 		before := len(r.lines())
@@ -154,7 +155,7 @@ func TestEffects(t *testing.T) {
 		}
 		switch e.Kind {
 		case relay.EpochRotated:
-			testkit.Equal(t, "epoch", e.Epoch, r.epoch())
+			testkit.Equal(t, "epoch", e.Epoch, r.Epoch())
 			testkit.Equal(t, "who and why", e.Actor+": "+e.Reason, "test: why not")
 		case relay.Accepted, relay.Expired, relay.Held, relay.Released, relay.Discarded:
 			testkit.Equal(t, string(e.Kind)+": held", e.Item.Held, e.Kind == relay.Held || e.Kind == relay.Discarded)
@@ -170,41 +171,41 @@ func TestObserverUndoesTheEffect(t *testing.T) {
 	t.Parallel()
 	o := &recorder{names: map[wire.PublicKey]string{}}
 	r := newRig(t, func(s *setup) { s.Observers = []relay.Observer{&failingObserver{}, o} })
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), wiretest.NewHost("gamma")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), wiretest.NewHost("gamma")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	ctx := t.Context()
 	for _, tt := range []struct {
 		name string
 		kind relay.EffectKind
 		do   func() error
 	}{
-		{"enrol", relay.Enrolled, func() error { return r.tryEnrol(gamma, "") }},
+		{"enrol", relay.Enrolled, func() error { return r.TryEnrol(gamma, "") }},
 		{"push", relay.Accepted, func() error {
-			_, err := r.relay.Push(ctx, r.caller(alpha), []wire.PushItem{mail(alpha, beta)})
+			_, err := r.Relay.Push(ctx, r.caller(alpha), []wire.PushItem{relaytest.Mail(alpha, beta)})
 			return err
 		}},
 		{"v1 push", relay.Accepted, func() error {
-			_, err := r.relay.PushV1(ctx, r.caller(alpha), [][]byte{wireOf(mail(alpha, beta))})
+			_, err := r.Relay.PushV1(ctx, r.caller(alpha), [][]byte{wireOf(relaytest.Mail(alpha, beta))})
 			return err
 		}},
-		{"ack", relay.Acked, func() error { _, err := r.relay.Ack(ctx, r.caller(beta), r.epoch(), 1); return err }},
+		{"ack", relay.Acked, func() error { _, err := r.Relay.Ack(ctx, r.caller(beta), r.Epoch(), 1); return err }},
 		{"publish", relay.Listed, func() error { return r.publish(beta, t0, alpha) }},
-		{"hold", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
-		{"release", relay.Released, func() error { return r.tryItemAction(r.relay.Release, beta) }},
-		{"hold, to discard", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
-		{"discard", relay.Discarded, func() error { return r.tryItemAction(r.relay.Discard, beta) }},
-		{"hold, to discard another", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
-		{"discard, its notice", relay.Accepted, func() error { return r.tryItemAction(r.relay.Discard, beta) }},
-		{"block", relay.Denied, func() error { _, err := r.relay.Block(ctx, gamma.Pub(), time.Time{}, operator); return err }},
+		{"hold", relay.Held, func() error { return r.tryItemAction(r.Relay.Hold, beta) }},
+		{"release", relay.Released, func() error { return r.tryItemAction(r.Relay.Release, beta) }},
+		{"hold, to discard", relay.Held, func() error { return r.tryItemAction(r.Relay.Hold, beta) }},
+		{"discard", relay.Discarded, func() error { return r.tryItemAction(r.Relay.Discard, beta) }},
+		{"hold, to discard another", relay.Held, func() error { return r.tryItemAction(r.Relay.Hold, beta) }},
+		{"discard, its notice", relay.Accepted, func() error { return r.tryItemAction(r.Relay.Discard, beta) }},
+		{"block", relay.Denied, func() error { _, err := r.Relay.Block(ctx, gamma.Pub(), time.Time{}, operator); return err }},
 		{"unblock", relay.Undenied, func() error {
-			_, err := r.relay.Unblock(ctx, relay.DenialRef{ID: r.denials(gamma)[0].ID}, operator)
+			_, err := r.Relay.Unblock(ctx, relay.DenialRef{ID: r.denials(gamma)[0].ID}, operator)
 			return err
 		}},
-		{"epoch", relay.EpochRotated, func() error { _, err := r.relay.RotateEpoch(ctx, "test", "why not"); return err }},
-		{"expire", relay.Expired, func() error { r.clock.Add(14 * day); _, err := r.relay.Sweep(ctx); return err }},
+		{"epoch", relay.EpochRotated, func() error { _, err := r.Relay.RotateEpoch(ctx, "test", "why not"); return err }},
+		{"expire", relay.Expired, func() error { r.Clock.Advance(14 * day); _, err := r.Relay.Sweep(ctx); return err }},
 		{"rotate", relay.Rotated, func() error { _, err := r.rotate(beta, wiretest.NewHost("beta")); return err }},
-		{"revoke", relay.Revoked, func() error { _, err := r.relay.RevokeHost(ctx, alpha.Pub(), operator); return err }},
+		{"revoke", relay.Revoked, func() error { _, err := r.Relay.RevokeHost(ctx, alpha.Pub(), operator); return err }},
 	} {
 		before := r.state(alpha, beta, gamma)
 		o.refuse = tt.kind
@@ -235,7 +236,7 @@ func (r *rig) tryItemAction(do itemActionFunc, h *wiretest.Host) error {
 
 // state summarises the contents of the store.
 func (r *rig) state(hosts ...*wiretest.Host) string {
-	s := []string{r.epoch(), fmt.Sprint(r.totals()), r.heldItems(), strings.Join(r.lines(), ";"), fmt.Sprint(len(r.log("")))}
+	s := []string{r.Epoch(), fmt.Sprint(r.totals()), r.heldItems(), strings.Join(r.lines(), ";"), fmt.Sprint(len(r.log("")))}
 	for _, h := range hosts {
 		e, _ := r.enrolment(h)
 		s = append(s, fmt.Sprint(e), r.queued(h), fmt.Sprint(r.usage(h)))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -15,34 +16,34 @@ import (
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), t0, t0.Add(day))
-	testkit.Succeeds(t, "publish", r.relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
-	it := mail(alpha, beta)
+	testkit.Succeeds(t, "publish", r.Relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
-	epoch := r.epoch()
-	r.clock.Add(time.Minute)
+	epoch := r.Epoch()
+	r.Clock.Advance(time.Minute)
 	r.restart()
 
-	testkit.Equal(t, "epoch", r.epoch(), epoch)
+	testkit.Equal(t, "epoch", r.Epoch(), epoch)
 	r.caller(alpha)
-	found, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
+	found, err := r.Relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
 	if err != nil || found.Ad == nil || string(found.Ad.Record) != string(ad) {
 		t.Errorf("ad: got %+v, %v; want the published one", found, err)
 	}
 	testkit.Equal(t, "queue", r.queued(beta), "1:"+it.ID)
-	testkit.Equal(t, "next seq", r.pushed(alpha, mail(alpha, beta), "accepted").Targets[0].Seq, 2)
+	testkit.Equal(t, "next seq", r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted").Targets[0].Seq, 2)
 
 	other := testkit.Must(wire.GenerateKey())
-	if _, err := relay.New(t.Context(), relay.Options{Store: r.store, Key: other, Limits: relay.DefaultLimits()}); err == nil {
+	if _, err := relay.New(t.Context(), relay.Options{Store: r.Store, Key: other, Limits: relay.DefaultLimits()}); err == nil {
 		t.Error("a relay of another key: got no error; want it refused")
 	}
-	testkit.Succeeds(t, "close", r.store.Close())
-	if _, err := sqlite.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: other.Public()}); err == nil {
+	testkit.Succeeds(t, "close", r.Store.Close())
+	if _, err := sqlite.Open(t.Context(), sqlite.Options{Dir: r.Dir, Key: other.Public()}); err == nil {
 		t.Error("open with another key: got no error; want it refused")
 	}
-	r.open()
-	testkit.Equal(t, "epoch after all that", r.epoch(), epoch)
+	r.Start()
+	testkit.Equal(t, "epoch after all that", r.Epoch(), epoch)
 }
 
 // A store whose heartbeat is old or in the future may be an older copy, so it gets a new
@@ -62,47 +63,47 @@ func TestHeartbeatAtStart(t *testing.T) {
 		{"clocks that agree to a second", -time.Second, false},
 		{"from the future", -time.Hour, true},
 	} {
-		r.clock.Add(time.Minute)
-		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
-		epoch, beaten, before := r.epoch(), r.clock.Now(), len(r.log("rotate-epoch"))
-		r.close()
-		r.clock.Add(tt.away)
-		r.open()
-		testkit.Equal(t, tt.name+": rotated", r.epoch() != epoch, tt.rotates)
+		r.Clock.Advance(time.Minute)
+		testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
+		epoch, beaten, before := r.Epoch(), r.Clock.Now(), len(r.log("rotate-epoch"))
+		r.Stop()
+		r.Clock.Advance(tt.away)
+		r.Start()
+		testkit.Equal(t, tt.name+": rotated", r.Epoch() != epoch, tt.rotates)
 		log := r.log("rotate-epoch")
 		testkit.Equal(t, tt.name+": line in the log", len(log) > before, tt.rotates)
 		if tt.rotates {
 			var entry struct{ From, To, Actor, Reason string }
 			testkit.Succeeds(t, "decode", json.Unmarshal(log[before].Receipt, &entry))
-			if entry.From != epoch || entry.To != r.epoch() || entry.Actor != "start" || entry.Reason == "" {
+			if entry.From != epoch || entry.To != r.Epoch() || entry.Actor != "start" || entry.Reason == "" {
 				t.Errorf("%s: got %+v in the log; want the two epochs and why", tt.name, entry)
 			}
 		}
-		r.view(func(v store.Reader) error {
+		r.View(func(v store.Reader) error {
 			in, err := v.Info()
 			testkit.Equal(t, tt.name+": heartbeat", in.Heartbeat, beaten.Add(tt.away))
 			return err
 		})
-		testkit.Equal(t, tt.name+": fresh", r.relay.Writable(), true)
+		testkit.Equal(t, tt.name+": fresh", r.Relay.Writable(), true)
 	}
 }
 
 func TestRotateEpoch(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
-	was := r.epoch()
-	r.clock.Add(time.Hour)
-	now, err := r.relay.RotateEpoch(t.Context(), "operator", "a volume was restored")
+	was := r.Epoch()
+	r.Clock.Advance(time.Hour)
+	now, err := r.Relay.RotateEpoch(t.Context(), "operator", "a volume was restored")
 	testkit.Succeeds(t, "rotate", err)
-	if now == was || now != r.epoch() {
-		t.Errorf("epoch: got %s after %s, stored %s; want a new one, stored", now, was, r.epoch())
+	if now == was || now != r.Epoch() {
+		t.Errorf("epoch: got %s after %s, stored %s; want a new one, stored", now, was, r.Epoch())
 	}
-	_, err = r.relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{Epoch: was})
+	_, err = r.Relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{Epoch: was})
 	testkit.Equal(t, "position", *refused(t, "pull in the old epoch", err, relay.Conflict, "EPOCH").At, relay.Position{Epoch: now, Head: 1})
-	_, err = r.relay.Ack(t.Context(), r.caller(beta), was, 1)
+	_, err = r.Relay.Ack(t.Context(), r.caller(beta), was, 1)
 	refused(t, "ack in the old epoch", err, relay.Conflict, "EPOCH")
 	// Queued items and dedup rows survive, so pushing and pulling again is harmless.
 	a := r.accept(alpha, it, r.pushed(alpha, it, "duplicate"))
@@ -111,7 +112,7 @@ func TestRotateEpoch(t *testing.T) {
 	log := r.log("rotate-epoch")
 	testkit.Equal(t, "log", len(log), 1)
 	testkit.Equal(t, "its time", log[0].At, t0.Add(time.Hour))
-	in, err := r.relay.Info(t.Context(), nil)
+	in, err := r.Relay.Info(t.Context(), nil)
 	testkit.Succeeds(t, "info", err)
 	testkit.Equal(t, "info", in.Epoch, now)
 }

@@ -29,15 +29,15 @@ func BenchmarkAccountsHop(b *testing.B) {
 				hosted(s)
 			}
 		})
-		h := r.enrol("beta", session{Account: "acme", Client: "c-1", For: time.Hour}.proof())
+		h := r.Enrol("beta", session{Account: "acme", Client: "c-1", For: time.Hour}.proof())
 		r.denyOthers(k.denials)
 		hop := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
 		const path = "/v2/relay/items?after=0"
-		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.clock.Now())
+		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.Clock.Now())
 		k.hop = func() {
-			list, err := r.relay.Candidates(b.Context(), hop)
+			list, err := r.Relay.Candidates(b.Context(), hop)
 			if err == nil {
-				_, err = r.relay.Verify(list, hop, "GET", path, nil)
+				_, err = r.Relay.Verify(list, hop, "GET", path, nil)
 			}
 			if err != nil {
 				b.Fatal(err)
@@ -64,7 +64,7 @@ func BenchmarkAccountsHop(b *testing.B) {
 func (r *rig) denyOthers(n int) {
 	r.t.Helper()
 	for from := 0; from < n; from += 10_000 {
-		testkit.Succeeds(r.t, "denials", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(r.t, "denials", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
 			for i := from; i < min(from+10_000, n); i++ {
 				d := store.Denial{HostFP: fmt.Sprintf("%04x-0000-0000-%04x", i>>16, i&0xffff), Reason: "gone", Source: relay.SourceIssuer, AddedAt: t0}
 				if i%2 == 0 {

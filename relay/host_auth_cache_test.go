@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -47,7 +48,7 @@ func newCacheRig(t *testing.T) *cacheRig {
 	r.rig = newRig(t, hosted, func(s *setup) {
 		s.Wrap = func(st store.Store) store.Store { r.watched.Store = st.(*sqlite.Store); return r.watched }
 	})
-	r.ann, r.bob = r.enrol("ann", quarter.proof()), r.enrol("bob", session{Account: "other", Client: "c-2", For: day}.proof())
+	r.ann, r.bob = r.Enrol("ann", quarter.proof()), r.Enrol("bob", session{Account: "other", Client: "c-2", For: day}.proof())
 	r.warm()
 	return r
 }
@@ -55,7 +56,7 @@ func newCacheRig(t *testing.T) *cacheRig {
 // warm fills the caches, and checks that ann is then authenticated without a read.
 func (r *cacheRig) warm() {
 	r.t.Helper()
-	r.pushed(r.ann, mail(r.ann, r.bob), relay.StatusAccepted)
+	r.pushed(r.ann, relaytest.Mail(r.ann, r.bob), relay.StatusAccepted)
 	r.wantAuth("")
 	views := r.watched.views.Load()
 	r.wantAuth("")
@@ -65,12 +66,12 @@ func (r *cacheRig) warm() {
 // byName authenticates a request that names its host but not its key.
 func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
 	headers := relay.SignedHeaders{Host: h.Name}
-	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
-	list, err := r.relay.Candidates(r.t.Context(), headers)
+	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.Clock.Now())
+	list, err := r.Relay.Candidates(r.t.Context(), headers)
 	if err != nil {
 		return relay.Caller{}, err
 	}
-	return r.relay.Verify(list, headers, "GET", "/", nil)
+	return r.Relay.Verify(list, headers, "GET", "/", nil)
 }
 
 const unknownHost = "bad relay hop"
@@ -99,7 +100,7 @@ func (r *cacheRig) wantAuth(want string) {
 // pushAs pushes from ann to bob as a caller that was verified earlier, so that only the
 // transaction can refuse it. It returns the refusal or the item's status.
 func (r *cacheRig) pushAs(caller relay.Caller) string {
-	results, err := r.relay.Push(r.t.Context(), caller, []wire.PushItem{mail(r.ann, r.bob)})
+	results, err := r.Relay.Push(r.t.Context(), caller, []wire.PushItem{relaytest.Mail(r.ann, r.bob)})
 	if err != nil {
 		return refusalOf(err)
 	}
@@ -117,40 +118,40 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 		auth, push string
 	}{
 		{"revoke", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.RevokeHost(ctx, r.ann.Pub(), d))
+			return errOf(r.Relay.RevokeHost(ctx, r.ann.Pub(), d))
 		}, unknownHost, unknownHost},
 		{"revoke the target", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.RevokeHost(ctx, r.bob.Pub(), d))
+			return errOf(r.Relay.RevokeHost(ctx, r.bob.Pub(), d))
 		}, "", "rejected:target not enrolled"},
 		{"deny the host", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.Block(ctx, r.ann.Pub(), time.Time{}, d))
+			return errOf(r.Relay.Block(ctx, r.ann.Pub(), time.Time{}, d))
 		}, "DENIED", "DENIED"},
 		{"deny the client", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.relay.AddDenial(ctx, relay.DenialSpec{ClientID: quarter.Client}, d)
+			_, _, err := r.Relay.AddDenial(ctx, relay.DenialSpec{ClientID: quarter.Client}, d)
 			return err
 		}, "DENIED", "DENIED"},
 		{"block the account", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.BlockAccount(ctx, quarter.Account, d))
+			return errOf(r.Relay.BlockAccount(ctx, quarter.Account, d))
 		}, "DENIED", "DENIED"},
 		{"start a purge", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.StartPurge(ctx, quarter.Account, d))
+			return errOf(r.Relay.StartPurge(ctx, quarter.Account, d))
 		}, "DENIED", "DENIED"},
 		{"finish a purge", func(r *cacheRig, d relay.Action) error {
-			return errors.Join(errOf(r.relay.StartPurge(ctx, quarter.Account, d)), errOf(r.relay.ContinuePurge(ctx, quarter.Account)))
+			return errors.Join(errOf(r.Relay.StartPurge(ctx, quarter.Account, d)), errOf(r.Relay.ContinuePurge(ctx, quarter.Account)))
 		}, unknownHost, unknownHost},
 		{"forget", func(r *cacheRig, d relay.Action) error {
-			return errOf(r.relay.ForgetHosts(ctx, []wire.PublicKey{r.ann.Pub()}, t0.Add(day), d))
+			return errOf(r.Relay.ForgetHosts(ctx, []wire.PublicKey{r.ann.Pub()}, t0.Add(day), d))
 		}, unknownHost, unknownHost},
 		{"host quota", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, d)
+			_, _, err := r.Relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, d)
 			return err
 		}, "", "rejected:quota:queue depth exceeded for bob"},
 		{"account quota", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
+			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
 			return err
 		}, "", "rejected:quota:owner queue depth exceeded for bob"},
 		{"maintenance", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.relay.SetMaintenance(ctx, true, d)
+			_, _, err := r.Relay.SetMaintenance(ctx, true, d)
 			return err
 		}, "", "MAINTENANCE"},
 	} {
@@ -179,10 +180,10 @@ func TestHostChangeAppliesToTheNextRequest(t *testing.T) {
 		{"rotation", func(r *cacheRig) {
 			testkit.Succeeds(r.t, "new key by name", errOf(r.byName(r.rotated(r.ann))))
 		}, unknownHost, unknownHost},
-		{"session end", func(r *cacheRig) { r.clock.Add(quarter.For) }, "SESSION_EXPIRED", "SESSION_EXPIRED"},
+		{"session end", func(r *cacheRig) { r.Clock.Advance(quarter.For) }, "SESSION_EXPIRED", "SESSION_EXPIRED"},
 		{"session renewal", func(r *cacheRig) {
-			r.clock.Add(quarter.For)
-			testkit.Succeeds(r.t, "enrol again", r.tryEnrol(r.ann, "", quarter.proof()))
+			r.Clock.Advance(quarter.For)
+			testkit.Succeeds(r.t, "enrol again", r.TryEnrol(r.ann, "", quarter.proof()))
 		}, "", relay.StatusAccepted},
 		{"deny list", func(r *cacheRig) {
 			r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{ClientID: quarter.Client}))
@@ -209,7 +210,7 @@ func TestUncommittedRevocationDoesNotShow(t *testing.T) {
 	r := newCacheRig(t)
 	undo := errors.New("undo")
 	var during error
-	err := r.store.Update(t.Context(), func(tx store.Tx) error {
+	err := r.Store.Update(t.Context(), func(tx store.Tx) error {
 		_, err := tx.Revoke(r.ann.Pub(), t0)
 		_, during = r.authenticate(r.ann)
 		return errors.Join(err, errOf(tx.Enrolment(r.ann.Pub())), undo)
@@ -230,7 +231,7 @@ func TestReadThatOverlapsARevocationIsNotCached(t *testing.T) {
 	})
 	t.Run("write first", func(t *testing.T) {
 		r := newCacheRig(t)
-		testkit.Succeeds(t, "revoke", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "revoke", r.Store.Update(t.Context(), func(tx store.Tx) error {
 			return errors.Join(errOf(tx.Revoke(r.ann.Pub(), t0)), errOf(r.authenticate(r.ann)))
 		}))
 		r.wantAuth(unknownHost)
@@ -243,21 +244,21 @@ func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
 	blocked := func(t *testing.T) (*cacheRig, relay.Caller) {
 		r := newCacheRig(t)
 		caller := r.caller(r.ann)
-		testkit.Succeeds(t, "block", errOf(r.relay.Block(t.Context(), r.ann.Pub(), until, operator)))
-		r.clock.Set(until)
+		testkit.Succeeds(t, "block", errOf(r.Relay.Block(t.Context(), r.ann.Pub(), until, operator)))
+		r.Clock.Set(until)
 		return r, caller
 	}
 	back := until.Add(-time.Millisecond)
 	t.Run("between requests", func(t *testing.T) {
 		r, caller := blocked(t)
 		r.warm()
-		r.clock.Set(back)
+		r.Clock.Set(back)
 		r.wantAuth("DENIED")
 		testkit.Equal(t, "push", r.pushAs(caller), "DENIED")
 	})
 	t.Run("during a request", func(t *testing.T) {
 		r, _ := blocked(t)
-		r.watched.afterView = func() { r.clock.Set(back) }
+		r.watched.afterView = func() { r.Clock.Set(back) }
 		r.caller(r.ann)
 		r.wantAuth("DENIED")
 	})
@@ -267,12 +268,12 @@ func TestNameOverTheHostLimitIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	r := newCacheRig(t)
 	setPerName := func(n int64) {
-		l := r.relay.Limits()
+		l := r.Relay.Limits()
 		l.PerName = n
-		r.relay.SetLimits(l)
+		r.Relay.SetLimits(l)
 	}
 	setPerName(2)
-	twin := r.enrol("ann", session{Account: "second", For: day}.proof())
+	twin := r.Enrol("ann", session{Account: "second", For: day}.proof())
 	testkit.Succeeds(t, "second host of the name", errOf(r.byName(twin)))
 	r.warm()
 
@@ -281,7 +282,7 @@ func TestNameOverTheHostLimitIsRefusedAtOnce(t *testing.T) {
 	setPerName(2)
 	r.warm()
 
-	r.enrol("ANN", session{Account: "third", For: day}.proof())
+	r.Enrol("ANN", session{Account: "third", For: day}.proof())
 	testkit.Equal(t, "after a third host enrolled", refusalOf(errOf(r.byName(r.ann))), unknownHost)
 	testkit.Succeeds(t, "by key", errOf(r.authenticate(r.ann)))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -56,16 +57,16 @@ var quarter = session{Account: "acme", Org: "acme-org", Client: "c-1", For: 15 *
 func TestSessionEnds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
-	alpha, beta := r.enrol("alpha", session{Account: "a", Client: "c-a", For: time.Hour}.proof()), r.enrol("beta", quarter.proof())
+	alpha, beta := r.Enrol("alpha", session{Account: "a", Client: "c-a", For: time.Hour}.proof()), r.Enrol("beta", quarter.proof())
 	e, _ := r.enrolment(beta)
 	testkit.Equal(t, "account", e.Account+" "+e.Org+" "+e.ClientID+" "+e.AuthorizedBy, "acme acme-org c-1 account-token")
 	testkit.Equal(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 
-	r.clock.Add(15*time.Minute - time.Millisecond)
+	r.Clock.Advance(15*time.Minute - time.Millisecond)
 	caller := r.caller(beta)
 	testkit.Equal(t, "mail in the last millisecond", len(r.pull(beta, relay.PullQuery{}).Items), 1)
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	over := func(what string, err error) {
 		t.Helper()
 		refused(t, what, err, relay.Unauthorized, "SESSION_EXPIRED")
@@ -73,26 +74,26 @@ func TestSessionEnds(t *testing.T) {
 	_, err := r.authenticate(beta)
 	over("signed request", err)
 	// A caller that was verified earlier is refused too.
-	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err = r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	over("pull", err)
-	_, err = r.relay.PullV1(t.Context(), caller, 0)
+	_, err = r.Relay.PullV1(t.Context(), caller, 0)
 	over("v1 pull", err)
-	_, err = r.relay.Push(t.Context(), caller, []wire.PushItem{mail(beta, alpha)})
+	_, err = r.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(beta, alpha)})
 	over("push", err)
-	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 1)
+	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 1)
 	over("ack", err)
-	over("v1 ack", r.relay.AckV1(t.Context(), caller, 1))
-	list, sig := wire.MakeSenderList(beta.Key, nil, r.clock.Now())
-	over("sender list", r.relay.PutSenders(t.Context(), caller, list, sig))
-	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock.Now(), r.clock.Now().Add(time.Hour))
-	over("encryption key", r.relay.PutEncAd(t.Context(), caller, ad, adSig))
-	over("v1 encryption key", r.relay.PutEncKey(t.Context(), caller, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
-	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(beta, alpha))})
+	over("v1 ack", r.Relay.AckV1(t.Context(), caller, 1))
+	list, sig := wire.MakeSenderList(beta.Key, nil, r.Clock.Now())
+	over("sender list", r.Relay.PutSenders(t.Context(), caller, list, sig))
+	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.Clock.Now(), r.Clock.Now().Add(time.Hour))
+	over("encryption key", r.Relay.PutEncAd(t.Context(), caller, ad, adSig))
+	over("v1 encryption key", r.Relay.PutEncKey(t.Context(), caller, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
+	_, err = r.Relay.PushV1(t.Context(), caller, [][]byte{wireOf(relaytest.Mail(beta, alpha))})
 	over("v1 push", err)
 
 	// The host's mail is kept, and others can still push to it.
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	testkit.Succeeds(t, "enrol again", r.tryEnrol(beta, "", quarter.proof()))
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	testkit.Succeeds(t, "enrol again", r.TryEnrol(beta, "", quarter.proof()))
 	testkit.Equal(t, "mail", len(r.pull(beta, relay.PullQuery{}).Items), 2)
 }
 
@@ -111,8 +112,8 @@ func TestSessionsAreRenewed(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, hosted)
-			beta := r.enrol("beta", quarter.proof())
-			testkit.Succeeds(t, "enrol again", r.tryEnrol(beta, "", tt.next.proof()))
+			beta := r.Enrol("beta", quarter.proof())
+			testkit.Succeeds(t, "enrol again", r.TryEnrol(beta, "", tt.next.proof()))
 			e, _ := r.enrolment(beta)
 			testkit.Equal(t, "session end", e.SessionEnds, t0.Add(tt.want))
 			testkit.Equal(t, "client", e.ClientID, tt.next.Client)
@@ -126,24 +127,24 @@ func TestSessionsAreRenewed(t *testing.T) {
 func TestAuthorityChanges(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 
-	hosted(&r.setup)
+	hosted(&r.Config)
 	r.restart()
 	_, err := r.authenticate(beta)
 	refused(t, "a host without an account", err, relay.Unauthorized, "SESSION_EXPIRED")
-	e := refused(t, "enrol without a token", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
+	e := refused(t, "enrol without a token", r.TryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	testkit.Equal(t, "reason", e.Reason, "PROOF_MISSING")
 	testkit.Equal(t, "text", e.Text, "PROOF_MISSING: this relay wants an account's token")
-	testkit.Succeeds(t, "enrol with one", r.tryEnrol(beta, "", quarter.proof()))
+	testkit.Succeeds(t, "enrol with one", r.TryEnrol(beta, "", quarter.proof()))
 	testkit.Equal(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 
-	r.setup.Authority = authority.HostKey{}
+	r.Authority = authority.HostKey{}
 	r.restart()
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	r.caller(beta) // a relay without an issuer ignores sessions
-	testkit.Succeeds(t, "enrol by the key alone", r.tryEnrol(beta, ""))
+	testkit.Succeeds(t, "enrol by the key alone", r.TryEnrol(beta, ""))
 	got, _ := r.enrolment(beta)
 	testkit.Equal(t, "the verified account is kept", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
 }
@@ -157,30 +158,30 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 	t.Run("names", func(t *testing.T) {
 		t.Parallel()
 		r := newRig(t, hosted)
-		first := r.enrol("macbook", of("acme", "c-1"))
-		refused(t, "the name under another credential", r.tryEnrol(wiretest.NewHost("MacBook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
-		refused(t, "the name under the same one", r.tryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-1")), relay.Conflict, "NAME_TAKEN")
-		r.enrol("macbook", of("globex", "c-3"))
-		r.clock.Add(time.Hour) // an expired session keeps its name
-		refused(t, "the name later", r.tryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
+		first := r.Enrol("macbook", of("acme", "c-1"))
+		refused(t, "the name under another credential", r.TryEnrol(wiretest.NewHost("MacBook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
+		refused(t, "the name under the same one", r.TryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-1")), relay.Conflict, "NAME_TAKEN")
+		r.Enrol("macbook", of("globex", "c-3"))
+		r.Clock.Advance(time.Hour) // an expired session keeps its name
+		refused(t, "the name later", r.TryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
 		r.revoke(first)
-		r.enrol("macbook", of("acme", "c-2"))
-		refused(t, "a revoked key", r.tryEnrol(first, "", of("acme", "c-1")), relay.Forbidden, "REVOKED")
+		r.Enrol("macbook", of("acme", "c-2"))
+		refused(t, "a revoked key", r.TryEnrol(first, "", of("acme", "c-1")), relay.Forbidden, "REVOKED")
 	})
 	t.Run("quotas", func(t *testing.T) {
 		t.Parallel()
 		r := newRig(t, hosted, limits(func(l *relay.Limits) { l.MaxOwnerItems = 3 }))
-		alpha := r.enrol("alpha", of("globex", "c-9"))
-		one, two := r.enrol("one", of("acme", "c-1")), r.enrol("two", of("acme", "c-2"))
+		alpha := r.Enrol("alpha", of("globex", "c-9"))
+		one, two := r.Enrol("one", of("acme", "c-1")), r.Enrol("two", of("acme", "c-2"))
 		for _, h := range []*wiretest.Host{one, two, one} {
-			r.pushed(alpha, mail(alpha, h), "accepted")
+			r.pushed(alpha, relaytest.Mail(alpha, h), "accepted")
 		}
-		r.pushed(alpha, mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
+		r.pushed(alpha, relaytest.Mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
 		// A token for another account moves the host's usage to that account.
-		testkit.Succeeds(t, "enrol again", r.tryEnrol(one, "", of("initech", "c-1")))
+		testkit.Succeeds(t, "enrol again", r.TryEnrol(one, "", of("initech", "c-1")))
 		testkit.Equal(t, "usage of the old account", r.accountUsage("acme").Items, 1)
 		testkit.Equal(t, "usage of the new account", r.accountUsage("initech").Items, 2)
-		r.pushed(alpha, mail(alpha, two), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, two), "accepted")
 	})
 }
 
@@ -208,13 +209,13 @@ func TestHostedRefusals(t *testing.T) {
 	} {
 		grant, thrown = tt.grant, tt.thrown
 		before := r.dump()
-		e := refused(t, tt.name, r.tryEnrol(h, "", "token"), relay.Forbidden, "DENIED")
+		e := refused(t, tt.name, r.TryEnrol(h, "", "token"), relay.Forbidden, "DENIED")
 		testkit.Equal(t, tt.name+": text", e.Text, tt.text)
 		testkit.Equal(t, tt.name+": reason", e.Reason, tt.reason)
 		testkit.Equal(t, tt.name+": the store", r.dump(), before)
 	}
 	grant, thrown = relay.Grant{OK: true, By: "account-token", Account: "acme", Org: "o", ClientID: "c-1", SessionEnds: t0.Add(time.Minute + 999*time.Microsecond)}, nil
-	testkit.Succeeds(t, "grant", r.tryEnrol(h, "mine", "token"))
+	testkit.Succeeds(t, "grant", r.TryEnrol(h, "mine", "token"))
 	got, _ := r.enrolment(h)
 	testkit.Equal(t, "enrolment", got, store.Enrolment{Key: h.Pub(), Name: "beta", OwnerFP: "mine", Account: "acme", Org: "o", AuthorizedBy: "account-token",
 		ClientID: "c-1", EnrolledAt: t0, SessionEnds: t0.Add(time.Minute)})
@@ -224,7 +225,7 @@ func TestAuthorityThatCannotDecide(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
 	beta := wiretest.NewHost("beta")
-	e := refused(t, "enrol", r.tryEnrol(beta, "", "no json"), relay.Forbidden, "DENIED")
+	e := refused(t, "enrol", r.TryEnrol(beta, "", "no json"), relay.Forbidden, "DENIED")
 	testkit.Equal(t, "reason", e.Reason, "KEYS_UNAVAILABLE")
 	_, found := r.enrolment(beta)
 	testkit.Equal(t, "stored", found, false)
@@ -234,12 +235,12 @@ func TestAuthorityThatCannotDecide(t *testing.T) {
 func TestSessionIsRotated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
-	beta := r.rotated(r.enrol("beta", quarter.proof()))
+	beta := r.rotated(r.Enrol("beta", quarter.proof()))
 	e, _ := r.enrolment(beta)
 	testkit.Equal(t, "client", e.ClientID, "c-1")
 	testkit.Equal(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
 	r.caller(beta)
-	r.clock.Add(15 * time.Minute)
+	r.Clock.Advance(15 * time.Minute)
 	_, err := r.authenticate(beta)
 	refused(t, "signed request", err, relay.Unauthorized, "SESSION_EXPIRED")
 }
@@ -253,13 +254,13 @@ func TestLongPollEndsWithItsSession(t *testing.T) {
 		renew bool
 	}{{"over", false}, {"renewed", true}} {
 		bubble(t, tt.name, func(t *testing.T) {
-			r := newRig(t, func(s *setup) { s.Now = time.Now; s.Birth = time.Now(); hosted(s) }) // synctest's clock
-			r.clock.Set(time.Now())
-			beta := r.enrol("beta", session{Account: "acme", Client: "c-1", For: 7 * time.Second}.proof())
+			r := newRig(t, func(s *setup) { s.Now = time.Now; s.StoreNow = testkit.NewClock(time.Now()).Now; hosted(s) }) // synctest's clock
+			r.Clock.Set(time.Now())
+			beta := r.Enrol("beta", session{Account: "acme", Client: "c-1", For: 7 * time.Second}.proof())
 			p := r.poll(t.Context(), beta, relay.PullQuery{})
 			p.wantWaiting("before")
 			if tt.renew {
-				testkit.Succeeds(t, "enrol", r.tryEnrol(beta, "", quarter.proof()))
+				testkit.Succeeds(t, "enrol", r.TryEnrol(beta, "", quarter.proof()))
 				p.wantWaiting("enrolled again")
 			}
 			_, err := p.wantResult("poll", 7*time.Second)

@@ -13,13 +13,13 @@ import (
 func TestEncAds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	put := func(record []byte, sig string) error {
-		return r.relay.PutEncAd(t.Context(), r.caller(beta), record, sig)
+		return r.Relay.PutEncAd(t.Context(), r.caller(beta), record, sig)
 	}
 	look := func() relay.EncKeyResult {
 		t.Helper()
-		a, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
+		a, err := r.Relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
 		testkit.Succeeds(t, "look up", err)
 		return a
 	}
@@ -40,7 +40,7 @@ func TestEncAds(t *testing.T) {
 	}
 	is("both")
 	caller := r.caller(beta)
-	in, err := r.relay.Info(t.Context(), &caller)
+	in, err := r.Relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
 	want := relay.EncKeyInfo{EncPub: beta.Enc.Public().String(), Exp: t0.Add(wire.EncAdLifetime), V1: beta.Enc.Public().String()}
 	if in.You.Ad == nil || *in.You.Ad != want {
@@ -72,18 +72,18 @@ func TestEncAds(t *testing.T) {
 	testkit.Contains(t, "malformed", refused(t, "malformed", put([]byte(`{"v":2}`), sig), relay.BadRequest, "BAD_AD").Text, "malformed")
 	is("after all of them")
 
-	bad := r.relay.PutEncKey(t.Context(), caller, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
+	bad := r.Relay.PutEncKey(t.Context(), caller, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
 	refused(t, "v1 key signed by another", bad, relay.Unauthorized, "BAD_SIGNATURE")
-	refused(t, "invalid v1 key", r.relay.PutEncKey(t.Context(), caller, "x", "y"), relay.BadRequest, "BAD_KEY")
+	refused(t, "invalid v1 key", r.Relay.PutEncKey(t.Context(), caller, "x", "y"), relay.BadRequest, "BAD_KEY")
 	is("after bad v1 keys")
 
-	r.clock.Add(wire.EncAdLifetime - time.Millisecond)
+	r.Clock.Advance(wire.EncAdLifetime - time.Millisecond)
 	is("1 ms before it expires")
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	if a := look(); a.Ad != nil || a.AdKey != "" || a.V1.EncPub == "" {
 		t.Errorf("expired: got %+v; want the v1 pair alone", a)
 	}
-	in, err = r.relay.Info(t.Context(), &caller)
+	in, err = r.Relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
 	testkit.Equal(t, "info of an expired ad", *in.You.Ad, relay.EncKeyInfo{V1: beta.Enc.Public().String()})
 }
@@ -92,16 +92,16 @@ func TestEncAds(t *testing.T) {
 func TestEncKeysOfARenamedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	beta := r.enrol("beta")
+	beta := r.Enrol("beta")
 	r.encKey(beta)
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), t0, t0.Add(day))
-	testkit.Succeeds(t, "publish", r.relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
+	testkit.Succeeds(t, "publish", r.Relay.PutEncAd(t.Context(), r.caller(beta), ad, sig))
 	beta.Name = "gamma"
-	testkit.Succeeds(t, "enrol under another name", r.tryEnrol(beta, ""))
-	_, err := r.relay.EncKey(t.Context(), r.caller(beta), beta.Pub().String(), "")
+	testkit.Succeeds(t, "enrol under another name", r.TryEnrol(beta, ""))
+	_, err := r.Relay.EncKey(t.Context(), r.caller(beta), beta.Pub().String(), "")
 	refused(t, "look up", err, relay.NotFound, "NOT_FOUND")
 	r.encKey(beta)
-	a, err := r.relay.EncKey(t.Context(), r.caller(beta), "", "gamma")
+	a, err := r.Relay.EncKey(t.Context(), r.caller(beta), "", "gamma")
 	testkit.Succeeds(t, "look up, published again", err)
 	testkit.Equal(t, "host", a.Host, "gamma")
 }
@@ -109,7 +109,7 @@ func TestEncKeysOfARenamedHost(t *testing.T) {
 func TestEncKeyLookups(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.encKey(beta)
 	for _, tt := range []struct {
 		name, key, host string
@@ -127,7 +127,7 @@ func TestEncKeyLookups(t *testing.T) {
 		{"neither", "", "", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			a, err := r.relay.EncKey(t.Context(), r.caller(alpha), tt.key, tt.host)
+			a, err := r.Relay.EncKey(t.Context(), r.caller(alpha), tt.key, tt.host)
 			if !tt.found {
 				refused(t, "look up", err, relay.NotFound, "NOT_FOUND")
 				return
@@ -138,7 +138,7 @@ func TestEncKeyLookups(t *testing.T) {
 	}
 	r.revoke(beta)
 	for _, q := range [][2]string{{beta.Pub().String(), ""}, {"", "beta"}} {
-		_, err := r.relay.EncKey(t.Context(), r.caller(alpha), q[0], q[1])
+		_, err := r.Relay.EncKey(t.Context(), r.caller(alpha), q[0], q[1])
 		refused(t, "a revoked host", err, relay.NotFound, "NOT_FOUND")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,35 +19,35 @@ import (
 func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, mallory, beta := wiretest.NewHost("alpha"), wiretest.NewHost("mallory"), r.enrol("beta")
+	alpha, mallory, beta := wiretest.NewHost("alpha"), wiretest.NewHost("mallory"), r.Enrol("beta")
 	none := func(what string, err error) {
 		t.Helper()
 		refused(t, what, err, relay.Unauthorized, "BAD_CHALLENGE")
 	}
-	none("no challenge was asked for", r.submitChallenge(alpha, "made-up", ""))
+	none("no challenge was asked for", r.SubmitChallenge(alpha, "made-up", ""))
 
-	challenge, err := r.relay.Challenge("alpha", alpha.Pub().String())
+	challenge, err := r.Relay.Challenge("alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
-	none("another key signs it as itself", r.submitChallenge(mallory, challenge, ""))
+	none("another key signs it as itself", r.SubmitChallenge(mallory, challenge, ""))
 	q := relay.EnrolRequest{Host: "alpha", Key: alpha.Pub().String(), Sig: mallory.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), ""))}
-	none("another key signs it for alpha", r.relay.Enrol(t.Context(), q))
+	none("another key signs it for alpha", r.Relay.Enrol(t.Context(), q))
 	q.Sig = alpha.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), "mine"))
-	none("signed for another owner_fp", r.relay.Enrol(t.Context(), q))
+	none("signed for another owner_fp", r.Relay.Enrol(t.Context(), q))
 	_, found := r.enrolment(alpha)
 	testkit.Equal(t, "alpha enrolled", found, false)
 
-	_, err = r.relay.Push(t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: alpha.Pub(), Name: "alpha"}}, []wire.PushItem{mail(alpha, beta)})
+	_, err = r.Relay.Push(t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: alpha.Pub(), Name: "alpha"}}, []wire.PushItem{relaytest.Mail(alpha, beta)})
 	refused(t, "push of a key that never enrolled", err, relay.Unauthorized, "")
 	_, err = r.authenticate(alpha)
 	refused(t, "signed request of a key that never enrolled", err, relay.Unauthorized, "")
 
-	testkit.Succeeds(t, "the key's holder signs it", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
-	none("a challenge is good once", r.submitChallenge(alpha, challenge, ""))
-	older, err := r.relay.Challenge("alpha", alpha.Pub().String())
+	testkit.Succeeds(t, "the key's holder signs it", r.SubmitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
+	none("a challenge is good once", r.SubmitChallenge(alpha, challenge, ""))
+	older, err := r.Relay.Challenge("alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
-	_, err = r.relay.Challenge("alpha", alpha.Pub().String())
+	_, err = r.Relay.Challenge("alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
-	none("a new challenge replaces the older one", r.submitChallenge(alpha, older, ""))
+	none("a new challenge replaces the older one", r.SubmitChallenge(alpha, older, ""))
 	testkit.Equal(t, "items", r.totals().Items, 0)
 }
 
@@ -54,7 +55,7 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
 	t.Run("hosts without an account share a name", func(t *testing.T) {
-		one, two := r.enrol("macbook"), r.enrol("MacBook")
+		one, two := r.Enrol("macbook"), r.Enrol("MacBook")
 		for _, h := range []*wiretest.Host{one, two} {
 			if _, err := r.authenticate(h); err != nil {
 				t.Errorf("signed request of %s: got %v; want it live", h.Name, err)
@@ -62,24 +63,24 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 		}
 	})
 	t.Run("a name is unique in an account", func(t *testing.T) {
-		first := r.enrol("macbook", "acme")
-		err := r.tryEnrol(wiretest.NewHost("MACBOOK"), "", "acme")
+		first := r.Enrol("macbook", "acme")
+		err := r.TryEnrol(wiretest.NewHost("MACBOOK"), "", "acme")
 		refused(t, "second key in the account", err, relay.Conflict, "NAME_TAKEN")
-		r.enrol("macbook", "globex")
-		testkit.Succeeds(t, "the same key again", r.tryEnrol(first, "", "acme"))
+		r.Enrol("macbook", "globex")
+		testkit.Succeeds(t, "the same key again", r.TryEnrol(first, "", "acme"))
 		r.revoke(first)
-		r.enrol("macbook", "acme") // the name is free again
+		r.Enrol("macbook", "acme") // the name is free again
 	})
 	t.Run("a revoked key stays revoked", func(t *testing.T) {
-		h := r.enrol("lost")
+		h := r.Enrol("lost")
 		r.revoke(h)
-		refused(t, "enrol again", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
-		refused(t, "enrol again, proven", r.tryEnrol(h, "", "acme"), relay.Forbidden, "REVOKED")
+		refused(t, "enrol again", r.TryEnrol(h, ""), relay.Forbidden, "REVOKED")
+		refused(t, "enrol again, proven", r.TryEnrol(h, "", "acme"), relay.Forbidden, "REVOKED")
 		_, err := r.authenticate(h)
 		refused(t, "signed request", err, relay.Unauthorized, "")
 		e, _ := r.enrolment(h)
 		testkit.Equal(t, "live", e.Live(), false)
-		was, err := r.relay.RevokeHost(t.Context(), h.Pub(), operator)
+		was, err := r.Relay.RevokeHost(t.Context(), h.Pub(), operator)
 		if was || err != nil {
 			t.Errorf("revoke again: got %v, %v; want false", was, err)
 		}
@@ -90,19 +91,19 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 func TestEnrolAgain(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	h := r.enrol("alpha", "acme")
-	r.clock.Add(time.Hour)
-	testkit.Succeeds(t, "again, without a proof", r.tryEnrol(h, "mine"))
+	h := r.Enrol("alpha", "acme")
+	r.Clock.Advance(time.Hour)
+	testkit.Succeeds(t, "again, without a proof", r.TryEnrol(h, "mine"))
 	got, _ := r.enrolment(h)
 	want := store.Enrolment{Key: h.Pub(), Name: "alpha", OwnerFP: "mine", Account: "acme", AuthorizedBy: "accounts", EnrolledAt: t0}
 	testkit.Equal(t, "enrolment", got, want)
 	testkit.Equal(t, "live enrolments", r.totals().Enrolments, 1)
 
 	// The queue's usage moves to the new account.
-	beta := r.enrol("beta")
-	r.pushed(beta, mail(beta, h), "accepted")
+	beta := r.Enrol("beta")
+	r.pushed(beta, relaytest.Mail(beta, h), "accepted")
 	charged := r.accountUsage("acme")
-	testkit.Succeeds(t, "another account", r.tryEnrol(h, "mine", "globex"))
+	testkit.Succeeds(t, "another account", r.TryEnrol(h, "mine", "globex"))
 	testkit.Equal(t, "usage of the old account", r.accountUsage("acme"), store.Usage{})
 	testkit.Equal(t, "usage of the new account", r.accountUsage("globex"), charged)
 }
@@ -113,66 +114,66 @@ func TestBoundedEnrolment(t *testing.T) {
 	t.Run("host name", func(t *testing.T) {
 		r := newRig(t)
 		for _, name := range []string{"", "be ta", "beta!", "-beta", ".beta", strings.Repeat("b", 64), "béta", "beta\n"} {
-			_, err := r.relay.Challenge(name, key)
+			_, err := r.Relay.Challenge(name, key)
 			refused(t, fmt.Sprintf("challenge for %q", name), err, relay.BadRequest, "BAD_HOST")
-			err = r.relay.Enrol(t.Context(), relay.EnrolRequest{Host: name, Key: key})
+			err = r.Relay.Enrol(t.Context(), relay.EnrolRequest{Host: name, Key: key})
 			refused(t, fmt.Sprintf("enrolment of %q", name), err, relay.BadRequest, "BAD_HOST")
 		}
-		_, err := r.relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
+		_, err := r.Relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
 		testkit.Succeeds(t, "the longest name", err)
 	})
 	t.Run("key", func(t *testing.T) {
 		r := newRig(t)
 		for _, k := range []string{"", "x", key[:43], key + "=", strings.Repeat("A", 100_000), key[:42] + "/=", "\n" + key} {
-			_, err := r.relay.Challenge("beta", k)
+			_, err := r.Relay.Challenge("beta", k)
 			refused(t, fmt.Sprintf("challenge for a key of %d characters", len(k)), err, relay.BadRequest, "BAD_KEY")
 		}
 	})
 	t.Run("open challenges", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }), func(s *setup) { s.ChallengeLife = 50 * time.Millisecond })
 		one, two, three := wiretest.NewHost("one"), wiretest.NewHost("two"), wiretest.NewHost("three")
-		_, err := r.relay.Challenge("one", one.Pub().String())
+		_, err := r.Relay.Challenge("one", one.Pub().String())
 		testkit.Succeeds(t, "first", err)
-		_, err = r.relay.Challenge("two", two.Pub().String())
+		_, err = r.Relay.Challenge("two", two.Pub().String())
 		testkit.Succeeds(t, "second", err)
-		_, err = r.relay.Challenge("three", three.Pub().String())
+		_, err = r.Relay.Challenge("three", three.Pub().String())
 		refused(t, "third", err, relay.Unavailable, "FULL")
-		first, err := r.relay.Challenge("one", one.Pub().String())
+		first, err := r.Relay.Challenge("one", one.Pub().String())
 		testkit.Succeeds(t, "a new one in place of its own", err)
-		r.clock.Add(49 * time.Millisecond)
-		_, err = r.relay.Challenge("three", three.Pub().String())
+		r.Clock.Advance(49 * time.Millisecond)
+		_, err = r.Relay.Challenge("three", three.Pub().String())
 		refused(t, "third, 1 ms early", err, relay.Unavailable, "FULL")
-		r.clock.Add(time.Millisecond)
-		refused(t, "enrol with an expired one", r.submitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
-		testkit.Succeeds(t, "third, after they expired", r.tryEnrol(three, ""))
+		r.Clock.Advance(time.Millisecond)
+		refused(t, "enrol with an expired one", r.SubmitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
+		testkit.Succeeds(t, "third, after they expired", r.TryEnrol(three, ""))
 	})
 	t.Run("enrolments", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.Enrolments = 2 }))
-		one, two := r.enrol("one"), r.enrol("two")
+		one, two := r.Enrol("one"), r.Enrol("two")
 		three := wiretest.NewHost("three")
-		refused(t, "third key", r.tryEnrol(three, ""), relay.Unavailable, "FULL")
-		testkit.Succeeds(t, "a known key", r.tryEnrol(one, "again"))
+		refused(t, "third key", r.TryEnrol(three, ""), relay.Unavailable, "FULL")
+		testkit.Succeeds(t, "a known key", r.TryEnrol(one, "again"))
 		r.rotated(one) // a rotation does not count against the limit
 		r.revoke(two)
-		testkit.Succeeds(t, "third key, after a revocation", r.tryEnrol(three, ""))
+		testkit.Succeeds(t, "third key, after a revocation", r.TryEnrol(three, ""))
 		testkit.Equal(t, "live enrolments", r.totals().Enrolments, 2)
 	})
 	t.Run("owner fingerprint", func(t *testing.T) {
 		r := newRig(t)
-		testkit.Succeeds(t, "owner_fp of 64", r.tryEnrol(wiretest.NewHost("alpha"), strings.Repeat("f", 64)))
+		testkit.Succeeds(t, "owner_fp of 64", r.TryEnrol(wiretest.NewHost("alpha"), strings.Repeat("f", 64)))
 		for _, fp := range []string{strings.Repeat("f", 65), "a b", "é"} {
-			refused(t, fmt.Sprintf("owner_fp %q", fp), r.tryEnrol(wiretest.NewHost("alpha"), fp), relay.BadRequest, "BAD_OWNER")
+			refused(t, fmt.Sprintf("owner_fp %q", fp), r.TryEnrol(wiretest.NewHost("alpha"), fp), relay.BadRequest, "BAD_OWNER")
 		}
 	})
 	t.Run("rate per address", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.EnrolPerMinute = 3 }))
 		for range 3 {
-			testkit.Succeeds(t, "within the rate", r.relay.AllowAddress("192.0.2.1"))
+			testkit.Succeeds(t, "within the rate", r.Relay.AllowAddress("192.0.2.1"))
 		}
-		refused(t, "fourth", r.relay.AllowAddress("192.0.2.1"), relay.TooMany, "RATE")
-		testkit.Succeeds(t, "another address", r.relay.AllowAddress("192.0.2.2"))
-		r.clock.Add(time.Minute)
-		testkit.Succeeds(t, "a minute later", r.relay.AllowAddress("192.0.2.1"))
+		refused(t, "fourth", r.Relay.AllowAddress("192.0.2.1"), relay.TooMany, "RATE")
+		testkit.Succeeds(t, "another address", r.Relay.AllowAddress("192.0.2.2"))
+		r.Clock.Advance(time.Minute)
+		testkit.Succeeds(t, "a minute later", r.Relay.AllowAddress("192.0.2.1"))
 	})
 }
 
@@ -183,18 +184,18 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 	one, two := wiretest.NewHost("one"), wiretest.NewHost("two")
 	var last string
 	for range 110 { // ends between two compactions
-		c, err := r.relay.Challenge("one", one.Pub().String())
+		c, err := r.Relay.Challenge("one", one.Pub().String())
 		testkit.Succeeds(t, "challenge", err)
 		if c == last || len(c) < 32 {
 			t.Fatalf("challenge: got %q after %q; want a fresh unguessable one", c, last)
 		}
 		last = c
-		r.clock.Add(time.Second)
+		r.Clock.Advance(time.Second)
 	}
-	_, err := r.relay.Challenge("two", two.Pub().String())
+	_, err := r.Relay.Challenge("two", two.Pub().String())
 	testkit.Succeeds(t, "another key's", err)
-	r.clock.Add(5*time.Minute - 2*time.Second)
-	testkit.Succeeds(t, "the newest one is open for five minutes", r.submitChallenge(one, last, ""))
+	r.Clock.Advance(5*time.Minute - 2*time.Second)
+	testkit.Succeeds(t, "the newest one is open for five minutes", r.SubmitChallenge(one, last, ""))
 }
 
 // authorityFunc adapts a function to relay.EnrolmentAuthority.
@@ -226,7 +227,7 @@ func TestAuthority(t *testing.T) {
 	}
 
 	grant = relay.Grant{Reason: "no seat left in acme"}
-	e := refused(t, "denial", r.tryEnrol(h, "mine", "token"), relay.Forbidden, "DENIED")
+	e := refused(t, "denial", r.TryEnrol(h, "mine", "token"), relay.Forbidden, "DENIED")
 	testkit.Equal(t, "reason", e.Text, "no seat left in acme")
 	nothing("denied")
 	testkit.Equal(t, "times asked", len(asked), 1)
@@ -235,11 +236,11 @@ func TestAuthority(t *testing.T) {
 	}
 
 	grant.Reason = strings.Repeat("ü", 300)
-	e = refused(t, "long reason", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
+	e = refused(t, "long reason", r.TryEnrol(h, ""), relay.Forbidden, "DENIED")
 	testkit.Equal(t, "reason, cut at 200 characters", e.Text, strings.Repeat("ü", 200))
 
 	grant, thrown = relay.Grant{OK: true, Account: "acme"}, errors.New("connection to 10.0.0.7 refused")
-	e = refused(t, "an authority that fails", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
+	e = refused(t, "an authority that fails", r.TryEnrol(h, ""), relay.Forbidden, "DENIED")
 	testkit.Contains(t, "reason", e.Text, "unavailable")
 	if strings.Contains(e.Text, "10.0.0.7") {
 		t.Errorf("reason: got %q; want nothing of the error", e.Text)
@@ -247,61 +248,61 @@ func TestAuthority(t *testing.T) {
 	nothing("unavailable")
 
 	grant, thrown = relay.Grant{OK: true, By: "stub", Account: "acme", Org: "tools"}, nil
-	testkit.Succeeds(t, "grant", r.tryEnrol(h, "mine"))
+	testkit.Succeeds(t, "grant", r.TryEnrol(h, "mine"))
 	got, _ := r.enrolment(h)
 	want := store.Enrolment{Key: h.Pub(), Name: "alpha", OwnerFP: "mine", Account: "acme", Org: "tools", AuthorizedBy: "stub", EnrolledAt: t0}
 	testkit.Equal(t, "enrolment", got, want)
 
 	// A revocation during the call to the authority still applies.
 	late := wiretest.NewHost("late")
-	testkit.Succeeds(t, "grant", r.tryEnrol(late, ""))
-	r2 := testkit.Must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now,
+	testkit.Succeeds(t, "grant", r.TryEnrol(late, ""))
+	r2 := testkit.Must(relay.New(t.Context(), relay.Options{Store: r.Store, Key: r.Key, Limits: relay.DefaultLimits(), Now: r.Clock.Now,
 		Authority: authorityFunc(func(relay.Applicant) (relay.Grant, error) { r.revoke(late); return grant, nil })}))
-	first := r.relay
+	first := r.Relay
 	challenge, err := r2.Challenge("late", late.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
 	q := relay.EnrolRequest{Host: "late", Key: late.Pub().String(), Sig: late.Key.Sign(wire.EnrolPayload(challenge, "late", late.Pub(), ""))}
 	refused(t, "revoked meanwhile", r2.Enrol(t.Context(), q), relay.Forbidden, "REVOKED")
-	testkit.Equal(t, "the rig's relay", r.relay, first)
+	testkit.Equal(t, "the rig's relay", r.Relay, first)
 }
 
 func TestNameOverTheHostLimit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	alpha := r.enrol("alpha")
+	alpha := r.Enrol("alpha")
 	var hosts []*wiretest.Host
 	byName := func(h *wiretest.Host) error { // a v1 request has no key header or query
 		hop := relay.SignedHeaders{Host: "MacBook"}
-		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/v1/relay/messages", nil, r.clock.Now())
-		list, err := r.relay.Candidates(t.Context(), hop)
+		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/v1/relay/messages", nil, r.Clock.Now())
+		list, err := r.Relay.Candidates(t.Context(), hop)
 		if err != nil {
 			return err
 		}
-		caller, err := r.relay.Verify(list, hop, "GET", "/v1/relay/messages", nil)
+		caller, err := r.Relay.Verify(list, hop, "GET", "/v1/relay/messages", nil)
 		if err == nil && caller.Key != h.Pub() {
 			t.Errorf("caller: got %s; want the key that signed", caller.Key.Fingerprint())
 		}
 		return err
 	}
 	for range 16 {
-		hosts = append(hosts, r.enrol("macbook"))
+		hosts = append(hosts, r.Enrol("macbook"))
 	}
 	for _, h := range hosts {
 		testkit.Succeeds(t, "signed request by a name of 16", byName(h))
 	}
 	refused(t, "signed request by the name of another's key", byName(alpha), relay.Unauthorized, "")
 
-	hosts = append(hosts, r.enrol("macbook"))
-	testkit.Equal(t, "v1 push", r.pushV1(alpha, wireOf(mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
+	hosts = append(hosts, r.Enrol("macbook"))
+	testkit.Equal(t, "v1 push", r.pushV1(alpha, wireOf(relaytest.Mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
 	refused(t, "signed request by a name of 17", byName(hosts[3]), relay.Unauthorized, "")
-	r.pushed(alpha, mail(alpha, hosts[16]), "accepted") // v2 addresses hosts by key
+	r.pushed(alpha, relaytest.Mail(alpha, hosts[16]), "accepted") // v2 addresses hosts by key
 	testkit.Equal(t, "pull by key", len(r.pull(hosts[16], relay.PullQuery{}).Items), 1)
-	hosts = append(hosts, r.enrol("macbook"))
+	hosts = append(hosts, r.Enrol("macbook"))
 
 	// A name over the limit is ambiguous even within a verified account.
-	mine, friend := r.enrol("macbook", "acme"), r.enrol("friend", "acme")
-	testkit.Equal(t, "v1 push from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Error: "recipient host ambiguous"})
-	r.pushed(friend, mail(friend, mine), "accepted")
+	mine, friend := r.Enrol("macbook", "acme"), r.Enrol("friend", "acme")
+	testkit.Equal(t, "v1 push from the account", r.pushV1(friend, wireOf(relaytest.Mail(friend, mine))), relay.V1Result{Error: "recipient host ambiguous"})
+	r.pushed(friend, relaytest.Mail(friend, mine), "accepted")
 
 	r.revoke(mine)
 	r.revoke(hosts[0])
@@ -312,7 +313,7 @@ func TestNameOverTheHostLimit(t *testing.T) {
 func TestSignedRequest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	const path = "/v2/relay/items?after=0"
 	sign := func(at time.Time) relay.SignedHeaders {
 		h := relay.SignedHeaders{Host: "alpha", Key: alpha.Pub().String()}
@@ -345,9 +346,9 @@ func TestSignedRequest(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			caller, err := relay.Caller{}, error(nil)
-			list, err := r.relay.Candidates(t.Context(), tt.hop)
+			list, err := r.Relay.Candidates(t.Context(), tt.hop)
 			if err == nil {
-				caller, err = r.relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
+				caller, err = r.Relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
 			}
 			if !tt.good {
 				testkit.Equal(t, "text", refused(t, "signed request", err, relay.Unauthorized, "").Text, "bad relay hop")
@@ -363,25 +364,25 @@ func TestSignedRequest(t *testing.T) {
 func TestDeniedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	caller := r.caller(alpha)
-	testkit.Succeeds(t, "deny", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "deny", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: alpha.Pub().Fingerprint(), Reason: "laptop stolen", Source: "issuer", AddedAt: t0, Until: t0.Add(time.Hour)})
 	}))
 	_, err := r.authenticate(alpha)
 	testkit.Equal(t, "reason", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
-	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err = r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 0)
+	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 0)
 	refused(t, "ack", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)})
+	_, err = r.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(alpha, beta)})
 	refused(t, "push", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(alpha, beta))})
+	_, err = r.Relay.PushV1(t.Context(), caller, [][]byte{wireOf(relaytest.Mail(alpha, beta))})
 	refused(t, "v1 push", err, relay.Unauthorized, "DENIED")
-	refused(t, "enrol", r.tryEnrol(alpha, ""), relay.Forbidden, "DENIED")
+	refused(t, "enrol", r.TryEnrol(alpha, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(alpha, wiretest.NewHost("alpha"))
 	refused(t, "rotate a denied key", err, relay.BadRequest, "DENIED")
-	r.pushed(beta, mail(beta, alpha), "accepted") // its mail is still queued
-	r.clock.Add(time.Hour)
+	r.pushed(beta, relaytest.Mail(beta, alpha), "accepted") // its mail is still queued
+	r.Clock.Advance(time.Hour)
 	testkit.Equal(t, "pulled after the denial", len(r.pull(alpha, relay.PullQuery{}).Items), 1)
 }

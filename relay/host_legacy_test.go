@@ -12,26 +12,26 @@ import (
 func TestSenderListIsRepublishedOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	testkit.Succeeds(t, "list", r.publish(beta, t0))
-	testkit.Must(r.relay.RotateEpoch(t.Context(), "test", "restore"))
+	testkit.Must(r.Relay.RotateEpoch(t.Context(), "test", "restore"))
 	r.full.Store(true)
-	hasYou := func() bool { return testkit.Must(r.relay.LegacyInfo(t.Context(), r.caller(beta))).You != nil }
+	hasYou := func() bool { return testkit.Must(r.Relay.LegacyInfo(t.Context(), r.caller(beta))).You != nil }
 
 	testkit.Equal(t, "you, with a stale list", hasYou(), false)
-	testkit.Succeeds(t, "enrol", r.tryEnrol(beta, ""))
+	testkit.Succeeds(t, "enrol", r.TryEnrol(beta, ""))
 	testkit.Succeeds(t, "newer list", r.publish(beta, t0.Add(time.Second), alpha))
-	r.clock.Add(day)
+	r.Clock.Advance(day)
 	testkit.Equal(t, "you, with a current list", hasYou(), true)
 }
 
 func TestPurgeRemovesLegacyState(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	ann := r.enrol("ann", "acme")
+	ann := r.Enrol("ann", "acme")
 	testkit.Succeeds(t, "list", r.publish(ann, t0))
 	isStored := func() (stored bool) {
-		r.view(func(v store.Reader) error {
+		r.View(func(v store.Reader) error {
 			_, err := v.State("legacy-host/" + ann.Pub().String())
 			stored = !errors.Is(err, store.ErrNotFound)
 			return nil

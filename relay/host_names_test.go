@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -24,10 +25,10 @@ func TestHundredThousandOfOneName(t *testing.T) {
 			l.Enrolments = 5000
 		}
 	}))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	want := int(r.setup.Limits.Enrolments)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	want := int(r.Limits.Enrolments)
 	for n := 2; n < want; {
-		testkit.Succeeds(t, "enrol a thousand", r.store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.Succeeds(t, "enrol a thousand", r.Store.Update(t.Context(), func(tx store.Tx) error {
 			for end := min(n+1000, want); n < end; n++ {
 				var key wire.PublicKey
 				binary.BigEndian.PutUint64(key[:], uint64(n))
@@ -39,12 +40,12 @@ func TestHundredThousandOfOneName(t *testing.T) {
 			return nil
 		}))
 	}
-	res, err := r.relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(mail(alpha, beta))})
+	res, err := r.Relay.PushV1(t.Context(), r.caller(alpha), [][]byte{wireOf(relaytest.Mail(alpha, beta))})
 	testkit.Succeeds(t, "v1 push", err)
 	testkit.Equal(t, "v1 push by name", res.Error, "recipient host ambiguous")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	if err := r.tryEnrol(alpha, ""); err != nil {
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	if err := r.TryEnrol(alpha, ""); err != nil {
 		t.Errorf("a known key: got %v; want it to enrol again", err)
 	}
-	refused(t, "a new key", r.tryEnrol(wiretest.NewHost("gamma"), ""), relay.Unavailable, "FULL")
+	refused(t, "a new key", r.TryEnrol(wiretest.NewHost("gamma"), ""), relay.Unavailable, "FULL")
 }

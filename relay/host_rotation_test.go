@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,8 +17,8 @@ import (
 func TestRotation(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
-	a, b := mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
+	a, b := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b)
 	next := wiretest.NewHost("beta")
 	doc := wire.MakeRotation(beta.Key, next.Key, "Beta", next.Enc.Public(), t0)
@@ -44,14 +45,14 @@ func TestRotation(t *testing.T) {
 		"not a rotation at all": []byte(`{}`),
 		"not JSON":              []byte(`{`),
 	} {
-		_, err := r.relay.Rotate(t.Context(), doc)
+		_, err := r.Relay.Rotate(t.Context(), doc)
 		refused(t, name, err, relay.BadRequest, "BAD_ROTATION")
 	}
 	_, err := r.rotate(wiretest.NewHost("beta"), next)
 	refused(t, "old key not enrolled", err, relay.NotFound, "NOT_ENROLLED")
 	testkit.Equal(t, "queue after refusals", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
 
-	moved, err := r.relay.Rotate(t.Context(), doc)
+	moved, err := r.Relay.Rotate(t.Context(), doc)
 	testkit.Succeeds(t, "rotate", err)
 	testkit.Equal(t, "moved", moved, 2)
 	_, err = r.authenticate(beta)
@@ -64,15 +65,15 @@ func TestRotation(t *testing.T) {
 	testkit.Equal(t, "old queue", r.queued(beta), "")
 	testkit.Equal(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 
-	again := item(a.Kind, a.ID, to(next, wireOf(a)))
+	again := relaytest.Item(a.Kind, a.ID, relaytest.Target(next, wireOf(a)))
 	res := r.pushed(alpha, again, "duplicate")
 	testkit.Equal(t, "seq", r.accept(alpha, again, res).Targets[0].Seq, 1)
 	r.pushed(alpha, a, "rejected:target not enrolled")
 
-	refused(t, "enrol the old key", r.tryEnrol(beta, "", "acme"), relay.Forbidden, "REVOKED")
+	refused(t, "enrol the old key", r.TryEnrol(beta, "", "acme"), relay.Forbidden, "REVOKED")
 	_, err = r.rotate(next, beta)
 	refused(t, "rotate back", err, relay.Conflict, "REVOKED")
-	_, err = r.relay.Rotate(t.Context(), doc)
+	_, err = r.Relay.Rotate(t.Context(), doc)
 	refused(t, "the same record again", err, relay.NotFound, "NOT_ENROLLED")
 	testkit.Equal(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 }
@@ -80,16 +81,16 @@ func TestRotation(t *testing.T) {
 func TestRotationToAKeyWithAQueue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
 	next := wiretest.NewHost("beta")
-	testkit.Succeeds(t, "enrol the new key", r.tryEnrol(next, ""))
+	testkit.Succeeds(t, "enrol the new key", r.TryEnrol(next, ""))
 	testkit.Succeeds(t, "list", r.publish(gamma, t0, beta))
 
-	twin := mail(alpha, beta) // identical bytes for both keys
-	twin.Targets = append(twin.Targets, to(next, wireOf(twin)))
+	twin := relaytest.Mail(alpha, beta) // identical bytes for both keys
+	twin.Targets = append(twin.Targets, relaytest.Target(next, wireOf(twin)))
 	draft := alpha.Draft(beta, "hello", "sealed for each") // different bytes for each key
-	other := sealed(alpha, draft, beta, next)
-	a, b, c := mail(alpha, beta), mail(alpha, next), mail(alpha, beta)
+	other := relaytest.Sealed(alpha, draft, beta, next)
+	a, b, c := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, next), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b, twin, other, c)
 	testkit.Equal(t, "old queue", r.queued(beta), "1:"+a.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+c.ID)
 	testkit.Equal(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID)
@@ -98,13 +99,13 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	testkit.Succeeds(t, "rotate", err)
 	testkit.Equal(t, "moved", moved, 3)
 	testkit.Equal(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+a.ID+" 5:"+other.ID+" 6:"+c.ID)
-	r.pushed(alpha, item(other.Kind, other.ID, other.Targets[1]), "duplicate") // the new key's dedup row is kept
-	r.pushed(alpha, item(other.Kind, other.ID, to(next, other.Targets[0].Wire)), "rejected:conflict")
+	r.pushed(alpha, relaytest.Item(other.Kind, other.ID, other.Targets[1]), "duplicate") // the new key's dedup row is kept
+	r.pushed(alpha, relaytest.Item(other.Kind, other.ID, relaytest.Target(next, other.Targets[0].Wire)), "rejected:conflict")
 	testkit.Equal(t, "usage of the old key", r.usage(beta), store.Usage{})
 	testkit.Equal(t, "usage of the new key", r.usage(next).Items, 6)
 
-	r.pushed(next, mail(next, gamma), "accepted") // gamma's list names the new key now
-	r.view(func(v store.Reader) error {
+	r.pushed(next, relaytest.Mail(next, gamma), "accepted") // gamma's list names the new key now
+	r.View(func(v store.Reader) error {
 		l, err := v.SenderList(gamma.Pub())
 		if len(l.Senders) != 1 || l.Senders[0] != next.Pub() {
 			t.Errorf("gamma's list: got %v; want the new key alone", l.Senders)
@@ -112,7 +113,7 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 		return err
 	})
 
-	dead := r.enrol("dead")
+	dead := r.Enrol("dead")
 	r.revoke(dead)
 	_, err = r.rotate(next, &wiretest.Host{Name: "beta", Key: dead.Key, Enc: dead.Enc})
 	refused(t, "rotate to a revoked key", err, relay.Conflict, "REVOKED")
@@ -124,7 +125,7 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 func TestRotationOfSenderLists(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	senders := map[string]*wiretest.Host{"old": r.enrol("old"), "new": r.enrol("new")}
+	senders := map[string]*wiretest.Host{"old": r.Enrol("old"), "new": r.Enrol("new")}
 	for _, tt := range []struct {
 		name     string
 		old, new time.Time // zero: none published
@@ -137,7 +138,7 @@ func TestRotationOfSenderLists(t *testing.T) {
 		{"neither", time.Time{}, time.Time{}, "any"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			beta, next := r.enrol("beta"), r.enrol("beta")
+			beta, next := r.Enrol("beta"), r.Enrol("beta")
 			if !tt.old.IsZero() {
 				testkit.Succeeds(t, "publish", r.publish(beta, tt.old, senders["old"]))
 			}
@@ -151,7 +152,7 @@ func TestRotationOfSenderLists(t *testing.T) {
 				if tt.want != "any" && tt.want != name {
 					want = "rejected:sender not accepted by target"
 				}
-				r.pushed(h, mail(h, next), want)
+				r.pushed(h, relaytest.Mail(h, next), want)
 			}
 		})
 	}
@@ -161,11 +162,11 @@ func TestRotationOfSenderLists(t *testing.T) {
 func TestRotatedSenderRetries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	testkit.Succeeds(t, "list", r.publish(beta, t0, alpha))
-	it := mail(alpha, beta)
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	next := r.rotated(r.rotated(alpha))
 	a := r.accept(next, it, r.pushed(next, it, "duplicate"))
 	testkit.Equal(t, "seq and at", a.Targets[0].Seq == 1 && a.At == wire.FormatTime(t0), true)
@@ -181,23 +182,25 @@ func TestRotatedSenderRetries(t *testing.T) {
 func TestBothEndsRotated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	held, gone := mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	held, gone := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	testkit.Equal(t, "v1", r.pushV1(alpha, wireOf(gone), wireOf(held)), relay.V1Result{Stored: 2})
 	r.ack(beta, 1)
 	alphaNext := r.rotated(alpha)
 	betaNext := r.rotated(beta)
-	retry := func(it wire.PushItem) wire.PushItem { return item(it.Kind, it.ID, to(betaNext, wireOf(it))) }
+	retry := func(it wire.PushItem) wire.PushItem {
+		return relaytest.Item(it.Kind, it.ID, relaytest.Target(betaNext, wireOf(it)))
+	}
 	r.pushed(alphaNext, retry(held), "duplicate")
 	r.pushed(alphaNext, retry(gone), "duplicate")
 	testkit.Equal(t, "queue", r.queued(betaNext), "1:"+held.ID)
-	r.clock.Add(22 * day)
+	r.Clock.Advance(22 * day)
 	testkit.Equal(t, "pruned", r.sweep().Pruned, 1)
 	r.pushed(alphaNext, retry(held), "duplicate")
 	testkit.Equal(t, "queue", r.queued(betaNext), "1:"+held.ID)
 	// Rotating to a key that already has the same bytes leaves one copy.
-	third := r.enrol("beta")
-	r.pushed(alphaNext, item(held.Kind, held.ID, to(third, wireOf(held))), "accepted")
+	third := r.Enrol("beta")
+	r.pushed(alphaNext, relaytest.Item(held.Kind, held.ID, relaytest.Target(third, wireOf(held))), "accepted")
 	moved, err := r.rotate(betaNext, third)
 	testkit.Succeeds(t, "rotate", err)
 	testkit.Equal(t, "moved", moved, 0)
@@ -208,8 +211,8 @@ func TestBothEndsRotated(t *testing.T) {
 func TestReceiptOfARotatedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	msg := mail(beta, alpha).ID
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	msg := relaytest.Mail(beta, alpha).ID
 	second := r.rotated(alpha)
 	third := r.rotated(second)
 	gammaNext := r.rotated(gamma)
@@ -227,10 +230,10 @@ func TestReceiptOfARotatedHost(t *testing.T) {
 		{"another host's newer key", gammaNext, "rejected:receipt is not signed by the sending host"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r.pushed(third, receipt(tt.signer, beta, msg, int64(i+1)), tt.want)
+			r.pushed(third, relaytest.Receipt(tt.signer, beta, msg, int64(i+1)), tt.want)
 		})
 	}
-	r.pushed(gammaNext, receipt(third, beta, msg, 99), "rejected:receipt is not signed by the sending host")
+	r.pushed(gammaNext, relaytest.Receipt(third, beta, msg, 99), "rejected:receipt is not signed by the sending host")
 }
 
 // A rotation is recorded, and the old key's encryption keys are no longer served. It cannot
@@ -238,14 +241,14 @@ func TestReceiptOfARotatedHost(t *testing.T) {
 func TestRotationLeftovers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	beta, alpha := r.enrol("beta", "acme"), r.enrol("alpha")
+	beta, alpha := r.Enrol("beta", "acme"), r.Enrol("alpha")
 	r.encKey(beta)
 	next := r.rotated(beta)
 	for _, h := range []*wiretest.Host{beta, next} {
-		_, err := r.relay.EncKey(t.Context(), r.caller(alpha), h.Pub().String(), "")
+		_, err := r.Relay.EncKey(t.Context(), r.caller(alpha), h.Pub().String(), "")
 		refused(t, "encryption key of "+h.Pub().Fingerprint(), err, relay.NotFound, "NOT_FOUND")
 	}
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		older, err := v.RotatedFrom(next.Pub(), 8)
 		if len(older) != 1 || older[0] != beta.Pub() {
 			t.Errorf("recorded: got %v; want the old key", older)
@@ -253,9 +256,9 @@ func TestRotationLeftovers(t *testing.T) {
 		return err
 	})
 
-	r.enrol("web", "globex")
-	mine, into := r.enrol("web"), r.enrol("db", "globex")
-	_, err := r.relay.Rotate(t.Context(), wire.MakeRotation(mine.Key, into.Key, "web", into.Enc.Public(), t0))
+	r.Enrol("web", "globex")
+	mine, into := r.Enrol("web"), r.Enrol("db", "globex")
+	_, err := r.Relay.Rotate(t.Context(), wire.MakeRotation(mine.Key, into.Key, "web", into.Enc.Public(), t0))
 	refused(t, "rotate to a key whose account has that name", err, relay.BadRequest, "NAME_TAKEN")
 	e, _ := r.enrolment(mine)
 	testkit.Equal(t, "the old key lives", e.Live(), true)
@@ -265,18 +268,18 @@ func TestRotationLeftovers(t *testing.T) {
 func TestRotationUnderConcurrentPushes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	const n = 40
 	var items []wire.PushItem
 	for range n {
-		items = append(items, mail(alpha, beta))
+		items = append(items, relaytest.Mail(alpha, beta))
 	}
 	caller := r.caller(alpha)
 	results := make(chan relay.PushResult, n)
 	errs := make(chan error, n)
 	for _, it := range items {
 		go func() {
-			res, err := r.relay.Push(t.Context(), caller, []wire.PushItem{it})
+			res, err := r.Relay.Push(t.Context(), caller, []wire.PushItem{it})
 			if err == nil {
 				results <- res[0]
 			}
@@ -301,7 +304,7 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 	testkit.Equal(t, "queue of the old key", r.queued(beta), "")
 	testkit.Equal(t, "queue of the live key", len(r.queue(next)), accepted)
 	for i := range items { // the sender's retries, to the new key
-		items[i] = item(items[i].Kind, items[i].ID, to(next, wireOf(items[i])))
+		items[i] = relaytest.Item(items[i].Kind, items[i].ID, relaytest.Target(next, wireOf(items[i])))
 	}
 	duplicates := 0
 	for _, res := range r.push(alpha, items...) {
@@ -318,12 +321,12 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 func TestRefusedRotationSaysWhatBecameOfTheOldKey(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	rotated, revoked, stolen := r.enrol("laptop"), r.enrol("laptop"), r.enrol("laptop")
+	rotated, revoked, stolen := r.Enrol("laptop"), r.Enrol("laptop"), r.Enrol("laptop")
 	successor := r.rotated(rotated)
 	r.rotated(successor)
 	r.revoke(revoked)
 	r.revoke(r.rotated(stolen))
-	published, publisher := wiretest.NewHost("laptop"), r.enrol("laptop")
+	published, publisher := wiretest.NewHost("laptop"), r.Enrol("laptop")
 	r.publishChain(published, publisher)
 
 	other := wiretest.NewHost("laptop")
@@ -344,6 +347,6 @@ func TestRefusedRotationSaysWhatBecameOfTheOldKey(t *testing.T) {
 		testkit.Equal(t, tt.name, refused(t, tt.name, err, relay.NotFound, "NOT_ENROLLED").Reason, tt.want)
 	}
 	for h, want := range map[*wiretest.Host]string{rotated: wire.ReasonKeyRotated, revoked: wire.ReasonKeyRevoked} {
-		testkit.Equal(t, "reason", refused(t, "enrol", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED").Reason, want)
+		testkit.Equal(t, "reason", refused(t, "enrol", r.TryEnrol(h, ""), relay.Forbidden, "REVOKED").Reason, want)
 	}
 }

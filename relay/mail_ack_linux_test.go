@@ -9,30 +9,20 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
-	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // newTmpfsRig returns a rig on a real 16 MiB file system.
 func newTmpfsRig(t *testing.T) *rig {
-	r := &rig{t: t, dir: t.TempDir(), key: testkit.Must(wire.GenerateKey()), clock: &clock{}}
-	if err := syscall.Mount("tmpfs", r.dir, "tmpfs", 0, "size=16m"); err != nil {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16m"); err != nil {
 		t.Skipf("uid %d cannot mount a small file system: %v", os.Geteuid(), err)
 	}
-	t.Cleanup(func() { _ = syscall.Unmount(r.dir, syscall.MNT_DETACH) })
-	r.clock.Set(t0)
-	r.store = testkit.Must(testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key.Public(), Now: r.clock.Now, Free: safefile.Space, SeqNow: func() int64 { return 0 }}))
-	t.Cleanup(r.close)
-	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
-		Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now,
-	}))
-	return r
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return newRig(t, func(s *setup) { s.Dir, s.Free = dir, safefile.Space })
 }
 
 // Removing small items writes about as many bytes as they hold, which exceeds the free space.
@@ -46,10 +36,10 @@ func TestRemovingSmallItemsFromAFullDisk(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newTmpfsRig(t)
-			a, b := r.enrol("alpha"), r.enrol("beta")
+			a, b := r.Enrol("alpha"), r.Enrol("beta")
 			n := int64(0)
 			for ; n < c.most; n += 20 {
-				err := r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+				err := r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 					for i := n; i < n+20 && err == nil; i++ {
 						it := storetest.Mail(b.Pub(), a.Pub(), fmt.Sprint("m", i), 3500)
 						it.AcceptedAt, it.ExpiresAt = t0, t0.Add(time.Second)
@@ -69,19 +59,19 @@ func TestRemovingSmallItemsFromAFullDisk(t *testing.T) {
 					t.Errorf("got %+v; want all %d items acked", got, n)
 				}
 			case "v1":
-				if err := r.relay.AckV1(t.Context(), r.caller(b), float64(n)); err != nil {
+				if err := r.Relay.AckV1(t.Context(), r.caller(b), float64(n)); err != nil {
 					t.Fatal(err)
 				}
 			case "sweep":
-				r.clock.Add(time.Minute)
+				r.Clock.Advance(time.Minute)
 				if got := r.sweep(); got.Expired.Envelopes != n {
 					t.Errorf("got %+v; want all %d items expired", got, n)
 				}
 			}
-			if err := r.store.Maintain(t.Context()); err != nil {
+			if err := r.Store.Maintain(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			r.pushed(a, mail(a, b), relay.StatusAccepted)
+			r.pushed(a, relaytest.Mail(a, b), relay.StatusAccepted)
 		})
 	}
 }

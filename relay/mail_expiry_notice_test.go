@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -14,16 +15,16 @@ import (
 func TestNoticeNeverTwice(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	it := mail(alpha, beta)
-	both := mail(alpha, beta, gamma)
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	it := relaytest.Mail(alpha, beta)
+	both := relaytest.Mail(alpha, beta, gamma)
 	r.push(alpha, it, both)
-	r.clock.Add(14 * day)
+	r.Clock.Advance(14 * day)
 	testkit.Equal(t, "a notice for each target", r.sweep().Notices, 3)
-	r.clock.Add(7*day + time.Millisecond)
+	r.Clock.Advance(7*day + time.Millisecond)
 	testkit.Equal(t, "forgotten", r.sweep().Pruned, 3)
 	r.pushed(alpha, it, "accepted") // a retry after the dedup horizon
-	r.clock.Add(14 * day)
+	r.Clock.Advance(14 * day)
 	s := r.sweep()
 	testkit.Equal(t, "second expiry", fmt.Sprint(s.Expired.Envelopes, s.Notices, s.Skipped.Duplicate), "1 0 1")
 }
@@ -32,7 +33,7 @@ func TestNoticeNeverTwice(t *testing.T) {
 func TestNoticeSkipped(t *testing.T) {
 	t.Parallel()
 	size := func(from, to string) int64 {
-		return int64(len(wireOf(mail(wiretest.NewHost(from), wiretest.NewHost(to)))))
+		return int64(len(wireOf(relaytest.Mail(wiretest.NewHost(from), wiretest.NewHost(to)))))
 	}
 	for _, tt := range []struct {
 		name string
@@ -54,11 +55,11 @@ func TestNoticeSkipped(t *testing.T) {
 					tt.set(&s.Limits)
 				}
 			})
-			alpha, beta := r.enrol("alpha", "acme"), r.enrol("beta")
-			r.pushed(alpha, mail(alpha, beta), "accepted")
+			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta")
+			r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 			tt.do(r, alpha, beta)
 			held := len(r.queue(alpha))
-			r.clock.Add(14 * day)
+			r.Clock.Advance(14 * day)
 			s := r.sweep()
 			testkit.Equal(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
 			testkit.Equal(t, "skipped", s.Skipped, tt.want)

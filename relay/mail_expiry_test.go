@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -19,7 +20,7 @@ import (
 // dedup reports whether the store has a dedup row for a sender's item.
 func (r *rig) dedup(from *wiretest.Host, it wire.PushItem) (known bool) {
 	r.t.Helper()
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		_, err := v.Dedup(from.Pub(), it.ID, it.Targets[0].Key)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
@@ -33,17 +34,17 @@ func (r *rig) dedup(from *wiretest.Host, it wire.PushItem) (known bool) {
 func TestSweep(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 3 }))
-	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
-	e1, live, e2 := mail(alpha, beta), mail(alpha, beta), mail(mallory, beta)
-	rcpt := receipt(beta, alpha, live.ID, 1)
+	alpha, beta, mallory := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("mallory")
+	e1, live, e2 := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(mallory, beta)
+	rcpt := relaytest.Receipt(beta, alpha, live.ID, 1)
 	r.pushed(alpha, e1, "accepted")
 	r.pushV1(alpha, wireOf(live)) // v1 mail never expires
-	r.clock.Add(2 * day)
+	r.Clock.Advance(2 * day)
 	r.pushed(mallory, e2, "accepted")
 	r.pushed(beta, rcpt, "accepted")
 	r.revoke(mallory)
 
-	r.clock.Set(t0.Add(16 * day))
+	r.Clock.Set(t0.Add(16 * day))
 	testkit.Equal(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
 	first := r.sweep()
 	testkit.Equal(t, "sweep", first, relay.SweepResult{
@@ -61,8 +62,8 @@ func TestSweep(t *testing.T) {
 	got := queue[0]
 	testkit.Equal(t, "kind and id", got.Kind+" "+got.ID, "expired "+id)
 	testkit.Equal(t, "seq after the receipt's", got.Seq, 2)
-	testkit.Equal(t, "sender", got.Sender, r.key.Public())
-	n, err := wire.ParseExpiryNotice(got.Wire, r.key.Public())
+	testkit.Equal(t, "sender", got.Sender, r.Key.Public())
+	n, err := wire.ParseExpiryNotice(got.Wire, r.Key.Public())
 	testkit.Succeeds(t, "parse and verify the notice", err)
 	if n.ItemID != e1.ID || n.Target != beta.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
 		t.Errorf("notice: got %+v; want e1 for beta, accepted at t0, expired 14 days later", n)
@@ -80,18 +81,18 @@ func TestSweep(t *testing.T) {
 	testkit.Equal(t, "second sweep", again, relay.SweepResult{At: again.At})
 	testkit.Equal(t, "notices", len(r.queue(alpha)), 1)
 
-	r.clock.Set(t0.Add(22 * day)) // e2 and the receipt are 20 days old
+	r.Clock.Set(t0.Add(22 * day)) // e2 and the receipt are 20 days old
 	pruned := r.sweep()
 	testkit.Equal(t, "sweep", pruned, relay.SweepResult{At: pruned.At, Pruned: 1})
 	testkit.Equal(t, "rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
 
 	r.ack(alpha, 2)
-	e4 := mail(alpha, beta)
+	e4 := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, e4, "accepted")
 	for range 3 {
-		testkit.Equal(t, "fill the queue of alpha", r.pushV1(beta, wireOf(mail(beta, alpha))).Stored, 1)
+		testkit.Equal(t, "fill the queue of alpha", r.pushV1(beta, wireOf(relaytest.Mail(beta, alpha))).Stored, 1)
 	}
-	r.clock.Add(14 * day)
+	r.Clock.Advance(14 * day)
 	full := r.sweep()
 	testkit.Equal(t, "expired", full.Expired, relay.ExpiredCounts{Envelopes: 1})
 	testkit.Equal(t, "notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
@@ -114,8 +115,8 @@ func TestSweep(t *testing.T) {
 func TestExpiryBoundaries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	testkit.Equal(t, "expires at", r.queue(beta)[0].ExpiresAt, t0.Add(14*day))
 	for _, tt := range []struct {
@@ -130,7 +131,7 @@ func TestExpiryBoundaries(t *testing.T) {
 		{"at the horizon", 21 * day, 0, 0, true},
 		{"past the horizon", 21*day + time.Millisecond, 0, 1, false},
 	} {
-		r.clock.Set(t0.Add(tt.at))
+		r.Clock.Set(t0.Add(tt.at))
 		s := r.sweep()
 		testkit.Equal(t, tt.name+": queued", len(r.queue(beta)), tt.items)
 		testkit.Equal(t, tt.name+": pruned", s.Pruned, tt.pruned)
@@ -143,13 +144,13 @@ func TestExpiryBoundaries(t *testing.T) {
 func TestExpiryOfNoticesAndReceipts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.clock.Add(14 * day)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	r.Clock.Advance(14 * day)
 	testkit.Equal(t, "notices", r.sweep().Notices, 1)
-	r.clock.Add(14*day - time.Millisecond)
+	r.Clock.Advance(14*day - time.Millisecond)
 	testkit.Equal(t, "notice held", r.sweep().Expired, relay.ExpiredCounts{})
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	s := r.sweep()
 	testkit.Equal(t, "notice dropped", s.Expired, relay.ExpiredCounts{Notices: 1})
 	testkit.Equal(t, "notices of it", s.Notices, 0)
@@ -159,20 +160,20 @@ func TestExpiryOfNoticesAndReceipts(t *testing.T) {
 // fill puts one item that never expires into alpha's queue.
 func fill(r *rig, alpha, beta *wiretest.Host) {
 	r.t.Helper()
-	testkit.Equal(r.t, "fill", r.pushV1(beta, wireOf(mail(beta, alpha))), relay.V1Result{Stored: 1})
+	testkit.Equal(r.t, "fill", r.pushV1(beta, wireOf(relaytest.Mail(beta, alpha))), relay.V1Result{Stored: 1})
 }
 
 // Items from before the store first enforced expiry never expire.
 func TestExpiryFrom(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(s *setup) { s.Birth = t0.Add(time.Hour) })
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	before, after := mail(alpha, beta), mail(alpha, beta)
-	r.clock.Set(t0.Add(time.Hour - time.Millisecond))
+	r := newRig(t, func(s *setup) { s.StoreNow = testkit.NewClock(t0.Add(time.Hour)).Now })
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	before, after := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
+	r.Clock.Set(t0.Add(time.Hour - time.Millisecond))
 	r.pushed(alpha, before, "accepted")
-	r.clock.Set(t0.Add(time.Hour))
+	r.Clock.Set(t0.Add(time.Hour))
 	r.pushed(alpha, after, "accepted")
-	r.clock.Add(365 * day)
+	r.Clock.Advance(365 * day)
 	testkit.Equal(t, "expired", r.sweep().Expired, relay.ExpiredCounts{Envelopes: 1})
 	testkit.Equal(t, "queue", r.queued(beta), "1:"+before.ID)
 	testkit.Equal(t, "known still", r.dedup(alpha, before), true)
@@ -186,9 +187,9 @@ func TestSweepBounds(t *testing.T) {
 	}
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
-	beta, sender := r.enrol("beta"), wiretest.NewHost("sender")
+	beta, sender := r.Enrol("beta"), wiretest.NewHost("sender")
 	const n = 20*500 + 7
-	testkit.Succeeds(t, "fill", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "fill", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		for i := range n {
 			w := []byte(`{}`)
 			if _, err := tx.Insert(store.Item{
@@ -202,7 +203,7 @@ func TestSweepBounds(t *testing.T) {
 	}))
 	updates := 0
 	hook.beforeUpdate = func() { updates++ }
-	r.clock.Add(2 * time.Hour)
+	r.Clock.Advance(2 * time.Hour)
 	s := r.sweep()
 	testkit.Equal(t, "first run", fmt.Sprint(s.Expired.Receipts, s.More), "10000 true")
 	testkit.Equal(t, "transactions, including the log entry", updates, 21)
@@ -210,7 +211,7 @@ func TestSweepBounds(t *testing.T) {
 	s = r.sweep()
 	testkit.Equal(t, "second run", fmt.Sprint(s.Expired.Receipts, s.More), "7 false")
 	updates = 0
-	r.clock.Add(22 * day)
+	r.Clock.Advance(22 * day)
 	s = r.sweep()
 	testkit.Equal(t, "prune", fmt.Sprint(s.Pruned, s.More), "10000 true")
 	testkit.Equal(t, "its transactions", updates, 1+20+1)
@@ -223,10 +224,10 @@ func TestSweepThatFails(t *testing.T) {
 	t.Parallel()
 	fail := &failingObserver{kind: relay.Expired, after: 1}
 	r := newRig(t, func(s *setup) { s.Observers = []relay.Observer{fail} })
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.push(alpha, mail(alpha, beta), mail(alpha, beta))
-	r.clock.Add(14 * day)
-	if _, err := r.relay.Sweep(context.Background()); !errors.Is(err, errObserver) {
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
+	r.Clock.Advance(14 * day)
+	if _, err := r.Relay.Sweep(context.Background()); !errors.Is(err, errObserver) {
 		t.Fatalf("sweep: got %v; want the observer's error", err)
 	}
 	testkit.Equal(t, "queue of beta", len(r.queue(beta)), 2) // one transaction: all or nothing
@@ -240,17 +241,17 @@ func TestSweepThatFails(t *testing.T) {
 func TestHeldItemExpires(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
-	held, queued, acked := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
+	held, queued, acked := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.pushed(alpha, held, "accepted")
 	r.pushed(alpha, acked, "accepted")
-	r.clock.Add(day)
-	testkit.Succeeds(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.Hold(beta.Pub(), 1, r.clock.Now(), "operator", "looks like spam")
+	r.Clock.Advance(day)
+	testkit.Succeeds(t, "hold", r.Store.Update(t.Context(), func(tx store.Tx) error {
+		return tx.Hold(beta.Pub(), 1, r.Clock.Now(), "operator", "looks like spam")
 	}))
 	r.pushed(alpha, queued, "accepted")
 	quarantine := func() (list []store.HeldItem) {
-		r.view(func(v store.Reader) error {
+		r.View(func(v store.Reader) error {
 			list = nil
 			return v.Held(func(it store.HeldItem) bool { list = append(list, it); return true })
 		})
@@ -263,13 +264,13 @@ func TestHeldItemExpires(t *testing.T) {
 	size := int64(len(held.Targets[0].Wire) + len(queued.Targets[0].Wire))
 	testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: size})
 
-	r.clock.Set(t0.Add(14*day - time.Millisecond))
+	r.Clock.Set(t0.Add(14*day - time.Millisecond))
 	early := r.sweep()
 	testkit.Equal(t, "1 ms early", early, relay.SweepResult{At: early.At})
 	testkit.Equal(t, "held", len(quarantine()), 1)
 
 	beta2 := r.rotated(beta) // the held item moves to the new key
-	r.clock.Set(t0.Add(14 * day))
+	r.Clock.Set(t0.Add(14 * day))
 	s := r.sweep()
 	testkit.Equal(t, "sweep", s, relay.SweepResult{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
 	testkit.Equal(t, "held after it", len(quarantine()), 0)
@@ -279,14 +280,14 @@ func TestHeldItemExpires(t *testing.T) {
 	if len(page.Items) != 1 || page.Items[0].Kind != "expired" {
 		t.Fatalf("queue of the sender: got %s; want the notice alone", seqs(page.Items))
 	}
-	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
+	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.Key.Public())
 	testkit.Succeeds(t, "parse and verify the notice", err)
 	if n.ItemID != held.ID || n.Target != beta2.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
 		t.Errorf("notice: got %+v; want the held item for beta, accepted at t0, expired 14 days later", n)
 	}
 	again := r.sweep()
 	testkit.Equal(t, "second sweep", again, relay.SweepResult{At: again.At})
-	r.clock.Set(t0.Add(21*day + time.Millisecond))
+	r.Clock.Set(t0.Add(21*day + time.Millisecond))
 	pruned := r.sweep()
 	testkit.Equal(t, "pruned, with the acked one", pruned, relay.SweepResult{
 		At: pruned.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1, Pruned: 2, // the queued item has expired too

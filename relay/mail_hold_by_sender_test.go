@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,7 +17,7 @@ import (
 func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.Action) string {
 	var sizes []int64
 	for b := (relay.MailBatch{}); sizes == nil || b.Next != (relay.ItemRef{}); {
-		b = testkit.Must(r.relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
+		b = testkit.Must(r.Relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
 		sizes = append(sizes, b.Items)
 	}
 	return fmt.Sprint(sizes)
@@ -40,15 +41,15 @@ func TestSenderMail(t *testing.T) {
 // Hosts use a, and the operator uses b.
 func testSenderMail(t *testing.T, a, b *rig, batch int64) {
 	twoBatches := fmt.Sprint([]int64{batch, 2})
-	old, desk, server := a.enrol("laptop"), a.enrol("desk"), a.enrol("server")
-	first := mail(old, desk, server)
+	old, desk, server := a.Enrol("laptop"), a.Enrol("desk"), a.Enrol("server")
+	first := relaytest.Mail(old, desk, server)
 	a.pushed(old, first, "accepted")
-	a.pushed(server, mail(server, desk), "accepted")
+	a.pushed(server, relaytest.Mail(server, desk), "accepted")
 	laptop := a.rotated(old)
 	for range batch / 100 {
 		items := make([]wire.PushItem, 50)
 		for i := range items {
-			items[i] = mail(laptop, desk, server)
+			items[i] = relaytest.Mail(laptop, desk, server)
 		}
 		a.push(laptop, items...)
 	}
@@ -60,7 +61,7 @@ func testSenderMail(t *testing.T, a, b *rig, batch int64) {
 	testkit.Equal(t, "deliverable", len(a.queue(desk)), 1)
 	testkit.Equal(t, "release by the former key", b.changeSenderMail(old, relay.MailRelease, operator), twoBatches)
 	testkit.Equal(t, "first after the release", a.queue(server)[0].ID, first.ID)
-	testkit.Must(b.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator))
+	testkit.Must(b.Relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator))
 	testkit.Equal(t, "discard held and queued", b.changeSenderMail(laptop, relay.MailDiscard, operator), twoBatches)
 	testkit.Equal(t, "repeat", b.changeSenderMail(laptop, relay.MailDiscard, operator), "[0]")
 
@@ -74,17 +75,17 @@ func testSenderMail(t *testing.T, a, b *rig, batch int64) {
 func TestSenderMailOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	laptop, desk := r.enrol("laptop"), r.enrol("desk")
-	it := mail(laptop, desk)
+	laptop, desk := r.Enrol("laptop"), r.Enrol("desk")
+	it := relaytest.Mail(laptop, desk)
 	r.pushed(laptop, it, "accepted")
 	r.full.Store(true)
-	testkit.Must(r.relay.Block(t.Context(), laptop.Pub(), r.clock.Now().Add(time.Minute), operator))
-	_, err := r.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator)
+	testkit.Must(r.Relay.Block(t.Context(), laptop.Pub(), r.Clock.Now().Add(time.Minute), operator))
+	_, err := r.Relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator)
 	refused(t, "hold", err, relay.Unavailable, "STORE_FULL")
 	testkit.Equal(t, "discard", r.changeSenderMail(laptop, relay.MailDiscard, operator), "[1]")
 
 	r.full.Store(false)
-	r.clock.Add(time.Minute)
+	r.Clock.Advance(time.Minute)
 	r.pushed(laptop, it, "duplicate")
 	testkit.Equal(t, "left", r.usage(desk), store.Usage{})
 }

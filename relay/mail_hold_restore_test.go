@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -20,21 +21,21 @@ import (
 func TestEarlierHoldsBecomePolicies(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	sender, target := r.enrol("alpha").Pub(), r.enrol("beta").Pub()
+	sender, target := r.Enrol("alpha").Pub(), r.Enrol("beta").Pub()
 	logAction := func(op, items string) {
 		entry := fmt.Appendf(nil, `{"v":1,"groups":[{"target":%q,"sender":%q,"kind":"envelope","items":[%s]}]}`, target, sender, items)
-		testkit.Succeeds(t, "log "+op, r.store.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(r.clock.Now(), op, entry) }))
+		testkit.Succeeds(t, "log "+op, r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(r.Clock.Now(), op, entry) }))
 	}
 	logAction("hold", `{"id":"held"},{"id":"discarded"},{"id":"released"}`)
 	logAction("discard", `{"id":"discarded"}`)
 	logAction("release", `{"id":"released"}`)
-	testkit.Succeeds(t, "record", r.relay.RecordEarlierHolds(t.Context()))
+	testkit.Succeeds(t, "record", r.Relay.RecordEarlierHolds(t.Context()))
 
 	value := func(sender, target wire.PublicKey, more string) string {
 		return fmt.Sprintf(`[{"sender":%q,"target":%q%s}]`, sender, target, more)
 	}
 	got := map[string]string{}
-	for _, p := range testkit.Must(r.store.RevocationRecord(t.Context())).Policies {
+	for _, p := range testkit.Must(r.Store.RevocationRecord(t.Context())).Policies {
 		got[p.Subject] = p.Value
 	}
 	testkit.Equal(t, "held", got["item held"], value(sender, target, ""))
@@ -45,11 +46,11 @@ func TestEarlierHoldsBecomePolicies(t *testing.T) {
 // broadcast enrols hosts, and pushes one message to all of them.
 func (r *rig) broadcast(sender *wiretest.Host, n int) (hosts []*wiretest.Host, draft wire.Envelope) {
 	for i := range n {
-		hosts = append(hosts, r.enrol(fmt.Sprint("host-", i)))
+		hosts = append(hosts, r.Enrol(fmt.Sprint("host-", i)))
 	}
 	draft = sender.Draft(hosts[0], "hello", "to everybody")
 	for some := range slices.Chunk(hosts, 20) {
-		r.pushed(sender, sealed(sender, draft, some...), "accepted")
+		r.pushed(sender, relaytest.Sealed(sender, draft, some...), "accepted")
 	}
 	return hosts, draft
 }
@@ -58,7 +59,7 @@ func manyHosts(s *setup) { s.Limits.EnrolPerMinute, s.Limits.PushesPerMinute = 1
 
 // withheldRows returns the copies in each row of store.PolicyWithheld.
 func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
-	for _, p := range testkit.Must(r.store.RevocationRecord(r.t.Context())).Policies {
+	for _, p := range testkit.Must(r.Store.RevocationRecord(r.t.Context())).Policies {
 		if p.Kind == store.PolicyWithheld && p.Value != "" {
 			var copies []store.WithheldCopy
 			testkit.Succeeds(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
@@ -70,16 +71,16 @@ func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
 
 // joinWithheldRows stores all copies of an item in one row, as version 0.8.0 did.
 func (r *rig) joinWithheldRows(id string) {
-	all, policies := slices.Concat(r.withheldRows()...), testkit.Must(r.store.RevocationRecord(r.t.Context())).Policies
+	all, policies := slices.Concat(r.withheldRows()...), testkit.Must(r.Store.RevocationRecord(r.t.Context())).Policies
 	for i := range all {
 		all[i].ItemID = ""
 	}
-	testkit.Succeeds(r.t, "join the rows", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(r.t, "join the rows", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
 		for _, p := range policies {
 			if p.Kind != store.PolicyWithheld {
 				continue
 			}
-			row := store.Policy{Kind: p.Kind, Subject: p.Subject, ChangedAt: r.clock.Now()}
+			row := store.Policy{Kind: p.Kind, Subject: p.Subject, ChangedAt: r.Clock.Now()}
 			if p.Subject == store.WithheldPrefix+id {
 				row.Value = testkit.Must(json.Marshal(all))
 			}
@@ -97,7 +98,7 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
 		random, r := rand.New(rand.NewPCG(seed, 0)), newRig(t, manyHosts)
-		sender := r.enrol("sender")
+		sender := r.Enrol("sender")
 		hosts, draft := r.broadcast(sender, 24)
 		r.changeSenderMail(sender, relay.MailHold, operator)
 		if seed%2 == 0 {
@@ -111,11 +112,11 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 			}
 			held := []relay.ItemRef{r.heldRef(hosts[i])}
 			if random.IntN(3) == 0 {
-				testkit.Equal(t, "discarded", testkit.Must(r.relay.Discard(t.Context(), held, operator))[0].Done, true)
+				testkit.Equal(t, "discarded", testkit.Must(r.Relay.Discard(t.Context(), held, operator))[0].Done, true)
 			} else {
-				held[0].Seq = testkit.Must(r.relay.Release(t.Context(), held, operator))[0].NewSeq
+				held[0].Seq = testkit.Must(r.Relay.Release(t.Context(), held, operator))[0].NewSeq
 				if random.IntN(2) == 0 {
-					testkit.Equal(t, "held again", testkit.Must(r.relay.Hold(t.Context(), held, operator))[0].Done, true)
+					testkit.Equal(t, "held again", testkit.Must(r.Relay.Hold(t.Context(), held, operator))[0].Done, true)
 				} else {
 					withheld--
 				}
@@ -131,7 +132,7 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 
 // heldRef returns the one item that is held for a host.
 func (r *rig) heldRef(h *wiretest.Host) (ref relay.ItemRef) {
-	testkit.Succeeds(r.t, "list held items", r.store.View(r.t.Context(), func(v store.Reader) error {
+	testkit.Succeeds(r.t, "list held items", r.Store.View(r.t.Context(), func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool {
 			if it.Target == h.Pub() {
 				ref = relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID}
@@ -146,27 +147,27 @@ func (r *rig) heldRef(h *wiretest.Host) (ref relay.ItemRef) {
 func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 	t.Parallel()
 	r, older := newRig(t, manyHosts), newRig(t, manyHosts)
-	sender := r.enrol("sender")
+	sender := r.Enrol("sender")
 	hosts, draft := r.broadcast(sender, 20)
 	r.changeSenderMail(sender, relay.MailHold, operator)
 
-	testkit.Succeeds(t, "enrol", older.tryEnrol(sender, ""))
+	testkit.Succeeds(t, "enrol", older.TryEnrol(sender, ""))
 	var first, second []*wiretest.Host
 	for i, h := range hosts {
-		testkit.Succeeds(t, "enrol", older.tryEnrol(h, ""))
+		testkit.Succeeds(t, "enrol", older.TryEnrol(h, ""))
 		if i%2 == 0 {
 			first = append(first, h)
 		} else {
 			second = append(second, h)
 		}
 	}
-	older.pushed(sender, sealed(sender, draft, first...), "accepted")
-	record := testkit.Must(r.store.RevocationRecord(t.Context()))
-	testkit.Succeeds(t, "merge", older.store.Update(t.Context(), func(tx store.Tx) error {
-		_, _, err := revocation.Merge(t.Context(), tx, []revocation.Record{record}, older.clock.Now())
+	older.pushed(sender, relaytest.Sealed(sender, draft, first...), "accepted")
+	record := testkit.Must(r.Store.RevocationRecord(t.Context()))
+	testkit.Succeeds(t, "merge", older.Store.Update(t.Context(), func(tx store.Tx) error {
+		_, _, err := revocation.Merge(t.Context(), tx, []revocation.Record{record}, older.Clock.Now())
 		return err
 	}))
-	older.pushed(sender, sealed(sender, draft, second...), "accepted")
+	older.pushed(sender, relaytest.Sealed(sender, draft, second...), "accepted")
 	for _, h := range hosts {
 		testkit.Equal(t, "deliverable items of "+h.Name, len(older.queue(h)), 0)
 		testkit.Equal(t, "held for "+h.Name, older.heldRef(h).ID, draft.ID)
@@ -178,7 +179,7 @@ func BenchmarkHoldBroadcast(b *testing.B) {
 	for _, n := range []int{200, 2000} {
 		b.Run(fmt.Sprint(n, " hosts"), func(b *testing.B) {
 			r := newRig(b, manyHosts)
-			sender := r.enrol("sender")
+			sender := r.Enrol("sender")
 			r.broadcast(sender, n)
 			for _, op := range []relay.MailOp{relay.MailHold, relay.MailRelease, relay.MailDiscard} {
 				began := time.Now()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -39,7 +40,7 @@ func (r *rig) poll(ctx context.Context, h *wiretest.Host, q relay.PullQuery) *po
 	caller := r.caller(h)
 	q.Wait = wait
 	go func() {
-		p.page, p.err = r.relay.Pull(ctx, caller, q)
+		p.page, p.err = r.Relay.Pull(ctx, caller, q)
 		p.took = time.Since(p.began)
 		close(p.done)
 	}()
@@ -77,41 +78,41 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 		do   func(r *rig, alpha, beta *wiretest.Host)
 		want string // kind of the item
 	}{
-		{"push", func(r *rig, alpha, beta *wiretest.Host) { r.pushed(alpha, mail(alpha, beta), "accepted") }, "envelope"},
-		{"v1 push", func(r *rig, alpha, beta *wiretest.Host) { r.pushV1(alpha, wireOf(mail(alpha, beta))) }, "envelope"},
+		{"push", func(r *rig, alpha, beta *wiretest.Host) { r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted") }, "envelope"},
+		{"v1 push", func(r *rig, alpha, beta *wiretest.Host) { r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta))) }, "envelope"},
 		{"receipt", func(r *rig, alpha, beta *wiretest.Host) {
-			r.pushed(alpha, receipt(alpha, beta, mail(beta, alpha).ID, 1), "accepted")
+			r.pushed(alpha, relaytest.Receipt(alpha, beta, relaytest.Mail(beta, alpha).ID, 1), "accepted")
 		}, "receipt"},
 		{"one target of several", func(r *rig, alpha, beta *wiretest.Host) {
-			r.pushed(alpha, mail(alpha, r.enrol("gamma"), beta), "accepted")
+			r.pushed(alpha, relaytest.Mail(alpha, r.Enrol("gamma"), beta), "accepted")
 		}, "envelope"},
 		{"a rotation that moves mail in", func(r *rig, alpha, beta *wiretest.Host) {
-			old := r.enrol("beta")
-			r.pushed(alpha, mail(alpha, old), "accepted")
+			old := r.Enrol("beta")
+			r.pushed(alpha, relaytest.Mail(alpha, old), "accepted")
 			moved, err := r.rotate(old, beta)
 			testkit.Succeeds(r.t, "rotate", err)
 			testkit.Equal(r.t, "moved", moved, 1)
 		}, "envelope"},
 		{"a release", func(r *rig, alpha, beta *wiretest.Host) {
-			it := mail(alpha, beta)
+			it := relaytest.Mail(alpha, beta)
 			r.pushAndHold(alpha, beta, it)
-			r.mustApply(r.relay.Release, ref(beta, 1, it))
+			r.mustApply(r.Relay.Release, ref(beta, 1, it))
 		}, "envelope"},
 		{"the notice of a discarded item", func(r *rig, alpha, beta *wiretest.Host) {
-			it := mail(beta, alpha)
+			it := relaytest.Mail(beta, alpha)
 			r.pushAndHold(beta, alpha, it)
-			r.mustApply(r.relay.Discard, ref(alpha, 1, it))
+			r.mustApply(r.Relay.Discard, ref(alpha, 1, it))
 		}, "expired"},
 		{"an expiry notice", func(r *rig, alpha, beta *wiretest.Host) {
-			r.pushed(beta, mail(beta, alpha), "accepted")
-			r.clock.Add(14 * day)
+			r.pushed(beta, relaytest.Mail(beta, alpha), "accepted")
+			r.Clock.Advance(14 * day)
 			testkit.Equal(r.t, "notices", r.sweep().Notices, 1)
 		}, "expired"},
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
 			r := newRig(t)
-			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.epoch()})
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.Epoch()})
 			p.wantWaiting("before")
 			tt.do(r, alpha, beta)
 			got, err := p.wantResult("poll", 0)
@@ -138,14 +139,14 @@ func TestLongPollIsEnded(t *testing.T) {
 			relay.Unauthorized, "DENIED"},
 		{"by a rotation to another key", func(r *rig, beta *wiretest.Host) { r.rotated(beta) }, relay.Unauthorized, ""},
 		{"by a new epoch", func(r *rig, _ *wiretest.Host) {
-			_, err := r.relay.RotateEpoch(r.t.Context(), "test", "restored")
+			_, err := r.Relay.RotateEpoch(r.t.Context(), "test", "restored")
 			testkit.Succeeds(r.t, "rotate the epoch", err)
 		}, relay.Conflict, "EPOCH"},
 	} {
 		bubble(t, tt.name, func(t *testing.T) {
 			r := newRig(t)
-			beta := r.enrol("beta")
-			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.epoch()})
+			beta := r.Enrol("beta")
+			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.Epoch()})
 			p.wantWaiting("before")
 			tt.do(r, beta)
 			_, err := p.wantResult("poll", 0)
@@ -154,9 +155,9 @@ func TestLongPollIsEnded(t *testing.T) {
 	}
 	bubble(t, "by a stop", func(t *testing.T) {
 		r := newRig(t)
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 		p, q := r.poll(t.Context(), beta, relay.PullQuery{}), r.poll(t.Context(), alpha, relay.PullQuery{})
-		r.relay.StopPolls()
+		r.Relay.StopPolls()
 		for _, p := range []*poll{p, q} {
 			got, err := p.wantResult("poll", 0)
 			testkit.Succeeds(t, "poll", err)
@@ -164,12 +165,12 @@ func TestLongPollIsEnded(t *testing.T) {
 		}
 		_, err := r.poll(t.Context(), beta, relay.PullQuery{}).wantResult("poll after the stop", 0)
 		testkit.Succeeds(t, "poll after the stop", err)
-		r.pushed(alpha, mail(alpha, beta), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	})
 	bubble(t, "by a new epoch, though none was named", func(t *testing.T) {
 		r := newRig(t)
-		p := r.poll(t.Context(), r.enrol("beta"), relay.PullQuery{})
-		epoch, err := r.relay.RotateEpoch(t.Context(), "test", "no epoch was given")
+		p := r.poll(t.Context(), r.Enrol("beta"), relay.PullQuery{})
+		epoch, err := r.Relay.RotateEpoch(t.Context(), "test", "no epoch was given")
 		testkit.Succeeds(t, "rotate the epoch", err)
 		got, err := p.wantResult("poll", 0)
 		testkit.Succeeds(t, "poll", err)
@@ -179,12 +180,12 @@ func TestLongPollIsEnded(t *testing.T) {
 	bubble(t, "by its client", func(t *testing.T) {
 		r := newRig(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		p := r.poll(ctx, r.enrol("beta"), relay.PullQuery{})
+		p := r.poll(ctx, r.Enrol("beta"), relay.PullQuery{})
 		cancel()
 		if _, err := p.wantResult("poll", 0); !errors.Is(err, context.Canceled) {
 			t.Errorf("poll: got %v; want the context's error", err)
 		}
-		s, err := r.relay.Status(t.Context())
+		s, err := r.Relay.Status(t.Context())
 		testkit.Succeeds(t, "status", err)
 		testkit.Equal(t, "polls that wait", s.LongPolls, 0)
 	})
@@ -193,7 +194,7 @@ func TestLongPollIsEnded(t *testing.T) {
 // pushAndHold stores and holds an item in one transaction, so that no poll sees it.
 func (r *rig) pushAndHold(from, to *wiretest.Host, it wire.PushItem) {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "push and hold at once", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(r.t, "push and hold at once", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
 		w := it.Targets[0].Wire
 		seq, err := tx.Insert(store.Item{Target: to.Pub(), Kind: store.KindEnvelope, ID: it.ID, Sender: from.Pub(), SenderHost: from.Name,
 			Hash: wire.Hash(w), Size: int64(len(w)), AcceptedAt: t0, ExpiresAt: t0.Add(14 * day), Wire: w})
@@ -208,17 +209,17 @@ func TestDryRunsWakeNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "all of them", func(t *testing.T) {
 		r := newRig(t)
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
-		it := mail(alpha, beta)
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+		it := relaytest.Mail(alpha, beta)
 		r.pushAndHold(alpha, beta, it)
 		dry := operator
 		dry.Dry = true
 		mine, hers := r.poll(t.Context(), alpha, relay.PullQuery{}), r.poll(t.Context(), beta, relay.PullQuery{})
 		ctx, refs := t.Context(), []relay.ItemRef{ref(beta, 1, it)}
-		_, released := r.relay.Release(ctx, refs, dry)
-		_, discarded := r.relay.Discard(ctx, refs, dry)
-		_, blocked := r.relay.Block(ctx, beta.Pub(), time.Time{}, dry)
-		_, revoked := r.relay.RevokeHost(ctx, beta.Pub(), dry)
+		_, released := r.Relay.Release(ctx, refs, dry)
+		_, discarded := r.Relay.Discard(ctx, refs, dry)
+		_, blocked := r.Relay.Block(ctx, beta.Pub(), time.Time{}, dry)
+		_, revoked := r.Relay.RevokeHost(ctx, beta.Pub(), dry)
 		testkit.Succeeds(t, "dry runs", errors.Join(released, discarded, blocked, revoked))
 		for _, p := range []*poll{mine, hers} {
 			got, err := p.wantResult("poll", wait)
@@ -233,31 +234,31 @@ func TestLongPollTimesOut(t *testing.T) {
 	t.Parallel()
 	bubble(t, "nothing came", func(t *testing.T) {
 		r := newRig(t)
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
-		it := mail(alpha, beta)
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+		it := relaytest.Mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
 		p := r.poll(t.Context(), beta, relay.PullQuery{After: 1})
 		time.Sleep(10 * time.Second) // simulated time; nothing below concerns this poll
-		r.pushed(alpha, mail(alpha, r.enrol("gamma")), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, r.Enrol("gamma")), "accepted")
 		r.pushed(alpha, it, "duplicate")
-		r.pushed(beta, mail(beta, alpha), "accepted")
+		r.pushed(beta, relaytest.Mail(beta, alpha), "accepted")
 		r.ack(beta, 1)
 		synctest.Wait()
 		p.wantWaiting("mail for others")
 		got, err := p.wantResult("poll", wait)
 		testkit.Succeeds(t, "poll", err)
 		testkit.Equal(t, "page", page(got), " last 1 more false head 1")
-		testkit.Equal(t, "epoch", got.Epoch, r.epoch())
+		testkit.Equal(t, "epoch", got.Epoch, r.Epoch())
 	})
 	bubble(t, "at once", func(t *testing.T) {
 		r := newRig(t)
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
-		it := mail(alpha, beta)
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+		it := relaytest.Mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
 		start := time.Now()
 		testkit.Equal(t, "mail is there", page(r.pull(beta, relay.PullQuery{Wait: wait})), "1:"+it.ID+" last 1 more false head 1")
 		testkit.Equal(t, "no wait asked", page(r.pull(beta, relay.PullQuery{After: 1})), " last 1 more false head 1")
-		_, err := r.relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
+		_, err := r.Relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
 		refused(t, "stale epoch", err, relay.Conflict, "EPOCH")
 		testkit.Equal(t, "time it took", time.Since(start), 0)
 	})
@@ -267,13 +268,13 @@ func TestLongPollLimits(t *testing.T) {
 	t.Parallel()
 	polls := func(t *testing.T, r *rig, want int) {
 		t.Helper()
-		s, err := r.relay.Status(t.Context())
+		s, err := r.Relay.Status(t.Context())
 		testkit.Succeeds(t, "status", err)
 		testkit.Equal(t, "polls that wait", s.LongPolls, want)
 	}
 	bubble(t, "a key", func(t *testing.T) {
 		r := newRig(t)
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 		var waiting []*poll
 		for range 4 {
 			waiting = append(waiting, r.poll(t.Context(), beta, relay.PullQuery{}))
@@ -284,7 +285,7 @@ func TestLongPollLimits(t *testing.T) {
 		other := r.poll(t.Context(), alpha, relay.PullQuery{})
 		other.wantWaiting("another key")
 		polls(t, r, 5)
-		r.pushed(alpha, mail(alpha, beta), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 		for _, p := range waiting { // all are woken, not only one
 			got, err := p.wantResult("poll", 0)
 			if err != nil || len(got.Items) != 1 {
@@ -300,7 +301,7 @@ func TestLongPollLimits(t *testing.T) {
 	})
 	bubble(t, "in all", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.Polls = 2 }))
-		alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
+		alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
 		a, b := r.poll(t.Context(), alpha, relay.PullQuery{}), r.poll(t.Context(), beta, relay.PullQuery{})
 		_, err := r.poll(t.Context(), gamma, relay.PullQuery{}).wantResult("third", 0)
 		testkit.Succeeds(t, "third", err)
@@ -323,16 +324,16 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 		start := time.Now()
 		var hosts []*wiretest.Host
 		for i := range targets {
-			hosts = append(hosts, r.enrol(fmt.Sprint("target", i)))
+			hosts = append(hosts, r.Enrol(fmt.Sprint("target", i)))
 		}
 		var all sync.WaitGroup
 		for i := range senders {
-			h := r.enrol(fmt.Sprint("sender", i))
+			h := r.Enrol(fmt.Sprint("sender", i))
 			caller := r.caller(h)
 			all.Go(func() {
 				for range each {
-					it := mail(h, hosts...)
-					res, err := r.relay.Push(t.Context(), caller, []wire.PushItem{it})
+					it := relaytest.Mail(h, hosts...)
+					res, err := r.Relay.Push(t.Context(), caller, []wire.PushItem{it})
 					if err != nil || res[0].Status != "accepted" {
 						t.Errorf("push: got %v, %v; want accepted", res, err)
 						return
@@ -345,7 +346,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 			all.Go(func() {
 				seen, after := map[string]bool{}, int64(0)
 				for len(seen) < senders*each {
-					p, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
+					p, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
 					if err != nil || len(p.Items) == 0 || time.Since(start) > wait/2 { // a group commit may wait briefly
 						t.Errorf("poll after %d: got %s, %v, after %s; want mail well before the end of the wait", after, page(p), err, time.Since(start))
 						return
@@ -357,7 +358,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 						seen[it.ID], after = true, it.Seq
 					}
 					if after%2 == 0 {
-						if _, err := r.relay.Ack(t.Context(), caller, p.Epoch, float64(after)); err != nil {
+						if _, err := r.Relay.Ack(t.Context(), caller, p.Epoch, float64(after)); err != nil {
 							t.Errorf("ack: %v", err)
 						}
 					}

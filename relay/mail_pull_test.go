@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -20,10 +21,10 @@ func page(p relay.Page) string {
 func TestPullAndAck(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPull = 2 }))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	a, b, c := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	a, b, c := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b, c)
-	epoch := r.epoch()
+	epoch := r.Epoch()
 	caller := r.caller(beta)
 
 	p := r.pull(beta, relay.PullQuery{Epoch: epoch})
@@ -38,21 +39,21 @@ func TestPullAndAck(t *testing.T) {
 	testkit.Equal(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
 	testkit.Equal(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
 
-	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"})
+	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"})
 	e := refused(t, "pull with a stale epoch", err, relay.Conflict, "EPOCH")
 	testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 
 	for _, bad := range []float64{4, -1, 0.5, 2.5, math.NaN(), math.Inf(1), 1e300} {
-		_, err := r.relay.Ack(t.Context(), caller, epoch, bad)
+		_, err := r.Relay.Ack(t.Context(), caller, epoch, bad)
 		e := refused(t, fmt.Sprint("ack ", bad), err, relay.BadRequest, "BAD_ACK")
 		testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	}
-	_, err = r.relay.Ack(t.Context(), caller, "another", 2)
+	_, err = r.Relay.Ack(t.Context(), caller, "another", 2)
 	e = refused(t, "ack with an old epoch", err, relay.Conflict, "EPOCH")
 	testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
-	_, err = r.relay.Ack(t.Context(), caller, "another", 4)
+	_, err = r.Relay.Ack(t.Context(), caller, "another", 4)
 	refused(t, "ack beyond the head of an old epoch", err, relay.Conflict, "EPOCH")
-	_, err = r.relay.Ack(t.Context(), caller, "", 2)
+	_, err = r.Relay.Ack(t.Context(), caller, "", 2)
 	refused(t, "ack without an epoch", err, relay.Conflict, "EPOCH")
 	testkit.Equal(t, "queue after refused acks", len(r.queue(beta)), 3)
 
@@ -64,21 +65,21 @@ func TestPullAndAck(t *testing.T) {
 	testkit.Equal(t, "queue", r.queued(beta), "3:"+c.ID)
 	testkit.Equal(t, "ack of an empty queue", r.ack(alpha, 0), relay.AckResult{})
 
-	in, err := r.relay.Info(t.Context(), &caller)
+	in, err := r.Relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
 	testkit.Equal(t, "you", fmt.Sprint(in.You.HeadSeq, in.You.AckedThrough), "3 2")
-	testkit.Equal(t, "seqs are never reused", r.pushed(alpha, mail(alpha, beta), "accepted").Targets[0].Seq, 4)
+	testkit.Equal(t, "seqs are never reused", r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted").Targets[0].Seq, 4)
 }
 
 func TestByteBudget(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPullBytes = 10 }))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	a, b := mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	a, b := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b)
 	testkit.Equal(t, "first", page(r.pull(beta, relay.PullQuery{})), "1:"+a.ID+" last 1 more true head 2")
 	testkit.Equal(t, "second", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" last 2 more false head 2")
-	p, err := r.relay.PullV1(t.Context(), r.caller(beta), 0)
+	p, err := r.Relay.PullV1(t.Context(), r.caller(beta), 0)
 	testkit.Succeeds(t, "v1 pull", err)
 	testkit.Equal(t, "v1 page", fmt.Sprint(seqs(p.Items), " ", p.Cursor), "1:"+a.ID+" 1")
 }
@@ -86,15 +87,15 @@ func TestByteBudget(t *testing.T) {
 func TestBudgetOfTwo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	a, b, c := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	a, b, c := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b, c)
 	two := int64(len(wireOf(a)) + len(wireOf(b)))
 	for budget, want := range map[int64]string{
 		two:     "1:" + a.ID + " 2:" + b.ID + " last 2 more true head 3",
 		two - 1: "1:" + a.ID + " last 1 more true head 3",
 	} {
-		r.setup.Limits.MaxPullBytes = budget
+		r.Limits.MaxPullBytes = budget
 		r.restart()
 		testkit.Equal(t, fmt.Sprint("budget ", budget), page(r.pull(beta, relay.PullQuery{})), want)
 	}
@@ -103,17 +104,17 @@ func TestBudgetOfTwo(t *testing.T) {
 func TestPullWithARevokedKey(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	caller := r.caller(beta)
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	r.revoke(beta)
-	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "")
-	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 1)
+	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 1)
 	refused(t, "ack", err, relay.Unauthorized, "")
-	_, err = r.relay.PullV1(t.Context(), caller, 0)
+	_, err = r.Relay.PullV1(t.Context(), caller, 0)
 	refused(t, "v1 pull", err, relay.Unauthorized, "")
-	refused(t, "v1 ack", r.relay.AckV1(t.Context(), caller, 1), relay.Unauthorized, "")
+	refused(t, "v1 ack", r.Relay.AckV1(t.Context(), caller, 1), relay.Unauthorized, "")
 	testkit.Equal(t, "queued", len(r.queue(beta)), 1)
 }
 
@@ -123,10 +124,10 @@ func TestPullOfAFailingStore(t *testing.T) {
 	broken := errors.New("disk I/O error")
 	failing := &brokenReads{}
 	r := newRig(t, func(s *setup) { s.Wrap = failing.wrap })
-	beta := r.enrol("beta")
+	beta := r.Enrol("beta")
 	caller := r.caller(beta)
 	failing.err = broken
-	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	var e *relay.Error
 	if errors.As(err, &e) || !errors.Is(err, broken) {
 		t.Errorf("pull: got %v; want the store's own error", err)
@@ -137,15 +138,15 @@ func TestPullOfAFailingStore(t *testing.T) {
 func TestInfo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	beta, namesake := r.enrol("beta"), r.enrol("beta")
-	in, err := r.relay.Info(t.Context(), nil)
+	beta, namesake := r.Enrol("beta"), r.Enrol("beta")
+	in, err := r.Relay.Info(t.Context(), nil)
 	testkit.Succeeds(t, "info", err)
-	if in.Key != r.key.Public() || in.Epoch != r.epoch() || in.Version != "test" || in.Limits.RetentionDays != 14 || in.You != nil {
+	if in.Key != r.Key.Public() || in.Epoch != r.Epoch() || in.Version != "test" || in.Limits.RetentionDays != 14 || in.You != nil {
 		t.Errorf("info for anyone: got %+v; want the relay's key, epoch, version, retention 14, no you", in)
 	}
 	r.encKey(namesake)
 	caller := r.caller(beta)
-	in, err = r.relay.Info(t.Context(), &caller)
+	in, err = r.Relay.Info(t.Context(), &caller)
 	testkit.Succeeds(t, "info", err)
 	if in.You == nil || *in.You != (relay.You{Host: "beta", Key: beta.Pub()}) {
 		t.Errorf("you: got %+v; want the signing key's, not the shared name's", in.You)
@@ -156,11 +157,11 @@ func TestInfo(t *testing.T) {
 func TestWaitingCountsNoHeldItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	a, b := mail(alpha, beta), mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	a, b := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, a, b)
 	waiting := func(h *wiretest.Host) int64 {
-		n, err := r.relay.QueuedBytes(t.Context(), r.caller(h))
+		n, err := r.Relay.QueuedBytes(t.Context(), r.caller(h))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,8 +172,8 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	for _, it := range r.queue(beta)[1:] {
 		rest += it.Size
 	}
-	if err := r.store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.Hold(beta.Pub(), 1, r.clock.Now(), "operator", "reason")
+	if err := r.Store.Update(t.Context(), func(tx store.Tx) error {
+		return tx.Hold(beta.Pub(), 1, r.Clock.Now(), "operator", "reason")
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +181,7 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	if rest == 0 || rest == all {
 		t.Errorf("got %d of %d bytes; want a part", rest, all)
 	}
-	if err := r.store.Update(t.Context(), func(tx store.Tx) error { _, err := tx.Release(beta.Pub(), 1); return err }); err != nil {
+	if err := r.Store.Update(t.Context(), func(tx store.Tx) error { _, err := tx.Release(beta.Pub(), 1); return err }); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Equal(t, "released", waiting(beta), all)
@@ -196,16 +197,16 @@ func (b *byteBudget) Idle()                {}
 func TestPullWithinReturnsTheWholePageOrNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 	queue, q := r.queue(beta), relay.PullQuery{Limit: 2}
 	exact := byteBudget(queue[0].Size + queue[1].Size)
 	short := exact - 1
-	p, err := r.relay.PullWithin(t.Context(), r.caller(beta), q, &exact)
+	p, err := r.Relay.PullWithin(t.Context(), r.caller(beta), q, &exact)
 	if err != nil || len(p.Items) != 2 || !p.More || exact != 0 {
 		t.Errorf("got %d items, more %v, %d bytes left, %v; want 2, true, 0, nil", len(p.Items), p.More, exact, err)
 	}
-	p, err = r.relay.PullWithin(t.Context(), r.caller(beta), q, &short)
+	p, err = r.Relay.PullWithin(t.Context(), r.caller(beta), q, &short)
 	if !errors.Is(err, relay.ErrPageBudget) || len(p.Items) != 0 {
 		t.Errorf("one byte short: got %d items, %v; want none, ErrPageBudget", len(p.Items), err)
 	}

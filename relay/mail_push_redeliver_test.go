@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -20,37 +21,37 @@ func TestRedelivery(t *testing.T) {
 	for _, n := range [][2]int{{0, 0}, {2, 2}, {20, 0}, {0, 20}, {20, 20}} {
 		t.Run(fmt.Sprint("rotations ", n), func(t *testing.T) {
 			r := newRig(t)
-			alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
+			alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
 			drafts := map[string]wire.Envelope{}
 			pushed := map[string]wire.PushItem{}
 			for _, noticeResult := range []string{"expired", "held", "discarded", "acked", "queued"} {
 				drafts[noticeResult] = alpha.Draft(beta, "hello", noticeResult)
-				pushed[noticeResult] = sealed(alpha, drafts[noticeResult], beta)
+				pushed[noticeResult] = relaytest.Sealed(alpha, drafts[noticeResult], beta)
 				r.pushed(alpha, withRedeliver(pushed[noticeResult]), "accepted")
 				if noticeResult == "expired" {
-					r.clock.Add(15 * day)
+					r.Clock.Advance(15 * day)
 					testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 1)
 				}
 			}
-			r.mustApply(r.relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
-			r.mustApply(r.relay.Discard, ref(beta, 3, pushed["discarded"]))
+			r.mustApply(r.Relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
+			r.mustApply(r.Relay.Discard, ref(beta, 3, pushed["discarded"]))
 			r.ack(beta, 4)
 			alpha, beta = r.rotatedTimes(alpha, n[0]), r.rotatedTimes(beta, n[1])
-			r.clock.Add(time.Minute)
+			r.Clock.Advance(time.Minute)
 
 			for noticeResult, it := range pushed {
-				retry := item(it.Kind, it.ID, to(beta, wireOf(it)))
+				retry := relaytest.Item(it.Kind, it.ID, relaytest.Target(beta, wireOf(it)))
 				r.pushed(alpha, retry, "duplicate")
 				if noticeResult != "acked" {
 					r.pushed(alpha, withRedeliver(retry), "duplicate")
-					r.pushed(alpha, withRedeliver(sealed(alpha, drafts[noticeResult], beta)), "rejected:conflict")
+					r.pushed(alpha, withRedeliver(relaytest.Sealed(alpha, drafts[noticeResult], beta)), "rejected:conflict")
 				}
 			}
-			testkit.Equal(t, "recorded refusals", len(testkit.Must(r.relay.Refusals(t.Context()))), 0)
-			again := sealed(alpha, drafts["acked"], beta)
+			testkit.Equal(t, "recorded refusals", len(testkit.Must(r.Relay.Refusals(t.Context()))), 0)
+			again := relaytest.Sealed(alpha, drafts["acked"], beta)
 			r.pushed(alpha, again, "rejected:conflict")
 			a := r.accept(alpha, again, r.pushed(alpha, withRedeliver(again), "accepted"))
-			testkit.Equal(t, "accepted at", a.At, wire.FormatTime(r.clock.Now()))
+			testkit.Equal(t, "accepted at", a.At, wire.FormatTime(r.Clock.Now()))
 			r.pushed(alpha, withRedeliver(again), "duplicate")
 			queue := r.queue(beta)
 			if len(queue) != 2 || queue[1].Hash != wire.Hash(wireOf(again)) || queue[1].Seq != a.Targets[0].Seq {
@@ -58,7 +59,7 @@ func TestRedelivery(t *testing.T) {
 			}
 
 			// The same ID between other hosts is another item.
-			r.pushed(alpha, item(again.Kind, again.ID, to(gamma, wireOf(again))), "accepted")
+			r.pushed(alpha, relaytest.Item(again.Kind, again.ID, relaytest.Target(gamma, wireOf(again))), "accepted")
 			r.pushed(gamma, again, "accepted")
 		})
 	}
@@ -67,11 +68,11 @@ func TestRedelivery(t *testing.T) {
 func TestRedeliveryOverQuotaChangesNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 1 }))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	r.pushed(alpha, withRedeliver(it), overShare)
 	r.pushed(alpha, it, "duplicate")
 	r.ack(beta, 2)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -38,8 +39,8 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }), func(s *setup) {
 		s.Wrap = (&hookStore{beforeUpdate: func() { updates.Add(1) }}).wrap
 	})
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	updates.Store(0)
 	for range 5 {
@@ -48,26 +49,26 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	testkit.Equal(t, "commits for rejected pushes", updates.Load(), 0)
 
 	r.full.Store(true)
-	testkit.Succeeds(t, "beat on a full disk", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat on a full disk", r.Relay.WriteHeartbeat(t.Context()))
 	r.full.Store(false)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	updates.Store(0)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "commits of a beat with nothing new", updates.Load(), 1)
 
 	r.restart()
-	testkit.Equal(t, "after a restart", fmt.Sprint(rejectionTotals(r.relay, alpha)), "5 1")
-	testkit.Equal(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
-	r.clock.Add(22 * day)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
-	testkit.Equal(t, "past the horizon", fmt.Sprint(rejectionTotals(r.relay, alpha)), "0 0")
+	testkit.Equal(t, "after a restart", fmt.Sprint(rejectionTotals(r.Relay, alpha)), "5 1")
+	testkit.Equal(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.Store}), alpha)), "5 1")
+	r.Clock.Advance(22 * day)
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
+	testkit.Equal(t, "past the horizon", fmt.Sprint(rejectionTotals(r.Relay, alpha)), "0 0")
 }
 
 func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }))
-	quiet, nobody := r.enrol("quiet"), wiretest.NewHost("nobody")
-	r.push(quiet, mail(quiet, nobody), mail(quiet, nobody))
+	quiet, nobody := r.Enrol("quiet"), wiretest.NewHost("nobody")
+	r.push(quiet, relaytest.Mail(quiet, nobody), relaytest.Mail(quiet, nobody))
 	sameShard := func() *wiretest.Host {
 		for {
 			if h := wiretest.NewHost("loud"); h.Pub()[0]%16 == quiet.Pub()[0]%16 {
@@ -76,12 +77,12 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 		}
 	}
 	loud := sameShard()
-	testkit.Succeeds(t, "enrol", r.tryEnrol(loud, ""))
+	testkit.Succeeds(t, "enrol", r.TryEnrol(loud, ""))
 	for round := range 30 {
-		r.clock.Add(time.Second)
+		r.Clock.Advance(time.Second)
 		items := make([]wire.PushItem, 200)
 		for i := range items {
-			items[i] = item(wire.KindEnvelope, fmt.Sprint(round, "-", i), wire.PushTarget{Key: wire.PublicKey{1, byte(round), byte(i)}, KeyOK: true})
+			items[i] = relaytest.Item(wire.KindEnvelope, fmt.Sprint(round, "-", i), wire.PushTarget{Key: wire.PublicKey{1, byte(round), byte(i)}, KeyOK: true})
 		}
 		r.push(loud, items...)
 		if round%5 == 0 {
@@ -90,8 +91,8 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 			loud = next
 		}
 	}
-	testkit.Equal(t, "the quiet sender", fmt.Sprint(rejectionTotals(r.relay, quiet)), "2 2")
-	if sum, items := rejectionTotals(r.relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
+	testkit.Equal(t, "the quiet sender", fmt.Sprint(rejectionTotals(r.Relay, quiet)), "2 2")
+	if sum, items := rejectionTotals(r.Relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
 		t.Errorf("the loud sender: got %d totals and %d items; want its newest, at most 1,280 together", sum, items)
 	}
 }
@@ -100,13 +101,13 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 func TestEveryRejectedItemIsCounted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	items := make([]wire.PushItem, 2000)
 	for i := range items {
-		items[i] = item(wire.KindEnvelope, fmt.Sprint(i), to(beta, nil))
+		items[i] = relaytest.Item(wire.KindEnvelope, fmt.Sprint(i), relaytest.Target(beta, nil))
 	}
 	r.push(alpha, items...)
-	sum, _ := rejectionTotals(r.relay, alpha)
+	sum, _ := rejectionTotals(r.Relay, alpha)
 	testkit.Equal(t, "counted", sum, 2000)
 }
 
@@ -114,17 +115,17 @@ func TestPurgeRemovesRejections(t *testing.T) {
 	t.Parallel()
 	for _, running := range []bool{true, false} {
 		r := newRig(t, withAccounts)
-		alpha, beta, purged := r.enrol("alpha"), r.enrol("beta"), r.enrol("purged", "acme")
-		r.push(alpha, item(wire.KindEnvelope, "1", to(beta, nil)), item(wire.KindEnvelope, "2", to(purged, nil), to(beta, nil)))
-		r.push(purged, item(wire.KindEnvelope, "3", to(beta, nil)))
-		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+		alpha, beta, purged := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("purged", "acme")
+		r.push(alpha, relaytest.Item(wire.KindEnvelope, "1", relaytest.Target(beta, nil)), relaytest.Item(wire.KindEnvelope, "2", relaytest.Target(purged, nil), relaytest.Target(beta, nil)))
+		r.push(purged, relaytest.Item(wire.KindEnvelope, "3", relaytest.Target(beta, nil)))
+		testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 		if !running {
-			r.relay = relay.Detached(relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits()})
+			r.Relay = relay.Detached(relay.Options{Store: r.Store, Key: r.Key, Limits: relay.DefaultLimits()})
 		}
 		r.purge("acme")
 		r.restart()
-		testkit.Equal(t, "alpha", fmt.Sprint(rejectionTotals(r.relay, alpha)), "1 1")
-		testkit.Equal(t, "purged", fmt.Sprint(rejectionTotals(r.relay, purged)), "0 0")
+		testkit.Equal(t, "alpha", fmt.Sprint(rejectionTotals(r.Relay, alpha)), "1 1")
+		testkit.Equal(t, "purged", fmt.Sprint(rejectionTotals(r.Relay, purged)), "0 0")
 		testkit.Equal(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
 	}
 }
@@ -133,27 +134,27 @@ func TestPurgeRemovesRejections(t *testing.T) {
 func TestQuotaRejectionBlamesTheFullOneOfTwoNamesakes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
-	alpha, empty, full := r.enrol("alpha"), r.enrol("beta"), r.enrol("beta")
-	r.pushed(alpha, mail(alpha, full), "accepted")
-	r.pushed(alpha, mail(alpha, empty, full), "rejected:quota:queue depth exceeded for beta")
+	alpha, empty, full := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("beta")
+	r.pushed(alpha, relaytest.Mail(alpha, full), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, empty, full), "rejected:quota:queue depth exceeded for beta")
 
-	totals := testkit.Must(r.relay.Rejections(t.Context()))
+	totals := testkit.Must(r.Relay.Rejections(t.Context()))
 	if len(totals) != 1 || totals[0].Target != full.Pub() || totals[0].Kind() != "quota" {
 		t.Errorf("totals: got %+v; want one quota rejection for the full queue", totals)
 	}
 	causes := map[wire.PublicKey]wire.PublicKey{}
-	for _, x := range testkit.Must(r.relay.RejectedItems(t.Context(), func(string) bool { return true })) {
+	for _, x := range testkit.Must(r.Relay.RejectedItems(t.Context(), func(string) bool { return true })) {
 		causes[x.Target] = x.Cause
 	}
 	testkit.Equal(t, "cause for the empty queue", causes[empty.Pub()], full.Pub())
 	testkit.Equal(t, "cause for the full queue", causes[full.Pub()], wire.PublicKey{})
-	testkit.Equal(t, "count", r.relay.Counts().Refused["quota"], 1)
+	testkit.Equal(t, "count", r.Relay.Counts().Refused["quota"], 1)
 }
 
 // refusals lists the recorded refusals, newest first, as "alpha: bad kind x2; …".
 func (r *rig) refusals() string {
 	r.t.Helper()
-	list, err := r.relay.Refusals(r.t.Context())
+	list, err := r.Relay.Refusals(r.t.Context())
 	testkit.Succeeds(r.t, "refusals", err)
 	var s []string
 	for _, x := range list {
@@ -166,37 +167,37 @@ func (r *rig) refusals() string {
 func TestRefusedPushesAreRecorded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 3; l.MaxItemBytes = 4000 }))
-	alpha, beta, closed := r.enrol("alpha"), r.enrol("beta"), r.enrol("closed")
+	alpha, beta, closed := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("closed")
 	testkit.Succeeds(t, "publish", r.publish(closed, t0, beta))
-	first := mail(alpha, beta)
+	first := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, first, "accepted")
-	other := mail(alpha, beta)
+	other := relaytest.Mail(alpha, beta)
 	big := strings.Repeat("x", 5000)
-	foreign := receipt(beta, alpha, first.ID, 1) // signed by another host
+	foreign := relaytest.Receipt(beta, alpha, first.ID, 1) // signed by another host
 	foreign.Targets[0].Key = beta.Pub()
 	for _, tt := range []struct {
 		it   wire.PushItem
 		note string // the recorded reason: "" for none, "*" for any
 	}{
-		{item(wire.KindEnvelope, "", to(beta, wireOf(other))), "bad item id"},
-		{item("nonsense", "x", to(beta, wireOf(other))), "bad kind"},
+		{relaytest.Item(wire.KindEnvelope, "", relaytest.Target(beta, wireOf(other))), "bad item id"},
+		{relaytest.Item("nonsense", "x", relaytest.Target(beta, wireOf(other))), "bad kind"},
 		{wire.PushItem{ID: "x", IDOK: true, Kind: wire.KindEnvelope}, "bad targets"},
-		{item(wire.KindEnvelope, "x", to(beta, nil)), "bad wire"},
-		{item(wire.KindEnvelope, "x", to(beta, []byte("{}"))), "*"},
-		{item(wire.KindEnvelope, "x", to(beta, wireOf(other))), "item id is not the envelope id"},
-		{item(wire.KindEnvelope, other.ID, to(beta, wireOf(other)), to(beta, wireOf(other))), "duplicate target"},
-		{item(wire.KindEnvelope, "x", to(beta, []byte(big))), "item over size limit"},
+		{relaytest.Item(wire.KindEnvelope, "x", relaytest.Target(beta, nil)), "bad wire"},
+		{relaytest.Item(wire.KindEnvelope, "x", relaytest.Target(beta, []byte("{}"))), "*"},
+		{relaytest.Item(wire.KindEnvelope, "x", relaytest.Target(beta, wireOf(other))), "item id is not the envelope id"},
+		{relaytest.Item(wire.KindEnvelope, other.ID, relaytest.Target(beta, wireOf(other)), relaytest.Target(beta, wireOf(other))), "duplicate target"},
+		{relaytest.Item(wire.KindEnvelope, "x", relaytest.Target(beta, []byte(big))), "item over size limit"},
 		{foreign, "receipt is not signed by the sending host"},
-		{item(wire.KindEnvelope, first.ID, to(beta, wireOf(sealed(alpha, draftOf(alpha, first, beta), beta)))), "conflict"},
-		{mail(alpha, wiretest.NewHost("nobody")), ""},
-		{mail(alpha, closed), ""},
+		{relaytest.Item(wire.KindEnvelope, first.ID, relaytest.Target(beta, wireOf(relaytest.Sealed(alpha, draftOf(alpha, first, beta), beta)))), "conflict"},
+		{relaytest.Mail(alpha, wiretest.NewHost("nobody")), ""},
+		{relaytest.Mail(alpha, closed), ""},
 		{first, ""},
-		{mail(alpha, beta), ""},
-		{mail(alpha, beta), ""},
-		{mail(alpha, beta), ""}, // over its quota
+		{relaytest.Mail(alpha, beta), ""},
+		{relaytest.Mail(alpha, beta), ""},
+		{relaytest.Mail(alpha, beta), ""}, // over its quota
 	} {
 		before := r.refusals()
-		r.clock.Add(time.Second)
+		r.Clock.Advance(time.Second)
 		status := r.push(alpha, tt.it)[0].Status
 		after := r.refusals()
 		if tt.note == "" {
@@ -209,13 +210,13 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 		}
 		testkit.HasPrefix(t, "refusals", after, "alpha: "+reason+" x1")
 	}
-	newest := testkit.Must(r.relay.Refusals(t.Context()))[0]
+	newest := testkit.Must(r.Relay.Refusals(t.Context()))[0]
 	testkit.Equal(t, "the newest", fmt.Sprint(newest.Sender, newest.ItemID, newest.Reason), fmt.Sprint(alpha.Pub(), first.ID, "conflict"))
 
-	before := len(testkit.Must(r.relay.Refusals(t.Context())))
+	before := len(testkit.Must(r.Relay.Refusals(t.Context())))
 	r.pushV1(beta, []byte("nonsense"))
-	r.pushV1(beta, wireOf(mail(beta, wiretest.NewHost("nobody")))) // an unknown host
-	testkit.Equal(t, "refusals after two v1 rejections", len(testkit.Must(r.relay.Refusals(t.Context()))), before+1)
+	r.pushV1(beta, wireOf(relaytest.Mail(beta, wiretest.NewHost("nobody")))) // an unknown host
+	testkit.Equal(t, "refusals after two v1 rejections", len(testkit.Must(r.Relay.Refusals(t.Context()))), before+1)
 	testkit.HasPrefix(t, "v1", r.refusals(), "beta: ")
 }
 
@@ -234,20 +235,20 @@ func TestRefusalLogIsBounded(t *testing.T) {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))
-	alpha, loud := r.enrol("alpha"), r.enrol("loud")
+	alpha, loud := r.Enrol("alpha"), r.Enrol("loud")
 	for range 3 {
-		r.clock.Add(time.Second)
-		r.push(alpha, item("nonsense", "x"))
+		r.Clock.Advance(time.Second)
+		r.push(alpha, relaytest.Item("nonsense", "x"))
 	}
-	list := testkit.Must(r.relay.Refusals(t.Context()))
+	list := testkit.Must(r.Relay.Refusals(t.Context()))
 	testkit.Equal(t, "merged", len(list), 1)
 	testkit.Equal(t, "count and time", fmt.Sprint(list[0].Count, list[0].At), fmt.Sprint(3, t0.Add(3*time.Second)))
 
 	id := strings.Repeat("ü", 10_000)
-	r.push(loud, item(wire.KindEnvelope, id))
-	testkit.Equal(t, "a long id, cut", testkit.Must(r.relay.Refusals(t.Context()))[0].ItemID, id[:400])
+	r.push(loud, relaytest.Item(wire.KindEnvelope, id))
+	testkit.Equal(t, "a long id, cut", testkit.Must(r.Relay.Refusals(t.Context()))[0].ItemID, id[:400])
 	var whole map[string]any
-	testkit.Succeeds(t, "decode", json.Unmarshal(wireOf(mail(loud, alpha)), &whole))
+	testkit.Succeeds(t, "decode", json.Unmarshal(wireOf(relaytest.Mail(loud, alpha)), &whole))
 	reasons := map[string]bool{}
 	for name, value := range whole { // each invalid field gives a different reason
 		for _, wrong := range []any{nil, 7, "?", []any{}, []any{"?"}, map[string]any{}} {
@@ -262,7 +263,7 @@ func TestRefusalLogIsBounded(t *testing.T) {
 		t.Fatalf("reasons: got %d, %v; want more than are kept of one host", len(reasons), reasons)
 	}
 	ofLoud := 0
-	for _, x := range testkit.Must(r.relay.Refusals(t.Context())) {
+	for _, x := range testkit.Must(r.Relay.Refusals(t.Context())) {
 		if x.Sender == loud.Pub() {
 			ofLoud++
 		}
@@ -272,46 +273,46 @@ func TestRefusalLogIsBounded(t *testing.T) {
 
 	for i := range 205 {
 		h := wiretest.NewHost(fmt.Sprint("h", i))
-		testkit.Succeeds(t, "enrol", r.tryEnrol(h, ""))
-		r.clock.Add(time.Second)
-		r.push(h, item("nonsense", "x"))
+		testkit.Succeeds(t, "enrol", r.TryEnrol(h, ""))
+		r.Clock.Advance(time.Second)
+		r.push(h, relaytest.Item("nonsense", "x"))
 	}
-	list = testkit.Must(r.relay.Refusals(t.Context()))
+	list = testkit.Must(r.Relay.Refusals(t.Context()))
 	testkit.Equal(t, "kept", len(list), 200)
 	testkit.Equal(t, "the newest", list[0].Name, "h204")
 	testkit.Equal(t, "the oldest", list[199].Name, "h5")
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	r.restart()
-	testkit.Equal(t, "kept over a restart", fmt.Sprint(testkit.Must(r.relay.Refusals(t.Context()))), fmt.Sprint(list))
+	testkit.Equal(t, "kept over a restart", fmt.Sprint(testkit.Must(r.Relay.Refusals(t.Context()))), fmt.Sprint(list))
 }
 
 // A heartbeat saves the refusals only if they changed.
 func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha := r.enrol("alpha")
-	detached := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
+	alpha := r.Enrol("alpha")
+	detached := relay.Detached(relay.Options{Store: r.Store, Limits: relay.DefaultLimits(), Now: r.Clock.Now})
 	stored := func() int { return len(testkit.Must(detached.Refusals(t.Context()))) }
-	r.push(alpha, item("nonsense", "x"))
+	r.push(alpha, relaytest.Item("nonsense", "x"))
 	testkit.Equal(t, "before the heartbeat", stored(), 0)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "after it", stored(), 1)
 
-	testkit.Succeeds(t, "forget", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", nil) }))
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "forget", r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", nil) }))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "unchanged, so not stored again", stored(), 0)
-	r.push(alpha, item("nonsense", "y"))
+	r.push(alpha, relaytest.Item("nonsense", "y"))
 	r.full.Store(true)
-	testkit.Succeeds(t, "beat on a full disk", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat on a full disk", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "stored on a full disk", stored(), 0)
 	r.full.Store(false)
-	testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+	testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 	testkit.Equal(t, "stored once there is free space", stored(), 1)
 
-	testkit.Succeeds(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
+	testkit.Succeeds(t, "corrupt the record", r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
 	r.restart()
 	testkit.Equal(t, "a record that can't be read", r.refusals(), "")
-	r.push(alpha, item("nonsense", "x"))
+	r.push(alpha, relaytest.Item("nonsense", "x"))
 	testkit.Equal(t, "and after it", r.refusals(), "alpha: bad kind x1")
 }
 
@@ -320,14 +321,14 @@ func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 func TestDismiss(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	for _, h := range []*wiretest.Host{alpha, beta} {
-		r.push(h, item("nonsense", "x"))
-		r.push(h, item(wire.KindEnvelope, ""))
+		r.push(h, relaytest.Item("nonsense", "x"))
+		r.push(h, relaytest.Item(wire.KindEnvelope, ""))
 	}
-	list := testkit.Must(r.relay.Refusals(t.Context()))
+	list := testkit.Must(r.Relay.Refusals(t.Context()))
 	testkit.Equal(t, "to begin with", len(list), 4)
-	n, err := r.relay.Dismiss(t.Context(), []int64{list[0].ID, list[3].ID, 99}, operator)
+	n, err := r.Relay.Dismiss(t.Context(), []int64{list[0].ID, list[3].ID, 99}, operator)
 	testkit.Succeeds(t, "dismiss", err)
 	testkit.Equal(t, "dismissed", n, 2)
 	testkit.Equal(t, "left", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
@@ -335,7 +336,7 @@ func TestDismiss(t *testing.T) {
 	r.restart() // without a heartbeat in between
 	testkit.Equal(t, "left after a restart", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
 
-	detached := relay.Detached(relay.Options{Store: r.store, Limits: relay.DefaultLimits(), Now: r.clock.Now})
+	detached := relay.Detached(relay.Options{Store: r.Store, Limits: relay.DefaultLimits(), Now: r.Clock.Now})
 	n, err = detached.Dismiss(t.Context(), nil, operator)
 	testkit.Succeeds(t, "dismiss all, without a relay", err)
 	testkit.Equal(t, "dismissed", n, 2)
@@ -351,8 +352,8 @@ func TestDismiss(t *testing.T) {
 	}
 	testkit.Equal(t, "the store", r.dump(), before)
 	r.restart()
-	r.push(alpha, item("nonsense", "x"))
-	if id := testkit.Must(r.relay.Refusals(t.Context()))[0].ID; id <= 4 {
+	r.push(alpha, relaytest.Item("nonsense", "x"))
+	if id := testkit.Must(r.Relay.Refusals(t.Context()))[0].ID; id <= 4 {
 		t.Errorf("new id: got %d; want an unused one", id)
 	}
 }

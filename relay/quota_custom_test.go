@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -20,7 +21,7 @@ var acme = relay.QuotaSubject{Account: "acme"}
 
 func (r *rig) setQuota(s relay.QuotaSubject, q relay.Quota) relay.QuotaUsage {
 	r.t.Helper()
-	u, _, err := r.relay.SetQuota(r.t.Context(), s, q, operator)
+	u, _, err := r.Relay.SetQuota(r.t.Context(), s, q, operator)
 	testkit.Succeeds(r.t, "set a quota", err)
 	return u
 }
@@ -29,7 +30,7 @@ func (r *rig) setQuota(s relay.QuotaSubject, q relay.Quota) relay.QuotaUsage {
 func (r *rig) fillQueue(from, to *wiretest.Host) string {
 	r.t.Helper()
 	for n := range 50 {
-		if status := r.push(from, mail(from, to))[0].Status; status != relay.StatusAccepted {
+		if status := r.push(from, relaytest.Mail(from, to))[0].Status; status != relay.StatusAccepted {
 			return fmt.Sprint(n, " ", strings.TrimPrefix(status, "rejected:quota:"))
 		}
 	}
@@ -40,8 +41,8 @@ func (r *rig) fillQueue(from, to *wiretest.Host) string {
 func (r *rig) fullQueues() string {
 	r.t.Helper()
 	var lines []string
-	r.view(func(v store.Reader) error {
-		list, err := r.relay.FullQueues(v)
+	r.View(func(v store.Reader) error {
+		list, err := r.Relay.FullQueues(v)
 		for _, u := range list {
 			name := u.Host.Name
 			if u.NearlyFull() {
@@ -58,7 +59,7 @@ func (r *rig) fullQueues() string {
 
 func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 	t.Parallel()
-	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
+	size := int64(len(wireOf(relaytest.Mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
 	for _, tt := range []struct {
 		name          string
 		set           func(*relay.Limits)
@@ -87,15 +88,15 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 				change = append(change, limits(tt.set))
 			}
 			r := newRig(t, change...)
-			alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			if tt.host != (relay.Quota{}) {
 				r.setQuota(hostSubject(beta), tt.host)
 			} else {
 				r.setQuota(acme, tt.account)
 			}
 			testkit.Equal(t, "pushes", r.fillQueue(alpha, beta), tt.want)
-			testkit.Contains(t, "a v1 push", r.pushV1(alpha, wireOf(mail(alpha, beta))).Error, "exceeded for beta")
-			r.pushed(beta, mail(beta, alpha), "accepted")
+			testkit.Contains(t, "a v1 push", r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta))).Error, "exceeded for beta")
+			r.pushed(beta, relaytest.Mail(beta, alpha), "accepted")
 		})
 	}
 }
@@ -103,12 +104,12 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 func TestQuotaLifecycle(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 
-	u, changed, err := r.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Action{Actor: "ann", Dry: true})
+	u, changed, err := r.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Action{Actor: "ann", Dry: true})
 	testkit.Equal(t, "a dry run", fmt.Sprint(u.Percent, changed, err), "150 true <nil>")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 
 	r.setQuota(hostSubject(beta), relay.Quota{Items: 2})
 	testkit.Equal(t, "both limits", r.setQuota(hostSubject(beta), relay.Quota{Bytes: 1 << 40}).Limit, relay.Quota{Items: 2, Bytes: 1 << 40})
@@ -122,14 +123,14 @@ func TestQuotaLifecycle(t *testing.T) {
 	r.restart()
 	testkit.Equal(t, "pushes after a rotation", r.fillQueue(alpha, next), "0 queue depth exceeded for beta")
 	testkit.Equal(t, "the old key selects the host", r.setQuota(hostSubject(beta), relay.Quota{Items: 9}).Host.Key, next.Pub())
-	_, _, err = r.relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, operator)
+	_, _, err = r.Relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, operator)
 	testkit.Equal(t, "an unknown key is not found", errors.Is(err, store.ErrNotFound), true)
 
 	for _, want := range []bool{true, false} {
-		_, changed, err = r.relay.UnsetQuota(t.Context(), hostSubject(next), operator)
+		_, changed, err = r.Relay.UnsetQuota(t.Context(), hostSubject(next), operator)
 		testkit.Equal(t, "unset", changed && err == nil, want)
 	}
-	r.pushed(alpha, mail(alpha, next), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, next), "accepted")
 	testkit.Equal(t, "nearly full with the default", r.fullQueues(), "")
 }
 
@@ -145,17 +146,17 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 		{relay.QuotaSubject{}, one}, {relay.QuotaSubject{Host: wire.PublicKey{1}, Account: "acme"}, one},
 		{relay.QuotaSubject{Account: "a\x1b[2J"}, one}, {relay.QuotaSubject{Account: "\xff"}, one}, {relay.QuotaSubject{Account: strings.Repeat("a", 1025)}, one},
 	} {
-		if _, _, err := r.relay.SetQuota(t.Context(), tt.subject, tt.quota, operator); !errors.Is(err, relay.ErrBadAction) {
+		if _, _, err := r.Relay.SetQuota(t.Context(), tt.subject, tt.quota, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%.40q, %+v: got %v; want a bad request", tt.subject.Account, tt.quota, err)
 		}
 	}
-	testkit.Succeeds(t, "fill the table", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "fill the table", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
 			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint("account:", i), Value: []byte(`{"items":1}`), ChangedAt: t0})
 		}
 		return err
 	}))
-	_, _, err := r.relay.SetQuota(t.Context(), acme, one, operator)
+	_, _, err := r.Relay.SetQuota(t.Context(), acme, one, operator)
 	testkit.Contains(t, "one quota too many", fmt.Sprint(err), "1000 accounts already have a quota")
 	testkit.Equal(t, "a changed quota", r.setQuota(relay.QuotaSubject{Account: "7"}, relay.Quota{Items: 2}).Limit.Items, 2)
 }
@@ -163,12 +164,12 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 func TestExpiryNoticesUseTheCustomQuota(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems, l.MaxOwnerItems = 1, 1 }))
-	alpha, beta := r.enrol("alpha", "acme"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta")
 	r.setQuota(hostSubject(beta), relay.Quota{Items: 4})
 	r.setQuota(hostSubject(alpha), relay.Quota{Items: 4})
 	r.setQuota(acme, relay.Quota{Items: 3})
 	r.fillQueue(alpha, beta)
-	r.clock.Add(14 * day)
+	r.Clock.Advance(14 * day)
 	swept := r.sweep()
 	testkit.Equal(t, "notices", swept.Notices, 3)
 	testkit.Equal(t, "skipped notices", swept.Skipped.OverCap, 1)
@@ -176,7 +177,7 @@ func TestExpiryNoticesUseTheCustomQuota(t *testing.T) {
 
 func TestFullQueues(t *testing.T) {
 	t.Parallel()
-	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
+	size := int64(len(wireOf(relaytest.Mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
 	for _, tt := range []struct {
 		name, kind string
 		set        func(*relay.Limits)
@@ -191,10 +192,10 @@ func TestFullQueues(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
-			r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
+			r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 			testkit.Equal(t, "three of five", r.fullQueues(), "")
-			r.push(alpha, mail(alpha, beta))
+			r.push(alpha, relaytest.Mail(alpha, beta))
 			testkit.Equal(t, "four of five", r.fullQueues(), tt.kind+" 80% false")
 			r.restart()
 			testkit.Equal(t, "after a restart", r.fullQueues(), tt.kind+" 80% false")
@@ -209,11 +210,11 @@ func TestFullQueues(t *testing.T) {
 func TestQueueThatRejectsALargeItemIsFull(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.setQuota(hostSubject(beta), relay.Quota{Bytes: 100})
 	r.fillQueue(alpha, beta)
 	testkit.Equal(t, "after the rejection", r.fullQueues(), "host beta 0% true")
-	r.clock.Add(time.Hour)
+	r.Clock.Advance(time.Hour)
 	testkit.Equal(t, "an hour later", r.fullQueues(), "")
 	r.fillQueue(alpha, beta)
 	r.revoke(beta)
@@ -234,7 +235,7 @@ func (c *countingReader) QueueUsage(key wire.PublicKey) (store.Usage, error) {
 func TestFullQueuesReadsABoundedNumber(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
-	testkit.Succeeds(t, "fill queues", r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "fill queues", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
 			key := wire.PublicKey{1, byte(i >> 8), byte(i)}
 			_, err = tx.Insert(store.Item{Target: key, Kind: store.KindEnvelope, ID: "id", Sender: wire.PublicKey{2}, AcceptedAt: t0, Wire: []byte("x")})
@@ -243,13 +244,13 @@ func TestFullQueuesReadsABoundedNumber(t *testing.T) {
 		return err
 	}))
 	for range 3 {
-		r.view(func(v store.Reader) error {
+		r.View(func(v store.Reader) error {
 			counter := &countingReader{Reader: v}
-			list, err := r.relay.FullQueues(counter)
+			list, err := r.Relay.FullQueues(counter)
 			testkit.Equal(t, "queues reported", len(list), 100)
 			testkit.Equal(t, "queues read", counter.reads, 100)
 			return err
 		})
-		r.clock.Add(40 * time.Second)
+		r.Clock.Advance(40 * time.Second)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -14,15 +15,15 @@ import (
 func TestSharesAndAccounts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems, l.MaxOwnerItems = 2, 3 }))
-	alpha, beta, h2 := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("h2", "acme")
+	alpha, beta, h2 := r.Enrol("alpha"), r.Enrol("beta", "acme"), r.Enrol("h2", "acme")
 	mallory := wiretest.NewHost("mallory")
-	testkit.Succeeds(t, "enrol mallory", r.tryEnrol(mallory, "the-owner-of-beta"))
+	testkit.Succeeds(t, "enrol mallory", r.TryEnrol(mallory, "the-owner-of-beta"))
 
-	r.pushed(mallory, mail(mallory, beta), "accepted")
-	r.pushed(mallory, mail(mallory, beta), "accepted")
-	r.pushed(mallory, mail(mallory, beta), "rejected:quota:sender share exceeded for beta")
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.pushed(alpha, mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2")
+	r.pushed(mallory, relaytest.Mail(mallory, beta), "accepted")
+	r.pushed(mallory, relaytest.Mail(mallory, beta), "accepted")
+	r.pushed(mallory, relaytest.Mail(mallory, beta), "rejected:quota:sender share exceeded for beta")
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	r.pushed(alpha, relaytest.Mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2")
 	testkit.Equal(t, "account depth", r.accountUsage("acme").Items, 3)
 }
 
@@ -31,7 +32,7 @@ func TestSharesAndAccounts(t *testing.T) {
 func TestQuotas(t *testing.T) {
 	t.Parallel()
 	// Every item between these hosts has the same size.
-	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
+	size := int64(len(wireOf(relaytest.Mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
 	tests := []struct {
 		name, want string
 		set        func(*relay.Limits)
@@ -46,36 +47,36 @@ func TestQuotas(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			full := "rejected:quota:" + tt.want
-			first, second := mail(alpha, beta), mail(alpha, beta)
+			first, second := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 			r.pushed(alpha, first, "accepted")
 			r.pushed(alpha, second, "accepted")
-			r.pushed(alpha, mail(alpha, beta), full)
+			r.pushed(alpha, relaytest.Mail(alpha, beta), full)
 			r.pushed(alpha, first, "duplicate")
 			testkit.Equal(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: 2 * size})
 			testkit.Equal(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
 
 			r.ack(beta, 1)
 			r.pushed(alpha, first, "duplicate") // the dedup row outlives the item
-			third := mail(alpha, beta)
+			third := relaytest.Mail(alpha, beta)
 			r.pushed(alpha, third, "accepted")
-			r.pushed(alpha, mail(alpha, beta), full)
+			r.pushed(alpha, relaytest.Mail(alpha, beta), full)
 
 			next := r.rotated(beta) // the usage moves with the queue
 			testkit.Equal(t, "usage of the old key", r.usage(beta), store.Usage{})
 			testkit.Equal(t, "usage of the new key", r.usage(next), store.Usage{Items: 2, Bytes: 2 * size})
 			testkit.Equal(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
-			r.pushed(alpha, mail(alpha, next), full)
+			r.pushed(alpha, relaytest.Mail(alpha, next), full)
 
-			r.clock.Add(14 * day)
-			r.pushed(alpha, mail(alpha, next), full) // until the sweep
+			r.Clock.Advance(14 * day)
+			r.pushed(alpha, relaytest.Mail(alpha, next), full) // until the sweep
 			testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 2)
 			testkit.Equal(t, "usage after the sweep", r.usage(next), store.Usage{})
 			testkit.Equal(t, "account after the sweep", r.accountUsage("acme"), store.Usage{})
-			r.pushed(alpha, mail(alpha, next), "accepted")
+			r.pushed(alpha, relaytest.Mail(alpha, next), "accepted")
 			r.pushed(alpha, third, "rejected:target not enrolled") // addressed to the old key
-			r.pushed(alpha, item(third.Kind, third.ID, to(next, wireOf(third))), "duplicate")
+			r.pushed(alpha, relaytest.Item(third.Kind, third.ID, relaytest.Target(next, wireOf(third))), "duplicate")
 		})
 	}
 }
@@ -83,7 +84,7 @@ func TestQuotas(t *testing.T) {
 // All copies of an item count against their account's quota before any is stored.
 func TestQuotaOfSeveralTargets(t *testing.T) {
 	t.Parallel()
-	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
+	size := int64(len(wireOf(relaytest.Mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
 	for _, tt := range []struct {
 		name, want string
 		set        func(*relay.Limits)
@@ -93,19 +94,19 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta, zeta, free := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("zeta", "acme"), r.enrol("free")
-			first := mail(alpha, beta)
+			alpha, beta, zeta, free := r.Enrol("alpha"), r.Enrol("beta", "acme"), r.Enrol("zeta", "acme"), r.Enrol("free")
+			first := relaytest.Mail(alpha, beta)
 			r.pushed(alpha, first, "accepted")
-			both := mail(alpha, beta, zeta)
+			both := relaytest.Mail(alpha, beta, zeta)
 			r.pushed(alpha, both, "accepted") // three of three
 			testkit.Equal(t, "account", r.accountUsage("acme").Items, 3)
 			r.ack(zeta, 1) // two of three
 
-			r.pushed(alpha, mail(alpha, free, beta, zeta), "rejected:quota:"+tt.want)
+			r.pushed(alpha, relaytest.Mail(alpha, free, beta, zeta), "rejected:quota:"+tt.want)
 			testkit.Equal(t, "queues", r.queued(free)+r.queued(zeta), "")
 			testkit.Equal(t, "queue of beta", r.queued(beta), "1:"+first.ID+" 2:"+both.ID)
 			// Copies that are already stored do not count again.
-			known := item(first.Kind, first.ID, first.Targets[0], sealedAs(alpha, first.ID, zeta))
+			known := relaytest.Item(first.Kind, first.ID, first.Targets[0], sealedAs(alpha, first.ID, zeta))
 			r.pushed(alpha, known, "accepted")
 			testkit.Equal(t, "account", r.accountUsage("acme").Items, 3)
 			r.pushed(alpha, known, "duplicate")
@@ -117,9 +118,9 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 func TestQuotaOfPartialDuplicate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	both := mail(alpha, beta, gamma)
-	r.pushed(alpha, item(both.Kind, both.ID, both.Targets[0]), "accepted")
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	both := relaytest.Mail(alpha, beta, gamma)
+	r.pushed(alpha, relaytest.Item(both.Kind, both.ID, both.Targets[0]), "accepted")
 	r.pushed(alpha, both, "accepted")
 	testkit.Equal(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
 }
@@ -128,8 +129,8 @@ func TestQuotaOfPartialDuplicate(t *testing.T) {
 func TestQuotaInsideABatch(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	res := r.push(alpha, mail(alpha, beta), mail(alpha, beta, gamma), mail(alpha, beta), mail(alpha, gamma))
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	res := r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta, gamma), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, gamma))
 	got := ""
 	for _, x := range res {
 		got += x.Status + "\n"
@@ -140,40 +141,40 @@ func TestQuotaInsideABatch(t *testing.T) {
 func TestPushRate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute, l.MaxQueueItems = 3, 1000 }))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	over := func(what string) {
 		t.Helper()
-		a, b := mail(alpha, beta), wire.PushItem{Kind: "nonsense"} // b has no valid item_id
+		a, b := relaytest.Mail(alpha, beta), wire.PushItem{Kind: "nonsense"} // b has no valid item_id
 		before := r.totals()
 		for i, res := range r.push(alpha, a, b) {
 			testkit.Equal(t, what+": status", res.Status, "rejected:rate")
 			testkit.Equal(t, what+": item_id", res.ItemID, []string{a.ID, ""}[i])
 			testkit.Equal(t, what+": targets", len(res.Targets), 0)
 		}
-		v1 := r.pushV1(alpha, wireOf(mail(alpha, beta)))
+		v1 := r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta)))
 		testkit.Equal(t, what+": v1 stored", v1.Stored, 0)
 		testkit.Contains(t, what+": v1", v1.Error, "rate")
 		testkit.Equal(t, what+": items stored", r.totals(), before)
 	}
 	// The limit counts requests, not items, and v1 and v2 share it.
-	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
-	r.clock.Add(30 * time.Second)
-	r.pushV1(alpha, wireOf(mail(alpha, beta)))
-	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
+	r.Clock.Advance(30 * time.Second)
+	r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta)))
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	over("fourth in the minute")
-	r.pushed(beta, mail(beta, alpha), "accepted") // each sender has its own limit
+	r.pushed(beta, relaytest.Mail(beta, alpha), "accepted") // each sender has its own limit
 
-	r.clock.Add(30*time.Second - time.Millisecond)
+	r.Clock.Advance(30*time.Second - time.Millisecond)
 	over("1 ms before the window ends")
-	r.clock.Add(time.Millisecond)
+	r.Clock.Advance(time.Millisecond)
 	for range 3 {
-		r.pushed(alpha, mail(alpha, beta), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	}
 	over("fourth of the next window")
 
-	r.clock.Add(-time.Hour) // setting the clock back must not lock a host out
+	r.Clock.Advance(-time.Hour) // setting the clock back must not lock a host out
 	for range 3 {
-		r.pushed(alpha, mail(alpha, beta), "accepted")
+		r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	}
 	over("fourth after the clock was set back")
 }
@@ -184,8 +185,8 @@ func TestRateTableIsBounded(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.EnrolPerMinute, l.RateKeys = 1, 2 }))
 	allow := func(addr string, want bool) {
 		t.Helper()
-		r.clock.Add(time.Millisecond)
-		if got := r.relay.AllowAddress(addr) == nil; got != want {
+		r.Clock.Advance(time.Millisecond)
+		if got := r.Relay.AllowAddress(addr) == nil; got != want {
 			t.Errorf("call of %s: got %v; want %v", addr, got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,17 +25,17 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	running := c.start(hosted)
 	hosts := make([]*wiretest.Host, 21)
 	for i := range hosts {
-		hosts[i] = running.enrol(fmt.Sprint("host", i), fmt.Sprint("account", i))
+		hosts[i] = running.Enrol(fmt.Sprint("host", i), fmt.Sprint("account", i))
 	}
 	forwarder := postgrestest.Shared(t).Forward(t)
 	c.url = forwarder.Via(c.url) + "&pool_max_conns=1"
 	roundTrips := func(request func(*relay.Relay) error) int64 {
-		o := c.open(hosted).setup.Options
+		o := c.open(hosted).Options
 		r := relay.Detached(o)
 		// A write during a read opens both connections, so that none is opened during the request.
 		testkit.Succeeds(t, "connect", o.Store.View(t.Context(), func(v store.Reader) error {
 			_, err := v.Info()
-			return errors.Join(err, r.AccessCopied(t.Context(), relay.AccessChange{}, running.clock.Now()))
+			return errors.Join(err, r.AccessCopied(t.Context(), relay.AccessChange{}, running.Clock.Now()))
 		}))
 		_, err := r.Info(t.Context(), nil)
 		testkit.Succeeds(t, "info", err)
@@ -45,14 +46,14 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	sender := running.caller(hosts[0])
 	var items []wire.PushItem
 	for i := range 100 {
-		items = append(items, mail(hosts[0], hosts[1+i%20]))
+		items = append(items, relaytest.Mail(hosts[0], hosts[1+i%20]))
 	}
 	const limit = 10 // up to three are for the maintenance check and the last read
 	if n := roundTrips(func(r *relay.Relay) error { _, err := r.Push(t.Context(), sender, items); return err }); n > limit {
 		t.Errorf("a push of 100 items to 20 hosts took %d round trips; want at most %d", n, limit)
 	}
 	for _, h := range hosts[2:] {
-		running.push(h, mail(h, hosts[1]))
+		running.push(h, relaytest.Mail(h, hosts[1]))
 	}
 	var page relay.Page
 	receiver := running.caller(hosts[1])

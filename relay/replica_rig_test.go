@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
@@ -38,24 +38,20 @@ func twoReplicas(t *testing.T, change ...func(*setup)) (a, b *rig) {
 // open returns a rig with its own connections and no relay. Its clock is stopped at the
 // real time, which the database also uses.
 func (c cluster) open(change ...func(*setup)) *rig {
-	r := &rig{t: c.t, key: c.key, clock: &clock{}}
-	r.clock.Set(time.Now())
-	r.setup.Options = relay.Options{Key: c.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now}
+	r := &rig{Rig: relaytest.New(c.t), t: c.t}
+	r.Clock.Set(time.Now())
+	r.Key, r.StoreNow = c.key, nil
 	for _, f := range change {
-		f(&r.setup)
+		f(&r.Config)
 	}
-	o := postgres.Options{URL: c.url, Key: c.key.Public(), SeqNow: func() int64 { return 0 }}
-	if !r.setup.Birth.IsZero() {
-		o.Now = func() time.Time { return r.setup.Birth }
-	}
-	r.shared = &lossyStore{Store: pgtest.Open(c.t, o)}
-	r.setup.Store = r.shared
+	r.shared = &lossyStore{Store: pgtest.Open(c.t, postgres.Options{URL: c.url, Key: c.key.Public(), Now: r.StoreNow, SeqNow: r.SeqNow})}
+	r.Options.Store = r.shared
 	return r
 }
 
 func (c cluster) start(change ...func(*setup)) *rig {
 	r := c.open(change...)
-	r.relay = testkit.Must(relay.New(c.t.Context(), r.setup.Options))
+	r.StartRelay()
 	return r
 }
 
@@ -77,8 +73,8 @@ func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error 
 func beatAll(replicas ...*rig) {
 	for _, r := range replicas {
 		r.t.Helper()
-		testkit.Succeeds(r.t, "heartbeat", r.relay.WriteHeartbeat(r.t.Context()))
-		testkit.Succeeds(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+		testkit.Succeeds(r.t, "heartbeat", r.Relay.WriteHeartbeat(r.t.Context()))
+		testkit.Succeeds(r.t, "record stats", r.Relay.RecordStats(r.t.Context()))
 	}
 }
 
@@ -105,7 +101,7 @@ func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	go func() {
 		defer close(done)
 		defer cancel()
-		page, err = r.relay.PullWithin(ctx, caller, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
+		page, err = r.Relay.PullWithin(ctx, caller, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
 	}()
 	select {
 	case <-idle:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -15,17 +16,17 @@ import (
 // pushMalformed pushes an item that counts as both a refusal and a rejection.
 func (r *rig) pushMalformed(from, target *wiretest.Host) {
 	r.t.Helper()
-	testkit.HasPrefix(r.t, "status", r.push(from, item("envelope", "junk", to(target, []byte("junk"))))[0].Status, "rejected:")
+	testkit.HasPrefix(r.t, "status", r.push(from, relaytest.Item("envelope", "junk", relaytest.Target(target, []byte("junk"))))[0].Status, "rejected:")
 }
 
 // wantSamples checks the counts of the refusals and of the rejection totals by sender.
 func (r *rig) wantSamples(what string, want map[wire.PublicKey]int64) {
 	r.t.Helper()
 	refusals, rejections := map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}
-	for _, x := range testkit.Must(r.relay.Refusals(r.t.Context())) {
+	for _, x := range testkit.Must(r.Relay.Refusals(r.t.Context())) {
 		refusals[x.Sender] += x.Count
 	}
-	for _, x := range testkit.Must(r.relay.Rejections(r.t.Context())) {
+	for _, x := range testkit.Must(r.Relay.Rejections(r.t.Context())) {
 		rejections[x.Sender] += x.Count
 	}
 	testkit.Equal(r.t, what+": refusals", fmt.Sprint(refusals), fmt.Sprint(want))
@@ -34,9 +35,9 @@ func (r *rig) wantSamples(what string, want map[wire.PublicKey]int64) {
 
 func TestReplicasMergeRejections(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	a.pushMalformed(alpha, beta)
-	b.clock.Add(time.Minute)
+	b.Clock.Advance(time.Minute)
 	b.pushMalformed(alpha, beta)
 	b.pushMalformed(beta, alpha)
 	b.wantSamples("its own, before a heartbeat", map[wire.PublicKey]int64{alpha.Pub(): 1, beta.Pub(): 1})
@@ -44,9 +45,9 @@ func TestReplicasMergeRejections(t *testing.T) {
 	for _, r := range []*rig{a, b} {
 		r.wantSamples("merged", map[wire.PublicKey]int64{alpha.Pub(): 2, beta.Pub(): 1})
 	}
-	for _, x := range testkit.Must(a.relay.RejectedItems(t.Context(), func(id string) bool { return id == "junk" })) {
+	for _, x := range testkit.Must(a.Relay.RejectedItems(t.Context(), func(id string) bool { return id == "junk" })) {
 		if x.Sender == alpha.Pub() {
-			testkit.Equal(t, "item", fmt.Sprint(x.Count, x.FirstAt, x.LastAt), fmt.Sprint(2, a.clock.Now(), b.clock.Now()))
+			testkit.Equal(t, "item", fmt.Sprint(x.Count, x.FirstAt, x.LastAt), fmt.Sprint(2, a.Clock.Now(), b.Clock.Now()))
 		}
 	}
 
@@ -55,15 +56,15 @@ func TestReplicasMergeRejections(t *testing.T) {
 	beatAll(a, b)
 	a.wantSamples("after a rotation", map[wire.PublicKey]int64{next.Pub(): 3, beta.Pub(): 1})
 
-	ids := []int64{testkit.Must(a.relay.Refusals(t.Context()))[0].ID}
-	testkit.Equal(t, "dismissed", testkit.Must(b.relay.Dismiss(t.Context(), ids, operator)), 1)
+	ids := []int64{testkit.Must(a.Relay.Refusals(t.Context()))[0].ID}
+	testkit.Equal(t, "dismissed", testkit.Must(b.Relay.Dismiss(t.Context(), ids, operator)), 1)
 	beatAll(a, b)
-	testkit.Equal(t, "refusals left", len(testkit.Must(a.relay.Refusals(t.Context()))), 1)
+	testkit.Equal(t, "refusals left", len(testkit.Must(a.Relay.Refusals(t.Context()))), 1)
 }
 
 func TestReplicasForgetPurgedAndOldRejections(t *testing.T) {
 	a, b := twoReplicas(t, withAccounts)
-	doomed, outsider := a.enrol("doomed", "acme"), a.enrol("outsider")
+	doomed, outsider := a.Enrol("doomed", "acme"), a.Enrol("outsider")
 	b.pushMalformed(doomed, outsider)
 	beatAll(b)
 	b.pushMalformed(doomed, outsider) // still in memory during the purge
@@ -71,39 +72,39 @@ func TestReplicasForgetPurgedAndOldRejections(t *testing.T) {
 	beatAll(b)
 	a.wantSamples("after the purge", nil)
 
-	b.clock.Add(-b.relay.DedupHorizon() - day)
+	b.Clock.Advance(-b.Relay.DedupHorizon() - day)
 	b.pushMalformed(outsider, outsider)
 	beatAll(b)
-	testkit.Equal(t, "rejections before the sweep", len(testkit.Must(a.relay.Rejections(t.Context()))), 1)
+	testkit.Equal(t, "rejections before the sweep", len(testkit.Must(a.Relay.Rejections(t.Context()))), 1)
 	a.sweep()
-	testkit.Equal(t, "rejections after the sweep", len(testkit.Must(a.relay.Rejections(t.Context()))), 0)
+	testkit.Equal(t, "rejections after the sweep", len(testkit.Must(a.Relay.Rejections(t.Context()))), 0)
 }
 
 func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	var sent int64
 	// Each round loses the result of the next commit of the heartbeat job, until none is left.
 	for lost := true; lost; {
 		for _, r := range []*rig{a, b} {
-			r.pushed(alpha, mail(alpha, beta), "accepted")
+			r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 			r.pushMalformed(alpha, beta)
 			sent++
 		}
 		a.shared.loseIn.Store(sent / 2)
-		_, _ = a.relay.WriteHeartbeat(t.Context()), a.relay.RecordStats(t.Context())
+		_, _ = a.Relay.WriteHeartbeat(t.Context()), a.Relay.RecordStats(t.Context())
 		lost = a.shared.loseIn.Swap(0) <= 0
 		beatAll(b, a)
 	}
 	b.wantSamples("samples", map[wire.PublicKey]int64{alpha.Pub(): sent})
 	for _, r := range []*rig{a, b} {
-		total := testkit.Must(r.relay.Stats(t.Context(), r.clock.Now().Add(-time.Hour), 0)).Total.Values
+		total := testkit.Must(r.Relay.Stats(t.Context(), r.Clock.Now().Add(-time.Hour), 0)).Total.Values
 		testkit.Equal(t, "accepted and rejected", fmt.Sprint(total.Accepted, total.Rejected), fmt.Sprint(sent, sent))
 	}
 
-	b.clock.Add(3 * relay.ActivitySlot)
-	b.view(func(v store.Reader) error {
-		activity := testkit.Must(b.relay.TotalActivity(v))
+	b.Clock.Advance(3 * relay.ActivitySlot)
+	b.View(func(v store.Reader) error {
+		activity := testkit.Must(b.Relay.TotalActivity(v))
 		var recent int64
 		for _, n := range activity.Accepted[:relay.ActivitySlots-2] {
 			recent += n
@@ -115,14 +116,14 @@ func TestReplicasCountOnceAfterAnUnknownCommit(t *testing.T) {
 
 func TestReplicasReportEachOthersFullQueues(t *testing.T) {
 	a, b := twoReplicas(t, limits(func(l *relay.Limits) { l.MaxQueueBytes = 10 }))
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	// The queues stay empty, so only the rejecting replica knows that they are full.
-	testkit.HasPrefix(t, "status", a.push(alpha, mail(alpha, beta))[0].Status, "rejected:quota")
-	testkit.HasPrefix(t, "status", b.push(beta, mail(beta, alpha))[0].Status, "rejected:quota")
+	testkit.HasPrefix(t, "status", a.push(alpha, relaytest.Mail(alpha, beta))[0].Status, "rejected:quota")
+	testkit.HasPrefix(t, "status", b.push(beta, relaytest.Mail(beta, alpha))[0].Status, "rejected:quota")
 	beatAll(a, b)
 	for _, r := range []*rig{a, b} {
-		r.view(func(v store.Reader) error {
-			list := testkit.Must(r.relay.FullQueues(v))
+		r.View(func(v store.Reader) error {
+			list := testkit.Must(r.Relay.FullQueues(v))
 			testkit.Equal(t, "two full queues", len(list) == 2 && list[0].Full && list[1].Full, true)
 			return nil
 		})
@@ -131,15 +132,15 @@ func TestReplicasReportEachOthersFullQueues(t *testing.T) {
 
 func TestIdleReplicaNoticesAQuotaSetOnAnother(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
-	a.push(alpha, mail(alpha, beta))
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
+	a.push(alpha, relaytest.Mail(alpha, beta))
 	countFull := func() (n int) {
-		b.view(func(v store.Reader) error { n = len(testkit.Must(b.relay.FullQueues(v))); return nil })
+		b.View(func(v store.Reader) error { n = len(testkit.Must(b.Relay.FullQueues(v))); return nil })
 		return n
 	}
 	testkit.Equal(t, "full queues at first", countFull(), 0)
-	_, _, err := a.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 1}, operator)
+	_, _, err := a.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 1}, operator)
 	testkit.Succeeds(t, "set a quota", err)
-	b.clock.Set(b.clock.Now().Add(time.Minute))
+	b.Clock.Set(b.Clock.Now().Add(time.Minute))
 	testkit.Equal(t, "full queues a minute later", countFull(), 1)
 }

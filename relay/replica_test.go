@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,15 +19,15 @@ import (
 func TestReplicasWakeEachOther(t *testing.T) {
 	c := newCluster(t)
 	a, b, ctx := c.start(withAccounts), c.start(withAccounts), t.Context()
-	detached := relay.Detached(c.open().setup.Options)
+	detached := relay.Detached(c.open().Options)
 
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
-	result, it := b.startPoll(beta), mail(alpha, beta)
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
+	result, it := b.startPoll(beta), relaytest.Mail(alpha, beta)
 	a.pushed(alpha, it, "accepted")
 	testkit.Equal(t, "mail", seqs(testkit.Must(result()).Items), "1:"+it.ID)
 
 	result = b.startPoll(alpha)
-	epoch := testkit.Must(a.relay.RotateEpoch(ctx, "ann", "a test"))
+	epoch := testkit.Must(a.Relay.RotateEpoch(ctx, "ann", "a test"))
 	testkit.Equal(t, "epoch", testkit.Must(result()).Epoch, epoch)
 
 	for account, tt := range map[string]struct {
@@ -37,11 +38,11 @@ func TestReplicasWakeEachOther(t *testing.T) {
 		"detached": {func(h *wiretest.Host) { testkit.Must(detached.RevokeHost(ctx, h.Pub(), operator)) }, ""},
 		"rotate":   {func(h *wiretest.Host) { a.rotated(h) }, ""},
 		"forget":   {func(h *wiretest.Host) { a.forget(h) }, ""},
-		"block":    {func(h *wiretest.Host) { testkit.Must(a.relay.Block(ctx, h.Pub(), time.Time{}, operator)) }, "DENIED"},
-		"account":  {func(*wiretest.Host) { testkit.Must(a.relay.BlockAccount(ctx, "account", operator)) }, "DENIED"},
-		"purge":    {func(*wiretest.Host) { testkit.Must(a.relay.StartPurge(ctx, "purge", operator)) }, "DENIED"},
+		"block":    {func(h *wiretest.Host) { testkit.Must(a.Relay.Block(ctx, h.Pub(), time.Time{}, operator)) }, "DENIED"},
+		"account":  {func(*wiretest.Host) { testkit.Must(a.Relay.BlockAccount(ctx, "account", operator)) }, "DENIED"},
+		"purge":    {func(*wiretest.Host) { testkit.Must(a.Relay.StartPurge(ctx, "purge", operator)) }, "DENIED"},
 	} {
-		h := a.enrol(account, account)
+		h := a.Enrol(account, account)
 		result := b.startPoll(h) // this also caches the caller
 		tt.end(h)
 		_, err := b.authenticate(h)
@@ -54,13 +55,13 @@ func TestReplicasWakeEachOther(t *testing.T) {
 // MailCandidates may still return a revoked host, so each request must check its caller again.
 func TestReplicasRefuseARevokedCaller(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	caller, epoch := b.caller(alpha), b.pull(alpha, relay.PullQuery{}).Epoch
 	a.revoke(alpha)
 	_, signed := b.authenticate(alpha)
-	_, push := b.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)})
-	_, pull := b.relay.Pull(t.Context(), caller, relay.PullQuery{})
-	_, ack := b.relay.Ack(t.Context(), caller, epoch, 0)
+	_, push := b.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(alpha, beta)})
+	_, pull := b.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, ack := b.Relay.Ack(t.Context(), caller, epoch, 0)
 	for name, err := range map[string]error{"signed request": signed, "push": push, "pull": pull, "ack": ack} {
 		if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
 			t.Errorf("%s: got %v; want Unauthorized", name, err)
@@ -70,16 +71,16 @@ func TestReplicasRefuseARevokedCaller(t *testing.T) {
 
 func TestReplicasFollowAClosedChainGap(t *testing.T) {
 	a, b := twoReplicas(t)
-	early, retired, peer := a.enrol("alpha"), a.enrol("alpha"), a.enrol("beta")
-	current := a.enrol("alpha")
-	testkit.Must(a.relay.Rotate(t.Context(), chain(retired, current)[0]))
-	b.pushed(peer, mail(peer, early), "accepted")
+	early, retired, peer := a.Enrol("alpha"), a.Enrol("alpha"), a.Enrol("beta")
+	current := a.Enrol("alpha")
+	testkit.Must(a.Relay.Rotate(t.Context(), chain(retired, current)[0]))
+	b.pushed(peer, relaytest.Mail(peer, early), "accepted")
 	stale, result := b.caller(early), b.startPoll(current)
 
 	a.publishChain(early, retired, current)
 	b.wantChain(early, retired, current)
 	testkit.Equal(t, "items for the current key", len(testkit.Must(result()).Items), 1)
-	_, err := b.relay.Pull(t.Context(), stale, relay.PullQuery{})
+	_, err := b.Relay.Pull(t.Context(), stale, relay.PullQuery{})
 	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
 		t.Errorf("pull with the early key: got %v; want Unauthorized", err)
 	}
@@ -87,15 +88,15 @@ func TestReplicasFollowAClosedChainGap(t *testing.T) {
 
 func TestReplicasShareMaintenanceMode(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
-	b.pushed(alpha, mail(alpha, beta), "accepted")
-	_, _, err := a.relay.SetMaintenance(t.Context(), true, operator)
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
+	b.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	_, _, err := a.Relay.SetMaintenance(t.Context(), true, operator)
 	testkit.Succeeds(t, "turn on", err)
-	_, err = b.relay.Push(t.Context(), b.caller(alpha), []wire.PushItem{mail(alpha, beta)})
+	_, err = b.Relay.Push(t.Context(), b.caller(alpha), []wire.PushItem{relaytest.Mail(alpha, beta)})
 	refused(t, "push", err, relay.Unavailable, "MAINTENANCE")
-	_, _, err = a.relay.SetMaintenance(t.Context(), false, operator)
+	_, _, err = a.Relay.SetMaintenance(t.Context(), false, operator)
 	testkit.Succeeds(t, "turn off", err)
-	b.pushed(alpha, mail(alpha, beta), "accepted")
+	b.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 }
 
 func TestReplicasRotateAStaleEpochOnce(t *testing.T) {
@@ -105,16 +106,16 @@ func TestReplicasRotateAStaleEpochOnce(t *testing.T) {
 	starting := []*rig{c.open(), c.open()}
 	var wg sync.WaitGroup
 	for _, r := range starting {
-		wg.Go(func() { r.relay = testkit.Must(relay.New(t.Context(), r.setup.Options)) })
+		wg.Go(r.StartRelay)
 	}
 	wg.Wait()
 	testkit.Equal(t, "rotations after concurrent starts", len(a.log("rotate-epoch")), 1)
 
-	result := starting[0].startPoll(a.enrol("alpha"))
+	result := starting[0].startPoll(a.Enrol("alpha"))
 	a.ageHeartbeat(time.Hour)
 	beatAll(a, starting[0], starting[1])
 	testkit.Equal(t, "rotations after a restore under running replicas", len(a.log("rotate-epoch")), 2)
-	testkit.Equal(t, "epoch of the long poll", testkit.Must(result()).Epoch, a.epoch())
+	testkit.Equal(t, "epoch of the long poll", testkit.Must(result()).Epoch, a.Epoch())
 }
 
 func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
@@ -125,20 +126,20 @@ func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 	network := primary.Forward(t)
 	c := cluster{t, network.Via(url), testkit.Must(wire.GenerateKey())}
 	a, b := c.start(), c.start()
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	standby := primary.StartStandby(t)
 	standby.Lag(t)
-	lost, before := mail(alpha, beta), a.epoch()
+	lost, before := relaytest.Mail(alpha, beta), a.Epoch()
 	a.pushed(alpha, lost, "accepted")
 	standby.Promote(t)
 	network.Switch(standby.Server)
 
 	for _, r := range []*rig{a, b} {
-		in, err := r.relay.Info(t.Context(), nil)
+		in, err := r.Relay.Info(t.Context(), nil)
 		retry := time.Tick(20 * time.Millisecond)
 		for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); <-retry {
 			refused(t, "info during the failover", err, relay.Unavailable, relay.CodeStoreUnavailable)
-			in, err = r.relay.Info(t.Context(), nil)
+			in, err = r.Relay.Info(t.Context(), nil)
 		}
 		testkit.Succeeds(t, "info", err)
 		testkit.Equal(t, "the first epoch served is new", in.Epoch != before, true)
@@ -152,33 +153,33 @@ func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 func TestReplicaWithAWrongClock(t *testing.T) {
 	c := newCluster(t)
 	a := c.start()
-	alpha, beta := a.enrol("alpha"), a.enrol("beta")
-	a.pushed(alpha, mail(alpha, beta), "accepted")
-	testkit.Must(a.relay.Block(t.Context(), alpha.Pub(), a.clock.Now().Add(time.Hour), operator))
-	epoch := a.epoch()
+	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
+	a.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	testkit.Must(a.Relay.Block(t.Context(), alpha.Pub(), a.Clock.Now().Add(time.Hour), operator))
+	epoch := a.Epoch()
 
 	b := c.start(func(s *setup) { s.Now = func() time.Time { return time.Now().Add(400 * day) } })
 	beatAll(b, a, b)
 	testkit.Equal(t, "expired", b.sweep().Expired, relay.ExpiredCounts{})
-	testkit.Equal(t, "expired when confirmed", testkit.Must(b.relay.SweepConfirmed(t.Context())).Expired, relay.ExpiredCounts{})
-	testkit.Equal(t, "denials pruned", testkit.Must(b.relay.PruneDenials(t.Context())), 0)
-	testkit.Equal(t, "epoch", a.epoch(), epoch)
+	testkit.Equal(t, "expired when confirmed", testkit.Must(b.Relay.SweepConfirmed(t.Context())).Expired, relay.ExpiredCounts{})
+	testkit.Equal(t, "denials pruned", testkit.Must(b.Relay.PruneDenials(t.Context())), 0)
+	testkit.Equal(t, "epoch", a.Epoch(), epoch)
 	testkit.Equal(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
 	testkit.Contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
-	testkit.Equal(t, "ready", b.relay.Writable(), true)
+	testkit.Equal(t, "ready", b.Relay.Writable(), true)
 }
 
 func TestReplicasHoldASweepAfterTheDatabaseClockJumps(t *testing.T) {
-	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
-	testkit.Must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
-	a.clock.Add(-40 * day)
-	a.queueMail(a.enrol("alpha"), a.enrol("beta"), 101, 0)
+	a, b := twoReplicas(t, func(s *setup) { s.StoreNow = testkit.NewClock(time.Now().Add(-41 * day)).Now })
+	testkit.Must(a.Relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
+	a.Clock.Advance(-40 * day)
+	a.queueMail(a.Enrol("alpha"), a.Enrol("beta"), 101, 0)
 	a.ageHeartbeat(40 * day)
-	a.clock.Add(40 * day)
+	a.Clock.Advance(40 * day)
 
 	until := a.wantHeldSweep().Until // no heartbeat has noticed the jump yet
 	testkit.Equal(t, "held on the other replica until", b.wantHeldSweep().Until, until)
-	testkit.Equal(t, "expired", testkit.Must(b.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
+	testkit.Equal(t, "expired", testkit.Must(b.Relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
 	testkit.Equal(t, "clock status", a.status().Clock, nil)
 }
 
@@ -188,20 +189,20 @@ func TestReplicasShareChallenges(t *testing.T) {
 	expiring := c.start(func(s *setup) { s.ChallengeLife = 5 * time.Millisecond })
 	alpha, beta, gamma := wiretest.NewHost("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
 	issue := func(r *rig, h *wiretest.Host) string {
-		return testkit.Must(r.relay.Challenge(h.Name, h.Pub().String()))
+		return testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String()))
 	}
 
 	expired := issue(expiring, gamma)
 	time.Sleep(10 * time.Millisecond) // the database's clock cannot be injected
-	refused(t, "an expired challenge", expiring.submitChallenge(gamma, expired, ""), relay.Unauthorized, "BAD_CHALLENGE")
-	b.clock.Add(time.Hour) // only the database's clock counts
+	refused(t, "an expired challenge", expiring.SubmitChallenge(gamma, expired, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	b.Clock.Advance(time.Hour) // only the database's clock counts
 	current := issue(b, alpha)
 	testkit.Equal(t, "length", len(current), 32)
-	refused(t, "another key's challenge", a.submitChallenge(beta, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	refused(t, "another key's challenge", a.SubmitChallenge(beta, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
 
 	results := make(chan error)
 	for _, r := range []*rig{a, b} {
-		go func() { results <- r.submitChallenge(alpha, current, "") }()
+		go func() { results <- r.SubmitChallenge(alpha, current, "") }()
 	}
 	first, second := <-results, <-results
 	if first != nil {
@@ -209,43 +210,43 @@ func TestReplicasShareChallenges(t *testing.T) {
 	}
 	testkit.Succeeds(t, "one use", first)
 	refused(t, "the other use", second, relay.Unauthorized, "BAD_CHALLENGE")
-	testkit.Succeeds(t, "enrol through another replica", b.submitChallenge(gamma, issue(a, gamma), ""))
+	testkit.Succeeds(t, "enrol through another replica", b.SubmitChallenge(gamma, issue(a, gamma), ""))
 
-	testkit.Succeeds(t, "enrol again at once", b.submitChallenge(alpha, issue(a, alpha), ""))
+	testkit.Succeeds(t, "enrol again at once", b.SubmitChallenge(alpha, issue(a, alpha), ""))
 	a.forget(alpha)
-	refused(t, "a replay after the host was forgotten", a.submitChallenge(alpha, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	refused(t, "a replay after the host was forgotten", a.SubmitChallenge(alpha, current, ""), relay.Unauthorized, "BAD_CHALLENGE")
 	earlier := issue(a, beta)
-	testkit.Must(a.relay.RotateEpoch(t.Context(), "operator", "a restore"))
-	refused(t, "a challenge of an earlier epoch", b.submitChallenge(beta, earlier, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	testkit.Must(a.Relay.RotateEpoch(t.Context(), "operator", "a restore"))
+	refused(t, "a challenge of an earlier epoch", b.SubmitChallenge(beta, earlier, ""), relay.Unauthorized, "BAD_CHALLENGE")
 }
 
 func TestChallengeOutlastsItsWindow(t *testing.T) {
 	r, alpha := newCluster(t).start(func(s *setup) { s.ChallengeLife = 10 * time.Second }), wiretest.NewHost("alpha")
-	issue := func() string { return testkit.Must(r.relay.Challenge(alpha.Name, alpha.Pub().String())) }
+	issue := func() string { return testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String())) }
 	used := issue()
-	testkit.Succeeds(t, "enrol", r.submitChallenge(alpha, used, ""))
+	testkit.Succeeds(t, "enrol", r.SubmitChallenge(alpha, used, ""))
 	open := issue()
 	for issue() == open {
 		time.Sleep(50 * time.Millisecond)
 	}
-	refused(t, "the used one", r.submitChallenge(alpha, used, ""), relay.Unauthorized, "BAD_CHALLENGE")
-	testkit.Succeeds(t, "the open one", r.submitChallenge(alpha, open, ""))
+	refused(t, "the used one", r.SubmitChallenge(alpha, used, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	testkit.Succeeds(t, "the open one", r.SubmitChallenge(alpha, open, ""))
 }
 
 func TestChallengesAreStoredForAnOlderReplica(t *testing.T) {
 	r, alpha := newCluster(t).start(limits(func(l *relay.Limits) { l.OpenChallenges = 1 })), wiretest.NewHost("alpha")
-	testkit.Succeeds(t, "register", r.setup.Store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "register", r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.(store.SharedTx).PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
 	}))
-	text := testkit.Must(r.relay.Challenge(alpha.Name, alpha.Pub().String()))
-	r.view(func(v store.Reader) error {
+	text := testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String()))
+	r.View(func(v store.Reader) error {
 		testkit.Equal(t, "stored", string(testkit.Must(v.(store.SharedReader).Entry("challenge", alpha.Pub().String())).Value), text)
 		return nil
 	})
-	_, err := r.relay.Challenge("beta", wiretest.NewHost("beta").Pub().String())
+	_, err := r.Relay.Challenge("beta", wiretest.NewHost("beta").Pub().String())
 	refused(t, "beyond the limit", err, relay.Unavailable, "FULL")
-	testkit.Succeeds(t, "one use", r.submitChallenge(alpha, text, ""))
-	refused(t, "another use", r.submitChallenge(alpha, text, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	testkit.Succeeds(t, "one use", r.SubmitChallenge(alpha, text, ""))
+	refused(t, "another use", r.SubmitChallenge(alpha, text, ""), relay.Unauthorized, "BAD_CHALLENGE")
 }
 
 func TestReplicasSharePendingHosts(t *testing.T) {
@@ -257,9 +258,9 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 	testkit.Equal(t, "pending on one", len(a.pendingHosts()), 2)
 	testkit.Equal(t, "pending on the other", len(b.pendingHosts()), 2)
 
-	testkit.Equal(t, "name", testkit.Must(a.relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
+	testkit.Equal(t, "name", testkit.Must(a.Relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
 	testkit.Succeeds(t, "enrol after approval", b.join(beta, "", ""))
-	_, token, err := a.relay.CreateInvite(t.Context(), 1, time.Hour, operator)
+	_, token, err := a.Relay.CreateInvite(t.Context(), 1, time.Hour, operator)
 	testkit.Succeeds(t, "invite", err)
 	testkit.Succeeds(t, "enrol with the invite", b.join(alpha, "", token))
 	testkit.Equal(t, "forget", a.forget(alpha)+a.forget(beta), "")
@@ -271,25 +272,25 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 		a.wantRefusedJoin(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
 	}
 	testkit.Equal(t, "writes are limited", len(b.pendingHosts()) < flood, true)
-	a.clock.Add(relay.HeartbeatInterval * 2)
+	a.Clock.Advance(relay.HeartbeatInterval * 2)
 	beatAll(a)
 	testkit.Equal(t, "pending after a heartbeat", len(b.pendingHosts()), flood)
 }
 
 func TestReplicasShareLastSeenTimes(t *testing.T) {
 	a, b := twoReplicas(t)
-	alpha := a.enrol("alpha")
+	alpha := a.Enrol("alpha")
 	a.caller(alpha)
-	first := a.clock.Now()
+	first := a.Clock.Now()
 	beatAll(a)
-	a.clock.Add(50 * time.Minute)
+	a.Clock.Advance(50 * time.Minute)
 	a.caller(alpha)
 	beatAll(a)
-	b.view(func(v store.Reader) error {
+	b.View(func(v store.Reader) error {
 		e := testkit.Must(v.Enrolment(alpha.Pub()))
-		testkit.Equal(t, "last seen", testkit.Must(b.relay.LastSeen(v, e.Key)), first)
-		testkit.Equal(t, "idle since before its last request", testkit.Must(b.relay.IdleSince(v, e, first.Add(40*time.Minute))), false)
-		testkit.Equal(t, "idle since later", testkit.Must(b.relay.IdleSince(v, e, first.Add(2*time.Hour))), true)
+		testkit.Equal(t, "last seen", testkit.Must(b.Relay.LastSeen(v, e.Key)), first)
+		testkit.Equal(t, "idle since before its last request", testkit.Must(b.Relay.IdleSince(v, e, first.Add(40*time.Minute))), false)
+		testkit.Equal(t, "idle since later", testkit.Must(b.Relay.IdleSince(v, e, first.Add(2*time.Hour))), true)
 		return nil
 	})
 }

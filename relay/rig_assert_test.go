@@ -1,7 +1,6 @@
 package relay_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,22 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// view reads the store directly, bypassing the relay.
-func (r *rig) view(fn func(v store.Reader) error) {
-	r.t.Helper()
-	var st store.Store = r.store
-	if r.shared != nil {
-		st = r.shared
-	}
-	if err := st.View(context.Background(), fn); err != nil {
-		r.t.Fatalf("view: %v", err)
-	}
-}
-
 // queue returns the items queued for a key, whether or not it is enrolled.
 func (r *rig) queue(h *wiretest.Host) (items []store.Item) {
 	r.t.Helper()
-	r.view(func(v store.Reader) error {
+	r.View(func(v store.Reader) error {
 		return v.Page(h.Pub(), 0, 1000, func(it store.Item) bool { items = append(items, it); return true })
 	})
 	return items
@@ -50,25 +37,25 @@ func seqs(items []store.Item) string {
 
 func (r *rig) usage(h *wiretest.Host) (u store.Usage) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) { u, err = v.QueueUsage(h.Pub()); return err })
+	r.View(func(v store.Reader) (err error) { u, err = v.QueueUsage(h.Pub()); return err })
 	return u
 }
 
 func (r *rig) accountUsage(name string) (u store.Usage) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) { u, err = v.AccountUsage(name); return err })
+	r.View(func(v store.Reader) (err error) { u, err = v.AccountUsage(name); return err })
 	return u
 }
 
 func (r *rig) totals() (t store.Totals) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) { t, err = v.Totals(); return err })
+	r.View(func(v store.Reader) (err error) { t, err = v.Totals(); return err })
 	return t
 }
 
 func (r *rig) enrolment(h *wiretest.Host) (e store.Enrolment, found bool) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) {
+	r.View(func(v store.Reader) (err error) {
 		if e, err = v.Enrolment(h.Pub()); errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
@@ -78,16 +65,10 @@ func (r *rig) enrolment(h *wiretest.Host) (e store.Enrolment, found bool) {
 	return e, found
 }
 
-func (r *rig) epoch() (epoch string) {
-	r.t.Helper()
-	r.view(func(v store.Reader) error { in, err := v.Info(); epoch = in.Epoch; return err })
-	return epoch
-}
-
 // log returns the relay log entries of an operation, oldest first.
 func (r *rig) log(op string) (ops []store.Op) {
 	r.t.Helper()
-	r.view(func(v store.Reader) (err error) { ops, err = v.Log(op, 0, 100); return err })
+	r.View(func(v store.Reader) (err error) { ops, err = v.Log(op, 0, 100); return err })
 	slices.Reverse(ops)
 	return ops
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,7 +17,7 @@ import (
 
 func (r *rig) recordStats() {
 	r.t.Helper()
-	testkit.Succeeds(r.t, "record stats", r.relay.RecordStats(r.t.Context()))
+	testkit.Succeeds(r.t, "record stats", r.Relay.RecordStats(r.t.Context()))
 }
 
 // history summarises a report as accepted/acked/rejected/expired/depth, with "-" for a gap.
@@ -38,31 +39,31 @@ func history(t testing.TB, rl *relay.Relay, since time.Time, step time.Duration)
 func TestStatsShowTrafficAndGaps(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.push(alpha, mail(alpha, beta), mail(alpha, beta), wire.PushItem{})
-	testkit.Equal(t, "before it is stored", history(t, r.relay, t0, 0), "2/0/1/0/2")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), wire.PushItem{})
+	testkit.Equal(t, "before it is stored", history(t, r.Relay, t0, 0), "2/0/1/0/2")
 	r.recordStats()
 	r.ack(beta, 1)
-	testkit.Equal(t, "stored in part", history(t, r.relay, t0, 0), "2/1/1/0/2")
+	testkit.Equal(t, "stored in part", history(t, r.Relay, t0, 0), "2/1/1/0/2")
 	r.recordStats()
-	r.clock.Add(time.Minute)
+	r.Clock.Advance(time.Minute)
 	r.recordStats()
 
-	r.clock.Add(3 * time.Minute)
-	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
+	r.Clock.Advance(3 * time.Minute)
+	stopped := relay.Detached(relay.Options{Store: r.Store, Now: r.Clock.Now})
 	testkit.Succeeds(t, "record without a relay", stopped.RecordStats(t.Context()))
 	testkit.Equal(t, "a stopped store", history(t, stopped, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - -")
 	r.restart()
-	r.push(alpha, mail(alpha, beta))
+	r.push(alpha, relaytest.Mail(alpha, beta))
 	r.recordStats()
-	testkit.Equal(t, "after a restart", history(t, r.relay, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - 1/0/0/0/2")
-	testkit.Equal(t, "from inside a step", history(t, r.relay, t0.Add(time.Minute), time.Hour), "1/0/0/0/2")
+	testkit.Equal(t, "after a restart", history(t, r.Relay, t0, 0), "2/1/1/0/2 0/0/0/0/1 - - 1/0/0/0/2")
+	testkit.Equal(t, "from inside a step", history(t, r.Relay, t0.Add(time.Minute), time.Hour), "1/0/0/0/2")
 
-	r.clock.Set(t0.Add(15 * day))
+	r.Clock.Set(t0.Add(15 * day))
 	r.sweep()
 	r.recordStats()
-	testkit.Equal(t, "by the day", history(t, r.relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
-	total := testkit.Must(r.relay.Stats(t.Context(), t0, 0)).Total
+	testkit.Equal(t, "by the day", history(t, r.Relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
+	total := testkit.Must(r.Relay.Stats(t.Context(), t0, 0)).Total
 	testkit.Equal(t, "total", fmt.Sprint(total.Values.Accepted, total.UpMinutes, total.Minutes, total.Values.DiskUsed > 0), fmt.Sprint(5, 4, 15*24*60+1, true))
 }
 
@@ -71,28 +72,28 @@ func TestStatsCountOnceAfterAFailedWrite(t *testing.T) {
 	for _, fail := range []error{store.ErrFull, store.ErrUnknownOutcome} {
 		st := &unreliableStore{}
 		r := newRig(t, func(s *setup) { s.Wrap = func(inner store.Store) store.Store { st.Store = inner; return st } })
-		alpha, beta := r.enrol("alpha"), r.enrol("beta")
-		r.push(alpha, mail(alpha, beta))
+		alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+		r.push(alpha, relaytest.Mail(alpha, beta))
 		st.fail = fail
-		testkit.Equal(t, "the error", errors.Is(r.relay.RecordStats(t.Context()), fail), true)
-		r.clock.Add(time.Minute)
-		testkit.Equal(t, fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+		testkit.Equal(t, "the error", errors.Is(r.Relay.RecordStats(t.Context()), fail), true)
+		r.Clock.Advance(time.Minute)
+		testkit.Equal(t, fail.Error(), history(t, r.Relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
 		r.recordStats()
 		r.restart()
-		testkit.Equal(t, "after "+fail.Error(), history(t, r.relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
+		testkit.Equal(t, "after "+fail.Error(), history(t, r.Relay, t0, 0), "1/0/0/0/1 0/0/0/0/1")
 	}
 }
 
 func TestStatsWaitInMemoryWhileTheDiskIsFull(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.push(alpha, mail(alpha, beta))
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	r.push(alpha, relaytest.Mail(alpha, beta))
 	r.full.Store(true)
 	r.recordStats()
-	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
+	stopped := relay.Detached(relay.Options{Store: r.Store, Now: r.Clock.Now})
 	testkit.Equal(t, "stored", history(t, stopped, t0, 0), "-")
-	r.clock.Add(time.Minute)
+	r.Clock.Advance(time.Minute)
 	r.full.Store(false)
 	r.recordStats()
 	testkit.Equal(t, "stored later", history(t, stopped, t0, 0), "1/0/0/0/1 0/0/0/0/1")
@@ -101,26 +102,26 @@ func TestStatsWaitInMemoryWhileTheDiskIsFull(t *testing.T) {
 func TestStatsSurviveClockJumps(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	for _, at := range []time.Time{t0, t0.AddDate(10, 0, 0), t0.AddDate(-10, 0, 0), t0, t0.Add(time.Minute)} {
-		r.clock.Set(at)
-		r.push(alpha, mail(alpha, beta))
+		r.Clock.Set(at)
+		r.push(alpha, relaytest.Mail(alpha, beta))
 		r.recordStats()
 	}
-	testkit.Equal(t, "history", history(t, r.relay, t0, 0), "2/0/0/0/4 1/0/0/0/5")
+	testkit.Equal(t, "history", history(t, r.Relay, t0, 0), "2/0/0/0/4 1/0/0/0/5")
 }
 
 func TestStatsUnderConcurrentUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for range 10 {
-				r.push(alpha, mail(alpha, beta))
+				r.push(alpha, relaytest.Mail(alpha, beta))
 				r.recordStats()
-				if got, pushed := testkit.Must(r.relay.Stats(t.Context(), t0, 0)).Total.Values.Accepted, r.relay.Counts().Accepted; got > pushed {
+				if got, pushed := testkit.Must(r.Relay.Stats(t.Context(), t0, 0)).Total.Values.Accepted, r.Relay.Counts().Accepted; got > pushed {
 					t.Errorf("got %d accepted; want at most %d", got, pushed)
 				}
 			}
@@ -128,13 +129,13 @@ func TestStatsUnderConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 	r.restart()
-	testkit.Equal(t, "history", history(t, r.relay, t0, 0), "40/0/0/0/40")
+	testkit.Equal(t, "history", history(t, r.Relay, t0, 0), "40/0/0/0/40")
 }
 
 func TestStatsRanges(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.clock.Add(10*time.Minute + time.Second)
+	r.Clock.Advance(10*time.Minute + time.Second)
 	for _, tt := range []struct {
 		age, step time.Duration
 		want      string // step and buckets, or part of the error
@@ -144,7 +145,7 @@ func TestStatsRanges(t *testing.T) {
 		{-time.Hour, 0, "in the future"}, {day, -time.Hour, "divide a day"}, {day, 7 * time.Minute, "divide a day"}, {day, 90 * time.Second, "divide a day"},
 		{3 * day, time.Minute, "whole hours"}, {365 * day, time.Hour, "more than 3000 rows"},
 	} {
-		report, err := r.relay.Stats(t.Context(), r.clock.Now().Add(-tt.age), tt.step)
+		report, err := r.Relay.Stats(t.Context(), r.Clock.Now().Add(-tt.age), tt.step)
 		got := fmt.Sprint(time.Duration(report.StepSeconds)*time.Second, len(report.Buckets))
 		if errors.Is(err, relay.ErrBadAction) {
 			got = err.Error()

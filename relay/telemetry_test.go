@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -20,56 +21,56 @@ func lastSlots(list []int64) string { return fmt.Sprint(list[len(list)-3:]) }
 func TestActivity(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	testkit.Equal(t, "slots", len(r.relay.Activity().Accepted), relay.ActivitySlots)
-	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
-	it := mail(alpha, beta, gamma)
-	r.push(alpha, it, item("nonsense", "x")) // two copies
+	testkit.Equal(t, "slots", len(r.Relay.Activity().Accepted), relay.ActivitySlots)
+	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
+	it := relaytest.Mail(alpha, beta, gamma)
+	r.push(alpha, it, relaytest.Item("nonsense", "x")) // two copies
 	r.pushed(alpha, it, "duplicate")
-	r.clock.Add(relay.ActivitySlot)
+	r.Clock.Advance(relay.ActivitySlot)
 	r.pull(beta, relay.PullQuery{})
 	r.pull(beta, relay.PullQuery{After: 1})
-	if _, err := r.relay.PullV1(t.Context(), r.caller(gamma), 0); err != nil {
+	if _, err := r.Relay.PullV1(t.Context(), r.caller(gamma), 0); err != nil {
 		t.Fatalf("v1 pull: %v", err)
 	}
 	r.ack(beta, 1)
-	r.clock.Add(relay.ActivitySlot)
-	r.pushV1(alpha, wireOf(mail(alpha, beta)))
-	a := r.relay.Activity()
+	r.Clock.Advance(relay.ActivitySlot)
+	r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta)))
+	a := r.Relay.Activity()
 	testkit.Equal(t, "accepted", lastSlots(a.Accepted), "[2 0 1]")
 	testkit.Equal(t, "pulled", lastSlots(a.Pulled), "[0 2 0]")
 	testkit.Equal(t, "totals", fmt.Sprint(a.TotalAccepted, a.TotalPulled, a.TotalAcked), "3 2 1")
-	r.clock.Add(relay.ActivitySlots * relay.ActivitySlot)
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	a = r.relay.Activity()
+	r.Clock.Advance(relay.ActivitySlots * relay.ActivitySlot)
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	a = r.Relay.Activity()
 	testkit.Equal(t, "an old slot is forgotten", lastSlots(a.Accepted)+fmt.Sprint(a.Accepted[0]), "[0 0 1]0")
-	r.clock.Add(-time.Hour)
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	testkit.Equal(t, "after a clock that went back", lastSlots(r.relay.Activity().Accepted), "[0 0 1]")
-	testkit.Equal(t, "total", r.relay.Activity().TotalAccepted, 5)
+	r.Clock.Advance(-time.Hour)
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	testkit.Equal(t, "after a clock that went back", lastSlots(r.Relay.Activity().Accepted), "[0 0 1]")
+	testkit.Equal(t, "total", r.Relay.Activity().TotalAccepted, 5)
 	r.restart()
-	testkit.Equal(t, "total of a new process", r.relay.Activity().TotalAccepted, 0)
+	testkit.Equal(t, "total of a new process", r.Relay.Activity().TotalAccepted, 0)
 }
 
 // No count is lost when a new slot begins during concurrent pushes.
 func TestActivityCountsEveryItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	caller := r.caller(alpha)
 	const pushers, each = 4, 25
 	var all sync.WaitGroup
 	for range pushers {
 		all.Go(func() {
 			for range each {
-				r.clock.Add(time.Second) // crosses slot boundaries
-				if _, err := r.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)}); err != nil {
+				r.Clock.Advance(time.Second) // crosses slot boundaries
+				if _, err := r.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(alpha, beta)}); err != nil {
 					t.Errorf("push: %v", err)
 				}
 			}
 		})
 	}
 	all.Wait()
-	a, sum := r.relay.Activity(), int64(0)
+	a, sum := r.Relay.Activity(), int64(0)
 	for _, n := range a.Accepted {
 		sum += n
 	}
@@ -80,27 +81,27 @@ func TestActivityCountsEveryItem(t *testing.T) {
 func TestCounts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	it := mail(alpha, beta)
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
+	it := relaytest.Mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.pushed(alpha, it, "duplicate")
 	bad := it
 	bad.Kind = "letter"
 	r.pushed(alpha, bad, "rejected:bad kind")
-	nobody := mail(alpha, beta)
+	nobody := relaytest.Mail(alpha, beta)
 	nobody.Targets[0].Key = wire.PublicKey{1}
 	r.pushed(alpha, nobody, "rejected:target not enrolled")
 	r.full.Store(true)
-	if _, err := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{mail(alpha, beta)}); err == nil {
+	if _, err := r.Relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{relaytest.Mail(alpha, beta)}); err == nil {
 		t.Error("a full disk accepted mail")
 	}
 	r.full.Store(false)
 	r.pull(beta, relay.PullQuery{})
 	r.ack(beta, 1)
-	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.clock.Add(14 * day)
+	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
+	r.Clock.Advance(14 * day)
 	r.sweep()
-	c := r.relay.Counts()
+	c := r.Relay.Counts()
 	testkit.Equal(t, "accepted, and the notice of what expired", c.Accepted, 3)
 	testkit.Equal(t, "duplicates", c.Duplicates, 1)
 	testkit.Equal(t, "pulled", c.Pulled, 1)
@@ -122,8 +123,8 @@ func (r *rig) lastSeen(h *wiretest.Host) (known, stored string) {
 		}
 		return at.Sub(t0).String()
 	}
-	r.view(func(v store.Reader) error {
-		at, err := r.relay.LastSeen(v, h.Pub())
+	r.View(func(v store.Reader) error {
+		at, err := r.Relay.LastSeen(v, h.Pub())
 		testkit.Succeeds(r.t, "last seen", err)
 		kept, err := v.Seen(h.Pub())
 		known, stored = since(at), since(kept)
@@ -137,7 +138,7 @@ func (r *rig) lastSeen(h *wiretest.Host) (known, stored string) {
 func TestLastSeen(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	beta := r.enrol("beta")
+	beta := r.Enrol("beta")
 	for _, tt := range []struct {
 		name   string
 		at     time.Duration
@@ -165,18 +166,18 @@ func TestLastSeen(t *testing.T) {
 			forged := *beta
 			forged.Key = testkit.Must(wire.GenerateKey())
 			hop := relay.SignedHeaders{Host: beta.Name, Key: beta.Pub().String()}
-			hop.TS, hop.Sig = wire.SignHop(forged.Key, "GET", "/", nil, r.clock.Now())
-			list := testkit.Must(r.relay.Candidates(t.Context(), hop))
-			if _, err := r.relay.Verify(list, hop, "GET", "/", nil); err == nil {
+			hop.TS, hop.Sig = wire.SignHop(forged.Key, "GET", "/", nil, r.Clock.Now())
+			list := testkit.Must(r.Relay.Candidates(t.Context(), hop))
+			if _, err := r.Relay.Verify(list, hop, "GET", "/", nil); err == nil {
 				t.Error("a forged signed request: got no error")
 			}
 		}, "3h0m0s", "3h0m0s"},
 	} {
-		r.clock.Set(t0.Add(tt.at))
+		r.Clock.Set(t0.Add(tt.at))
 		tt.do()
 		known, kept := r.lastSeen(beta)
 		if tt.name == "a heartbeat" || tt.name == "within the hour" || tt.name == "the heartbeat after it" || tt.name == "its heartbeat" || tt.name == "a forged hop" {
-			testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+			testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 			known, kept = r.lastSeen(beta)
 		}
 		testkit.Equal(t, tt.name, known+" "+kept, tt.known+" "+tt.stored)
@@ -195,7 +196,7 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 	for i := range hosts {
 		hosts[i] = wiretest.NewHost(fmt.Sprint("h", i))
 	}
-	testkit.Succeeds(t, "enrol", r.store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.Succeeds(t, "enrol", r.Store.Update(t.Context(), func(tx store.Tx) error {
 		for _, h := range hosts {
 			if err := tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, AuthorizedBy: "test", EnrolledAt: t0}); err != nil {
 				return err
@@ -207,9 +208,9 @@ func TestLastSeenIsStoredInBatches(t *testing.T) {
 		r.caller(h)
 	}
 	for beat, want := range []int{1000, n, n} {
-		testkit.Succeeds(t, "beat", r.relay.WriteHeartbeat(t.Context()))
+		testkit.Succeeds(t, "beat", r.Relay.WriteHeartbeat(t.Context()))
 		kept := 0
-		r.view(func(v store.Reader) error {
+		r.View(func(v store.Reader) error {
 			for _, h := range hosts {
 				at, err := v.Seen(h.Pub())
 				if err != nil {

@@ -78,7 +78,7 @@ func queueMessages(b *testing.B, alpha, beta *testHost, n int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	alpha.w.advance(time.Duration(n) * time.Millisecond)
+	alpha.w.clock.Advance(time.Duration(n) * time.Millisecond)
 }
 
 func generousLimits(l *relay.Limits) {
@@ -172,12 +172,12 @@ func BenchmarkHostRow(b *testing.B) {
 			w := newWorld(b)
 			alpha, beta := w.pairedHosts(false)
 			queueMessages(b, alpha, beta, depth)
-			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
+			alpha.sql("UPDATE outbox SET next_at = ?", w.clock.Now().UnixMilli()+time.Hour.Milliseconds()/2)
 			testkit.NoError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
-				w.advance(time.Millisecond)
+				w.clock.Advance(time.Millisecond)
 				alpha.send(beta, "one more")
 				err := alpha.db.Write(context.Background(), func(t *tx) error {
 					rows, _, err := dueMail(t)
@@ -237,13 +237,13 @@ func BenchmarkHostMemory(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				w := newWorld(b, generousLimits)
-				w.now.Store(time.Now().UnixMilli()) // the child process uses the real clock
+				w.clock.Set(time.Now()) // the child process uses the real clock
 				alpha, beta := w.enrolledPair()
 				alpha.tick()
 				queueMessages(b, alpha, beta, depth)
 				alpha.lanFailedTwice()
 				untilDone(alpha)
-				w.now.Store(time.Now().UnixMilli())
+				w.clock.Set(time.Now())
 				cmd := exec.Command(bin, "daemon", "--once", "--no-lan")
 				cmd.Env = append(os.Environ(), "MBX_HOME="+beta.opts.Home, "MBX_RELAY_URL="+w.relay.url)
 				var out bytes.Buffer

@@ -67,7 +67,7 @@ func TestCloneFailsDoctorUntilFixed(t *testing.T) {
 	hasCheck(t, beta.doctor(), LevelFail, "clone", "another copy", "rotate-key", "--clear-clone")
 	testkit.Equal(t, "logged", beta.auditCount("host.missed_mail"), 3)
 	testkit.Equal(t, "alerts", len(beta.alerts("owner")), 1)
-	w.advance(2 * hostdb.CloneMemory)
+	w.clock.Advance(2 * hostdb.CloneMemory)
 	w.relay.newEpoch()
 	beta.runOnce()
 	beta.wantCloneCheck(LevelFail)
@@ -81,7 +81,7 @@ func TestCloneFailsDoctorUntilFixed(t *testing.T) {
 
 	testkit.Must(beta.RotateKey(t.Context()))
 	beta.runOnce()
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	id := alpha.send(beta, "after the rotation")
 	alpha.runOnce()
 	testkit.Equal(t, "received by the clone", clone.runOnce().Relay.Received, 0)
@@ -120,7 +120,7 @@ func TestCloneIsFoundAfterTheSessionExpired(t *testing.T) {
 	pair(alpha.testHost, beta.testHost, false)
 	beta.runOnce()
 	alpha.deliverTo(beta.clone())
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	beta.issueToken(map[string]any{"sub": "team"})
 	beta.runOnce()
 	beta.wantCloneCheck(LevelWarn)
@@ -137,7 +137,7 @@ func TestRestoredHomeOnlyWarns(t *testing.T) {
 		alpha.deliverTo(beta)
 		hasCheck(t, beta.doctor(), LevelWarn, "clone", "restored from a backup", "--clear-clone")
 		testkit.Equal(t, "alerts", len(beta.alerts("owner")), 0)
-		w.advance(hostdb.CloneMemory)
+		w.clock.Advance(hostdb.CloneMemory)
 		runRounds(beta, alpha)
 		beta.wantCloneCheck(LevelOK)
 	}
@@ -169,12 +169,12 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 			hold := func(h *simHost) {
 				if refs := s.relay.waiting(h.testHost); len(refs) > 0 {
 					held[h] = refs[s.rand.IntN(len(refs)):]
-					testkit.Must(s.relay.relay.Hold(ctx, held[h], by))
+					testkit.Must(s.relay.Relay.Hold(ctx, held[h], by))
 				}
 			}
 			end := func(h *simHost) {
 				if len(held[h]) > 0 {
-					testkit.Must(pick(s, s.relay.relay.Release, s.relay.relay.Discard)(ctx, held[h], by))
+					testkit.Must(pick(s, s.relay.Relay.Release, s.relay.Relay.Discard)(ctx, held[h], by))
 				}
 			}
 			events := []func(h *simHost){
@@ -186,14 +186,14 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 				func(*simHost) { s.saveRelay() },
 				func(*simHost) { s.replaceRelay() },
 				func(*simHost) {
-					s.advance(pick(s, simDay, 61*simDay))
-					testkit.Must(s.relay.relay.SweepConfirmed(ctx))
+					s.clock.Advance(pick(s, simDay, 61*simDay))
+					testkit.Must(s.relay.Relay.SweepConfirmed(ctx))
 				},
 			}
 			received := 0
 			for range 120 {
 				s.steps++
-				s.advance(time.Minute)
+				s.clock.Advance(time.Minute)
 				pick(s, events...)(pick(s, s.hosts...))
 				h := pick(s, s.hosts...)
 				if h.RelayURL() != s.url {

@@ -114,8 +114,8 @@ func (c relayTask) run() error {
 // can inspect it.
 func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.w.t.Helper()
-	r.stop()
-	task := childTask{Do: "relay", Relayed: relayTask{Dir: r.dir, Key: r.key.Seed(), Now: r.w.now.Load(), At: point, By: by.Key().String()}}
+	r.Stop()
+	task := childTask{Do: "relay", Relayed: relayTask{Dir: r.Dir, Key: r.Key.Seed(), Now: r.w.clock.Now().UnixMilli(), At: point, By: by.Key().String()}}
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(testkit.Must(json.Marshal(task))))
 	cmd.Stderr = os.Stderr
@@ -142,17 +142,7 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	if !errors.As(err, &exit) || exit.ExitCode() != -1 {
 		r.w.t.Errorf("the relay at %s: got %v; want it killed there", point, err)
 	}
-	r.start()
-}
-
-func (r *testRelay) epoch() (epoch string) {
-	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
-		in, err := v.Info()
-		epoch = in.Epoch
-		return err
-	}))
-	return epoch
+	r.Start()
 }
 
 func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
@@ -160,7 +150,7 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	alpha, beta := w.pairedHosts(false)
 	alpha.tick()
 	beta.tick()
-	epoch := w.relay.epoch()
+	epoch := w.relay.Epoch()
 	m1 := alpha.send(beta, "m1")
 	alpha.lanFailedTwice()
 
@@ -173,7 +163,7 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	item := w.relay.queuedItems(beta)[0]
 
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	w.relay.killAt("pull:answering", beta, func() {
 		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 		testkit.Equal(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
@@ -206,5 +196,5 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 		t.Errorf("seq of m2: got %d; want it above %d", seq, item.Seq)
 	}
 	testkit.Equal(t, "inbox with m2", beta.inbox(), 2)
-	testkit.Equal(t, "epoch", w.relay.epoch(), epoch)
+	testkit.Equal(t, "epoch", w.relay.Epoch(), epoch)
 }

@@ -135,7 +135,7 @@ func (h *testHost) restarted() (r Report) {
 // queuedItems returns the items queued for h at the relay.
 func (r *testRelay) queuedItems(h *testHost) (items []store.Item) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool {
 			items = append(items, it)
 			return true
@@ -147,7 +147,7 @@ func (r *testRelay) queuedItems(h *testHost) (items []store.Item) {
 // ackedBy returns the last sequence number that h has acked at the relay.
 func (r *testRelay) ackedBy(h *testHost) (through int64) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) (err error) {
 		through, err = v.Acked(h.Key())
 		return err
 	}))
@@ -300,7 +300,7 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	testkit.Equal(t, "received again", alpha.restarted().Relay.Received, 0)
 	testkit.Equal(t, "in quarantine", queryValue[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
 	for key, live := range map[wire.PublicKey]bool{first: false, staged: false, last: true} {
-		testkit.NoError(t, w.relay.store.View(context.Background(), func(v store.Reader) error {
+		testkit.NoError(t, w.relay.Store.View(context.Background(), func(v store.Reader) error {
 			e, err := v.Enrolment(key)
 			if errors.Is(err, store.ErrNotFound) { // this key never enrolled
 				return nil

@@ -16,7 +16,7 @@ func TestSleepIsNotAFailure(t *testing.T) {
 	runRounds(beta, alpha)
 	testkit.Must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))
 	msg := alpha.send(beta, "friday")
-	w.advance(73 * time.Hour)
+	w.clock.Advance(73 * time.Hour)
 	w.relay.intercept(requestLost) // the host wakes before its network is up
 	runRounds(alpha)
 	w.relay.intercept(nil)
@@ -31,9 +31,9 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
 	runWithoutRelay(alpha)
-	w.advance(13 * 24 * time.Hour)
+	w.clock.Advance(13 * 24 * time.Hour)
 	runRounds(beta)
-	w.advance(10 * 24 * time.Hour)
+	w.clock.Advance(10 * 24 * time.Hour)
 	runWithoutRelay(alpha)
 	testkit.Must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
 	runRounds(alpha)
@@ -48,7 +48,7 @@ func TestHostThatRunsDailyGivesUpWithTheCause(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	for range 3 + hostdb.MaxExtensions {
 		testkit.Equal(t, "state", alpha.routeState(msg), "queued")
-		w.advance(24 * time.Hour)
+		w.clock.Advance(24 * time.Hour)
 		alpha.tick()
 	}
 	testkit.Equal(t, "last state", alpha.routeState(msg), "undelivered")

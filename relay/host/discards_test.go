@@ -12,14 +12,14 @@ import (
 )
 
 func (r *testRelay) changeMailOf(h *testHost, op relay.MailOp) relay.MailBatch {
-	return testkit.Must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Action{Actor: "ann", Reason: "flood"}))
+	return testkit.Must(r.Relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Action{Actor: "ann", Reason: "flood"}))
 }
 
 func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 	for name, beforeDiscard := range map[string]func(w *world, alpha, beta *testHost){
 		"plain":          func(*world, *testHost, *testHost) {},
 		"new epoch":      func(w *world, _, _ *testHost) { w.relay.newEpoch() },
-		"resend due":     func(w *world, _, _ *testHost) { w.advance(2 * time.Hour) },
+		"resend due":     func(w *world, _, _ *testHost) { w.clock.Advance(2 * time.Hour) },
 		"cancelled":      func(_ *world, alpha, _ *testHost) { alpha.cancelAll() },
 		"sender rotated": func(_ *world, alpha, _ *testHost) { testkit.Must(alpha.RotateKey(t.Context())); alpha.tick() },
 		"target rotated": func(_ *world, _, beta *testHost) { testkit.Must(beta.RotateKey(t.Context())); beta.tick() },
@@ -38,7 +38,7 @@ func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 
 			w.relay.wipe()
 			runRounds(alpha, beta)
-			w.advance(20 * 24 * time.Hour)
+			w.clock.Advance(20 * 24 * time.Hour)
 			runRounds(alpha, beta)
 			testkit.Equal(t, "alerts", fmt.Sprint(alpha.alerts("builder")), "[Undelivered: the relay's operator discarded 5 messages]")
 			testkit.Equal(t, "delivered", beta.inbox(), 0)
@@ -58,13 +58,13 @@ func TestDiscardOfMailThatWasHandedOver(t *testing.T) {
 	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 	restore()
 	beta.lanUp.Store(false)
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	runRounds(alpha)
 	testkit.Equal(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 1)
 	runRounds(alpha)
 
 	w.relay.wipe()
-	w.advance(24 * time.Hour)
+	w.clock.Advance(24 * time.Hour)
 	runRounds(beta, alpha)
 	route := alpha.firstRoute(msg)
 	testkit.Equal(t, "route", route.State+" "+route.Stopped, "unconfirmed discarded")
@@ -96,14 +96,14 @@ func TestDiscardSurvivesARestore(t *testing.T) {
 			w.relay.backup(file)
 			alpha.tick()
 			w.relay.changeMailOf(alpha, relay.MailDiscard)
-			w.relay.stop()
+			w.relay.Stop()
 			w.relay.restoreFile(file)
-			w.relay.start()
+			w.relay.Start()
 			runRounds(alpha, beta)
 			testkit.Equal(t, "skipped by a release", len(w.relay.changeMailOf(alpha, relay.MailRelease).Skipped), 1)
 
-			w.advance(14*24*time.Hour + time.Minute)
-			testkit.Must(w.relay.relay.SweepConfirmed(t.Context()))
+			w.clock.Advance(14*24*time.Hour + time.Minute)
+			testkit.Must(w.relay.Relay.SweepConfirmed(t.Context()))
 			runRounds(alpha, beta)
 			testkit.Equal(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
 			testkit.Equal(t, "delivered", beta.copiesOf(msg), 0)

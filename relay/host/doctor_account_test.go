@@ -20,25 +20,29 @@ var accountStates = []struct {
 	name  string
 	state func(w *hosted, alpha *member)
 }{
-	{"session", func(w *hosted, alpha *member) { alpha.tick(); w.advance(2 * time.Minute) }},
-	{"session-signed-in", func(w *hosted, alpha *member) { writeLogin(alpha, w.relay.url); alpha.tick(); w.advance(time.Minute) }},
-	{"session-not-renewed", func(w *hosted, alpha *member) { alpha.tick(); w.advance(9 * time.Minute); alpha.tick() }},
+	{"session", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(2 * time.Minute) }},
+	{"session-signed-in", func(w *hosted, alpha *member) {
+		writeLogin(alpha, w.relay.url)
+		alpha.tick()
+		w.clock.Advance(time.Minute)
+	}},
+	{"session-not-renewed", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(9 * time.Minute); alpha.tick() }},
 	{"session-not-renewed-refused", func(w *hosted, alpha *member) {
 		alpha.tick()
-		w.advance(9 * time.Minute)
+		w.clock.Advance(9 * time.Minute)
 		alpha.issueToken(jwkstest.JSON{"aud": "https://other.example"})
 		alpha.tick()
 	}},
-	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute) }},
+	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(20 * time.Minute) }},
 	{"session-over-at-the-relay", func(w *hosted, alpha *member) {
 		alpha.tick()
 		s := *alpha.relay.currentSession()
 		s.enrolled = false
-		w.advance(20 * time.Minute)
+		w.clock.Advance(20 * time.Minute)
 		_, err := s.ackThrough(context.Background(), 0)
 		testkit.NoError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))
 	}},
-	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute); alpha.tick() }},
+	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(20 * time.Minute); alpha.tick() }},
 	{"no-token-source", func(w *hosted, alpha *member) { alpha.opts.TokenFile = ""; alpha.reopen(); alpha.tick() }},
 	{"token-command-fails", func(w *hosted, alpha *member) {
 		alpha.opts.TokenCommand = "echo secret >&2; exit 4"
@@ -56,7 +60,7 @@ var accountStates = []struct {
 		alpha.issueToken(jwkstest.JSON{"aud": "https://other.example"})
 		alpha.tick()
 	}},
-	{"token-too-old", func(w *hosted, alpha *member) { w.advance(15 * time.Minute); alpha.tick() }},
+	{"token-too-old", func(w *hosted, alpha *member) { w.clock.Advance(15 * time.Minute); alpha.tick() }},
 	{"token-of-another-key", func(w *hosted, alpha *member) {
 		alpha.cloud = testkit.Must(wire.GenerateKey())
 		alpha.issueToken(nil)
@@ -68,11 +72,11 @@ var accountStates = []struct {
 		alpha.tick()
 	}},
 	{"token-and-clock", func(w *hosted, alpha *member) {
-		w.advance(-4 * time.Minute)
+		w.clock.Advance(-4 * time.Minute)
 		alpha.ahead.Store(4 * time.Minute.Milliseconds())
 		alpha.tick()
 	}},
-	{"denied", func(w *hosted, alpha *member) { deny(alpha); alpha.tick(); w.advance(10 * time.Second) }},
+	{"denied", func(w *hosted, alpha *member) { deny(alpha); alpha.tick(); w.clock.Advance(10 * time.Second) }},
 	{"relay-without-keys", func(w *hosted, alpha *member) { w.issuer.Serve(jwkstest.Status(500)); alpha.tick() }},
 	{"signed-in-for-another-relay", func(w *hosted, alpha *member) { writeLogin(alpha, "https://other.example"); alpha.tick() }},
 	{"cloud-key-missing", func(w *hosted, alpha *member) {
@@ -113,7 +117,7 @@ func TestDoctorWithAnAccount(t *testing.T) {
 				alpha.cloud = cloud
 			}
 			golden(t, tt.name, d, alpha.cloud.Public().Thumbprint(), "THUMBPRINT", alpha.opts.Home, "HOME", w.relay.url, "RELAY", d.Fingerprint, "OWN-KEY",
-				w.relay.key.Public().Fingerprint(), "RELAY-KEY", w.relay.epoch(), "EPOCH", alpha.opts.TokenFile, "TOKEN-FILE")
+				w.relay.Key.Public().Fingerprint(), "RELAY-KEY", w.relay.Epoch(), "EPOCH", alpha.opts.TokenFile, "TOKEN-FILE")
 		})
 	}
 }

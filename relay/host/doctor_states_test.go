@@ -26,73 +26,73 @@ var doctorStates = []struct {
 	{"relay-not-used-yet", true, func(w *world, alpha *testHost) {}},
 	{"relay-set", true, func(w *world, alpha *testHost) { setRelay(alpha, "") }},
 	{"relay-set-not-reached", true, func(w *world, alpha *testHost) {
-		w.relay.stop()
-		setRelay(alpha, w.relay.key.Public().Fingerprint())
-		w.relay.start()
+		w.relay.Stop()
+		setRelay(alpha, w.relay.Key.Public().Fingerprint())
+		w.relay.Start()
 	}},
 	{"relay-set-and-down", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(requestLost)
-		setRelay(alpha, w.relay.key.Public().Fingerprint())
+		setRelay(alpha, w.relay.Key.Public().Fingerprint())
 		alpha.tick()
-		w.advance(time.Hour)
+		w.clock.Advance(time.Hour)
 	}},
 	{"relay-bad-url", true, func(w *world, alpha *testHost) { alpha.opts.RelayURL = "https://user:secret@relay.example" }},
-	{"enrolled", true, func(w *world, alpha *testHost) { alpha.tick(); w.advance(time.Minute) }},
+	{"enrolled", true, func(w *world, alpha *testHost) { alpha.tick(); w.clock.Advance(time.Minute) }},
 	{"enrolled-by-owner-with-daemon", true, func(w *world, alpha *testHost) {
-		setRelay(alpha, w.relay.key.Public().Fingerprint())
+		setRelay(alpha, w.relay.Key.Public().Fingerprint())
 		alpha.tick()
 		holdDaemonLock(alpha)
 	}},
-	{"daemon-without-passes", true, func(w *world, alpha *testHost) { alpha.tick(); holdDaemonLock(alpha); w.advance(3 * time.Hour) }},
+	{"daemon-without-passes", true, func(w *world, alpha *testHost) { alpha.tick(); holdDaemonLock(alpha); w.clock.Advance(3 * time.Hour) }},
 	{"rotated-since", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		testkit.Must(alpha.RotateKey(context.Background()))
 	}},
 	{"key-mismatch", true, func(w *world, alpha *testHost) { alpha.tick(); replaceRelayKey(w); alpha.tick() }},
 	{"key-mismatch-owner", true, func(w *world, alpha *testHost) {
-		setRelay(alpha, w.relay.key.Public().Fingerprint())
+		setRelay(alpha, w.relay.Key.Public().Fingerprint())
 		replaceRelayKey(w)
 		alpha.tick()
 	}},
 	{"key-not-expected", true, func(w *world, alpha *testHost) {
-		w.relay.stop()
+		w.relay.Stop()
 		setRelay(alpha, testkit.Must(wire.GenerateKey()).Public().Fingerprint())
-		w.relay.start()
+		w.relay.Start()
 		alpha.tick()
 	}},
 	{"key-confirmed", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		replaceRelayKey(w)
 		alpha.tick()
-		setRelay(alpha, w.relay.key.Public().Fingerprint())
+		setRelay(alpha, w.relay.Key.Public().Fingerprint())
 	}},
 	{"unreachable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		w.advance(time.Hour)
+		w.clock.Advance(time.Hour)
 		w.relay.intercept(requestLost)
 		alpha.tick()
-		w.advance(2 * time.Hour)
+		w.clock.Advance(2 * time.Hour)
 	}},
 	{"never-reached", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(requestLost)
 		alpha.tick()
-		w.advance(50 * time.Hour)
+		w.clock.Advance(50 * time.Hour)
 	}},
 	{"unavailable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { out.WriteHeader(503) })
 		alpha.tick()
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 	}},
 	{"bad-answer", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { fmt.Fprint(out, "<html>") })
 		alpha.tick()
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 	}},
 	{"clock-skew", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-			out.Header().Set("Date", w.clock().Format(http.TimeFormat))
+			out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat))
 			relay.ServeHTTP(out, in)
 		})
 		alpha.ahead.Store(10 * time.Minute.Milliseconds())
@@ -101,16 +101,16 @@ var doctorStates = []struct {
 	{"refused-after-enrol", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 			if in.URL.Path == "/v2/relay/enc-key" {
-				out.Header().Set("Date", w.clock().Format(http.TimeFormat))
+				out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat))
 				out.WriteHeader(http.StatusUnauthorized)
 				return
 			}
 			relay.ServeHTTP(out, in)
 		})
 		alpha.tick()
-		w.advance(20 * time.Second)
+		w.clock.Advance(20 * time.Second)
 	}},
-	{"enrol-failed", true, func(w *world, alpha *testHost) { enrolAndRevoke(w, alpha); w.advance(10 * time.Second) }},
+	{"enrol-failed", true, func(w *world, alpha *testHost) { enrolAndRevoke(w, alpha); w.clock.Advance(10 * time.Second) }},
 	{"enrol-failed-mail-waits", true, func(w *world, alpha *testHost) {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
@@ -118,7 +118,7 @@ var doctorStates = []struct {
 		alpha.send(beta, "two")
 		alpha.lanFailedTwice()
 		enrolAndRevoke(w, alpha)
-		w.advance(90 * time.Second)
+		w.clock.Advance(90 * time.Second)
 	}},
 	{"relay-v1", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -139,46 +139,46 @@ var doctorStates = []struct {
 		alpha.tick()
 		addQuarantined(alpha, "rejected:host not paired", maxQuarantine)
 		alpha.tick()
-		w.advance(3 * time.Minute)
+		w.clock.Advance(3 * time.Minute)
 	}},
 	{"outbox", true, func(w *world, alpha *testHost) {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
 		alpha.send(beta, "one")
-		w.advance(2 * time.Hour)
+		w.clock.Advance(2 * time.Hour)
 		alpha.send(beta, "two")
 		alpha.relayPassOnly()
 		alpha.sql("UPDATE outbox SET error = 'the host cannot be reached on the LAN'")
 	}},
 	{"at-the-relay", true, func(w *world, alpha *testHost) {
 		leaveAtRelay(w, alpha, "one")
-		w.advance(3 * 24 * time.Hour)
+		w.clock.Advance(3 * 24 * time.Hour)
 		leaveAtRelay(w, alpha, "two")
 	}},
 	{"repush", true, func(w *world, alpha *testHost) {
 		leaveAtRelay(w, alpha, "one")
 		w.relay.wipe()
 		alpha.tick() // the row becomes due at the next tick
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 	}},
 	{"came-to-nothing", true, func(w *world, alpha *testHost) {
 		for i, state := range []string{"expired", "expired", "rejected", "unconfirmed"} {
 			id := leaveAtRelay(w, alpha, fmt.Sprint(i))
 			alpha.sql("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ?", state, alpha.now().UnixMilli(), id)
 		}
-		w.advance(29 * 24 * time.Hour)
+		w.clock.Advance(29 * 24 * time.Hour)
 	}},
 	{"came-to-nothing-long-ago", true, func(w *world, alpha *testHost) {
 		for i, state := range []string{"expired", "rejected", "unconfirmed"} {
 			id := leaveAtRelay(w, alpha, fmt.Sprint(i))
 			alpha.sql("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ?", state, alpha.now().UnixMilli(), id)
 		}
-		w.advance(31 * 24 * time.Hour)
+		w.clock.Advance(31 * 24 * time.Hour)
 		alpha.tick()
 	}},
 	{"rotation-begun", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		testkit.NoError(w.t, testkit.Must(alpha.self.Keyring().Next("alpha", w.clock())).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
+		testkit.NoError(w.t, testkit.Must(alpha.self.Keyring().Next("alpha", w.clock.Now())).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
 	}},
 	{"rotation-does-not-follow", true, func(w *world, alpha *testHost) {
 		alpha.tick()
@@ -186,7 +186,7 @@ var doctorStates = []struct {
 	}},
 	{"rotation-not-noted", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		_, _, err := hostdir.RotateKeys(alpha.opts.Home, "alpha", w.clock(), func(string) {})
+		_, _, err := hostdir.RotateKeys(alpha.opts.Home, "alpha", w.clock.Now(), func(string) {})
 		testkit.NoError(w.t, err)
 	}},
 	{"rotation-refused", true, func(w *world, alpha *testHost) {
@@ -206,14 +206,14 @@ var doctorStates = []struct {
 		pair(alpha, w.host("beta"), false)
 		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.advance(5 * time.Second)
+		w.clock.Advance(5 * time.Second)
 	}},
 	{"rotation-peers-not-told-for-days", true, func(w *world, alpha *testHost) {
 		for i := range 7 {
 			addPeerRow(alpha, fmt.Sprintf("peer%d", i), "")
 		}
 		testkit.Must(alpha.RotateKey(context.Background()))
-		w.advance(49 * time.Hour)
+		w.clock.Advance(49 * time.Hour)
 		alpha.tick()
 	}},
 	{"rotation-refused-by-a-peer", true, func(w *world, alpha *testHost) {
@@ -222,7 +222,7 @@ var doctorStates = []struct {
 		beta.sql("UPDATE peers SET key = zeroblob(32)") // beta has another key on record for alpha
 		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.advance(5 * time.Second)
+		w.clock.Advance(5 * time.Second)
 	}},
 	{"sealing-keys", true, func(w *world, alpha *testHost) {
 		beta, gamma := w.host("beta"), w.host("gamma")
@@ -232,7 +232,7 @@ var doctorStates = []struct {
 		alpha.send(beta, "one")
 		alpha.lanFailedTwice()
 		alpha.relayPassOnly() // asks the relay, where beta has not enrolled
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		alpha.send(gamma, "two")
 		addPeerRow(alpha, "delta", adReplay)
 	}},
@@ -250,14 +250,14 @@ var doctorStates = []struct {
 	{"receipts", false, func(w *world, alpha *testHost) {
 		for i, reason := range []string{"", "the host cannot be reached on the LAN", hostdb.ReceiptsUnsupported} {
 			alpha.sql("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, error) VALUES (?, 'a', 1, ?, x'00', ?, 0, ?)",
-				fmt.Sprint(i), fmt.Sprint("host", i), w.now.Load(), reason)
+				fmt.Sprint(i), fmt.Sprint("host", i), w.clock.Now().UnixMilli(), reason)
 		}
 	}},
-	{"clock-back", true, func(w *world, alpha *testHost) { alpha.tick(); w.advance(-3 * 24 * time.Hour) }},
+	{"clock-back", true, func(w *world, alpha *testHost) { alpha.tick(); w.clock.Advance(-3 * 24 * time.Hour) }},
 	{"tokens", false, func(w *world, alpha *testHost) {
 		testkit.Must(alpha.NewPairToken(context.Background(), time.Minute))
 		testkit.Must(alpha.NewPairToken(context.Background(), TokenLife))
-		w.advance(3 * time.Minute)
+		w.clock.Advance(3 * time.Minute)
 	}},
 }
 
@@ -271,7 +271,7 @@ func TestDoctor(t *testing.T) {
 			if !tt.relay {
 				alpha.opts.RelayURL, alpha.Host.opts.RelayURL = "", ""
 			}
-			first := w.relay.key.Public().Fingerprint()
+			first := w.relay.Key.Public().Fingerprint()
 			epoch := ""
 			tt.state(w, alpha)
 			e := newChecker(alpha.opts)
@@ -286,7 +286,7 @@ func TestDoctor(t *testing.T) {
 				epoch, served, expected = r.Epoch, r.Served, r.Expected
 			}
 			golden(t, tt.name, d, alpha.opts.Home, "HOME", w.relay.url, "RELAY", d.Fingerprint, "OWN-KEY", first, "RELAY-KEY",
-				served, "SERVED-KEY", w.relay.key.Public().Fingerprint(), "NEW-RELAY-KEY", expected, "EXPECTED-KEY", epoch, "EPOCH")
+				served, "SERVED-KEY", w.relay.Key.Public().Fingerprint(), "NEW-RELAY-KEY", expected, "EXPECTED-KEY", epoch, "EPOCH")
 		})
 	}
 }
@@ -306,9 +306,9 @@ func holdDaemonLock(h *testHost) {
 
 // replaceRelayKey restarts the relay with an empty store and a new key.
 func replaceRelayKey(w *world) {
-	w.relay.stop()
-	w.relay.dir, w.relay.key = w.t.TempDir(), testkit.Must(wire.GenerateKey())
-	w.relay.start()
+	w.relay.Stop()
+	w.relay.Dir, w.relay.Key = w.t.TempDir(), testkit.Must(wire.GenerateKey())
+	w.relay.Start()
 }
 
 // enrolAndRevoke enrols h and then revokes it, without sending its outbox.
@@ -319,7 +319,7 @@ func enrolAndRevoke(w *world, h *testHost) {
 	waiting := h.outbox()
 	h.sql("UPDATE outbox SET next_at = next_at + 1000000")
 	h.tick() // enrols
-	testkit.Must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Action{Actor: "test"}))
+	testkit.Must(w.relay.Relay.RevokeHost(context.Background(), h.Key(), relay.Action{Actor: "test"}))
 	h.sql("UPDATE outbox SET next_at = next_at - 1000000")
 	h.relayPassOnly()
 	testkit.Equal(w.t, "outbox", h.outbox(), waiting)

@@ -52,7 +52,7 @@ func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
 	for range hostdb.RepeatedFailures {
 		alpha.wantHealthy()
 		beta.receiveSilently()
-		w.advance(2 * hostdb.FirstResend)
+		w.clock.Advance(2 * hostdb.FirstResend)
 		runRounds(alpha)
 	}
 	testkit.Equal(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)

@@ -110,7 +110,7 @@ func TestDoctorOnAnEnrolledHost(t *testing.T) {
 	leaveAtRelay(w, alpha, "hello")
 	addQuarantined(alpha, "rejected:undecryptable body", 1)
 	d := alpha.doctor()
-	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().Epoch)
+	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.Key.Public().Fingerprint(), alpha.relayRow().Epoch)
 	hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 	hasCheck(t, d, LevelWarn, "quarantine", "1 item", "undecryptable body", "agentmbx relay quarantine")
 	testkit.Equal(t, "healthy", d.Healthy, true)
@@ -158,13 +158,13 @@ func TestDoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 func TestDoctorAndThePinnedKey(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	first := w.relay.key.Public().Fingerprint()
+	first := w.relay.Key.Public().Fingerprint()
 	setRelay(alpha, strings.ToUpper(strings.ReplaceAll(first, "-", "")))
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", "its key "+first+" is pinned with --key")
 
 	replaceRelayKey(w)
-	second := w.relay.key.Public().Fingerprint()
+	second := w.relay.Key.Public().Fingerprint()
 	alpha.tick()
 	d := alpha.doctor()
 	hasCheck(t, d, LevelFail, "relay", second, first, "agentmbx relay set "+w.relay.url+" --key "+second)
@@ -181,23 +181,23 @@ func TestDoctorAndThePinnedKey(t *testing.T) {
 func TestDoctorAndAKeyExpectedUnseen(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	served := w.relay.key.Public().Fingerprint()
+	served := w.relay.Key.Public().Fingerprint()
 	wrong := testkit.Must(wire.GenerateKey()).Public().Fingerprint()
-	w.relay.stop()
+	w.relay.Stop()
 	setRelay(alpha, wrong)
 	d := alpha.doctor()
 	testkit.Equal(t, "healthy before the relay was reached", d.Healthy, true)
 	hasCheck(t, d, LevelInfo, "relay", wrong)
 
-	w.relay.start()
+	w.relay.Start()
 	alpha.tick()
 	testkit.Equal(t, "pinned", alpha.relayRow().Key.IsZero(), true)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", served, wrong, "agentmbx relay set "+w.relay.url+" --key "+served)
 
-	w.relay.stop()
+	w.relay.Stop()
 	setRelay(alpha, served) // the owner corrects the key while the relay is down
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
-	w.relay.start()
+	w.relay.Start()
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", served+" is pinned with --key")
 }
@@ -227,13 +227,13 @@ func TestDiagnosisAsJSON(t *testing.T) {
 func TestDoctorFindsThePinnedRelay(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	setRelay(alpha, w.relay.key.Public().Fingerprint())
+	setRelay(alpha, w.relay.Key.Public().Fingerprint())
 	alpha.opts.RelayURL = w.relay.url + "/"
 	alpha.reopen()
 	testkit.Equal(t, "relay", alpha.relayURL(), w.relay.url)
 	replaceRelayKey(w)
 	alpha.tick()
-	hasCheck(t, alpha.doctor(), LevelFail, "relay", w.relay.key.Public().Fingerprint())
+	hasCheck(t, alpha.doctor(), LevelFail, "relay", w.relay.Key.Public().Fingerprint())
 }
 
 func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
@@ -241,7 +241,7 @@ func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
 	alpha := w.host("alpha")
 	advisesRestore := func(response string) bool {
 		w.relay.on(http.MethodPost, "/v1/relay/enrol", refusing(http.StatusForbidden, response))
-		w.advance(time.Hour)
+		w.clock.Advance(time.Hour)
 		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayEnrolFailed)
 		return strings.Contains(alpha.doctor().String(), "restore the newest keys.json")
 	}

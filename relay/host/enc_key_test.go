@@ -99,7 +99,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	key, hers := beta.self.Keyring().Key, mallory.self.Keyring().Enc.Public()
-	now := w.clock()
+	now := w.clock.Now()
 	honest := adOf(key, "beta", beta.self.Keyring().Enc.Public(), now, wire.EncAdLifetime)
 	unsigned, v1Only := honest, honest
 	unsigned.AdSig = ""
@@ -152,7 +152,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	alpha.tick()
 	key := beta.self.Keyring().Key
 	first, second, third := testkit.Must(wire.GenerateEncKey()).Public(), testkit.Must(wire.GenerateEncKey()).Public(), testkit.Must(wire.GenerateEncKey()).Public()
-	at := w.clock().Add(-time.Hour)
+	at := w.clock.Now().Add(-time.Hour)
 	for _, tc := range []struct {
 		name    string
 		k       relayclient.EncKey
@@ -192,21 +192,21 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	}
 	check("at first", 1)
 	check("at once", 1)
-	w.advance(day - time.Millisecond)
+	w.clock.Advance(day - time.Millisecond)
 	check("within the day", 1)
-	w.advance(time.Millisecond)
+	w.clock.Advance(time.Millisecond)
 	check("after a day", 2)
 	check("at once again", 2)
 
-	w.advance(-3 * time.Second)
+	w.clock.Advance(-3 * time.Second)
 	check("the clock went back a little", 2)
-	w.advance(-2 * time.Minute)
+	w.clock.Advance(-2 * time.Minute)
 	check("and a little more", 2)
 
 	put := func(life time.Duration) {
-		ad, sig := wire.MakeEncAd(alpha.self.Keyring().Key, "alpha", alpha.self.Keyring().Enc.Public(), w.clock(), w.clock().Add(life))
+		ad, sig := wire.MakeEncAd(alpha.self.Keyring().Key, "alpha", alpha.self.Keyring().Enc.Public(), w.clock.Now(), w.clock.Now().Add(life))
 		w.relay.change(func(tx store.Tx) error {
-			return tx.PutEncAd(alpha.Key(), store.EncAd{Record: ad, Sig: sig, At: w.clock()})
+			return tx.PutEncAd(alpha.Key(), store.EncAd{Record: ad, Sig: sig, At: w.clock.Now()})
 		})
 	}
 	put(8 * day)

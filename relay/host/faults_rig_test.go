@@ -132,14 +132,14 @@ func (r *testRelay) pushes() func() map[string][]string {
 
 // newEpoch rotates the epoch, as a restore does, but keeps the store's contents.
 func (r *testRelay) newEpoch() {
-	testkit.Must(r.relay.RotateEpoch(context.Background(), "test", "restored"))
+	testkit.Must(r.Relay.RotateEpoch(context.Background(), "test", "restored"))
 }
 
 // plant inserts an item directly into a host's queue, bypassing the checks of a push.
 func (r *testRelay) plant(to *testHost, kind, id string, sender wire.PublicKey, body []byte) {
 	r.w.t.Helper()
-	now := r.w.clock()
-	testkit.NoError(r.w.t, r.store.Update(context.Background(), func(t store.Tx) error {
+	now := r.w.clock.Now()
+	testkit.NoError(r.w.t, r.Store.Update(context.Background(), func(t store.Tx) error {
 		_, err := t.Insert(store.Item{
 			Target: to.Key(), Kind: kind, ID: id, Sender: sender, Hash: wire.Hash(body), Size: int64(len(body)),
 			AcceptedAt: now, ExpiresAt: now.Add(14 * 24 * time.Hour), Wire: body,
@@ -151,9 +151,9 @@ func (r *testRelay) plant(to *testHost, kind, id string, sender wire.PublicKey, 
 // plantNotice queues an expiry notice for msg, signed with key, for the message's sender.
 func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg string, target wire.PublicKey) {
 	r.w.t.Helper()
-	now := r.w.clock()
+	now := r.w.clock.Now()
 	id, body := wire.MakeExpiryNotice(key, msg, target, now.Add(-14*24*time.Hour), now)
-	r.plant(sender, wire.KindExpired, id, r.key.Public(), body)
+	r.plant(sender, wire.KindExpired, id, r.Key.Public(), body)
 }
 
 // pin adds other as a peer of h, but not the reverse.

@@ -14,7 +14,7 @@ func TestForgottenHostRecovers(t *testing.T) {
 	alpha, beta := w.pairedHosts(false)
 	tick := func() {
 		for range 3 {
-			w.advance(time.Minute)
+			w.clock.Advance(time.Minute)
 			alpha.tick()
 			beta.tick()
 		}
@@ -24,7 +24,7 @@ func TestForgottenHostRecovers(t *testing.T) {
 	alpha.sendByRelay(beta, "before")
 	tick()
 	beta.sendByRelay(alpha, "unconfirmed")
-	outcomes := testkit.Must(w.relay.relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "ops"}))
+	outcomes := testkit.Must(w.relay.Relay.ForgetHosts(t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "ops"}))
 	testkit.Equal(t, "forgotten", outcomes[0].Done, true)
 	alpha.send(beta, "meanwhile")
 	alpha.lanFailedTwice()

@@ -30,13 +30,13 @@ type hosted struct {
 func newHosted(t testing.TB) *hosted {
 	w := &hosted{world: newWorld(t), key: jwkstest.NewKey("EdDSA", "key-1")}
 	w.issuer = jwkstest.NewIssuer(t, w.key)
-	w.relay.stop()
+	w.relay.Stop()
 	w.relay.authority = func() relay.EnrolmentAuthority {
 		return testkit.Must(jwks.New(context.Background(), jwks.Options{
-			Issuer: w.issuer.URL, Audience: w.relay.url, URL: w.issuer.URL + jwkstest.JWKSPath, Store: w.relay.store, Now: w.clock,
+			Issuer: w.issuer.URL, Audience: w.relay.url, URL: w.issuer.URL + jwkstest.JWKSPath, Store: w.relay.Store, Now: w.clock.Now,
 		}))
 	}
-	w.relay.start()
+	w.relay.Start()
 	return w
 }
 
@@ -63,7 +63,7 @@ func (w *hosted) member(name string) *member {
 func (m *member) issueToken(change jwkstest.JSON) {
 	m.w.t.Helper()
 	m.hosted.given++
-	claims := jwkstest.Host{Key: m.self.Keyring().Key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
+	claims := jwkstest.Host{Key: m.self.Keyring().Key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock.Now())
 	claims["client_id"], claims["sub"], claims["jti"] = "client-"+m.Name(), m.Name(), fmt.Sprint("token-", m.hosted.given)
 	maps.Copy(claims, change)
 	m.writeToken(m.hosted.key.Sign(nil, claims))

@@ -29,21 +29,21 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	testkit.Equal(t, "ends", row.Ends, t0.Add(10*time.Minute).UnixMilli())
 	testkit.Equal(t, "renewed at", row.RenewAt, t0.Add(8*time.Minute).UnixMilli())
 
-	w.advance(8*time.Minute - time.Second)
+	w.clock.Advance(8*time.Minute - time.Second)
 	alpha.tick()
 	testkit.Equal(t, "enrolments before it is time", calls.count("POST /v1/relay/enrol"), 1)
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	alpha.tick()
 	testkit.Equal(t, "the same token: enrolments", calls.count("POST /v1/relay/enrol"), 1)
 	testkit.Contains(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
-	w.advance(30 * time.Second)
+	w.clock.Advance(30 * time.Second)
 	alpha.issueToken(nil)
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	row = alpha.sessionRow()
-	testkit.Equal(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
+	testkit.Equal(t, "ends", row.Ends, w.clock.Now().Add(10*time.Minute).UnixMilli())
 	testkit.Equal(t, "renewal error", row.RenewError, "")
-	w.advance(5 * time.Minute) // past the first session's expiry
+	w.clock.Advance(5 * time.Minute) // past the first session's expiry
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	testkit.Equal(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
 	testkit.Equal(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
@@ -61,16 +61,16 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	alpha := w.member("alpha")
 	alpha.tick()
 	testkit.Equal(t, "fresh", alpha.relay.isFresh(alpha.relay.currentSession()), true)
-	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
-	w.advance(9*time.Minute + 50*time.Second)
-	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(20 * time.Second).Unix()})
+	w.clock.Advance(9*time.Minute + 50*time.Second)
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(25 * time.Second).Unix()})
 	alpha.tick() // this session lasts 25 s and is due for renewal after 20 s
-	w.advance(9 * time.Second)
+	w.clock.Advance(9 * time.Second)
 	testkit.Equal(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	alpha.tick()
-	w.advance(9 * time.Second)
+	w.clock.Advance(9 * time.Second)
 	alpha.tick()
-	w.advance(2 * time.Second)
+	w.clock.Advance(2 * time.Second)
 	testkit.Equal(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
 }
 
@@ -87,7 +87,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			alpha, beta := w.member("alpha"), w.member("beta")
 			pair(alpha.testHost, beta.testHost, false)
 			beta.tick()
-			alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Minute).Unix()})
+			alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(time.Minute).Unix()})
 			alpha.tick()
 			// Receive and ack one message first, so that the queue position is not zero.
 			first := beta.sendByRelay(alpha.testHost, "earlier")
@@ -99,16 +99,16 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			what, answered := strings.CutSuffix(call, " answered")
 			over := false
 			w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-				out.Header().Set("Date", w.clock().Format(http.TimeFormat))
+				out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat))
 				hit := !over && in.Header.Get(wire.HeaderHost) == "alpha" && in.Method+" "+in.URL.Path == what
 				if hit && !answered {
 					over = true
-					w.advance(time.Minute)
+					w.clock.Advance(time.Minute)
 				}
 				relay.ServeHTTP(out, in)
 				if hit && answered { // expire the session before the next request
 					over = true
-					w.advance(time.Minute)
+					w.clock.Advance(time.Minute)
 				}
 			})
 			r := alpha.relayPassOnly()
@@ -123,7 +123,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 				testkit.Equal(t, m.Name()+"'s state then", m.tick().Relay.State, hostdb.RelayOK)
 			}
 			for range 3 {
-				w.advance(30 * time.Second)
+				w.clock.Advance(30 * time.Second)
 				alpha.lanFailedTwice()
 				alpha.tick()
 				beta.tick()
@@ -148,7 +148,7 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	alpha, beta := w.member("alpha"), w.member("beta")
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
-	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Second).Unix()})
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(time.Second).Unix()})
 	alpha.tick()
 	s := *alpha.relay.currentSession()
 	s.enrolled = false // as in a pass after the one that enrolled
@@ -158,9 +158,9 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 		_, err := s.receiveMail(context.Background(), 25*time.Second, &report)
 		ended <- err
 	}()
-	for ticker := time.NewTicker(10 * time.Millisecond); testkit.Must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
+	for ticker := time.NewTicker(10 * time.Millisecond); testkit.Must(w.relay.Relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
 	}
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	if failure, is := (<-ended).(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
 		t.Fatalf("got %v; want the session over", failure)
 	}
@@ -192,13 +192,13 @@ func TestRefusedTokens(t *testing.T) {
 			alpha := w.member("alpha")
 			tt.prepare(alpha)
 			for i, wait := range tt.waits {
-				before := w.clock()
+				before := w.clock.Now()
 				r := alpha.tick().Relay
 				testkit.Equal(t, fmt.Sprint(i, ": state"), r.State, tt.state)
 				testkit.Contains(t, "detail", r.Detail, tt.reason)
 				testkit.Equal(t, "reason", alpha.sessionRow().Reason, tt.reason)
 				testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
-				w.advance(wait)
+				w.clock.Advance(wait)
 			}
 		})
 	}
@@ -208,7 +208,7 @@ func TestRefusedTokens(t *testing.T) {
 func deny(m *member) {
 	m.w.t.Helper()
 	m.w.relay.change(func(tx store.Tx) error {
-		return tx.AddDenial(store.Denial{HostFP: m.Key().Fingerprint(), Reason: "left the company", Source: "test", AddedAt: m.w.clock()})
+		return tx.AddDenial(store.Denial{HostFP: m.Key().Fingerprint(), Reason: "left the company", Source: "test", AddedAt: m.w.clock.Now()})
 	})
 }
 
@@ -242,7 +242,7 @@ func TestTokenSourceFails(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	testkit.NoError(t, os.Remove(alpha.opts.TokenFile))
-	w.advance(9 * time.Minute)
+	w.clock.Advance(9 * time.Minute)
 	beta.issueToken(nil)
 	beta.sendByRelay(alpha.testHost, "hello")
 	r := alpha.tick().Relay
@@ -250,16 +250,16 @@ func TestTokenSourceFails(t *testing.T) {
 	testkit.Equal(t, "received", r.Received, 1)
 	testkit.Contains(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE: ")
 
-	w.advance(2 * time.Minute)
+	w.clock.Advance(2 * time.Minute)
 	calls := w.relay.listen(nil)
 	r = alpha.tick().Relay
 	testkit.Equal(t, "state", r.State, hostdb.RelayNoToken)
-	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
+	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock.Now()), 30*time.Second)
 	alpha.tick()
 	testkit.Equal(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
 	testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 	alpha.issueToken(nil)
-	w.advance(30 * time.Second)
+	w.clock.Advance(30 * time.Second)
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 }
 
@@ -267,7 +267,7 @@ func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	w.advance(11 * time.Minute)
+	w.clock.Advance(11 * time.Minute)
 	calls := w.relay.listen(nil)
 	r := alpha.tick().Relay
 	testkit.Equal(t, "state", r.State, hostdb.RelayNoToken)
@@ -281,7 +281,7 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 	alpha := w.member("alpha")
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v2/relay/enc-key" {
-			out.Header().Set("Date", w.clock().Format(http.TimeFormat))
+			out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat))
 			out.WriteHeader(http.StatusUnauthorized)
 			fmt.Fprint(out, `{"error":"over","code":"SESSION_EXPIRED"}`)
 			return
@@ -289,7 +289,7 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 		relay.ServeHTTP(out, in)
 	})
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
-	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
+	testkit.Equal(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock.Now()), time.Minute)
 }
 
 // The host sends no token to a relay that uses the host-key authority, and tracks no

@@ -44,7 +44,7 @@ func TestClocksApart(t *testing.T) {
 						for _, h := range []*testHost{alpha, beta} {
 							states[h.tick().Relay.State] = true
 						}
-						w.advance(20 * time.Second)
+						w.clock.Advance(20 * time.Second)
 						wantNotLost(alpha, beta, msg)
 					}
 					if !overLAN && !states[hostdb.RelaySkew] {
@@ -59,11 +59,11 @@ func TestClocksApart(t *testing.T) {
 
 					alpha.setClockOffset(0)
 					beta.setClockOffset(0)
-					w.advance(61 * time.Minute) // past every backoff and hold
+					w.clock.Advance(61 * time.Minute) // past every backoff and hold
 					for range 12 {
 						alpha.tick()
 						beta.tick()
-						w.advance(10 * time.Minute)
+						w.clock.Advance(10 * time.Minute)
 					}
 					testkit.Equal(t, "outbox", alpha.outbox(), 0)
 					testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 0)
@@ -87,17 +87,17 @@ func TestRelayClockApart(t *testing.T) {
 			w := newWorld(t)
 			w.newProxy()
 			alpha, beta, msgs := twoOverRelay(w, "hello")
-			w.advance(skew) // only the relay's clock moves: the offsets below undo it for the hosts
+			w.clock.Advance(skew) // only the relay's clock moves: the offsets below undo it for the hosts
 			alpha.setClockOffset(-skew)
 			beta.setClockOffset(-skew)
 			for range 5 {
 				state := alpha.tick().Relay.State
 				wantStateIn(t, "state", state, hostdb.RelaySkew, hostdb.RelayUnavailable)
-				w.advance(20 * time.Second)
+				w.clock.Advance(20 * time.Second)
 			}
 			testkit.Contains(t, "what to do", alpha.relayRow().Detail, "clock")
 			wantNotLost(alpha, beta, msgs...)
-			w.advance(-skew)
+			w.clock.Advance(-skew)
 			alpha.setClockOffset(0)
 			beta.setClockOffset(0)
 			wantArriveOnce(alpha, beta, msgs...)
@@ -125,12 +125,12 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 		before := relay.count("")
 		testkit.Equal(t, "state during the backoff", alpha.tick().Relay.State, hostdb.RelayRefused)
 		testkit.Equal(t, "calls then", relay.count("")-before, 0)
-		next := alpha.relayRow().HoldUntil - w.now.Load()
+		next := alpha.relayRow().HoldUntil - w.clock.Now().UnixMilli()
 		if next < hold || next > time.Hour.Milliseconds() {
 			t.Errorf("hold %d: got %d ms after %d; want it to grow to an hour", i, next, hold)
 		}
 		hold = next
-		w.advance(time.Duration(next+1) * time.Millisecond)
+		w.clock.Advance(time.Duration(next+1) * time.Millisecond)
 	}
 	testkit.Equal(t, "the longest", hold, time.Hour.Milliseconds())
 	wantNotLost(alpha, beta, msgs...)
@@ -144,7 +144,7 @@ func TestClockSetBack(t *testing.T) {
 	t.Run("waiting mail is due at once", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
-		w.advance(year)
+		w.clock.Advance(year)
 		got := beta.send(alpha, "to alpha") // alpha will have to send receipts for it
 		beta.tick()
 		beta.lanUp.Store(false)
@@ -152,9 +152,9 @@ func TestClockSetBack(t *testing.T) {
 		msg := alpha.send(beta, "to beta")
 		for range 3 {
 			alpha.tick()
-			w.advance(time.Hour)
+			w.clock.Advance(time.Hour)
 		}
-		w.advance(-year - 3*time.Hour)
+		w.clock.Advance(-year - 3*time.Hour)
 		beta.lanUp.Store(true)
 		r := alpha.tick()
 		testkit.Equal(t, "sent at once", r.LAN.Sent, 1)
@@ -166,14 +166,14 @@ func TestClockSetBack(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(false)
 		w.relay.intercept(refusing(503, ""))
-		w.advance(year)
+		w.clock.Advance(year)
 		msg := alpha.send(beta, "to nobody")
 		alpha.tick()
-		w.advance(-year)
+		w.clock.Advance(-year)
 		alpha.tick()
 		alpha.tickHourlyFor(hostdb.OutboxLife)
 		testkit.Equal(t, "given up before its time", alpha.tick().GivenUp, 0)
-		w.advance(time.Millisecond)
+		w.clock.Advance(time.Millisecond)
 		testkit.Equal(t, "given up", alpha.tick().GivenUp, 1)
 		testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
 		testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
@@ -184,12 +184,12 @@ func TestClockSetBack(t *testing.T) {
 		alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
 		alpha.reopen()
 		beta.reopen()
-		w.advance(year)
+		w.clock.Advance(year)
 		beta.send(alpha, "to alpha")
 		beta.tick()
 		beta.lanUp.Store(false)
 		alpha.tick()
-		w.advance(-year)
+		w.clock.Advance(-year)
 		alpha.tick()
 		testkit.Equal(t, "pending receipts", alpha.count("receipts_out"), 1)
 		alpha.tickHourlyFor(hostdb.OutboxLife + time.Millisecond)
@@ -200,13 +200,13 @@ func TestClockSetBack(t *testing.T) {
 	t.Run("relayed mail keeps its deadline", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(false)
-		w.advance(year)
+		w.clock.Advance(year)
 		beta.tick()
 		msg := alpha.sendByRelay(beta, "hello")
-		w.advance(-year)
+		w.clock.Advance(-year)
 		alpha.relayPassOnly()
 		alpha.tick()
-		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
+		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
 		if want := (15 * 24 * time.Hour).Milliseconds(); left < want-60_000 || left > want+60_000 {
 			t.Errorf("got a deadline in %d ms; want the %d it had", left, want)
 		}
@@ -224,7 +224,7 @@ func TestClockSetBack(t *testing.T) {
 		relay.clearHooks()
 		alpha.lanFailedTwice()
 		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
+		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
 		if limit := (15*24*time.Hour + 5*time.Minute).Milliseconds(); left > limit {
 			t.Errorf("got a deadline in %d ms; want %d at most", left, limit)
 		}
@@ -233,9 +233,9 @@ func TestClockSetBack(t *testing.T) {
 	t.Run("tokens", func(t *testing.T) {
 		w := newWorld(t)
 		alpha := w.host("alpha")
-		w.advance(year)
+		w.clock.Advance(year)
 		token := testkit.Must(alpha.NewPairToken(context.Background(), time.Hour))
-		w.advance(-year)
+		w.clock.Advance(-year)
 		if token == "" {
 			t.Error("no token")
 		}
@@ -245,11 +245,11 @@ func TestClockSetBack(t *testing.T) {
 	t.Run("receipt numbers keep rising", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
-		w.advance(year)
+		w.clock.Advance(year)
 		msg := alpha.send(beta, "hello")
 		alpha.tick()
 		beta.tick()
-		w.advance(-year)
+		w.clock.Advance(-year)
 		testkit.Must(beta.Read(context.Background(), "reviewer", msg))
 		testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 		beta.tick()
@@ -260,10 +260,10 @@ func TestClockSetBack(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		beta.lanUp.Store(false)
-		w.advance(year)
+		w.clock.Advance(year)
 		testkit.Must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.advance(-year)
+		w.clock.Advance(-year)
 		beta.lanUp.Store(true)
 		alpha.tick()
 		testkit.Equal(t, "still pending", alpha.count("rotation_peers"), 0)
@@ -273,20 +273,20 @@ func TestClockSetBack(t *testing.T) {
 	t.Run("last-seen times and sessions", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
-		w.advance(year)
+		w.clock.Advance(year)
 		alpha.send(beta, "one")
 		alpha.tick()
 		beta.tick()
-		w.advance(-year)
+		w.clock.Advance(-year)
 		msg := alpha.send(beta, "two")
 		alpha.tick()
 		beta.tick()
 		alpha.tick()
 		testkit.Equal(t, "arrived", beta.copiesOf(msg), 1)
 		for _, h := range []*testHost{alpha, beta} {
-			testkit.Equal(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
-			testkit.Equal(t, "relay ok lately", h.relayRow().OKAt, w.now.Load())
-			testkit.Equal(t, "sealing key published lately", h.relayRow().AdAt, w.now.Load())
+			testkit.Equal(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.clock.Now().UnixMilli())
+			testkit.Equal(t, "relay ok lately", h.relayRow().OKAt, w.clock.Now().UnixMilli())
+			testkit.Equal(t, "sealing key published lately", h.relayRow().AdAt, w.clock.Now().UnixMilli())
 		}
 		testkit.Equal(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	})

@@ -83,9 +83,9 @@ func TestDamagedDatabase(t *testing.T) {
 		testkit.Must(db.Exec("CREATE TABLE cats (name TEXT); INSERT INTO cats VALUES ('Tom'); PRAGMA user_version = 3"))
 		testkit.NoError(t, db.Close())
 	}()
-	w.relay.stop()
-	relayDB := testkit.Must(os.ReadFile(filepath.Join(w.relay.dir, "relay.db")))
-	w.relay.start()
+	w.relay.Stop()
+	relayDB := testkit.Must(os.ReadFile(filepath.Join(w.relay.Dir, "relay.db")))
+	w.relay.Start()
 	edited := func(pragma string) []byte {
 		path := filepath.Join(t.TempDir(), "edited.db")
 		testkit.NoError(t, os.WriteFile(path, whole, 0o600))
@@ -119,7 +119,7 @@ func TestDamagedDatabase(t *testing.T) {
 		"a schema of junk":       {header(func(b []byte) { copy(b[100:], strings.Repeat("\xff", 3000)) }), ErrDamagedDB},
 		"a table that is gone":   {edited("DROP TABLE outbox"), nil},
 	} {
-		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
+		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock.Now, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
 		testkit.NoError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), c.data, 0o600))
 		err := exerciseHome(o)
@@ -161,7 +161,7 @@ func TestFlippedBytes(t *testing.T) {
 		for range 1 << (seed % 11) { // 1 to 1,024 bytes
 			data[100+r.IntN(len(data)-100)] = byte(r.Uint32())
 		}
-		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
+		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock.Now, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
 		testkit.NoError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), data, 0o600))
 		if err := exerciseHome(o); err != nil {
@@ -216,7 +216,7 @@ func TestFilesOfAHome(t *testing.T) {
 	}
 	for _, file := range []string{hostdir.ConfigFile, hostdir.KeysFile, hostdb.FileName} {
 		for name, way := range ways {
-			o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
+			o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock.Now, RelayURL: w.relay.url}
 			copyHome(t, home, o.Home)
 			path := filepath.Join(o.Home, file)
 			secret := string(testkit.Must(os.ReadFile(filepath.Join(home, hostdir.KeysFile))))
@@ -244,7 +244,7 @@ func TestFilesOfAHome(t *testing.T) {
 		}
 	}
 	// If a file is damaged while the host is open, ticks fail until it is repaired.
-	o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
+	o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock.Now, RelayURL: w.relay.url}
 	copyHome(t, home, o.Home)
 	h := testkit.Must(Open(context.Background(), o))
 	defer h.Close()
@@ -374,14 +374,14 @@ func TestFullDisk(t *testing.T) {
 					}
 					testkit.Equal(t, "still at the relay", w.relay.queued(beta), 1)
 				}
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 				wantNotLost(alpha, beta, msg)
 			}
 			testkit.Equal(t, "arrived", beta.copiesOf(msg), 0)
 			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
 
 			space()
-			w.advance(time.Hour)
+			w.clock.Advance(time.Hour)
 			wantArriveOnce(alpha, beta, msg)
 			reply, err := mail(beta, "alpha", "room again")
 			testkit.NoError(t, err)
@@ -400,7 +400,7 @@ func TestFullDiskAtTheSender(t *testing.T) {
 		_, _ = alpha.Tick(context.Background()) // may succeed by reusing a free page
 		_, _ = beta.Tick(context.Background())
 		wantNotLost(alpha, beta, msgs...)
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 	}
 	space()
 	wantArriveOnce(alpha, beta, msgs...)

@@ -83,7 +83,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 
 			// After pruning, each sender's message is still recognised as a duplicate.
-			w.advance(10 * 24 * time.Hour)
+			w.clock.Advance(10 * 24 * time.Hour)
 			beta.sql("DELETE FROM outbox") // the replies are irrelevant here
 			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
 			testkit.Equal(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")

@@ -64,7 +64,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 				r := beta.tick().Relay
 				testkit.Equal(t, "state", r.State, hostdb.RelayBadResponse)
 				testkit.Equal(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 			}
 			testkit.Equal(t, "position", beta.relayRow().Position, int64(0))
 			testkit.Equal(t, "acks", relay.count(callAck), 0)
@@ -118,7 +118,7 @@ func TestMisleadingPages(t *testing.T) {
 				wantStateIn(t, "state", beta.tick().Relay.State)
 				alpha.tick()
 				wantNotLost(alpha, beta, msgs...)
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 			}
 			relay.clearHooks()
 			wantArriveOnce(alpha, beta, msgs...)
@@ -203,7 +203,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 				}
 				wantNotLost(alpha, beta, msgs...)
 				wantNotLost(beta, alpha, reply)
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 			}
 			testkit.Equal(t, "inbox meanwhile", beta.inbox(), 3)
 			relay.clearHooks()
@@ -361,7 +361,7 @@ func TestMalformedItems(t *testing.T) {
 	add("rejected:unknown message", "receipt")(a.Receipt(msgs[0], "read", 1))
 	add("rejected:bad signature", "receipt")("x", wire.MakeReceipt(mallory.Key, wire.Receipt{Msg: msgs[0], Recipient: "reviewer@alpha", State: "read", At: t0, Seq: 1}))
 	add("rejected:bad expiry notice", "expired")(wire.MakeExpiryNotice(mallory.Key, msgs[0], alpha.Key(), t0, t0))
-	add("rejected:bad expiry notice", "expired")("expired:other", second(wire.MakeExpiryNotice(w.relay.key, msgs[0], alpha.Key(), t0, t0)))
+	add("rejected:bad expiry notice", "expired")("expired:other", second(wire.MakeExpiryNotice(w.relay.Key, msgs[0], alpha.Key(), t0, t0)))
 
 	relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) {
 		if after(c) > 0 {
@@ -416,10 +416,10 @@ func TestLargePages(t *testing.T) {
 	page := func(items int64) {
 		w.relay.on("GET", "/v2/relay/items", func(out http.ResponseWriter, in *http.Request, _ http.Handler) {
 			if after(&proxiedCall{in: in}) != 0 {
-				fmt.Fprintf(out, `{"epoch":%q,"head_seq":%s,"items":[],"last_seq":%[2]s,"more":false}`, w.relay.epoch(), in.URL.Query().Get("after"))
+				fmt.Fprintf(out, `{"epoch":%q,"head_seq":%s,"items":[],"last_seq":%[2]s,"more":false}`, w.relay.Epoch(), in.URL.Query().Get("after"))
 				return
 			}
-			fmt.Fprintf(out, `{"epoch":%q,"head_seq":%d,"last_seq":%[2]d,"more":false,"items":[`, w.relay.epoch(), items)
+			fmt.Fprintf(out, `{"epoch":%q,"head_seq":%d,"last_seq":%[2]d,"more":false,"items":[`, w.relay.Epoch(), items)
 			for i := range items {
 				sep := ","
 				if i == 0 {

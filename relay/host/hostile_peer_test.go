@@ -113,7 +113,7 @@ func (r *rogue) sawNoBody() {
 // sendEnvelopes sends envelopes to a host over the LAN and returns the result of each.
 func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []string) {
 	r.w.t.Helper()
-	c := lan.NewClient(r.w.clock)
+	c := lan.NewClient(r.w.clock.Now)
 	defer c.Close()
 	got, err := c.Envelopes(context.Background(), lan.Caller{Host: r.Name, Key: r.Key}, to.addr, envelopes)
 	testkit.NoError(r.w.t, err)
@@ -126,7 +126,7 @@ func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []stri
 // sendReceipts sends receipts to a host over the LAN and returns the result of each.
 func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	r.w.t.Helper()
-	c := lan.NewClient(r.w.clock)
+	c := lan.NewClient(r.w.clock.Now)
 	defer c.Close()
 	got, err := c.Receipts(context.Background(), lan.Caller{Host: r.Name, Key: r.Key}, to.addr, receipts)
 	testkit.NoError(r.w.t, err)
@@ -234,10 +234,10 @@ func TestBadResponsesFromPeers(t *testing.T) {
 				if text := alpha.rowError(sent.ID); text == "" || text != display.Line(text) || len(text) > 1000 {
 					t.Errorf("got %q as the row's error; want a short printable reason", text)
 				}
-				due := queryValue[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.now.Load()
+				due := queryValue[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.clock.Now().UnixMilli()
 				testkit.Equal(t, "waits", due, int64(5000))
 				mallory.respondWith("", nil)
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 				alpha.tick()
 				testkit.Equal(t, "route after an honest response", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 			}
@@ -256,7 +256,7 @@ func TestPeerThatAcceptsAndForgets(t *testing.T) {
 	testkit.NoError(t, err)
 	for range 5 {
 		alpha.tick()
-		w.advance(30 * 24 * time.Hour)
+		w.clock.Advance(30 * 24 * time.Hour)
 	}
 	m := testkit.Must(alpha.SentMail(context.Background(), sent.ID))
 	testkit.Equal(t, "route", m.Routes[0].State, "handed-over")
@@ -310,7 +310,7 @@ func TestSealingKeysOfOthers(t *testing.T) {
 			}
 			mallory.sawNoBody()
 			mallory.respondWith("", nil)
-			w.advance(time.Minute)
+			w.clock.Advance(time.Minute)
 			testkit.Equal(t, "sent with its own key", alpha.tick().LAN.Sent, 1)
 			mallory.sawNoBody()
 		})
@@ -465,7 +465,7 @@ func TestLargeRequestsFromAPeer(t *testing.T) {
 	for what, list := range map[string][][]byte{"201 envelopes": raw(201, 10), "200 of 100 KB": large} {
 		body := []byte(`{"envelopes":[` + strings.Join(texts(list), ",") + `]}`)
 		in := testkit.Must(http.NewRequest("POST", "http://"+alpha.addr+"/v2/envelopes", strings.NewReader(string(body))))
-		ts, sig := wire.SignLANHop(mallory.Key, "POST", "/v2/envelopes", body, w.clock())
+		ts, sig := wire.SignLANHop(mallory.Key, "POST", "/v2/envelopes", body, w.clock.Now())
 		in.Header.Set(wire.HeaderHost, mallory.Name)
 		in.Header.Set(wire.HeaderTS, ts)
 		in.Header.Set(wire.HeaderSig, sig)
@@ -545,7 +545,7 @@ func TestSlowPeer(t *testing.T) {
 	calls := 0
 	mallory.respondWith("/v2/envelopes", func(out http.ResponseWriter, in *http.Request) {
 		calls++
-		w.advance(14 * time.Second)
+		w.clock.Advance(14 * time.Second)
 		mallory.behave(out, in)
 	})
 	for i := range 12 {

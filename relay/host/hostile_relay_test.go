@@ -27,7 +27,7 @@ func TestInvalidAccepts(t *testing.T) {
 		}
 	}
 	resigned := func(edit func(a *wire.Accept)) func(w *world, c *proxiedCall) {
-		return func(w *world, c *proxiedCall) { c.editAccepts(w.relay.key, edit) }
+		return func(w *world, c *proxiedCall) { c.editAccepts(w.relay.Key, edit) }
 	}
 	for _, l := range []struct {
 		name string
@@ -120,22 +120,22 @@ func TestTimesOfAccepts(t *testing.T) {
 			relay.setHooks(nil, func(p *proxiedCall) {
 				switch {
 				case p.call == callPush && c.at != "":
-					p.editAccepts(w.relay.key, func(a *wire.Accept) { a.At = c.at })
+					p.editAccepts(w.relay.Key, func(a *wire.Accept) { a.At = c.at })
 				case p.call == callInfo && c.retention != nil:
 					p.editJSON(func(m map[string]any) { m["limits"].(map[string]any)["retention_days"] = c.retention })
 				case p.call == callPull: // the relay never delivers what it accepted
 					p.editPage(func(s *servedPage) { s.Items, s.Last, s.More = []servedItem{}, after(p), false })
 				}
 			})
-			start := w.clock()
+			start := w.clock.Now()
 			testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 1)
 			left := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent")).Sub(start)
 			if left < c.least || left > c.most {
 				t.Errorf("got a deadline in %s; want %s to %s", left, c.least, c.most)
 			}
-			w.advance(left)
+			w.clock.Advance(left)
 			testkit.Equal(t, "unconfirmed at the deadline", alpha.tick().Unconfirmed, 0)
-			w.advance(time.Millisecond)
+			w.clock.Advance(time.Millisecond)
 			testkit.Equal(t, "unconfirmed after it", alpha.tick().Unconfirmed, 1)
 			testkit.Equal(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
 			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
@@ -169,7 +169,7 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 				c.editJSON(func(m map[string]any) { m["epoch"] = next() })
 			}
 		case callPush:
-			c.editAccepts(w.relay.key, func(a *wire.Accept) { a.Epoch, a.At = next(), wire.FormatTime(w.clock()) })
+			c.editAccepts(w.relay.Key, func(a *wire.Accept) { a.Epoch, a.At = next(), wire.FormatTime(w.clock.Now()) })
 		}
 	})
 	for range 10 {
@@ -179,7 +179,7 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 		if calls := relay.count("") - before; calls > 40 {
 			t.Errorf("got %d calls in a tick of two hosts; want a few", calls)
 		}
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		wantNotLost(alpha, beta, msgs...)
 	}
 	testkit.Equal(t, "rows", alpha.outbox()+int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
@@ -201,17 +201,17 @@ func TestRelayThatStartsOverForEver(t *testing.T) {
 	relay.setHooks(nil, func(c *proxiedCall) {
 		switch c.call {
 		case callInfo:
-			c.editJSON(func(m map[string]any) { m["epoch"] = fmt.Sprint("epoch-", w.clock().Unix()) })
+			c.editJSON(func(m map[string]any) { m["epoch"] = fmt.Sprint("epoch-", w.clock.Now().Unix()) })
 		case callPush:
-			c.editAccepts(w.relay.key, func(a *wire.Accept) {
-				a.Epoch, a.At = fmt.Sprint("epoch-", w.clock().Unix()), wire.FormatTime(w.clock())
+			c.editAccepts(w.relay.Key, func(a *wire.Accept) {
+				a.Epoch, a.At = fmt.Sprint("epoch-", w.clock.Now().Unix()), wire.FormatTime(w.clock.Now())
 			})
 		}
 	})
 	days := 0
 	for alpha.outbox() > 0 || alpha.sentState(msgs[0]) == "relay-accepted" {
 		alpha.tick()
-		w.advance(48 * time.Hour)
+		w.clock.Advance(48 * time.Hour)
 		if days += 2; days > 70 {
 			t.Fatalf("after %d days the sender knows nothing; state %q", days, alpha.sentState(msgs[0]))
 		}
@@ -237,7 +237,7 @@ func TestRelayWithAnotherKey(t *testing.T) {
 	before := relay.count("")
 	for range 3 {
 		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayMismatch)
-		w.advance(time.Hour)
+		w.clock.Advance(time.Hour)
 	}
 	testkit.Equal(t, "calls", relay.count("")-before, 3)
 	testkit.Equal(t, "audited once", alpha.auditCount("relay.key_changed"), 1)
@@ -380,14 +380,14 @@ func TestSenderListNeverTaken(t *testing.T) {
 		for range 40 { // at 10 s per retry, this would exceed 5 minutes
 			testkit.Equal(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
 		}
-		if ahead := beta.relayRow().SendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {
+		if ahead := beta.relayRow().SendersIAT - w.clock.Now().UnixMilli(); ahead > 5*time.Minute.Milliseconds() {
 			t.Errorf("after 40 responses with status %d, lists are dated %d ms ahead; want less than 5 minutes", status, ahead)
 		}
 	}
 	relay.clearHooks()
 	for range 3 {
 		beta.tick()
-		w.advance(2 * time.Second)
+		w.clock.Advance(2 * time.Second)
 	}
 	if _, named := w.relay.accepts(beta, gamma); !named {
 		t.Error("the list was not published once the relay was honest again")

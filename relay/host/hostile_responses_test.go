@@ -79,7 +79,7 @@ func TestMalformedResponses(t *testing.T) {
 						t.Errorf("%s: got the detail %q; want it short and printable", call, d)
 					}
 				}
-				w.advance(61 * time.Minute)
+				w.clock.Advance(61 * time.Minute)
 				wantNotLost(alpha, beta, msgs...)
 				testkit.Equal(t, call+": LAN mail meanwhile", near.copiesOf(nearby[i]), 1)
 			}
@@ -161,7 +161,7 @@ func TestCallsThatHang(t *testing.T) {
 				for _, h := range []*testHost{alpha, beta} {
 					wantStateIn(t, call, h.tick().Relay.State, hostdb.RelayOK, hostdb.RelayDown, hostdb.RelayBadResponse)
 				}
-				w.advance(time.Minute)
+				w.clock.Advance(time.Minute)
 				wantNotLost(alpha, beta, msgs...)
 			}
 			w.relay.intercept(nil)
@@ -194,7 +194,7 @@ func TestSlowRelay(t *testing.T) {
 	alpha.lanFailedTwice()
 	local := alpha.send(near, "near")
 	relay := w.newProxy()
-	relay.setHooks(func(c *proxiedCall) bool { w.advance(14 * time.Second); return false }, nil)
+	relay.setHooks(func(c *proxiedCall) bool { w.clock.Advance(14 * time.Second); return false }, nil)
 	before := relay.count("")
 	alpha.tick()
 	if calls := relay.count("") - before; calls > 6 {

@@ -75,7 +75,7 @@ func (w *world) newProxy() *tamperingProxy {
 		}
 		l.mu.Unlock()
 		maps.Copy(out.Header(), c.header)
-		out.Header().Set("Date", w.clock().Format(http.TimeFormat)) // the relay's clock, not this machine's
+		out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat)) // the relay's clock, not this machine's
 		out.Header().Del("Content-Length")
 		if c.status == 0 {
 			hangUp(out)
@@ -290,7 +290,7 @@ func settle(hosts ...*testHost) {
 		if waiting == 0 {
 			return
 		}
-		hosts[0].w.advance(61 * time.Minute) // past every backoff and hold
+		hosts[0].w.clock.Advance(61 * time.Minute) // past every backoff and hold
 	}
 	for _, h := range hosts {
 		hosts[0].w.t.Errorf("%s still waits: %d rows, %d receipts; relay %+v", h.Name(), h.outbox(), h.count("receipts_out"), h.relayRow())

@@ -49,11 +49,11 @@ func TestLANOffKeepsTheBackoff(t *testing.T) {
 	alpha.SwitchLANOff()
 	beta.tick()
 
-	w.relay.stop()
+	w.relay.Stop()
 	alpha.send(beta, "hello")
 	testkit.Equal(t, "failed attempts", alpha.tick().LAN.Failed, 1)
-	w.relay.start()
+	w.relay.Start()
 	testkit.Equal(t, "accepted before its time", alpha.tick().Relay.Accepted, 0)
-	w.advance(hostdb.FirstBackoff)
+	w.clock.Advance(hostdb.FirstBackoff)
 	testkit.Equal(t, "accepted at its time", alpha.tick().Relay.Accepted, 1)
 }

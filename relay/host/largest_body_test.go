@@ -18,7 +18,7 @@ func eachTransport(t *testing.T, test func(t *testing.T, alpha, beta *testHost))
 			case "v1":
 				w.relay.onlyV1()
 			case "lan":
-				w.relay.stop()
+				w.relay.Stop()
 			}
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, transport == "lan")

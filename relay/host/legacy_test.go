@@ -61,7 +61,7 @@ func TestChangeOfCaseReachesTheRelay(t *testing.T) {
 	testkit.NoError(t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: "studio"}))
 	h.reopen()
 	runRounds(h)
-	client := testkit.Must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock}))
+	client := testkit.Must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock.Now}))
 	info := testkit.Must(client.Info(t.Context(), &relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
 	testkit.Equal(t, "name at the relay", info.You.Host, "studio")
 	testkit.Equal(t, "enrolments", h.auditCount("relay.enrolled"), 2)

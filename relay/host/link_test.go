@@ -70,7 +70,7 @@ func wantMailBothWays(a, b *testHost) {
 }
 
 func (r *testRelay) slotRows() []string {
-	return testkit.Must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) ([]string, error) {
+	return testkit.Must(storeio.View(r.w.t.Context(), r.Store, func(v store.Reader) ([]string, error) {
 		return v.(store.StateLister).StateNames("pairing ", "pairing ", 1000)
 	}))
 }
@@ -83,20 +83,20 @@ func TestLinkPairsHostsThatTakeTurns(t *testing.T) {
 	pair(work, third, false)
 	work.tick()
 	link := home.link()
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	testkit.Equal(t, "confirmed", work.useLink(link), false)
 	hasCheck(t, work.doctor(), LevelWarn, "pairing", "home has not confirmed")
 	early := work.send(home, "early")
 	work.tick()
 	testkit.Equal(t, "items in the queue of the inviting host", w.relay.queued(home), 0)
 
-	w.advance(20 * time.Hour)
+	w.clock.Advance(20 * time.Hour)
 	home.tick()
 	home.wantPeers(third, work)
 	back := home.send(work, "back")
 	testkit.Equal(t, "accepted while the joining host is offline", home.tick().Relay.Accepted, 1)
 
-	w.advance(30 * time.Hour) // the link has expired, but its reply is still there
+	w.clock.Advance(30 * time.Hour) // the link has expired, but its reply is still there
 	runRounds(work, home)
 	testkit.Equal(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
 	wantConfirmedOnce(work, home, early)
@@ -135,7 +135,7 @@ func TestLinkWorksOnce(t *testing.T) {
 
 func TestRefusalEndsThePairingAndReturnsMail(t *testing.T) {
 	for text, spoil := range map[string]func(home *testHost){
-		"had expired": func(home *testHost) { home.w.advance(LinkLife + time.Second) },
+		"had expired": func(home *testHost) { home.w.clock.Advance(LinkLife + time.Second) },
 		"cancelled": func(home *testHost) {
 			links, _, err := home.CancelPairing(home.w.t.Context())
 			testkit.Equal(home.w.t, "links", testkit.Must(links, err), 1)
@@ -217,7 +217,7 @@ func TestRevokedHostCompletesNoPairing(t *testing.T) {
 			rotateAndLockOut := func(h *testHost) {
 				testkit.Must(h.RotateKey(t.Context()))
 				h.tick()
-				testkit.NoError(t, lockOut(w.relay.relay, h.Key()))
+				testkit.NoError(t, lockOut(w.relay.Relay, h.Key()))
 			}
 			link := home.link()
 			thief.useLink(link)
@@ -253,7 +253,7 @@ func TestLateRefusalKeepsAPairingMadeAnotherWay(t *testing.T) {
 			w := newWorld(t)
 			home, work := w.host("home"), w.host("work")
 			work.useLink(home.link())
-			w.advance(LinkLife + time.Second)
+			w.clock.Advance(LinkLife + time.Second)
 			home.tick()
 			home.wantPeers()
 			pairAgain(home, work)
@@ -333,12 +333,12 @@ func TestSlotsAreBoundedAndExpire(t *testing.T) {
 		testkit.Equal(t, "slots returned", len(testkit.Must(s.client.OfferPairings(t.Context(), s.relayCaller(), batch))), len(batch))
 	}
 	row := w.relay.slotRows()[0]
-	stored := testkit.Must(storeio.View(t.Context(), w.relay.store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
+	stored := testkit.Must(storeio.View(t.Context(), w.relay.Store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
 	testkit.Equal(t, "slots stored", len(stored), wire.MaxPairSlots)
 
 	sweepAfter := func(d time.Duration) int {
-		w.advance(d)
-		testkit.Must(w.relay.relay.Sweep(t.Context()))
+		w.clock.Advance(d)
+		testkit.Must(w.relay.Relay.Sweep(t.Context()))
 		return len(w.relay.slotRows())
 	}
 	testkit.Equal(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotRetention), 1)
@@ -355,7 +355,7 @@ func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
 		}
 		_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
 		testkit.Equal(t, "error", err, ErrTooManyLinks)
-		w.advance(LinkLife + time.Second)
+		w.clock.Advance(LinkLife + time.Second)
 	}
 	proxy := w.newProxy()
 	runRounds(home)
@@ -390,7 +390,7 @@ func TestHostileRelayCannotSubstituteAKey(t *testing.T) {
 		work.tick()
 		work.wantPeers(home)
 	}
-	w.advance(LinkLife + wire.PairSlotRetention + time.Second)
+	w.clock.Advance(LinkLife + wire.PairSlotRetention + time.Second)
 	work.tick()
 	testkit.Contains(t, "alert", work.alertText("owner"), "no reply")
 	wantMailBothWays(home, work)
@@ -445,7 +445,7 @@ func TestPairingSurvivesGeneratedFaults(t *testing.T) {
 			restore := w.relay.snapshot()
 			link, joined := home.link(), false
 			for range 14 {
-				w.advance(time.Duration(1+random.IntN(3600)) * time.Second)
+				w.clock.Advance(time.Duration(1+random.IntN(3600)) * time.Second)
 				h := []*testHost{home, work}[random.IntN(2)]
 				switch random.IntN(9) {
 				case 0:

@@ -40,7 +40,7 @@ func (h *testHost) wantIdentityKept() {
 }
 
 func (r *testRelay) revokeKey(key wire.PublicKey) {
-	testkit.Must(r.relay.RevokeHost(r.w.t.Context(), key, approver))
+	testkit.Must(r.Relay.RevokeHost(r.w.t.Context(), key, approver))
 }
 
 // imitateRelease removes from the relay's responses what an earlier release did not send.
@@ -99,7 +99,7 @@ func TestLostKeyFailsDoctor(t *testing.T) {
 
 				own.wantFailedRotation()
 				own.wantFailedRotation()
-				w.advance(90 * simDay)
+				w.clock.Advance(90 * simDay)
 				w.relay.newEpoch()
 				own.runOnce()
 				hasCheck(t, own.doctor(), LevelFail, "identity", first.Fingerprint(), "peers remove laptop")
@@ -126,12 +126,12 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		"response lost": func(w *world, h *testHost) {
 			h.runOnce()
 			testkit.Must(h.RotateKey(w.t.Context()))
-			testkit.Must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
+			testkit.Must(w.relay.Relay.Rotate(w.t.Context(), h.records()[0]))
 		},
 		"response to the last rotation lost": func(w *world, h *testHost) {
 			h.runOnce()
 			testkit.Must(h.RotateKey(w.t.Context()))
-			testkit.Must(w.relay.relay.Rotate(w.t.Context(), h.records()[0]))
+			testkit.Must(w.relay.Relay.Rotate(w.t.Context(), h.records()[0]))
 			h.runOnce()
 		},
 		"new epoch": func(w *world, h *testHost) {
@@ -146,7 +146,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		},
 		"forgotten": func(w *world, h *testHost) {
 			h.runOnce()
-			testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{h.Key()}, time.Time{}, approver))
+			testkit.Must(w.relay.Relay.ForgetHosts(w.t.Context(), []wire.PublicKey{h.Key()}, time.Time{}, approver))
 		},
 	} {
 		for _, release := range relayReleases {
@@ -189,9 +189,9 @@ func TestDaemonFindsALostKeyLater(t *testing.T) {
 			file := filepath.Join(w.t.TempDir(), "backup.db")
 			w.relay.backup(file)
 			other.wantRotation()
-			w.relay.stop()
+			w.relay.Stop()
 			w.relay.restoreFile(file)
-			w.relay.start()
+			w.relay.Start()
 		},
 		"a store that never knew the key": func(w *world, other *testHost) {
 			w.relay.wipe()
@@ -205,9 +205,9 @@ func TestDaemonFindsALostKeyLater(t *testing.T) {
 				own := w.host("laptop")
 				own.runOnce()
 				other := own.clone()
-				w.relay.stop()
+				w.relay.Stop()
 				testkit.Contains(t, "warning", testkit.Must(own.rotateAndConfirm()), "has not accepted the new key yet")
-				w.relay.start()
+				w.relay.Start()
 				change(w, other)
 				own.runOnce()
 				hasCheck(t, own.doctor(), LevelFail, "identity", "another copy of this home rotated")
@@ -249,7 +249,7 @@ func TestRestoringTheNewestKeysEndsTheLoss(t *testing.T) {
 
 			keys := testkit.Must(os.ReadFile(filepath.Join(other.opts.Home, hostdir.KeysFile)))
 			testkit.NoError(t, os.WriteFile(filepath.Join(own.opts.Home, hostdir.KeysFile), keys, 0o600))
-			w.advance(time.Minute) // the backoff after the refusal
+			w.clock.Advance(time.Minute) // the backoff after the refusal
 			own.runOnce()
 			there, back := peer.send(own, "there"), own.send(peer, "back")
 			runRounds(peer, own)

@@ -21,14 +21,14 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	alpha.tickHourlyFor(72 * time.Hour)
 	testkit.Equal(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
 	testkit.Equal(t, "at 72 h: outbox", alpha.outbox(), 1)
-	w.advance(time.Millisecond)
+	w.clock.Advance(time.Millisecond)
 	testkit.Equal(t, "after it: given up", alpha.tick().GivenUp, 1)
 	testkit.Equal(t, "after it: outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "after it: route", testkit.Must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "undelivered")
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: hello")
 	testkit.Contains(t, "alert", alpha.alertText("builder"), "72 hours")
 
-	w.advance(day)
+	w.clock.Advance(day)
 	testkit.Equal(t, "later: given up", alpha.tick().GivenUp, 0)
 	testkit.Equal(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
@@ -44,12 +44,12 @@ func TestBackoffTable(t *testing.T) {
 		alpha.tick()
 		name := fmt.Sprintf("attempt %d", i+1)
 		testkit.Equal(t, name+": attempts", queryValue[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
-		testkit.Equal(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.now.Load(), (wait * time.Second).Milliseconds())
+		testkit.Equal(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.clock.Now().UnixMilli(), (wait * time.Second).Milliseconds())
 
-		w.advance(wait*time.Second - time.Millisecond)
+		w.clock.Advance(wait*time.Second - time.Millisecond)
 		r := alpha.tick()
 		testkit.Equal(t, name+": tried too early", r.LAN.Failed+r.Relay.Failed, 0)
-		w.advance(time.Millisecond)
+		w.clock.Advance(time.Millisecond)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 			// A backlog of receipts for the dead host causes no delay either.
 			alpha.sql(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at)
 				SELECT msg, 'builder@alpha', 1, fold, x'00', 0, 0 FROM outbox WHERE fold = 'dead'`)
-			alpha.sql("UPDATE receipts_out SET queued_at = ?1, next_at = ?1", w.now.Load())
+			alpha.sql("UPDATE receipts_out SET queued_at = ?1, next_at = ?1", w.clock.Now().UnixMilli())
 			beta.send(alpha, "back")
 			if overLAN {
 				testkit.Equal(t, "sent back", beta.tick().LAN.Sent, 1)
@@ -131,15 +131,15 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	testkit.Must(alpha.Ack(ctx, "reviewer", done, "", ""))
 	half := testkit.Must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha", "tester@alpha"}, Subject: "half"})).ID
 	testkit.Must(alpha.Ack(ctx, "reviewer", half, "", ""))
-	edge := w.clock()
-	w.advance(time.Millisecond)
+	edge := w.clock.Now()
+	w.clock.Advance(time.Millisecond)
 	young := local("young")
 	testkit.Must(alpha.Ack(ctx, "reviewer", young, "", ""))
 
-	w.now.Store(edge.Add(day).UnixMilli())
+	w.clock.Set(edge.Add(day))
 	p := alpha.prune(day)
 	testkit.Equal(t, "at its age: removed", p.Removed, 0)
-	w.advance(time.Millisecond)
+	w.clock.Advance(time.Millisecond)
 	p = alpha.prune(day)
 	testkit.Equal(t, "removed", p.Removed, 2)
 	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 3)
@@ -164,9 +164,9 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	raw := queryValue[[]byte](alpha, "SELECT wire FROM wires")
 	beta.tick()
 	testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
-	w.advance(time.Millisecond)
+	w.clock.Advance(time.Millisecond)
 	testkit.Equal(t, "pruned", beta.prune(0).Removed, 1)
-	pruned := w.clock()
+	pruned := w.clock.Now()
 
 	again := func() (result string) {
 		testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) (err error) {
@@ -177,10 +177,10 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	}
 	testkit.Equal(t, "at once", again(), resultDuplicate)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
-	w.now.Store(pruned.Add(21 * day).UnixMilli())
+	w.clock.Set(pruned.Add(21 * day))
 	beta.tick()
 	testkit.Equal(t, "at 21 days", again(), resultDuplicate)
-	w.advance(time.Millisecond)
+	w.clock.Advance(time.Millisecond)
 	beta.tick()
 	testkit.Equal(t, "after 21 days: tombstones", beta.count("pruned_ids"), 1)
 	testkit.Equal(t, "after 21 days", again(), resultDuplicate)
@@ -215,7 +215,7 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	alpha.send(beta, "one")
 	r := alpha.tick() // tries the LAN first
 	testkit.Equal(t, "one, first tick", r.Relay.Accepted, 0)
-	w.advance(5 * time.Second)
+	w.clock.Advance(5 * time.Second)
 	testkit.Equal(t, "one, after the LAN attempt failed", alpha.tick().Relay.Accepted, 1)
 	two := alpha.send(beta, "two")
 	testkit.Equal(t, "two, to an unreachable address", alpha.tick().Relay.Accepted, 1)

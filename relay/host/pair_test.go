@@ -85,14 +85,14 @@ func TestPairingTokenExpires(t *testing.T) {
 		testkit.ErrorIs(t, life.String(), err, ErrBadTokenLife)
 	}
 	token := alpha.token(TokenLife)
-	w.advance(TokenLife)
+	w.clock.Advance(TokenLife)
 	testkit.ErrorIs(t, "ten minutes later", beta.join(at, token), ErrPairRefused)
 
 	token = alpha.token(TokenLife)
-	w.advance(-2 * MaxTokenLife)
+	w.clock.Advance(-2 * MaxTokenLife)
 	testkit.ErrorIs(t, "with the clock set back by hours", beta.join(at, token), ErrPairRefused)
 	token = alpha.token(TokenLife)
-	w.advance(TokenLife - time.Millisecond)
+	w.clock.Advance(TokenLife - time.Millisecond)
 	testkit.NoError(t, beta.join(at, token))
 }
 
@@ -104,7 +104,7 @@ func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	at := alpha.startLANServer()
 	guess := func(n int) {
 		for range n {
-			_, err := alpha.Join(ctx, lan.Join{Host: "mallory", HostKey: w.relay.key.Public(), Transcript: []byte("{}"), MAC: "guess"})
+			_, err := alpha.Join(ctx, lan.Join{Host: "mallory", HostKey: w.relay.Key.Public(), Transcript: []byte("{}"), MAC: "guess"})
 			testkit.ErrorIs(t, "a guess", err, lan.ErrRefused)
 		}
 	}
@@ -284,23 +284,23 @@ func TestAddressOfAPeer(t *testing.T) {
 	ctx := context.Background()
 	who := lan.Peer{Name: "beta", Key: beta.Key()}
 	addr := func() string { return queryValue[string](alpha, "SELECT addr FROM peers") }
-	w.advance(time.Second)
-	alpha.Seen(ctx, who, "192.0.2.9:1", w.clock())
+	w.clock.Advance(time.Second)
+	alpha.Seen(ctx, who, "192.0.2.9:1", w.clock.Now())
 	testkit.Equal(t, "while the known one works", addr(), beta.addr)
 
 	alpha.sql("UPDATE peers SET addr = ?", deadAddr)
-	alpha.Seen(ctx, who, beta.addr, w.clock()) // a replay from another address
+	alpha.Seen(ctx, who, beta.addr, w.clock.Now()) // a replay from another address
 	alpha.send(beta, "one")
 	alpha.tick()
 	testkit.Equal(t, "after a failure: the one that was seen", addr(), "192.0.2.9:1")
 
 	alpha.sql("UPDATE peers SET addr = ?, lan_bad = 1", deadAddr)
-	alpha.Seen(ctx, who, beta.addr, w.clock())
+	alpha.Seen(ctx, who, beta.addr, w.clock.Now())
 	testkit.Equal(t, "a replay", addr(), deadAddr)
-	w.advance(time.Second)
-	alpha.Seen(ctx, who, beta.addr, w.clock())
+	w.clock.Advance(time.Second)
+	alpha.Seen(ctx, who, beta.addr, w.clock.Now())
 	testkit.Equal(t, "a newer call, while the known one fails", addr(), beta.addr)
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 

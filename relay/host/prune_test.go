@@ -22,7 +22,7 @@ func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
 			testkit.Must(beta.Ack(t.Context(), "reviewer", msg, "", ""))
 			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
 			beta.tick()
-			w.advance(days * 24 * time.Hour)
+			w.clock.Advance(days * 24 * time.Hour)
 			beta.tick()
 			w.relay.wipe()
 			restore()
@@ -43,7 +43,7 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 		for range n {
 			testkit.Must(alpha.Ack(t.Context(), "owner", alpha.sendBytes(200_000, "owner").ID, "", ""))
 		}
-		w.advance(time.Second)
+		w.clock.Advance(time.Second)
 		testkit.Must(alpha.Prune(t.Context(), 0))
 		var size int64
 		for _, path := range testkit.Must(filepath.Glob(filepath.Join(alpha.opts.Home, hostdb.FileName+"*"))) {

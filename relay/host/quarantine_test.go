@@ -79,7 +79,7 @@ func TestARetryThatFailsIsTheLast(t *testing.T) {
 	testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	testkit.Equal(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
 	at := queryValue[int64](beta, "SELECT retried_at FROM quarantine")
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	beta.tick()
 	testkit.Equal(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
 }

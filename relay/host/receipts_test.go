@@ -88,7 +88,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.Equal(t, "alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
 	testkit.Equal(t, "route", alpha.routeState(s.ID), "confirmed")
 
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	m, err := beta.Read(ctx, "reviewer", s.ID)
 	testkit.NoError(t, err)
 	testkit.Equal(t, "body", m.Body, "at this")
@@ -97,7 +97,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "read", "acked")
 	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 2)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
-	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
+	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock.Now(), Note: "fine", Did: "merged it"})
 	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
 	if signed, err := wire.CheckReceipt(kept); err != nil || !signed.SignedBy(beta.Key()) || signed.Did != "merged it" {
 		t.Errorf("kept: got %s, %v; want the record that beta signed", kept, err)
@@ -143,7 +143,7 @@ func TestReceiptVerification(t *testing.T) {
 	key := beta.self.Keyring().Key
 	seq := queryValue[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
 	receipt := func(change func(r *wire.Receipt)) []byte {
-		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock(), Seq: seq}
+		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock.Now(), Seq: seq}
 		change(&r)
 		return wire.MakeReceipt(key, r)
 	}
@@ -158,10 +158,10 @@ func TestReceiptVerification(t *testing.T) {
 		{"a lower seq", "stale", receipt(func(r *wire.Receipt) { r.Seq = seq - 1 })},
 		{"a higher seq", "accepted", receipt(func(r *wire.Receipt) { r.Seq = seq + 1 })},
 		{"altered", "rejected:bad signature", bytes.Replace(good, []byte(`"state":"read"`), []byte(`"state":"acked"`), 1)},
-		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
+		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock.Now(), Seq: seq + 2})},
 		{"a recipient at another host", "rejected:recipient at another host", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@gamma" })},
 		{"a recipient at an unpaired host", "rejected:host not paired", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@delta" })},
-		{"an unknown message", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = wire.NewID(w.clock()) })},
+		{"an unknown message", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = wire.NewID(w.clock.Now()) })},
 		{"an extra field", "rejected:invalid receipt", bytes.Replace(good, []byte(`{"rec":{`), []byte(`{"rec":{"x":1,`), 1)},
 		{"not JSON", "rejected:invalid receipt", []byte(`{"rec":`)},
 		{"a higher state", "accepted", receipt(func(r *wire.Receipt) { r.State, r.Seq, r.Note = "acked", seq-50, "done" })},
@@ -178,7 +178,7 @@ func TestReceiptVerification(t *testing.T) {
 	// gamma, so gamma cannot confirm it.
 	testkit.NoError(t, alpha.db.Write(ctx, func(tx *tx) error {
 		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{
-			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock(), Seq: 1,
+			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock.Now(), Seq: 1,
 		}), "")
 		testkit.Equal(t, "of a host it never went to", got, "rejected:unknown message")
 		return err
@@ -197,11 +197,11 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 	testkit.Equal(t, "sent", r.Sent, 0)
 	testkit.Equal(t, "deferred", r.Deferred, 1)
 	testkit.Contains(t, "note", queryValue[string](beta, "SELECT error FROM receipts_out"), "older peer")
-	wait := time.Duration(queryValue[int64](beta, "SELECT next_at FROM receipts_out")-w.now.Load()) * time.Millisecond
+	wait := time.Duration(queryValue[int64](beta, "SELECT next_at FROM receipts_out")-w.clock.Now().UnixMilli()) * time.Millisecond
 	if wait < 55*time.Minute || wait > 65*time.Minute {
 		t.Errorf("next try: got in %s; want in about an hour", wait)
 	}
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	r = beta.tick().Receipts
 	testkit.Equal(t, "after 60 s: sent", r.Sent, 0)
 	testkit.Equal(t, "after 60 s: deferred", r.Deferred, 0)
@@ -305,10 +305,10 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 			t.Errorf("%s: got %s; want %s", what, got, second)
 		}
 	}
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	again("an hour later")
 	testkit.Must(beta.RotateKey(ctx))
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	again("after its own rotation")
 	testkit.Equal(t, "the relay takes it", beta.relayPassOnly().ReceiptsSent, 1)
 	r := alpha.relayPassOnly()
@@ -358,7 +358,7 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	testkit.Equal(t, "state before", alpha.sentState(msg), "settled")
-	w.advance(8 * 24 * time.Hour)
+	w.clock.Advance(8 * 24 * time.Hour)
 	pruned, err := alpha.Prune(t.Context(), 7*24*time.Hour)
 	testkit.NoError(t, err)
 	testkit.Equal(t, "removed", pruned.Removed, 1)
@@ -366,7 +366,7 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	_, err = beta.Read(t.Context(), "reviewer", msg)
 	testkit.NoError(t, err)
 	for range 4 { // the LAN is tried twice first
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		beta.tick()
 	}
 	r := alpha.tick()

@@ -18,8 +18,8 @@ func TestExpiryNotices(t *testing.T) {
 	m1 := alpha.sendByRelay(beta, "m1")
 
 	// A notice from the relay's own sweep.
-	w.advance(14*day + time.Second)
-	testkit.Equal(t, "notices of the sweep", testkit.Must(w.relay.relay.Sweep(context.Background())).Notices, 1)
+	w.clock.Advance(14*day + time.Second)
+	testkit.Equal(t, "notices of the sweep", testkit.Must(w.relay.Relay.Sweep(context.Background())).Notices, 1)
 	testkit.Equal(t, "notices taken", alpha.tick().Relay.Notices, 1)
 	testkit.Equal(t, "state", alpha.sentState(m1), "expired")
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1")
@@ -27,7 +27,7 @@ func TestExpiryNotices(t *testing.T) {
 	testkit.Equal(t, "quarantine", alpha.count("quarantine"), 0)
 	testkit.Equal(t, "route", testkit.Must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
 	testkit.Equal(t, "received later", beta.tick().Relay.Received, 0)
-	w.advance(3 * day) // past the deadline
+	w.clock.Advance(3 * day) // past the deadline
 	testkit.Equal(t, "unconfirmed later", alpha.tick().Unconfirmed, 0)
 	testkit.Equal(t, "inbox later", beta.inbox(), 0)
 
@@ -37,7 +37,7 @@ func TestExpiryNotices(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	testkit.Equal(t, "state before", alpha.sentState(m2), "settled")
-	w.relay.plantNotice(w.relay.key, alpha, m2, beta.Key())
+	w.relay.plantNotice(w.relay.Key, alpha, m2, beta.Key())
 	testkit.Equal(t, "notices taken", alpha.tick().Relay.Notices, 1)
 	testkit.Equal(t, "state", alpha.sentState(m2), "settled")
 	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
@@ -56,10 +56,10 @@ func TestExpiryNotices(t *testing.T) {
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.newEpoch()
 	alpha.tick()
-	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
+	alpha.sql("UPDATE outbox SET next_at = ?", w.clock.Now().Add(time.Hour).UnixMilli())
 	testkit.Equal(t, "state before", alpha.sentState(m4), "repush")
 	testkit.Equal(t, "outbox before", alpha.outbox(), 2)
-	w.relay.plantNotice(w.relay.key, alpha, m4, beta.Key())
+	w.relay.plantNotice(w.relay.Key, alpha, m4, beta.Key())
 	alpha.tick()
 	testkit.Equal(t, "state", alpha.sentState(m4), "expired")
 	testkit.Equal(t, "outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
@@ -78,11 +78,11 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 	alpha.lanFailedTwice()
 	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 2)
 
-	w.relay.plantNotice(w.relay.key, alpha, s.ID, testkit.Must(wire.GenerateKey()).Public())
+	w.relay.plantNotice(w.relay.Key, alpha, s.ID, testkit.Must(wire.GenerateKey()).Public())
 	testkit.Equal(t, "for an unknown key: notices", alpha.relayPassOnly().Notices, 1)
 	testkit.Equal(t, "for an unknown key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
 
-	w.relay.plantNotice(w.relay.key, alpha, s.ID, gamma.Key())
+	w.relay.plantNotice(w.relay.Key, alpha, s.ID, gamma.Key())
 	testkit.Equal(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
 	testkit.Equal(t, "for gamma: state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
 	testkit.Equal(t, "for gamma: beta's state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
@@ -96,7 +96,7 @@ func TestRepushRules(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 
 	// Prune keeps mail that the relay holds, however old it is.
-	alpha.sql("UPDATE messages SET at = ?", w.clock().Add(-30*day).UnixMilli())
+	alpha.sql("UPDATE messages SET at = ?", w.clock.Now().Add(-30*day).UnixMilli())
 	p := alpha.prune(7 * day)
 	testkit.Equal(t, "removed", p.Removed, 0)
 	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 1)
@@ -106,10 +106,10 @@ func TestRepushRules(t *testing.T) {
 	beta.receiveSilently()
 	w.relay.wipe()
 	alpha.relayPassOnly()
-	w.relay.stop()
+	w.relay.Stop()
 	beta.lanUp.Store(false)
 	alpha.tick() // fails and postpones the row
-	alpha.sql("UPDATE outbox SET queued_at = ?", w.clock().Add(-4*day).UnixMilli())
+	alpha.sql("UPDATE outbox SET queued_at = ?", w.clock.Now().Add(-4*day).UnixMilli())
 	r := alpha.tick()
 	testkit.Equal(t, "sent", r.LAN.Sent, 0)
 	testkit.Equal(t, "failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
@@ -122,15 +122,15 @@ func TestRepushRules(t *testing.T) {
 
 	// The deadline set when the relay accepted the mail still applies.
 	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
-	if limit := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
+	if limit := w.clock.Now().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
 		t.Errorf("deadline: got %d; want at most %d", deadline, limit)
 	}
-	alpha.tickHourlyFor(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
+	alpha.tickHourlyFor(time.Duration(deadline-1-w.clock.Now().UnixMilli()) * time.Millisecond)
 	r = alpha.tick()
 	testkit.Equal(t, "before: unconfirmed", r.Unconfirmed, 0)
 	testkit.Equal(t, "before: outbox", alpha.outbox(), 1)
 	testkit.Equal(t, "before: alerts", len(alpha.alerts("builder")), 0)
-	w.now.Store(deadline + 1)
+	w.clock.Set(time.UnixMilli(deadline + 1))
 	testkit.Equal(t, "after: unconfirmed", alpha.tick().Unconfirmed, 1)
 	testkit.Equal(t, "after: state", alpha.sentState(msg), "unconfirmed")
 	testkit.Equal(t, "after: outbox", alpha.outbox(), 0)
@@ -148,7 +148,7 @@ func TestRepushConfirmedByAReceipt(t *testing.T) {
 	w.relay.newEpoch()
 	alpha.relayPassOnly()
 	testkit.Equal(t, "state before", alpha.sentState(msg), "repush")
-	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
+	alpha.sql("UPDATE outbox SET next_at = ?", w.clock.Now().Add(time.Hour).UnixMilli())
 
 	testkit.Equal(t, "receipts sent", beta.relayPassOnly().ReceiptsSent, 1)
 	testkit.Equal(t, "receipts applied", alpha.relayPassOnly().Receipts, 1)
@@ -167,13 +167,13 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
 	beta.relayPassOnly() // sends its receipt
 	testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	testkit.Equal(t, "pruned", beta.prune(0).Removed, 1)
-	pruned := w.clock()
+	pruned := w.clock.Now()
 
-	w.relay.stop()
+	w.relay.Stop()
 	w.relay.restoreFile(b.File)
-	w.relay.start()
+	w.relay.Start()
 	testkit.Equal(t, "relay holds it again", w.relay.queued(beta), 1)
 	r := beta.tick()
 	testkit.Equal(t, "stored", r.Relay.Received, 0)
@@ -191,7 +191,7 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 		{"21 days", 21 * day, 1},
 		{"22 days", 22 * day, 1},
 	} {
-		w.now.Store(pruned.Add(c.age).UnixMilli())
+		w.clock.Set(pruned.Add(c.age))
 		beta.tick()
 		testkit.Equal(t, c.name+": tombstones", beta.count("pruned_ids"), c.kept)
 	}
@@ -206,13 +206,13 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	right := alpha.sendByRelay(beta, "right key")
 	w.relay.wipe() // before beta has pulled either message
 	alpha.relayPassOnly()
-	w.relay.stop()
+	w.relay.Stop()
 	beta.lanUp.Store(true)
 	testkit.Equal(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
 
 	other := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
-	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock().Add(time.Hour).UnixMilli(), right)
+	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock.Now().Add(time.Hour).UnixMilli(), right)
 	testkit.Equal(t, "rejected", alpha.tick().LAN.Rejected, 1)
 	testkit.Equal(t, "state", alpha.sentState(wrong), "rejected")
 	testkit.Equal(t, "outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
@@ -221,7 +221,7 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 
 	testkit.NoError(t, alpha.RefreshEncKey(context.Background(), "beta"))
-	w.advance(time.Hour)
+	w.clock.Advance(time.Hour)
 	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 	testkit.Equal(t, "state", alpha.sentState(right), "settled")
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)

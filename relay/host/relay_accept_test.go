@@ -21,25 +21,25 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 	}{
 		{"for another target", func(w *world, r *pushResult, a wire.Accept) {
 			a.Targets[0].HostPubkey = stranger.Public()
-			sign(r, w.relay.key, a)
+			sign(r, w.relay.Key, a)
 		}},
 		{"from another sender", func(w *world, r *pushResult, a wire.Accept) {
 			a.SenderPubkey = stranger.Public()
-			sign(r, w.relay.key, a)
+			sign(r, w.relay.Key, a)
 		}},
 		{"about another item", func(w *world, r *pushResult, a wire.Accept) {
 			a.ItemID = wire.NewID(t0)
-			sign(r, w.relay.key, a)
+			sign(r, w.relay.Key, a)
 		}},
 		{"about other bytes", func(w *world, r *pushResult, a wire.Accept) {
 			a.Targets[0].WireHash = wire.HashHex([]byte("other bytes"))
-			sign(r, w.relay.key, a)
+			sign(r, w.relay.Key, a)
 		}},
 		{"the bytes under another target", func(w *world, r *pushResult, a wire.Accept) {
 			other := a.Targets[0]
 			a.Targets[0].WireHash, other.HostPubkey = wire.HashHex([]byte("other bytes")), stranger.Public()
 			a.Targets = append(a.Targets, other)
-			sign(r, w.relay.key, a)
+			sign(r, w.relay.Key, a)
 		}},
 		{"signed by another key", func(_ *world, r *pushResult, a wire.Accept) { sign(r, stranger, a) }},
 		{"of another relay", func(_ *world, r *pushResult, a wire.Accept) {
@@ -150,7 +150,7 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 			alpha.lanFailedTwice()
 			push := alteringResult(func(r *pushResult, a wire.Accept) {
 				a.At = c.at
-				r.Accept, r.Sig = wire.SignAccept(w.relay.key, a)
+				r.Accept, r.Sig = wire.SignAccept(w.relay.Key, a)
 			})
 			info := altering(func(body []byte) []byte {
 				var d map[string]json.RawMessage
@@ -209,7 +209,7 @@ func TestReceiptOvertakesThePushResponse(t *testing.T) {
 	testkit.Equal(t, "the relay's copy", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
 
 	w.relay.intercept(nil)
-	w.advance(16 * day)
+	w.clock.Advance(16 * day)
 	r := alpha.tick()
 	testkit.Equal(t, "unconfirmed", r.Unconfirmed+r.GivenUp, 0)
 	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)

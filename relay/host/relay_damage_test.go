@@ -16,10 +16,10 @@ func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
 	lost := a.sendByRelay(b, "damaged")
 	next := a.sendByRelay(b, "intact")
 	var first store.Item
-	testkit.NoError(t, w.relay.store.View(t.Context(), func(r store.Reader) error {
+	testkit.NoError(t, w.relay.Store.View(t.Context(), func(r store.Reader) error {
 		return r.Page(b.Key(), 0, 1, func(it store.Item) bool { first = it; return false })
 	}))
-	testdb.FlipBit(t, w.relay.store, first.Wire)
+	testdb.FlipBit(t, w.relay.Store, first.Wire)
 
 	got := b.relayPassOnly()
 	testkit.Equal(t, "received", got.Received, 1)

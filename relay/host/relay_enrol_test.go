@@ -20,7 +20,7 @@ func (r *testRelay) listen(fn func(out http.ResponseWriter, in *http.Request) bo
 	calls := &callLog{}
 	r.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		calls.note(in)
-		out.Header().Set("Date", r.w.clock().Format(http.TimeFormat))
+		out.Header().Set("Date", r.w.clock.Now().Format(http.TimeFormat))
 		if fn == nil || !fn(out, in) {
 			relay.ServeHTTP(out, in)
 		}
@@ -31,10 +31,10 @@ func (r *testRelay) listen(fn func(out http.ResponseWriter, in *http.Request) bo
 // ad returns the encryption key in the host's advertisement at the relay, or "" if there is none.
 func (r *testRelay) ad(key wire.PublicKey, host string) string {
 	enc := ""
-	_ = r.store.View(r.w.t.Context(), func(v store.Reader) error {
+	_ = r.Store.View(r.w.t.Context(), func(v store.Reader) error {
 		ad, err := v.EncAd(key)
 		if err == nil {
-			enc = testkit.Must(wire.ParseEncAd(ad.Record, ad.Sig, host, key, r.w.clock())).EncPub.String()
+			enc = testkit.Must(wire.ParseEncAd(ad.Record, ad.Sig, host, key, r.w.clock.Now())).EncPub.String()
 		}
 		return err
 	})
@@ -44,7 +44,7 @@ func (r *testRelay) ad(key wire.PublicKey, host string) string {
 // adV1 returns the host's v1 encryption key at the relay.
 func (r *testRelay) adV1(key wire.PublicKey) string {
 	var k store.EncKey
-	_ = r.store.View(r.w.t.Context(), func(v store.Reader) (err error) {
+	_ = r.Store.View(r.w.t.Context(), func(v store.Reader) (err error) {
 		k, err = v.EncKey(key)
 		return err
 	})
@@ -90,18 +90,18 @@ func TestEnrolmentLostAndKeyStale(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	key := alpha.Key()
-	epoch := w.relay.epoch()
+	epoch := w.relay.Epoch()
 	var gone []string
 	for _, from := range []string{"enrolments WHERE host_pubkey", "enc_ads WHERE host_pubkey", "enc_ad_records WHERE host_pubkey",
 		"sender_lists WHERE target_pubkey", "listed_senders WHERE target_pubkey"} {
 		gone = append(gone, "DELETE FROM "+from+" = x'"+hexOf(key[:])+"'")
 	}
 	w.relay.sql(append(gone, "UPDATE totals SET value = value - 1 WHERE name = 'enrolments'")...)
-	testkit.Equal(t, "epoch", w.relay.epoch(), epoch)
+	testkit.Equal(t, "epoch", w.relay.Epoch(), epoch)
 	stale := testkit.Must(wire.GenerateEncKey()).Public()
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutEncKey(beta.Key(), "beta", store.EncKey{
-			EncPub: stale.String(), Sig: beta.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock(),
+			EncPub: stale.String(), Sig: beta.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock.Now(),
 		})
 	})
 
@@ -132,7 +132,7 @@ func TestOwnKeyRevoked(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	w.relay.change(func(tx store.Tx) error {
-		_, err := tx.Revoke(alpha.Key(), w.clock())
+		_, err := tx.Revoke(alpha.Key(), w.clock.Now())
 		return err
 	})
 	alpha.send(beta, "hello")
@@ -155,7 +155,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.pairedHosts(false)
-	url, right := w.relay.url, w.relay.key.Public().Fingerprint()
+	url, right := w.relay.url, w.relay.Key.Public().Fingerprint()
 	wrong := testkit.Must(wire.GenerateKey()).Public()
 
 	for _, junk := range []string{"junk", "0123", strings.Repeat("0", 15), strings.Repeat("0", 17), "zzzz-zzzz-zzzz-zzzz", right + "0"} {
@@ -176,16 +176,16 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	set, err := alpha.SetRelay(ctx, url, strings.ToUpper(strings.ReplaceAll(right, "-", "")))
 	testkit.NoError(t, err)
 	testkit.Equal(t, "set", set, RelaySet{URL: url, Fingerprint: right, Pinned: true, Source: "owner", Reachable: true})
-	testkit.Equal(t, "pinned", alpha.relayRow().Key, w.relay.key.Public())
+	testkit.Equal(t, "pinned", alpha.relayRow().Key, w.relay.Key.Public())
 	testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
 	testkit.Equal(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned with --key")
 
 	// Replace the relay's key.
-	old := w.relay.key.Public()
-	w.relay.stop()
-	w.relay.key, w.relay.dir = testkit.Must(wire.GenerateKey()), t.TempDir()
-	w.relay.start()
+	old := w.relay.Key.Public()
+	w.relay.Stop()
+	w.relay.Key, w.relay.Dir = testkit.Must(wire.GenerateKey()), t.TempDir()
+	w.relay.Start()
 	calls := w.relay.listen(nil)
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
@@ -195,7 +195,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	testkit.Equal(t, "noticed", alpha.auditCount("relay.key_changed"), 1)
 	testkit.Equal(t, "calls but info", calls.count("")-calls.count("GET /v2/relay/info"), 0)
 	testkit.Equal(t, "pinned still", alpha.relayRow().Key, old)
-	confirm := "agentmbx relay set " + url + " --key " + w.relay.key.Public().Fingerprint()
+	confirm := "agentmbx relay set " + url + " --key " + w.relay.Key.Public().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", confirm)
 	if _, err := alpha.SetRelay(ctx, url, ""); err == nil {
 		t.Error("bare set: got no error; want it refused")
@@ -204,7 +204,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	}
 	testkit.Equal(t, "pinned after the bare set", alpha.relayRow().Key, old)
 
-	set, err = alpha.SetRelay(ctx, url, w.relay.key.Public().String())
+	set, err = alpha.SetRelay(ctx, url, w.relay.Key.Public().String())
 	testkit.NoError(t, err)
 	testkit.Equal(t, "source", set.Source, "owner")
 	testkit.Equal(t, "confirmed", alpha.auditCount("relay.key_confirmed"), 1)
@@ -219,14 +219,14 @@ func TestTheOldKeyIsBack(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	alpha.relayPassOnly()
-	dir, key := w.relay.dir, w.relay.key
-	w.relay.stop()
-	w.relay.key, w.relay.dir = testkit.Must(wire.GenerateKey()), t.TempDir()
-	w.relay.start()
+	dir, key := w.relay.Dir, w.relay.Key
+	w.relay.Stop()
+	w.relay.Key, w.relay.Dir = testkit.Must(wire.GenerateKey()), t.TempDir()
+	w.relay.Start()
 	testkit.Equal(t, "state", alpha.relayPassOnly().State, "key-mismatch")
-	w.relay.stop()
-	w.relay.key, w.relay.dir = key, dir
-	w.relay.start()
+	w.relay.Stop()
+	w.relay.Key, w.relay.Dir = key, dir
+	w.relay.Start()
 	testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
 	testkit.Equal(t, "the other key is forgotten", alpha.relayRow().Served, "")
 	testkit.Equal(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
@@ -235,16 +235,16 @@ func TestTheOldKeyIsBack(t *testing.T) {
 func TestExpectingAKeyUnseen(t *testing.T) {
 	w := newWorld(t)
 	url := w.relay.url
-	right, wrong := w.relay.key.Public().Fingerprint(), testkit.Must(wire.GenerateKey()).Public().Fingerprint()
+	right, wrong := w.relay.Key.Public().Fingerprint(), testkit.Must(wire.GenerateKey()).Public().Fingerprint()
 	alpha, beta := w.host("alpha"), w.host("beta")
-	w.relay.stop()
+	w.relay.Stop()
 	for h, key := range map[*testHost]string{alpha: wrong, beta: right} {
 		set, err := h.SetRelay(t.Context(), url, key)
 		testkit.NoError(t, err)
 		testkit.Equal(t, "set", set, RelaySet{URL: url, Fingerprint: key})
 		testkit.Equal(t, "state", h.relayPassOnly().State, "unreachable")
 	}
-	w.relay.start()
+	w.relay.Start()
 	for range 2 {
 		testkit.Equal(t, "alpha's state", alpha.relayPassOnly().State, "key-mismatch")
 	}
@@ -276,10 +276,10 @@ func TestEnrolmentBackoff(t *testing.T) {
 			testkit.Equal(t, "state", alpha.relayPassOnly().State, "enrol-failed")
 			testkit.Equal(t, "tries", calls.count("POST /v1/relay/enrol"), before+1)
 			all := calls.count("")
-			w.advance(wait - time.Millisecond)
+			w.clock.Advance(wait - time.Millisecond)
 			testkit.Equal(t, "state meanwhile", alpha.relayPassOnly().State, "enrol-failed")
 			testkit.Equal(t, "calls before "+wait.String(), calls.count(""), all)
-			w.advance(time.Millisecond)
+			w.clock.Advance(time.Millisecond)
 		}
 	}
 	calls := w.relay.listen(refuse)
@@ -332,9 +332,9 @@ func TestClockSkew(t *testing.T) {
 
 		// Once the clock is corrected, the host recovers within a minute.
 		alpha.ahead.Store(0)
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		if ahead < 0 { // the correction already moved its clock past the backoff
-			w.advance(-time.Minute)
+			w.clock.Advance(-time.Minute)
 		}
 		testkit.Equal(t, "state with the right clock", alpha.relayPassOnly().State, "ok")
 	}
@@ -353,10 +353,10 @@ func TestRefusedAfterEnrol(t *testing.T) {
 	testkit.Equal(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
 	testkit.Equal(t, "enrolment kept", alpha.relayRow().Enrolled, "")
 	all := calls.count("")
-	w.advance(59 * time.Second)
+	w.clock.Advance(59 * time.Second)
 	alpha.relayPassOnly()
 	testkit.Equal(t, "calls within a minute", calls.count(""), all)
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	// The host is already enrolled, so it cannot tell why the signed request is refused.
 	testkit.Equal(t, "state after a minute", alpha.relayPassOnly().State, "unavailable")
 	w.relay.listen(nil)
@@ -387,7 +387,7 @@ func TestUnauthorizedForgetsTheEnrolment(t *testing.T) {
 // accepts reports whether target has published a sender list, and whether that list names sender.
 func (r *testRelay) accepts(target, sender *testHost) (listed, named bool) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(r.w.t.Context(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.Store.View(r.w.t.Context(), func(v store.Reader) (err error) {
 		listed, named, err = v.Accepts(target.Key(), sender.Key())
 		return err
 	}))
@@ -437,7 +437,7 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 func TestSenderListNewerThanOurs(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
-	newer := w.clock().Add(time.Minute)
+	newer := w.clock.Now().Add(time.Minute)
 	list, sig := wire.MakeSenderList(beta.self.Keyring().Key, nil, newer)
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutSenderList(store.SenderList{Target: beta.Key(), IAT: newer, Record: list, Sig: sig})
@@ -458,7 +458,7 @@ func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	snapshot := alpha.relayRow()
 	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { _, err := hostdb.EnsureRelay(t, w.relay.url); return err }))
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
-	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
+	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.Key.Public())
 	testkit.Contains(t, "the session", fmt.Sprint(err), hostdb.RelayMismatch)
 	testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
 }

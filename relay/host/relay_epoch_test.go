@@ -38,13 +38,13 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			m1 := alpha.sendByRelay(beta, "m1") // delivered, not confirmed
 			testkit.Equal(t, "m1 received", beta.relayPassOnly().Received, 1)
 			hold := func(h *testHost, until int64) { h.sql("UPDATE receipts_out SET next_at = ?", until) }
-			hold(beta, w.clock().Add(time.Minute).UnixMilli())
+			hold(beta, w.clock.Now().Add(time.Minute).UnixMilli())
 			beta.sendByRelay(alpha, "b1")
 			if c.lostAck {
 				w.relay.on("POST", ackPath, requestLost)
 			}
 			testkit.Equal(t, "b1 received", alpha.relayPassOnly().Received, 1)
-			hold(alpha, w.clock().Add(time.Minute).UnixMilli())
+			hold(alpha, w.clock.Now().Add(time.Minute).UnixMilli())
 			w.relay.intercept(nil)
 			beta.sendByRelay(alpha, "b2")
 			alpha.send(beta, "m2")
@@ -66,7 +66,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			testkit.Equal(t, "m2 accepted", r.Accepted, 1)
 			testkit.Equal(t, "m1 state", alpha.sentState(m1), "repush")
 			testkit.Equal(t, "m1 row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
-			testkit.Equal(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.now.Load(), m1), 1)
+			testkit.Equal(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.clock.Now().UnixMilli(), m1), 1)
 			changed, rewound := 1, 0
 			if c.rewind {
 				changed, rewound = 0, 1
@@ -77,8 +77,8 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			testkit.Equal(t, "rewinds", alpha.auditCount("relay.rewind"), rewound)
 			testkit.Equal(t, "another epoch", alpha.relayRow().Epoch != epoch, !c.rewind)
 
-			hold(alpha, w.now.Load())
-			hold(beta, w.now.Load())
+			hold(alpha, w.clock.Now().UnixMilli())
+			hold(beta, w.clock.Now().UnixMilli())
 			for range 4 {
 				alpha.tick()
 				beta.tick()

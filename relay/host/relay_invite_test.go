@@ -21,18 +21,18 @@ var approver = relay.Action{Actor: "ann"}
 
 func newApprovalWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.relay.stop()
-	w.relay.approval = true
-	w.relay.start()
+	w.relay.Stop()
+	w.relay.RequireApproval = true
+	w.relay.Start()
 	return w
 }
 
 func (r *testRelay) approve(h *testHost) {
-	testkit.Must(r.relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
+	testkit.Must(r.Relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
 }
 
 func (r *testRelay) invite() wire.Invite {
-	_, token, err := r.relay.CreateInvite(r.w.t.Context(), 1, time.Hour, approver)
+	_, token, err := r.Relay.CreateInvite(r.w.t.Context(), 1, time.Hour, approver)
 	testkit.NoError(r.w.t, err)
 	return testkit.Must(wire.ParseInvite(token))
 }
@@ -47,7 +47,7 @@ func TestHostWaitsForApproval(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	for range 5 { // the delay does not grow
 		testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
-		w.advance(approvalRetry)
+		w.clock.Advance(approvalRetry)
 	}
 	fp := alpha.Key().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
@@ -75,7 +75,7 @@ func TestV1HostWaitsForApproval(t *testing.T) {
 	alpha := w.host("alpha")
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 	w.relay.approve(alpha)
-	w.advance(approvalRetry)
+	w.clock.Advance(approvalRetry)
 	testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayV1)
 }
 
@@ -83,10 +83,10 @@ func TestRateLimitedHostStillWaits(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha := w.host("alpha")
 	alpha.tick()
-	limits := w.relay.limits
+	limits := w.relay.Limits
 	limits.EnrolPerMinute = 1
-	w.relay.relay.SetLimits(limits)
-	w.advance(approvalRetry)
+	w.relay.Relay.SetLimits(limits)
+	w.clock.Advance(approvalRetry)
 	testkit.Equal(t, "rate limited", strings.Contains(alpha.tick().Relay.Detail, "429"), true)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval")
 }
@@ -106,9 +106,9 @@ func TestUseInvite(t *testing.T) {
 func TestInviteSurvivesAnOutageAndALostResponse(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, invite := w.host("alpha"), w.relay.invite()
-	w.relay.stop()
+	w.relay.Stop()
 	testkit.Equal(t, "enrolled", testkit.Must(alpha.UseInvite(t.Context(), w.relay.url, invite)), false)
-	w.relay.start()
+	w.relay.Start()
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, next http.Handler) {
 		if in.URL.Path == "/v1/relay/enrol" {
 			out = httptest.NewRecorder()

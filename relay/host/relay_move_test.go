@@ -35,13 +35,13 @@ func (w *world) serve(h http.Handler) string {
 }
 
 func (r *testRelay) announce(url string) *relay.Move {
-	m, _, err := r.relay.SetMove(r.w.t.Context(), url, relay.Action{Actor: "ann"})
+	m, _, err := r.Relay.SetMove(r.w.t.Context(), url, relay.Action{Actor: "ann"})
 	testkit.NoError(r.w.t, err)
 	return m
 }
 
 func (r *testRelay) hasMoved(m *relay.Move, h *testHost) bool {
-	return testkit.Must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
+	return testkit.Must(storeio.View(r.w.t.Context(), r.Store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
 }
 
 // serveAnnouncement replaces the announcement in the info at the relay's first URL.
@@ -104,8 +104,8 @@ func TestHostsFollowAMove(t *testing.T) {
 		testkit.Equal(t, table, queryValue[string](alpha, "SELECT group_concat(DISTINCT relay) FROM "+table), url)
 	}
 	testkit.Equal(t, "the old URL's pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, before.URL)).Key, before.Key)
-	w.relay.stop()
-	w.relay.start()
+	w.relay.Stop()
+	w.relay.Start()
 	testkit.Equal(t, "alpha is listed as moved", w.relay.hasMoved(m, alpha), true)
 	testkit.Equal(t, "beta is listed as moved", w.relay.hasMoved(m, beta), false)
 
@@ -156,16 +156,16 @@ func TestMoveToARestoredStoreResendsMail(t *testing.T) {
 func TestMoveRequiresAFreshProof(t *testing.T) {
 	for name, respond := range map[string]func(w *world, m wire.Move) []byte{
 		"a copy of the public key": func(w *world, _ wire.Move) []byte {
-			return []byte(`{"v":2,"relay_pubkey":"` + w.relay.key.Public().String() + `"}`)
+			return []byte(`{"v":2,"relay_pubkey":"` + w.relay.Key.Public().String() + `"}`)
 		},
 		"another key": func(_ *world, m wire.Move) []byte { return m.Sign(testkit.Must(wire.GenerateKey())) },
 		"a replayed proof": func(w *world, _ wire.Move) []byte {
-			return testkit.Must(w.relay.relay.ProveMove(w.t.Context(), "earlier"))
+			return testkit.Must(w.relay.Relay.ProveMove(w.t.Context(), "earlier"))
 		},
-		"the announcement": func(w *world, m wire.Move) []byte { return wire.Move{URL: m.URL, At: m.At}.Sign(w.relay.key) },
+		"the announcement": func(w *world, m wire.Move) []byte { return wire.Move{URL: m.URL, At: m.At}.Sign(w.relay.Key) },
 		"another URL": func(w *world, m wire.Move) []byte {
 			m.URL += "/other"
-			return m.Sign(w.relay.key)
+			return m.Sign(w.relay.Key)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -205,8 +205,8 @@ func TestInvalidAnnouncementsAreIgnored(t *testing.T) {
 	url := w.serve(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the host contacted the URL") }))
 	for _, signed := range [][]byte{
 		wire.Move{URL: url, At: t0}.Sign(testkit.Must(wire.GenerateKey())),
-		wire.Move{URL: url + "/?q", At: t0}.Sign(w.relay.key),
-		wire.Move{At: t0}.Sign(w.relay.key),
+		wire.Move{URL: url + "/?q", At: t0}.Sign(w.relay.Key),
+		wire.Move{At: t0}.Sign(w.relay.Key),
 		[]byte(`[7]`),
 	} {
 		w.relay.serveAnnouncement(signed)
@@ -231,19 +231,19 @@ func TestOldAnnouncementDoesNotMoveAHostBack(t *testing.T) {
 			w.relay.ServeHTTP(out, in)
 			return
 		}
-		_, _ = out.Write(wire.Move{URL: first.URL, At: first.At, Nonce: in.URL.Query().Get("nonce")}.Sign(w.relay.key))
+		_, _ = out.Write(wire.Move{URL: first.URL, At: first.At, Nonce: in.URL.Query().Get("nonce")}.Sign(w.relay.Key))
 	}))
 	first = wire.Move{URL: url, At: w.relay.announce(url).Since}
 	runRounds(alpha)
 	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 	w.relay.announce("")
-	w.advance(-2 * time.Minute) // later announcements win even so
+	w.clock.Advance(-2 * time.Minute) // later announcements win even so
 	w.relay.announce(w.relay.url)
 	runRounds(alpha)
 	testkit.Equal(t, "URL after moving back", alpha.RelayURL(), w.relay.url)
 
 	abandoned.Store(true)
-	w.relay.serveAnnouncement(first.Sign(w.relay.key))
+	w.relay.serveAnnouncement(first.Sign(w.relay.Key))
 	runRounds(alpha)
 	testkit.Equal(t, "URL after the replay", alpha.RelayURL(), w.relay.url)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "older")
@@ -368,7 +368,7 @@ func TestRotationByACommandDuringAMove(t *testing.T) {
 	beta.tick()
 	testkit.Must(beta.RotateKey(t.Context()))
 	testkit.Must(beta.relay.connectNow(t.Context()))
-	w.advance(rotationLookupInterval)
+	w.clock.Advance(rotationLookupInterval)
 	first, second := alpha.send(beta, "first"), alpha.send(beta, "second")
 	testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 2)
 	beta.tick()
@@ -401,14 +401,14 @@ func TestMoveKeepsAKeyThatTheOwnerConfirmed(t *testing.T) {
 			}))
 			w.relay.announce(url)
 			alpha.tick()
-			w.relay.key = testkit.Must(wire.GenerateKey())
+			w.relay.Key = testkit.Must(wire.GenerateKey())
 			w.relay.wipe()
 			down.Store(!reachable)
-			testkit.Must(alpha.SetRelay(t.Context(), url, w.relay.key.Public().Fingerprint()))
+			testkit.Must(alpha.SetRelay(t.Context(), url, w.relay.Key.Public().Fingerprint()))
 			down.Store(false)
 			alpha.opts.RelayURL = url
 			testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
-			testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+			testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
 		})
 	}
 }
@@ -428,7 +428,7 @@ func TestMailFlowsIfTheSignInCannotBeMoved(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", account.File)
 
 	testkit.NoError(t, os.Chmod(file, 0o600))
-	w.advance(moveRetry)
+	w.clock.Advance(moveRetry)
 	runRounds(alpha)
 	testkit.Equal(t, "URL", alpha.RelayURL(), url)
 }
@@ -441,10 +441,10 @@ func TestMoveDropsAKeyThatTheOwnerReplaced(t *testing.T) {
 	url := w.serve(w.relay)
 	w.relay.announce(url)
 	alpha.tick()
-	w.relay.key = testkit.Must(wire.GenerateKey())
+	w.relay.Key = testkit.Must(wire.GenerateKey())
 	w.relay.wipe()
-	testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.key.Public().Fingerprint()))
-	testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+	testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.Key.Public().Fingerprint()))
+	testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
 	alpha.opts.RelayURL = url
 	testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
 }

@@ -28,7 +28,7 @@ func relayOnlyPair(w *world) (alpha, beta *testHost) {
 // runRounds runs daemon --once on each host four times, 20 seconds apart.
 func runRounds(hosts ...*testHost) {
 	for range 4 {
-		hosts[0].w.advance(20 * time.Second)
+		hosts[0].w.clock.Advance(20 * time.Second)
 		for _, h := range hosts {
 			testkit.Must(h.Once(h.w.t.Context()))
 		}
@@ -38,10 +38,10 @@ func runRounds(hosts ...*testHost) {
 // tickHourlyFor lets time pass with a tick every hour, but none at the end.
 func (h *testHost) tickHourlyFor(d time.Duration) {
 	for ; d > time.Hour; d -= time.Hour {
-		h.w.advance(time.Hour)
+		h.w.clock.Advance(time.Hour)
 		h.tick()
 	}
-	h.w.advance(d)
+	h.w.clock.Advance(d)
 }
 
 func wantConfirmedOnce(from, to *testHost, msgs ...string) {
@@ -58,7 +58,7 @@ func (h *testHost) firstRoute(msg string) Route {
 }
 
 func (h *testHost) sendBytes(n int, to ...string) Sent {
-	h.w.advance(time.Millisecond)
+	h.w.clock.Advance(time.Millisecond)
 	return testkit.Must(h.Send(h.w.t.Context(), Draft{From: "builder", To: to, Subject: "s", Body: strings.Repeat("x", n)}))
 }
 
@@ -88,14 +88,14 @@ func (h *testHost) snapshot() (restore func()) {
 // snapshot copies the store's file and returns a function that starts the relay
 // on the copy, with its epoch unchanged.
 func (r *testRelay) snapshot() (restore func()) {
-	r.stop()
-	saved := testkit.Must(os.ReadFile(filepath.Join(r.dir, sqlite.FileName)))
-	r.start()
+	r.Stop()
+	saved := testkit.Must(os.ReadFile(filepath.Join(r.Dir, sqlite.FileName)))
+	r.Start()
 	return func() {
-		r.stop()
-		r.dir = r.w.t.TempDir()
-		testkit.NoError(r.w.t, os.WriteFile(filepath.Join(r.dir, sqlite.FileName), saved, 0o600))
-		r.start()
+		r.Stop()
+		r.Dir = r.w.t.TempDir()
+		testkit.NoError(r.w.t, os.WriteFile(filepath.Join(r.Dir, sqlite.FileName), saved, 0o600))
+		r.Start()
 	}
 }
 

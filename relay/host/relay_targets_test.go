@@ -182,7 +182,7 @@ func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	testkit.Contains(t, "reason", reason, "cannot be reached on the LAN")
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	w.advance(hostdb.MaxBackoff)
+	w.clock.Advance(hostdb.MaxBackoff)
 	testkit.Equal(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 	beta.tick()
 	testkit.Equal(t, "inbox", beta.inbox(), 2)

@@ -55,7 +55,7 @@ func (c *callLog) count(prefix string) (n int) {
 // change writes directly to the relay's store.
 func (r *testRelay) change(fn func(t store.Tx) error) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.Update(context.Background(), fn))
+	testkit.NoError(r.w.t, r.Store.Update(context.Background(), fn))
 }
 
 // opens reports whether a host can open a sealed envelope.
@@ -79,7 +79,7 @@ func TestMailOverAV1Relay(t *testing.T) {
 	testkit.Equal(t, "alpha's state", alpha.relayPassOnly().State, "ok-v1")
 	testkit.Equal(t, "beta's state", beta.relayPassOnly().State, "ok-v1")
 	for _, h := range []*testHost{alpha, beta} {
-		testkit.NoError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
+		testkit.NoError(t, w.relay.Store.View(t.Context(), func(v store.Reader) error {
 			k, err := v.EncKey(h.Key())
 			testkit.Equal(t, h.Name()+"'s published key", k.EncPub, h.self.Keyring().Enc.Public().String())
 			return err
@@ -152,7 +152,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 				sig = mallory.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", hers))
 			}
 			w.relay.change(func(tx store.Tx) error {
-				return tx.PutEncKey(beta.Key(), "beta", store.EncKey{EncPub: hers.String(), Sig: sig, At: w.clock()})
+				return tx.PutEncKey(beta.Key(), "beta", store.EncKey{EncPub: hers.String(), Sig: sig, At: w.clock.Now()})
 			})
 			if tc.lie {
 				w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -331,7 +331,7 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 		{"expected", func(t *testing.T, h *testHost) {
 			url := h.w.relay.url
 			h.w.relay.intercept(refusing(502, ""))
-			set, err := h.SetRelay(t.Context(), url, h.w.relay.key.Public().Fingerprint())
+			set, err := h.SetRelay(t.Context(), url, h.w.relay.Key.Public().Fingerprint())
 			testkit.NoError(t, err)
 			testkit.Equal(t, "pinned", set.Pinned, false)
 		}},
@@ -357,8 +357,7 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 // The host falls back to v1 only if the v2 endpoint returns 404.
 func TestV1IsUsedAfterA404Only(t *testing.T) {
 	for _, status := range []int{301, 400, 401, 403, 405, 410, 500, 501, 503} {
-		w := &world{t: t}
-		w.now.Store(t0.UnixMilli())
+		w := &world{t: t, clock: testkit.NewClock(t0)}
 		w.relay = newTestRelay(w, openLimits())
 		alpha := w.host("alpha")
 		calls := &callLog{}
@@ -406,7 +405,7 @@ func TestV1RefusedAfterEnrol(t *testing.T) {
 	calls := &callLog{}
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		calls.note(in)
-		out.Header().Set("Date", w.clock().Format(http.TimeFormat))
+		out.Header().Set("Date", w.clock.Now().Format(http.TimeFormat))
 		switch {
 		case strings.HasPrefix(in.URL.Path, "/v2/"):
 			http.NotFound(out, in)

@@ -76,7 +76,7 @@ func TestInvalidAcceptAndRefusal(t *testing.T) {
 	testkit.Equal(t, "relay_sent", alpha.count("relay_sent"), 0)
 
 	w.relay.intercept(nil)
-	testkit.Must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Action{Actor: "test"}))
+	testkit.Must(w.relay.Relay.RevokeHost(context.Background(), beta.Key(), relay.Action{Actor: "test"}))
 	r := alpha.relayPassOnly()
 	testkit.Equal(t, "accepted", r.Accepted, 0)
 	testkit.Equal(t, "rejected", r.Rejected, 1)
@@ -118,7 +118,7 @@ func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
 		{"two attempts, due in a millisecond", 2, time.Millisecond, 0},
 		{"two attempts, due now", 2, 0, 1},
 	} {
-		alpha.sql("UPDATE outbox SET attempts = ?, next_at = ?", c.attempts, w.clock().Add(c.in).UnixMilli())
+		alpha.sql("UPDATE outbox SET attempts = ?, next_at = ?", c.attempts, w.clock.Now().Add(c.in).UnixMilli())
 		testkit.Equal(t, c.name+": pushed", alpha.relayPassOnly().Accepted, c.accepted)
 		testkit.Equal(t, c.name+": relay holds", w.relay.queued(beta), c.accepted)
 	}
@@ -202,19 +202,19 @@ func TestPositionAboveTheHead(t *testing.T) {
 func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
-	sent := w.clock()
+	sent := w.clock.Now()
 	msg := alpha.sendByRelay(beta, "hello")
 	deadline := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent"))
 	if least := sent.Add(14*day + 24*time.Hour - time.Minute); deadline.Before(least) {
 		t.Errorf("deadline: got %s; want at least %s", deadline, least)
 	}
 
-	w.now.Store(deadline.UnixMilli() - 1)
+	w.clock.Set(deadline.Add(-time.Millisecond))
 	testkit.Equal(t, "1 ms before: unconfirmed", testkit.Must(alpha.Once(t.Context())).Unconfirmed, 0)
 	testkit.Equal(t, "1 ms before: alerts", len(alpha.alerts("builder")), 0)
 	testkit.Equal(t, "1 ms before: state", alpha.sentState(msg), "relay-accepted")
 
-	w.now.Store(deadline.UnixMilli() + 1)
+	w.clock.Set(deadline.Add(time.Millisecond))
 	testkit.Equal(t, "1 ms after: unconfirmed", alpha.tick().Unconfirmed, 1)
 	testkit.Equal(t, "1 ms after: state", alpha.sentState(msg), "unconfirmed")
 	testkit.Equal(t, "1 ms after: bytes kept", alpha.count("wires"), 0)
@@ -222,7 +222,7 @@ func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	testkit.Contains(t, "alert", alpha.alertText("builder"), "older than 0.5.3")
 
 	for range 3 {
-		w.advance(day)
+		w.clock.Advance(day)
 		testkit.Equal(t, "later: unconfirmed", alpha.tick().Unconfirmed, 0)
 	}
 	testkit.Equal(t, "later: alerts", len(alpha.alerts("builder")), 1)
@@ -239,7 +239,7 @@ func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 	alpha.tick()
 	alpha.sendByRelay(beta, "never fetched")
 
-	w.advance(15*24*time.Hour + time.Millisecond)
+	w.clock.Advance(15*24*time.Hour + time.Millisecond)
 	testkit.Equal(t, "unconfirmed", testkit.Must(alpha.Once(t.Context())).Unconfirmed, 1)
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: never fetched")
 	testkit.Contains(t, "alert", alpha.alertText("builder"), "may be lost")
@@ -274,7 +274,7 @@ func TestSenderList(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	var list store.SenderList
-	testkit.NoError(t, w.relay.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(t, w.relay.Store.View(context.Background(), func(v store.Reader) (err error) {
 		list, err = v.SenderList(beta.Key())
 		return err
 	}))

@@ -12,9 +12,9 @@ import (
 
 func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, alpha, beta *testHost){
-		"an hour passes":                      func(w *world, _, _ *testHost) { w.advance(hostdb.FirstResend) },
+		"an hour passes":                      func(w *world, _, _ *testHost) { w.clock.Advance(hostdb.FirstResend) },
 		"later mail is confirmed":             func(_ *world, alpha, beta *testHost) { alpha.send(beta, "later") },
-		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.advance(16 * 24 * time.Hour) },
+		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.clock.Advance(16 * 24 * time.Hour) },
 		"an outage ends":                      func(w *world, alpha, _ *testHost) { runWithoutRelay(alpha) },
 		"the relay moves": func(w *world, alpha, beta *testHost) {
 			moved := httptest.NewServer(w.relay.handler)
@@ -59,7 +59,7 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, beta *testHost){
 		"an outage ends": func(_ *world, beta *testHost) { runWithoutRelay(beta) },
 		"a new epoch":    func(w *world, _ *testHost) { w.relay.newEpoch() },
-		"an hour passes": func(w *world, _ *testHost) { w.advance(hostdb.FirstResend) },
+		"an hour passes": func(w *world, _ *testHost) { w.clock.Advance(hostdb.FirstResend) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -119,7 +119,7 @@ func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 	restore()
-	w.advance(hostdb.FirstResend)
+	w.clock.Advance(hostdb.FirstResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 }
@@ -135,7 +135,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 		return msg
 	}
 	msg := lose() // beta has never sent a receipt
-	w.advance(hostdb.FirstResend)
+	w.clock.Advance(hostdb.FirstResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 
@@ -145,7 +145,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	testkit.Equal(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
 	sameList(t, "alerts", alpha.alerts("builder"))
 	beta.lanUp.Store(true)
-	w.advance(hostdb.MaxResend)
+	w.clock.Advance(hostdb.MaxResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 }
@@ -158,11 +158,11 @@ func TestHandoverToAPeerThatNeverConfirmed(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	testkit.Equal(t, "handed over", alpha.tick().LAN.Sent, 1)
 	restore()
-	w.advance(hostdb.OutboxLife + time.Hour) // alpha sleeps through every resend
+	w.clock.Advance(hostdb.OutboxLife + time.Hour) // alpha sleeps through every resend
 	runRounds(alpha)
 	testkit.Equal(t, "copies", beta.copiesOf(msg), 1)
 
-	w.advance(hostdb.MaxResend) // beta never ticks, like a host without receipts
+	w.clock.Advance(hostdb.MaxResend) // beta never ticks, like a host without receipts
 	testkit.Equal(t, "further resends", testkit.Must(alpha.Once(t.Context())).LAN.Sent+alpha.outbox(), 0)
 }
 
@@ -190,8 +190,8 @@ func TestExpiryOfASecondCopyIsNotUndelivered(t *testing.T) {
 	runRounds(alpha, beta)
 	restore()
 	runRounds(alpha)
-	w.advance(16 * 24 * time.Hour)
-	testkit.Equal(t, "notices", testkit.Must(w.relay.relay.Sweep(t.Context())).Notices, 1)
+	w.clock.Advance(16 * 24 * time.Hour)
+	testkit.Equal(t, "notices", testkit.Must(w.relay.Relay.Sweep(t.Context())).Notices, 1)
 	runRounds(alpha)
 	testkit.Equal(t, "state", alpha.routeState(msg), "unconfirmed")
 }
@@ -211,10 +211,10 @@ func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
 	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
-	w.advance(hostdb.FirstResend)
+	w.clock.Advance(hostdb.FirstResend)
 	runRounds(alpha)
 	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "conflict")
-	w.advance(22 * 24 * time.Hour)
+	w.clock.Advance(22 * 24 * time.Hour)
 	runRounds(alpha)
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "state", alpha.routeState(msg), "handed-over")

@@ -24,11 +24,11 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	alpha.sendByRelay(beta, "unwanted")
 	b := w.relay.backup("")
 
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	refs := w.relay.waiting(beta)[1:]
 	by := relay.Action{Actor: "ops", Reason: "a loop"}
-	testkit.Must(w.relay.relay.Hold(context.Background(), refs, by))
-	if out := testkit.Must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
+	testkit.Must(w.relay.Relay.Hold(context.Background(), refs, by))
+	if out := testkit.Must(w.relay.Relay.Discard(context.Background(), refs, by)); !out[0].Done {
 		t.Fatalf("discard: got %+v; want it done", out)
 	}
 	alpha.relayPassOnly() // receives the notice
@@ -36,7 +36,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	beta.openTestSession()
 	testkit.Must(alpha.Rotate(context.Background(), beta.records()))
 
-	w.relay.stop()
+	w.relay.Stop()
 	for range 2 { // the second restore replaces the result of the first
 		r := w.relay.restoreFile(b.File)
 		if r.Carried.Discarded+r.Carried.Held != 1 {
@@ -46,7 +46,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 			t.Errorf("warnings: got %q; want the discarded item named", r.Warnings)
 		}
 	}
-	w.relay.start()
+	w.relay.Start()
 	for range 3 {
 		alpha.tick()
 		beta.tick()
@@ -56,7 +56,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	if len(aside) != 1 || aside[0].Target != beta.Key() || aside[0].Actor != "ops" || aside[0].Reason != "discarded before the restore: a loop" {
 		t.Fatalf("got %+v held; want the discarded item, for beta's new key", aside)
 	}
-	testkit.Equal(t, "released again", testkit.Must(w.relay.relay.Release(context.Background(), []relay.ItemRef{{Target: aside[0].Target, Seq: aside[0].Seq, ID: aside[0].ID}}, by))[0].Done, true)
+	testkit.Equal(t, "released again", testkit.Must(w.relay.Relay.Release(context.Background(), []relay.ItemRef{{Target: aside[0].Target, Seq: aside[0].Seq, ID: aside[0].ID}}, by))[0].Done, true)
 	beta.tick()
 	beta.once(t, "released", "wanted", "unwanted")
 }
@@ -64,7 +64,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 // waiting returns references to the items queued for h, in order.
 func (r *testRelay) waiting(h *testHost) (refs []relay.ItemRef) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool {
 			refs = append(refs, relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID})
 			return true

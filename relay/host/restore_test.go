@@ -22,17 +22,17 @@ import (
 
 // folder returns the relay's backup folder.
 func (r *testRelay) folder() *backup.Folder {
-	return &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: r.key.Public(), Keep: 7, Version: "test", Now: r.w.clock}
+	return &backup.Folder{Dir: filepath.Join(r.Dir, "backups"), StoreDir: r.Dir, Key: r.Key.Public(), Keep: 7, Version: "test", Now: r.w.clock.Now}
 }
 
 // backup backs up the running relay to file, or to its backup folder if file is "". It
 // writes a log entry, as the backup job does.
 func (r *testRelay) backup(file string) backup.Manifest {
 	r.w.t.Helper()
-	receipt := testkit.Must(r.folder().Create(context.Background(), r.store, file, nil))
+	receipt := testkit.Must(r.folder().Create(context.Background(), r.Store, file, nil))
 	line := testkit.Must(json.Marshal(receipt))
-	testkit.NoError(r.w.t, r.store.Update(context.Background(), func(tx store.Tx) error {
-		return tx.AppendLog(r.w.clock(), "backup", line)
+	testkit.NoError(r.w.t, r.Store.Update(context.Background(), func(tx store.Tx) error {
+		return tx.AppendLog(r.w.clock.Now(), "backup", line)
 	}))
 	return receipt
 }
@@ -40,9 +40,9 @@ func (r *testRelay) backup(file string) backup.Manifest {
 // restoreFile restores a backup. The relay must be stopped.
 func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
 	r.w.t.Helper()
-	lock := testkit.Must(sqlite.AcquireLock(context.Background(), r.dir, 0, nil))
+	lock := testkit.Must(sqlite.AcquireLock(context.Background(), r.Dir, 0, nil))
 	receipt, err := backup.Restore(context.Background(), backup.RestoreOptions{
-		File: file, StoreDir: r.dir, Key: r.key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock,
+		File: file, StoreDir: r.Dir, Key: r.Key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock.Now,
 	})
 	testkit.NoError(r.w.t, err)
 	testkit.NoError(r.w.t, lock.Release())
@@ -52,7 +52,7 @@ func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
 // log returns the kinds of the relay's log entries, newest first.
 func (r *testRelay) log() (ops []string) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		lines, err := v.Log("", 0, 100)
 		ops = nil
 		for _, l := range lines {
@@ -67,7 +67,7 @@ func (r *testRelay) log() (ops []string) {
 func (r *testRelay) revoke(h *testHost) {
 	r.w.t.Helper()
 	r.change(func(t store.Tx) error {
-		_, err := t.Revoke(h.Key(), r.w.clock())
+		_, err := t.Revoke(h.Key(), r.w.clock.Now())
 		return err
 	})
 }
@@ -75,7 +75,7 @@ func (r *testRelay) revoke(h *testHost) {
 // head returns the highest sequence number of h's queue.
 func (r *testRelay) head(h *testHost) (head int64) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) (err error) {
 		head, err = v.Head(h.Key())
 		return err
 	}))
@@ -86,7 +86,7 @@ func (r *testRelay) head(h *testHost) (head int64) {
 func (r *testRelay) adRecord(h *testHost) string {
 	r.w.t.Helper()
 	var ad store.EncAd
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) (err error) {
 		ad, err = v.EncAd(h.Key())
 		return err
 	}))
@@ -97,16 +97,16 @@ func (r *testRelay) adRecord(h *testHost) string {
 func (r *testRelay) holdLast(h *testHost) {
 	r.w.t.Helper()
 	var seq int64
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool { seq = it.Seq; return true })
 	}))
-	r.change(func(tx store.Tx) error { return tx.Hold(h.Key(), seq, r.w.clock(), "operator", "it looks odd") })
+	r.change(func(tx store.Tx) error { return tx.Hold(h.Key(), seq, r.w.clock.Now(), "operator", "it looks odd") })
 }
 
 // whileStopped returns the relay's held items.
 func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool { list = append(list, it); return true })
 	}))
 	return list
@@ -166,7 +166,7 @@ func TestRestoreDrill(t *testing.T) {
 	for _, h := range []*testHost{alpha, beta, gamma} {
 		h.tick()
 	}
-	epoch := w.relay.epoch()
+	epoch := w.relay.Epoch()
 
 	// Send mail, then take a backup.
 	m1 := alpha.sendByRelay(beta, "m1")
@@ -185,12 +185,12 @@ func TestRestoreDrill(t *testing.T) {
 	testkit.Equal(t, "enrolments", b.Enrolments, 3)
 	testkit.Contains(t, "restore command", b.Restore, "agentmbx relay restore")
 	testkit.Contains(t, "restore command", b.Restore, file)
-	if _, err := w.relay.folder().Create(context.Background(), w.relay.store, file, nil); err == nil {
+	if _, err := w.relay.folder().Create(context.Background(), w.relay.Store, file, nil); err == nil {
 		t.Error("a second backup to the same file: got nil; want a refusal")
 	}
 
 	// Make changes that the backup lacks.
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	m5 := alpha.sendByRelay(beta, "m5")
 	testkit.Equal(t, "m3 and m5 delivered", beta.receiveSilently().Received, 2)
 	m4 := alpha.sendByRelay(beta, "m4")
@@ -200,10 +200,10 @@ func TestRestoreDrill(t *testing.T) {
 	head := w.relay.head(beta)
 
 	// A restore cannot take the lock while the relay runs.
-	if _, err := sqlite.AcquireLock(context.Background(), w.relay.dir, 0, nil); err == nil {
+	if _, err := sqlite.AcquireLock(context.Background(), w.relay.Dir, 0, nil); err == nil {
 		t.Error("the lock of a running relay: got nil; want it held")
 	}
-	w.relay.stop()
+	w.relay.Stop()
 
 	// The restore changes the epoch and preserves the revocation and the sender list.
 	r := w.relay.restoreFile(file)
@@ -219,8 +219,8 @@ func TestRestoreDrill(t *testing.T) {
 	testkit.Equal(t, "rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
 
 	// The restarted relay enforces both.
-	w.relay.start()
-	testkit.Equal(t, "epoch", w.relay.epoch(), r.To)
+	w.relay.Start()
+	testkit.Equal(t, "epoch", w.relay.Epoch(), r.To)
 	testkit.Equal(t, "gamma", w.relay.live(gamma.Key()), false)
 	testkit.Equal(t, "gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 	if _, named := w.relay.accepts(beta, delta); !named {
@@ -258,12 +258,12 @@ func TestRestoreDrill(t *testing.T) {
 	testkit.Equal(t, "log", strings.Join(w.relay.log()[:2], " "), "restore backup")
 
 	// Undo the restore by restoring the rollback copy.
-	between := w.relay.epoch()
-	w.relay.stop()
+	between := w.relay.Epoch()
+	w.relay.Stop()
 	rollback := w.relay.restoreFile(r.Rollback)
 	testkit.Equal(t, "from", rollback.From, between)
 	testkit.Equal(t, "revocations", rollback.Carried.Revocations, 0)
-	w.relay.start()
+	w.relay.Start()
 	alpha.relayPassOnly()
 	alpha.send(beta, "m6")
 	alpha.lanFailedTwice()
@@ -282,7 +282,7 @@ func TestRestoreAndEncAds(t *testing.T) {
 	b := w.relay.backup("")
 	alpha.sendByRelay(beta, "m2")
 	testkit.Equal(t, "delivered", beta.receiveSilently().Received, 2)
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	first := w.relay.adRecord(beta)
 	key := beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
@@ -293,10 +293,10 @@ func TestRestoreAndEncAds(t *testing.T) {
 	}
 	alpha.sendByRelay(beta, "m3")
 
-	w.relay.stop()
+	w.relay.Stop()
 	r := w.relay.restoreFile(b.File)
 	testkit.Equal(t, "carried", r.Carried.EncAdRecords, 1)
-	w.relay.start()
+	w.relay.Start()
 	testkit.Equal(t, "the restored relay's ad", w.relay.adRecord(beta), second)
 
 	alpha.relayPassOnly() // notices the epoch
@@ -328,7 +328,7 @@ func TestRecoveryStory(t *testing.T) {
 
 	// After the backup, an item is held, more mail is sent and gamma is revoked. Beta
 	// rotates its key and publishes a new sender list and advertisement.
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	w.relay.holdLast(beta)
 	alpha.sendByRelay(beta, "delivered after")
 	testkit.Equal(t, "received", beta.receiveSilently().Received, 2)
@@ -342,7 +342,7 @@ func TestRecoveryStory(t *testing.T) {
 	sameList(t, "the LAN record", results, "rotated")
 	first, key := w.relay.adRecord(beta), beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	beta.openTestSession()
 	second := w.relay.adRecord(beta)
 	if first == "" || second == "" || first == second {
@@ -365,14 +365,14 @@ func TestRecoveryStory(t *testing.T) {
 			t.Errorf("%s: got %v held; want the one item, for beta's new key", when, aside)
 		}
 	}
-	w.relay.stop()
+	w.relay.Stop()
 	r := w.relay.restoreFile(b.File)
 	testkit.Equal(t, "rotations", r.Carried.Rotations, 1)
 	testkit.Equal(t, "revocations", r.Carried.Revocations, 1)
 	testkit.Equal(t, "held", r.Carried.Held, 1)
 	testkit.Equal(t, "lists", r.Carried.SenderLists, 1)
 	testkit.Equal(t, "ads", r.Carried.EncAdRecords, 1)
-	w.relay.start()
+	w.relay.Start()
 	wantState("restored")
 	for range 3 {
 		alpha.tick()
@@ -383,9 +383,9 @@ func TestRecoveryStory(t *testing.T) {
 	testkit.Equal(t, "queue", w.relay.queued(beta), 1) // the held item counts against the quota
 	wantState("at rest")
 
-	w.relay.stop()
+	w.relay.Stop()
 	w.relay.restoreFile(r.Rollback)
-	w.relay.start()
+	w.relay.Start()
 	wantState("rolled back")
 	alpha.send(beta, "after the rollback")
 	alpha.lanFailedTwice()
@@ -410,10 +410,10 @@ func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	beta.openTestSession()
 	testkit.Equal(t, "the old key", w.relay.live(old), false)
 
-	w.relay.stop()
-	testkit.NoError(t, os.Remove(filepath.Join(w.relay.dir, sqlite.FileName)))
+	w.relay.Stop()
+	testkit.NoError(t, os.Remove(filepath.Join(w.relay.Dir, sqlite.FileName)))
 	w.relay.restoreFile(b.File)
-	w.relay.start()
+	w.relay.Start()
 	testkit.Equal(t, "the old key in the restored store", w.relay.live(old), true)
 	beta.tick()
 	testkit.Equal(t, "the old key", w.relay.live(old), false)

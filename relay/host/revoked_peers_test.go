@@ -17,7 +17,7 @@ const lookupPath = "/v2/relay/rotations/lookup"
 
 // lookUpPeers runs a tick after the time that makes a lookup due.
 func (h *testHost) lookUpPeers() {
-	h.w.advance(rotationLookupInterval)
+	h.w.clock.Advance(rotationLookupInterval)
 	h.tick()
 }
 
@@ -60,14 +60,14 @@ func TestPeerLearnsOfARevocation(t *testing.T) {
 		{"rotated, then forgotten", false, func(w *world, _, beta *testHost) {
 			beta.rotateTimes(1)
 			beta.tick()
-			testkit.Equal(w.t, "forgotten", testkit.Must(w.relay.relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "test"}))[0].Done, true)
+			testkit.Equal(w.t, "forgotten", testkit.Must(w.relay.Relay.ForgetHosts(w.t.Context(), []wire.PublicKey{beta.Key()}, time.Time{}, relay.Action{Actor: "test"}))[0].Done, true)
 		}},
 		{"blocked", false, func(w *world, _, beta *testHost) {
-			testkit.Must(w.relay.relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Action{Actor: "test", Reason: "flooding"}))
+			testkit.Must(w.relay.Relay.Block(w.t.Context(), beta.Key(), time.Time{}, relay.Action{Actor: "test", Reason: "flooding"}))
 		}},
 		{"rotated at a TypeScript relay", false, func(w *world, alpha, beta *testHost) {
 			w.relay.revoke(beta)
-			testkit.NoError(w.t, w.relay.store.Update(w.t.Context(), func(tx store.Tx) error { return tx.AppendLog(w.clock(), "import", []byte("{}")) }))
+			testkit.NoError(w.t, w.relay.Store.Update(w.t.Context(), func(tx store.Tx) error { return tx.AppendLog(w.clock.Now(), "import", []byte("{}")) }))
 			beta.rotateTimes(1)
 			testkit.NoError(w.t, rotateAt(alpha, beta))
 		}},

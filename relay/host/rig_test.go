@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -19,24 +18,22 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // The tests in this package run real hosts, each with its own home and loopback server,
 // against a real relay and store. Clocks move only when a test moves them, and the relay's
 // sequence numbers count up from 1.
 
-var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+var t0 = relaytest.T0
 
 // deadAddr is an address with no listener.
 const deadAddr = "127.0.0.1:1"
@@ -44,7 +41,7 @@ const deadAddr = "127.0.0.1:1"
 // world holds the clock and the relay that a test's hosts share.
 type world struct {
 	t     testing.TB
-	now   atomic.Int64 // milliseconds
+	clock *testkit.Clock
 	relay *testRelay
 }
 
@@ -54,8 +51,7 @@ func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	if t, is := t.(*testing.T); is {
 		t.Parallel()
 	}
-	w := &world{t: t}
-	w.now.Store(t0.UnixMilli())
+	w := &world{t: t, clock: testkit.NewClock(t0)}
 	l := openLimits()
 	for _, f := range change {
 		f(&l)
@@ -64,23 +60,12 @@ func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	return w
 }
 
-func (w *world) clock() time.Time { return time.UnixMilli(w.now.Load()).UTC() }
-
-func (w *world) advance(d time.Duration) { w.now.Add(d.Milliseconds()) }
-
 // testRelay is a relay at a fixed address. Tests can stop it, wipe it, change its key and
 // intercept its requests.
 type testRelay struct {
-	w      *world
-	limits relay.Limits
-	key    wire.PrivateKey
-	dir    string
-	store  *sqlite.Store
-	relay  *relay.Relay
-	url    string
-
-	seqFromClock bool // number items as in production, not 1, 2, 3
-	approval     bool // new hosts need approval
+	*relaytest.Rig
+	w   *world
+	url string
 
 	// authority, if set, creates the enrolment authority at each start. By default any host
 	// key may enrol.
@@ -94,7 +79,9 @@ type testRelay struct {
 }
 
 func newTestRelay(w *world, l relay.Limits) *testRelay {
-	r := &testRelay{w: w, limits: l, key: testkit.Must(wire.GenerateKey()), dir: w.t.TempDir()}
+	r := &testRelay{Rig: relaytest.New(w.t), w: w}
+	r.Clock, r.Now, r.StoreNow = w.clock, w.clock.Now, w.clock.Now
+	r.Limits, r.Free = l, smallDisk
 	front := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		r.mu.Lock()
 		handler, between := r.handler, r.between
@@ -109,13 +96,8 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 		}
 	}))
 	r.url = front.URL
-	r.start()
-	w.t.Cleanup(func() {
-		front.Close()
-		if r.store != nil {
-			r.stop()
-		}
-	})
+	r.Start()
+	w.t.Cleanup(front.Close)
 	return r
 }
 
@@ -123,46 +105,35 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 // tests each create one.
 func smallDisk(string) (free, size int64, err error) { return 40 << 20, 1 << 20, nil }
 
-func (r *testRelay) start() {
+// Start starts the relay and serves it.
+func (r *testRelay) Start() {
 	r.w.t.Helper()
-	seqNow := func() int64 { return 0 }
-	if r.seqFromClock {
-		seqNow = r.w.now.Load
-	}
-	r.store = testkit.Must(testdb.Open(context.Background(), sqlite.Options{
-		Dir: r.dir, Key: r.key.Public(), Now: r.w.clock, SeqNow: seqNow, Free: smallDisk,
-	}))
-	who := relay.EnrolmentAuthority(authority.HostKey{})
+	r.OpenStore()
 	if r.authority != nil {
-		who = r.authority()
+		r.Authority = r.authority()
 	}
-	r.relay = testkit.Must(relay.New(context.Background(), relay.Options{
-		Store: r.store, Key: r.key, Version: "test", Limits: r.limits, Authority: who, RequireApproval: r.approval, Now: r.w.clock,
-	}))
-	s := server.New(server.Options{Relay: r.relay})
+	r.StartRelay()
+	s := server.New(server.Options{Relay: r.Relay})
 	r.mu.Lock()
 	r.handler = s.Handler()
 	r.mu.Unlock()
 }
 
-// stop stops the relay and checks its store for consistency.
-func (r *testRelay) stop() {
+// Stop stops serving the relay, and checks and closes its store.
+func (r *testRelay) Stop() {
 	r.w.t.Helper()
 	r.mu.Lock()
 	r.handler = nil
 	r.mu.Unlock()
-	if err := errors.Join(r.store.Check(context.Background()), r.store.Close()); err != nil {
-		r.w.t.Errorf("end the relay: %v", err)
-	}
-	r.store = nil
+	r.Rig.Stop()
 }
 
 // wipe starts the relay again with an empty store and the same key.
 func (r *testRelay) wipe() {
 	r.w.t.Helper()
-	r.stop()
-	r.dir = r.w.t.TempDir()
-	r.start()
+	r.Stop()
+	r.Dir = r.w.t.TempDir()
+	r.Start()
 }
 
 // intercept routes all requests to the relay through fn. A nil fn removes the interceptor.
@@ -175,7 +146,7 @@ func (r *testRelay) intercept(fn func(out http.ResponseWriter, in *http.Request,
 // queued counts the items in h's queue.
 func (r *testRelay) queued(h *testHost) (n int) {
 	r.w.t.Helper()
-	testkit.NoError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
+	testkit.NoError(r.w.t, r.Store.View(context.Background(), func(v store.Reader) error {
 		u, err := v.QueueUsage(h.Key())
 		n = int(u.Items)
 		return err
@@ -209,7 +180,7 @@ func (w *world) host(name string) *testHost {
 	w.t.Helper()
 	h := &testHost{w: w}
 	h.opts = Options{Home: filepath.Join(w.t.TempDir(), name), Now: func() time.Time {
-		return w.clock().Add(time.Duration(h.ahead.Load()) * time.Millisecond)
+		return w.clock.Now().Add(time.Duration(h.ahead.Load()) * time.Millisecond)
 	}}
 	if w.relay != nil {
 		h.opts.RelayURL = w.relay.url
@@ -386,15 +357,15 @@ func (h *testHost) relayRow() *hostdb.Relay {
 // sql stops the relay, runs statements on its store's file and starts it again.
 func (r *testRelay) sql(statements ...string) {
 	r.w.t.Helper()
-	r.stop()
-	file := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)))
+	r.Stop()
+	file := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.Dir, sqlite.FileName)))
 	for _, s := range statements {
 		if _, err := file.Exec(s); err != nil {
 			r.w.t.Fatalf("%s: %v", s, err)
 		}
 	}
 	testkit.NoError(r.w.t, file.Close())
-	r.start()
+	r.Start()
 }
 
 func writeJSON(out http.ResponseWriter, v any) {

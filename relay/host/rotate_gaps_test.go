@@ -21,9 +21,9 @@ func TestRestoreWithAGapInTheChain(t *testing.T) {
 			waiting := alpha.sendByRelay(beta, "before the backup")
 			first, withGap := filepath.Join(t.TempDir(), "first.db"), filepath.Join(t.TempDir(), "gap.db")
 			restore := func(file string) {
-				w.relay.stop()
+				w.relay.Stop()
 				w.relay.restoreFile(file)
-				w.relay.start()
+				w.relay.Start()
 			}
 			w.relay.backup(first)
 			w.relay.wipe()

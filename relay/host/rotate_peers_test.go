@@ -30,7 +30,7 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 			alpha, beta := relayOnlyPair(w)
 			var fromBeta []string
 			for range c.rotations {
-				w.advance(2 * time.Hour)
+				w.clock.Advance(2 * time.Hour)
 				testkit.Must(beta.RotateKey(t.Context()))
 				if len(fromBeta) < 3 { // signed by keys that alpha never pins
 					fromBeta = append(fromBeta, beta.send(alpha, "back"))
@@ -59,10 +59,10 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 	var msgs []string
 	for range 2 {
 		testkit.Must(beta.RotateKey(t.Context()))
-		w.advance(time.Second)
+		w.clock.Advance(time.Second)
 		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
 	}
-	alpha.relay.lookedUp = w.clock()
+	alpha.relay.lookedUp = w.clock.Now()
 	testkit.Equal(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
 	testkit.Equal(t, "released by the next tick", alpha.tick().Retried, 2)
 	runRounds(alpha, beta)
@@ -74,7 +74,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	old, next := testkit.Must(hostdir.NewKeyring()), testkit.Must(hostdir.NewKeyring())
-	other := wire.MakeRotation(old.Key, next.Key, "beta", next.Enc.Public(), w.clock())
+	other := wire.MakeRotation(old.Key, next.Key, "beta", next.Enc.Public(), w.clock.Now())
 	forged := bytes.ReplaceAll(other, []byte(old.Key.Public().String()), []byte(beta.Key().String()))
 	var requests atomic.Int64
 	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
@@ -85,7 +85,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 		fmt.Fprintf(out, `{"rotations":[%s,%s],"more":true}`, other, forged)
 		return true
 	})
-	w.advance(rotationLookupInterval)
+	w.clock.Advance(rotationLookupInterval)
 	alpha.tick()
 	testkit.Equal(t, "requests", requests.Load(), maxLookUps)
 	testkit.Equal(t, "pinned key", testkit.Must(alpha.Peers(t.Context()))[0].Key, beta.Key())
@@ -127,7 +127,7 @@ func TestRotationLimitIsReportedAndPasses(t *testing.T) {
 	runRounds(alpha, beta)
 	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
-	w.advance(24 * time.Hour)
+	w.clock.Advance(24 * time.Hour)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
@@ -143,7 +143,7 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 			testkit.Must(alpha.RotateKey(t.Context()))
 			alpha.tick()
 			restore()
-			w.advance(away)
+			w.clock.Advance(away)
 			alpha.issueToken(nil)
 			runRounds(alpha.testHost)
 			testkit.Equal(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
@@ -179,9 +179,9 @@ func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 		testkit.Must(beta.RotateKey(t.Context()))
 		beta.tick()
 	}
-	w.relay.stop()
+	w.relay.Stop()
 	w.relay.restoreFile(file)
-	w.relay.start()
+	w.relay.Start()
 	testkit.Equal(t, "the first key is live", w.relay.live(first), false)
 	sent, reply := alpha.send(beta, "there"), beta.send(alpha, "back")
 	runRounds(alpha, beta)
@@ -200,9 +200,9 @@ func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
 			testkit.Must(beta.RotateKey(t.Context()))
 			beta.tick()
 		}
-		w.relay.stop()
+		w.relay.Stop()
 		w.relay.restoreFile(file)
-		w.relay.start()
+		w.relay.Start()
 	}
 	msg := alpha.send(beta, "hello")
 	runRounds(alpha, beta)

@@ -34,7 +34,7 @@ func rotateAt(at, of *testHost) error {
 
 // live reports whether a key is enrolled at the relay.
 func (r *testRelay) live(key wire.PublicKey) (live bool) {
-	_ = r.store.View(context.Background(), func(v store.Reader) error {
+	_ = r.Store.View(context.Background(), func(v store.Reader) error {
 		e, err := v.Enrolment(key)
 		live = err == nil && e.Live()
 		return err
@@ -191,7 +191,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 		testkit.NoError(t, rotateAt(beta, alpha))
 	}
 	for range 3 {
-		w.advance(2 * time.Hour)
+		w.clock.Advance(2 * time.Hour)
 		beta.tick()
 		alpha.tick()
 	}
@@ -230,7 +230,7 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	beta.lanUp.Store(false)
-	w.relay.stop()
+	w.relay.Stop()
 	keys := []wire.PublicKey{alpha.Key()}
 	for _, ahead := range []time.Duration{0, 0, -time.Hour, 0, time.Millisecond, -time.Minute} {
 		alpha.ahead.Store(ahead.Milliseconds())
@@ -241,9 +241,9 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 	alpha.ahead.Store(0)
 	testkit.Equal(t, "pending announcements", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
 
-	w.relay.start()
+	w.relay.Start()
 	beta.lanUp.Store(true)
-	w.advance(2 * time.Hour)
+	w.clock.Advance(2 * time.Hour)
 	r := alpha.tick()
 	testkit.Equal(t, "state", r.Relay.State, "ok")
 	for i, key := range keys {
@@ -271,7 +271,7 @@ func TestPeerRotationVerification(t *testing.T) {
 	fresh := func() wire.PrivateKey { return testkit.Must(wire.GenerateKey()) }
 	enc := testkit.Must(wire.GenerateEncKey()).Public()
 	record := func(from, to wire.PrivateKey, host string) []byte {
-		return wire.MakeRotation(from, to, host, enc, w.clock())
+		return wire.MakeRotation(from, to, host, enc, w.clock.Now())
 	}
 	k1, k2 := fresh(), fresh()
 	first, second := record(k0, k1, "beta"), record(k1, k2, "beta")
@@ -296,7 +296,7 @@ func TestPeerRotationVerification(t *testing.T) {
 		{"the next one", "rotated", second},
 		{"the first replayed after it", "rejected:not the paired key", first},
 		{"back to a retired key", "rejected:the new key is known already", record(k2, k0, "beta")},
-		{"the name in capitals, from a clock that is ahead", "rotated", wire.MakeRotation(k2, fresh(), "BETA", enc, w.clock().Add(time.Hour))},
+		{"the name in capitals, from a clock that is ahead", "rotated", wire.MakeRotation(k2, fresh(), "BETA", enc, w.clock.Now().Add(time.Hour))},
 	} {
 		results, err := alpha.Rotate(ctx, [][]byte{tc.record})
 		testkit.NoError(t, err)
@@ -443,10 +443,10 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 		before := queryValue[int64](alpha, "SELECT attempts FROM rotation_peers")
 		alpha.tick()
 		testkit.Equal(t, "attempts", queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
-		w.advance(wait - time.Millisecond)
+		w.clock.Advance(wait - time.Millisecond)
 		alpha.tick()
 		testkit.Equal(t, "attempts before "+wait.String(), queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
-		w.advance(time.Millisecond)
+		w.clock.Advance(time.Millisecond)
 		wait *= 2
 	}
 	beta.lanUp.Store(true)
@@ -472,7 +472,7 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	testkit.NoError(t, err)
 	testkit.Equal(t, "the record over the LAN", results[0], "rotated")
 	for range 6 {
-		w.advance(time.Minute)
+		w.clock.Advance(time.Minute)
 		alpha.tick()
 		beta.tick()
 	}
@@ -491,7 +491,7 @@ func TestPairingDuringARotation(t *testing.T) {
 	testkit.NoError(t, err)
 	pair(alpha, beta, true)
 	alpha.sql("UPDATE peers SET key = ?", old[:]) // as if beta's daemon had paired with the old key
-	w.advance(time.Second)
+	w.clock.Advance(time.Second)
 	beta.tick()
 	testkit.Equal(t, "the key alpha knows", testkit.Must(alpha.Peer(t.Context(), "beta")).Key, beta.Key())
 }
@@ -517,7 +517,7 @@ func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 		testkit.NoError(t, json.NewEncoder(out).Encode(m))
 	})
 	for range 31 {
-		w.advance(2 * time.Second)
+		w.clock.Advance(2 * time.Second)
 		alpha.tick()
 	}
 	testkit.Equal(t, "audit entries in a minute", alpha.auditCount("relay.enc_ad_missing"), 2)

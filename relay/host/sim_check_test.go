@@ -108,8 +108,8 @@ func (s *sim) checkNoClone(h *simHost) {
 // sender's new key and the message has used up its extensions.
 func (s *sim) mayFail(m *simMail, state string) bool {
 	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep)
-	age := s.clock().Sub(m.at)
-	if age >= time.Duration(s.relay.limits.RetentionDays)*simDay {
+	age := s.clock.Now().Sub(m.at)
+	if age >= time.Duration(s.relay.Limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
 		return m.discarded || m.receiptLost || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
@@ -137,7 +137,7 @@ func (s *sim) outcome(m *simMail) string {
 		return "reported-" + m.state
 	case m.discarded && m.noticeLost: // the deadline will report it
 		return "discarded-before-a-restore"
-	case (m.erased || arrived && (m.receiptLost || !m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
+	case (m.erased || arrived && (m.receiptLost || !m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock.Now().Sub(m.at) > hostdb.RedeliverFor:
 		return "too-old-for-redelivery"
 	}
 	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, testkit.Must(m.from.SentMail(s.t.Context(), m.id)).Routes)

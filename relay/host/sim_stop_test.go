@@ -20,7 +20,7 @@ func (s *sim) discardMail(h *simHost) {
 }
 
 func (r *testRelay) loggedDiscard(idPrefix string) bool {
-	entries := testkit.Must(storeio.View(context.Background(), r.store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
+	entries := testkit.Must(storeio.View(context.Background(), r.Store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
 	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+idPrefix))
 }
 

@@ -116,9 +116,9 @@ type simCopy struct {
 func newSim(t *testing.T, seed uint64) *sim {
 	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
 	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
-	s.relay.stop()
-	s.relay.seqFromClock = true
-	s.relay.start()
+	s.relay.Stop()
+	s.relay.SeqNow = nil // number items as in production, not 1, 2, 3
+	s.relay.Start()
 	for i, name := range []string{"ann", "bob", "cat"} {
 		h := &simHost{testHost: s.host(name), s: s, losses: rand.New(rand.NewPCG(seed, uint64(i+1))), received: map[string]int64{}}
 		h.opts.RelayURL, h.opts.Transport, h.overrides = "", h, i == 0
@@ -135,7 +135,7 @@ func newSim(t *testing.T, seed uint64) *sim {
 func pick[T any](s *sim, from ...T) T { return from[s.rand.IntN(len(from))] }
 
 func (s *sim) logf(format string, args ...any) {
-	s.events = append(s.events, fmt.Sprintf("%2d %11s ", s.steps, s.clock().Sub(t0).Round(time.Second))+fmt.Sprintf(format, args...))
+	s.events = append(s.events, fmt.Sprintf("%2d %11s ", s.steps, s.clock.Now().Sub(t0).Round(time.Second))+fmt.Sprintf(format, args...))
 }
 
 // RoundTrip is the network between a host and the relay.
@@ -166,10 +166,10 @@ func (s *sim) step() {
 		s.event(pick(s, s.hosts...))
 		s.tick(pick(s, s.hosts...))
 	}
-	s.advance(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
+	s.clock.Advance(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
 	if s.rand.IntN(50) == 0 {
 		s.logf("all hosts sleep for 23 days")
-		s.advance(23 * simDay)
+		s.clock.Advance(23 * simDay)
 		for _, h := range s.hosts {
 			h.asleep = max(h.asleep, s.steps+1)
 		}
@@ -178,9 +178,9 @@ func (s *sim) step() {
 }
 
 func (s *sim) round() {
-	_, err := s.relay.relay.Sweep(s.t.Context())
+	_, err := s.relay.Relay.Sweep(s.t.Context())
 	if _, held := errors.AsType[*relay.HeldSweepError](err); held { // after long downtime; the operator confirms the clock
-		_, err = s.relay.relay.SweepConfirmed(s.t.Context())
+		_, err = s.relay.Relay.SweepConfirmed(s.t.Context())
 	}
 	testkit.NoError(s.t, err)
 	for _, i := range s.rand.Perm(len(s.hosts)) {
@@ -192,7 +192,7 @@ func (s *sim) tick(h *simHost) {
 	if s.steps < h.asleep {
 		return
 	}
-	s.advance(3 * time.Second)
+	s.clock.Advance(3 * time.Second)
 	if !s.serves(h.RelayURL()) {
 		h.setURL()
 	}
@@ -244,8 +244,8 @@ func (s *sim) event(h *simHost) {
 func (s *sim) send(from *simHost) {
 	to := s.hosts[(slices.Index(s.hosts, from)+1+s.rand.IntN(2))%3]
 	for range pick(s, 1, 1, 1, 3) {
-		s.advance(time.Millisecond) // IDs then sort the same way in every run
-		m := &simMail{from: from, to: to, at: s.clock(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
+		s.clock.Advance(time.Millisecond) // IDs then sort the same way in every run
+		m := &simMail{from: from, to: to, at: s.clock.Now(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
 		m.id = testkit.Must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
 		s.mail = append(s.mail, m)
 		s.logf("  %s", m)
@@ -257,7 +257,7 @@ func (s *sim) ackAndPrune(h *simHost) {
 	for _, m := range testkit.Must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
 		testkit.Must(h.Ack(ctx, "reviewer", m.ID, "", ""))
 	}
-	s.advance(time.Second)
+	s.clock.Advance(time.Second)
 	s.checkVerdicts(h)
 	testkit.Must(h.Prune(ctx, 0))
 }
@@ -274,7 +274,7 @@ func (h *simHost) restore() {
 	for i, m := range h.s.mail {
 		if m.from == h {
 			m.noticeLost = m.discarded
-			m.senderRestored, m.forgotten = h.s.clock(), m.forgotten || i >= h.saved.mail
+			m.senderRestored, m.forgotten = h.s.clock.Now(), m.forgotten || i >= h.saved.mail
 		}
 		m.erased = m.erased || m.to == h && h.received[m.id] != 0 && h.saved.received[m.id] == 0
 	}
@@ -301,12 +301,12 @@ func (s *sim) replaceRelay() {
 	case "copied back with its epoch":
 		pick(s, s.backups...).copyBack()
 	default:
-		r.stop()
+		r.Stop()
 		if how == "restored on a new volume" {
-			r.dir = s.t.TempDir()
+			r.Dir = s.t.TempDir()
 		}
 		r.restoreFile(pick(s, s.backups...).file)
-		r.start()
+		r.Start()
 	}
 	s.url, s.announced = pick(s, append([]string{s.url, s.url}, simURLs...)...), false
 	s.logf("  %s, at %s", how, s.url)
@@ -323,7 +323,7 @@ func (s *sim) heal() {
 		h.lanUp.Store(false)
 	}
 	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
-		s.advance(d)
+		s.clock.Advance(d)
 		s.round()
 		s.round()
 		s.steps++

@@ -97,7 +97,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
-	testkit.Equal(t, "page size an hour later", currentSize(testkit.Must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
+	testkit.Equal(t, "page size an hour later", currentSize(testkit.Must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock.Now().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {
@@ -122,7 +122,7 @@ func TestSlowPassLeavesTheRestDue(t *testing.T) {
 	pair(alpha, gamma, false)
 	gamma.tick()
 	w.relay.on("POST", "/v2/relay/items", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		w.advance(maxPassDuration / 2)
+		w.clock.Advance(maxPassDuration / 2)
 		relay.ServeHTTP(out, in)
 	})
 	alpha.sendBytes(10, "reviewer@beta")
@@ -163,7 +163,7 @@ func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 	w := newWorld(t)
 	alpha, _ := relayOnlyPair(w)
 	w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.advance(2 * time.Minute)
+		w.clock.Advance(2 * time.Minute)
 		hangUp(out)
 	}))
 	for range 3 {
@@ -173,7 +173,7 @@ func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 	alpha.tick()
 	alpha.tick()
 	testkit.Equal(t, "state", alpha.routeState(small), "relay-accepted")
-	w.advance(time.Minute)
+	w.clock.Advance(time.Minute)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "3 messages")
 }
@@ -199,14 +199,14 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 			alpha, beta := relayOnlyPair(w)
 			w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 				if hang {
-					w.advance(2 * time.Minute)
+					w.clock.Advance(2 * time.Minute)
 					hangUp(out)
 					return
 				}
 				out.WriteHeader(http.StatusRequestEntityTooLarge)
 			}))
 			tooLarge := alpha.sendBytes(29_000, "reviewer@beta").ID
-			w.advance(time.Millisecond)
+			w.clock.Advance(time.Millisecond)
 			fits := testkit.Must(alpha.Send(t.Context(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "s", Body: strings.Repeat("\"a\":\"bc\",\n", 2200)})).ID
 			runRounds(alpha, beta)
 			testkit.Equal(t, "the message over the limit", beta.copiesOf(tooLarge), 0)

@@ -36,7 +36,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 					r := testkit.Must(alpha.SentMail(t.Context(), msg)).Routes
 					testkit.Equal(t, "states", r[0].State+" "+r[1].State, c.states)
 					testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "|"), c.alert)
-					w.advance(16 * 24 * time.Hour)
+					w.clock.Advance(16 * 24 * time.Hour)
 				}
 				testkit.Equal(t, "open checks", alpha.count("name_checks"), 0)
 			})
@@ -50,7 +50,7 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	msg := alpha.sendBytes(1, "reveiwer").ID
 	runRounds(alpha)
 	sameList(t, "early alerts", alpha.alerts("builder"))
-	w.advance(2 * hostdb.NameWait)
+	w.clock.Advance(2 * hostdb.NameWait)
 	alpha.tick()
 	testkit.Equal(t, "state", alpha.routeState(msg), "unconfirmed")
 	beta.tick()

@@ -177,13 +177,13 @@ func TestRestart(t *testing.T) {
 			return
 		}
 		restarted = true
-		r.stop()
+		r.Stop()
 		select {
 		case <-failed: // discard an earlier signal
 		default:
 		}
 		<-failed
-		r.start()
+		r.Start()
 	}
 	p, err := load.Run(t.Context(), c)
 	if err != nil {

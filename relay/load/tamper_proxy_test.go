@@ -49,7 +49,7 @@ func once(f tamperFunc) tamperFunc {
 
 // newTamperProxy starts a proxy in front of r that applies f, and returns its URL.
 func newTamperProxy(t *testing.T, r *rig, f tamperFunc) string {
-	s := httptest.NewServer(&tamperProxy{to: r.url, key: r.options.Key, tamper: f})
+	s := httptest.NewServer(&tamperProxy{to: r.url, key: r.Key, tamper: f})
 	t.Cleanup(s.Close)
 	return s.URL
 }

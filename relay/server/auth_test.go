@@ -16,7 +16,7 @@ import (
 func TestForgedSignatures(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gone := r.enrol("alpha"), r.enrol("beta"), r.enrol("gone")
-	testkit.Must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Action{Actor: "test"}))
+	testkit.Must(r.Relay.RevokeHost(t.Context(), gone.Pub(), relay.Action{Actor: "test"}))
 	body := encode(m{"items": []any{mail(alpha, beta)}})
 	const path = "/v2/relay/items"
 	before := r.snapshot(alpha, beta, gone)
@@ -35,7 +35,7 @@ func TestForgedSignatures(t *testing.T) {
 			q.Body, q.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
 		}
 	}
-	now := r.clock()
+	now := r.Clock.Now()
 	for name, spoil := range map[string]func(*http.Request){
 		"no headers":         func(q *http.Request) { clear(q.Header) },
 		"no signature":       func(q *http.Request) { q.Header.Del(wire.HeaderSig) },
@@ -136,7 +136,7 @@ func TestResponseHeadersAndLog(t *testing.T) {
 		t.Error("there is no Date")
 	}
 	id := p.header.Get("X-Request-Id")
-	r.eventually("the request is in the log", func() bool {
+	testkit.WaitUntil(t, "the request is in the log", func() bool {
 		return len(r.logs.find(map[string]string{
 			"id": id, "msg": "request", "level": "DEBUG", "method": "GET", "path": "/v2/relay/items", "status": "409", "key": alpha.Pub().Fingerprint(),
 		})) == 1

@@ -28,11 +28,11 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 	newcomer := wiretest.NewHost("newcomer")
 	r.mustPush(alpha, mail(alpha, beta))
 	_, w := alpha.Envelope(beta, "hello", "hi")
-	list, listSig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.clock())
-	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock(), r.clock().Add(time.Hour))
+	list, listSig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.Clock.Now())
+	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.Clock.Now(), r.Clock.Now().Add(time.Hour))
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))
-	rotation := wire.MakeRotation(alpha.Key, next.Key, "alpha", next.Enc.Public(), r.clock())
-	link := wire.MakeRotation(wiretest.NewHost("beta").Key, beta.Key, "beta", beta.Enc.Public(), r.clock())
+	rotation := wire.MakeRotation(alpha.Key, next.Key, "alpha", next.Enc.Public(), r.Clock.Now())
+	link := wire.MakeRotation(wiretest.NewHost("beta").Key, beta.Key, "beta", beta.Enc.Public(), r.Clock.Now())
 	tree := func(doc []byte) (v m) { testkit.Must(0, json.Unmarshal(doc, &v)); return v }
 	epoch := r.epoch()
 	return r, []*wiretest.Host{alpha, beta, next, newcomer}, []endpoint{

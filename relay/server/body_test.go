@@ -165,7 +165,7 @@ func TestBodiesShareABudget(t *testing.T) {
 		testkit.Must(io.WriteString(gone, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)))+"{"))
 		gone.Close()
 	}
-	r.eventually("disconnected clients release their memory", func() bool {
+	testkit.WaitUntil(t, "disconnected clients release their memory", func() bool {
 		return r.call(alpha, "POST", "/v2/relay/items", body).status == 200
 	})
 }
@@ -195,7 +195,7 @@ func TestClientThatNeverReads(t *testing.T) {
 		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", target, nil)))
 		path, _, _ := strings.Cut(target, "?")
-		r.eventually("the handler has ended", func() bool {
+		testkit.WaitUntil(t, "the handler has ended", func() bool {
 			return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": path})) == 1
 		})
 		res := testkit.Must(http.ReadResponse(bufio.NewReader(c), nil))
@@ -222,7 +222,7 @@ func TestUnreadPullsAreBounded(t *testing.T) {
 		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 	}
-	r.eventually("all but four were refused", func() bool {
+	testkit.WaitUntil(t, "all but four were refused", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "status": "503"})) == 36
 	})
 	r.call(beta, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "BUSY")

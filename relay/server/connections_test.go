@@ -69,13 +69,13 @@ func TestGeneratedParkedPolls(t *testing.T) {
 				endParkedPoll(r, random.IntN(5), sender, c)
 				c.Close()
 			}
-			r.stop()
+			r.serving.BeginStop()
 			for _, c := range clients[30:] {
 				p, _ := r.rawReply(c)
 				testkit.Equal(t, "items at a shutdown", len(p.page().Items), 0)
 			}
 			r.wantLongPolls(0)
-			r.eventually("each poll is logged once", func() bool {
+			testkit.WaitUntil(t, "each poll is logged once", func() bool {
 				return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == len(clients)
 			})
 		})
@@ -91,7 +91,7 @@ func endParkedPoll(r *rig, how int, sender *wiretest.Host, c *rawClient) {
 	case 1:
 		fill(r, sender, c.host, 1)
 	case 2:
-		testkit.Must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Action{Actor: "test"}))
+		testkit.Must(r.Relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Action{Actor: "test"}))
 		status = 401
 	case 3: // pipelining
 		testkit.Must(io.WriteString(c, next[:9]))
@@ -167,17 +167,17 @@ func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
 	})
 	sender, target := r.enrol("sender"), r.enrol("target")
 	large := padded(1 << 20)
-	r.eventually("a large push is refused", func() bool {
+	testkit.WaitUntil(t, "a large push is refused", func() bool {
 		testkit.Must(io.WriteString(r.dial(), r.rawHead(sender, "POST", "/v2/relay/items", large, "Content-Length: 1048576")+string(large[:100<<10])))
 		return r.call(sender, "POST", "/v2/relay/items", large).code() == "BUSY"
 	})
-	l := r.relay.Limits()
+	l := r.Relay.Limits()
 	id, w := sender.Envelope(target, "hello", strings.Repeat("x", 20<<10))
 	r.mustPush(sender, item("envelope", id, w, target))
 	r.mustPush(sender, mail(sender, target))
 
 	l.BodyBytesInFlight++ // new budgets, so that the queues can be filled
-	r.relay.SetLimits(l)
+	r.Relay.SetLimits(l)
 	for status, i := 200, 0; status == 200; i++ {
 		stalled, c := r.enrol(fmt.Sprint("stalled-", i)), r.dial()
 		fill(r, sender, stalled, 1)
@@ -206,8 +206,8 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
 			testkit.Must(0, c.SetDeadline(time.Now().Add(time.Minute)))
 			testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
-			r.eventually("the upload has its memory", func() bool { return !r.server.CanUpload(size) })
-			r.eventually("another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })
+			testkit.WaitUntil(t, "the upload has its memory", func() bool { return !r.server.CanUpload(size) })
+			testkit.WaitUntil(t, "another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })
 			p, closed := r.rawReply(&rawClient{host: alpha, reader: bufio.NewReader(c)})
 			testkit.Equal(t, "the stalled upload's code", p.code(), "BUSY")
 			testkit.Equal(t, "its connection is closed", closed, true)
@@ -218,10 +218,10 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 func TestFullListenerBecomesAProblem(t *testing.T) {
 	r := newRig(t, connections(1), times(server.Timeouts{Header: time.Hour}))
 	for i := range 5 {
-		r.now.Add(30_000)
+		r.Clock.Advance(30 * time.Second)
 		r.dial() // it stays silent, so the next client must wait for it to be closed
 		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-		reported := slices.ContainsFunc(r.relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" })
+		reported := slices.ContainsFunc(r.Relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" })
 		testkit.Equal(t, fmt.Sprintf("memory-short after %d s", 30*i), reported, i == 4)
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 func TestBoundsOfEnrolment(t *testing.T) {
 	r := newRig(t, func(s *setup) {
-		s.Limits.OpenChallenges, s.Limits.Enrolments, s.Limits.EnrolPerMinute, s.Life = 2, 2, 1000, 50*time.Millisecond
+		s.Limits.OpenChallenges, s.Limits.Enrolments, s.Limits.EnrolPerMinute, s.ChallengeLife = 2, 2, 1000, 50*time.Millisecond
 	})
 	ask := func(h *wiretest.Host) *reply {
 		return r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()})
@@ -35,11 +35,11 @@ func TestBoundsOfEnrolment(t *testing.T) {
 	ask(b).wantStatus(200)
 	ask(c).wantStatus(503, "FULL")
 	ask(b).wantStatus(200) // replaces b's earlier challenge
-	r.now.Add(51)
+	r.Clock.Advance(51 * time.Millisecond)
 	ask(c).wantStatus(200)
 	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(a, challenge)).wantStatus(401, "BAD_CHALLENGE") // the challenge has expired
 
-	r.now.Add(51)
+	r.Clock.Advance(51 * time.Millisecond)
 	r.tryEnrol(a).wantStatus(200)
 	r.tryEnrol(b).wantStatus(200)
 	r.tryEnrol(c).wantStatus(503, "FULL")
@@ -66,7 +66,7 @@ func TestRateOfAnAddress(t *testing.T) {
 	ask("/v2/relay/rotate", "1.2.3.4").wantStatus(400)
 	ask("/v1/relay/challenge", "1.2.3.4").wantStatus(429, "RATE") // the limit applies before the body is read
 	ask("/v1/relay/challenge", "1.2.3.5").wantStatus(400)
-	r.now.Add(time.Minute.Milliseconds())
+	r.Clock.Advance(time.Minute)
 	ask("/v1/relay/challenge", "1.2.3.4").wantStatus(400)
 }
 
@@ -95,7 +95,7 @@ func TestTenThousandOpenChallenges(t *testing.T) {
 	workers.Wait()
 	ask(all).wantStatus(503, "FULL")
 	ask(0).wantStatus(200)
-	r.now.Add((5 * time.Minute).Milliseconds())
+	r.Clock.Advance(5 * time.Minute)
 	ask(all).wantStatus(200)
 }
 
@@ -131,6 +131,6 @@ func TestAuthorityOverHTTP(t *testing.T) {
 	enrol(alpha, `{"n":1.50, "x":[]}`).wantStatus(200)
 	testkit.Equal(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
 	enrol(wiretest.NewHost("Alpha"), `{"n":1.50, "x":[]}`).wantStatus(409, "NAME_TAKEN")
-	testkit.Must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Action{Actor: "test"}))
+	testkit.Must(r.Relay.RevokeHost(t.Context(), alpha.Pub(), relay.Action{Actor: "test"}))
 	enrol(alpha, `7`).wantStatus(403, "REVOKED")
 }

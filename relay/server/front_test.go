@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"net"
@@ -10,17 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // frontRig runs a Front on its own port, with no server behind it yet.
 type frontRig struct {
-	t      *testing.T
-	front  *server.Front
-	addr   string
-	stop   context.CancelFunc
-	served chan error
+	t     *testing.T
+	front *server.Front
+	*relaytest.Server
 }
 
 func newFront(t *testing.T, times server.Timeouts) *frontRig {
@@ -30,24 +28,13 @@ func newFront(t *testing.T, times server.Timeouts) *frontRig {
 
 func newFrontWith(t *testing.T, o server.FrontOptions) *frontRig {
 	t.Helper()
-	f := &frontRig{t: t, front: server.NewFront(o), served: make(chan error, 1)}
-	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
-	f.addr = l.Addr().String()
-	ctx, stop := context.WithCancel(context.Background())
-	f.stop = stop
-	go func() { f.served <- f.front.Serve(ctx, l) }()
-	t.Cleanup(func() {
-		stop()
-		if err := <-f.served; err != nil {
-			t.Errorf("serve: %v", err)
-		}
-	})
-	return f
+	front := server.NewFront(o)
+	return &frontRig{t: t, front: front, Server: relaytest.Serve(t, relaytest.AnyPort, front.Serve)}
 }
 
 func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int, h http.Header, text string) {
 	f.t.Helper()
-	resp := testkit.Must(http.DefaultClient.Do(testkit.Must(http.NewRequest(method, "http://"+f.addr+path, body))))
+	resp := testkit.Must(http.DefaultClient.Do(testkit.Must(http.NewRequest(method, f.URL+path, body))))
 	defer resp.Body.Close()
 	return resp.StatusCode, resp.Header, string(testkit.Must(io.ReadAll(resp.Body)))
 }
@@ -122,12 +109,12 @@ func TestFrontOpens(t *testing.T) {
 func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
 	r, f := newRig(t), newFrontWith(t, server.FrontOptions{Linger: 2 * time.Second})
 	f.front.Open(r.server)
-	f.stop()
-	r.eventually("/readyz fails", func() bool {
+	f.BeginStop()
+	testkit.WaitUntil(t, "/readyz fails", func() bool {
 		status, _, text := f.sendRequest("GET", "/readyz", nil)
 		return status == 503 && strings.Contains(text, "the replica is stopping")
 	})
-	resp := testkit.Must(http.Get("http://" + f.addr + "/v2/relay/info"))
+	resp := testkit.Must(http.Get(f.URL + "/v2/relay/info"))
 	defer resp.Body.Close()
 	if resp.StatusCode != 200 || !resp.Close {
 		t.Errorf("got %d, close %t; want 200 on a connection that closes", resp.StatusCode, resp.Close)
@@ -147,7 +134,7 @@ func TestFrontIsBounded(t *testing.T) {
 			times.Header = 500 * time.Millisecond // long enough for a busy machine to read what was sent
 		}
 		f := newFront(t, times)
-		c := testkit.Must(net.Dial("tcp", f.addr))
+		c := testkit.Must(net.Dial("tcp", f.Addr))
 		testkit.Must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
 		testkit.Must(io.WriteString(c, head))
 		text, err := io.ReadAll(c) // ends when the front closes it

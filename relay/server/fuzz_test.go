@@ -30,7 +30,7 @@ func FuzzHandler(f *testing.F) {
 		}
 		var hop strings.Builder
 		if signed {
-			for k, v := range beta.Hop(method, signedPath(target), body, r.clock()) {
+			for k, v := range beta.Hop(method, signedPath(target), body, r.Clock.Now()) {
 				fmt.Fprintf(&hop, "%s: %s\r\n", k, v)
 			}
 		}

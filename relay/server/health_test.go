@@ -7,14 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // gate blocks its callers and ignores their contexts, like a query that gets no response.
@@ -42,11 +39,14 @@ func (s *gatedStore) View(ctx context.Context, fn func(store.Reader) error) erro
 
 func TestReadyzOnSlowDatabase(t *testing.T) {
 	t.Parallel()
-	r := &rig{t: t, direct: true, key: testkit.Must(wire.GenerateKey())}
-	st := &gatedStore{Store: pgtest.Open(t, postgres.Options{Key: r.key.Public()})}
+	r := newReplicaRig(t)
+	r.UseRealTime()
+	st := &gatedStore{Store: pgtest.Open(t, postgres.Options{Key: r.Key.Public()})}
+	r.Options.Store = st
+	r.StartRelay()
 	var jobs gate
 	r.server = server.New(server.Options{
-		Relay:    testkit.Must(relay.New(t.Context(), relay.Options{Store: st, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})),
+		Relay:    r.Relay,
 		Problems: func(context.Context) []string { jobs.pass(); return nil },
 		Times:    server.Timeouts{Ready: 100 * time.Millisecond},
 	})
@@ -61,7 +61,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 		c.slow.Lock()
 		release := sync.OnceFunc(c.slow.Unlock)
 		defer time.AfterFunc(20*time.Second, release).Stop()
-		r.eventually("the check is held", func() bool { r.call(nil, "GET", "/readyz", nil); return c.slow.waiting.Load() > 0 })
+		testkit.WaitUntil(t, "the check is held", func() bool { r.call(nil, "GET", "/readyz", nil); return c.slow.waiting.Load() > 0 })
 		var requests sync.WaitGroup
 		for range 20 {
 			requests.Go(func() {
@@ -74,6 +74,6 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 		requests.Wait()
 		testkit.Equal(t, "reads in progress", c.slow.waiting.Load(), 1)
 		release()
-		r.eventually("readyz recovers", func() bool { return string(r.call(nil, "GET", "/readyz", nil).body) == `{"ok":true,"problems":[]}` })
+		testkit.WaitUntil(t, "readyz recovers", func() bool { return string(r.call(nil, "GET", "/readyz", nil).body) == `{"ok":true,"problems":[]}` })
 	}
 }

@@ -72,7 +72,7 @@ func TestSessionsOverHTTP(t *testing.T) {
 		}
 	}
 	calls(200, "")
-	r.now.Add(time.Minute.Milliseconds())
+	r.Clock.Advance(time.Minute)
 	calls(401, "SESSION_EXPIRED")
 	if p := r.call(alpha, "GET", "/v2/relay/info", nil).wantStatus(200); strings.Contains(string(p.body), `"you"`) {
 		t.Errorf("info: got %s; want the unsigned response", p.body)
@@ -80,7 +80,7 @@ func TestSessionsOverHTTP(t *testing.T) {
 	r.tryEnrolWith(alpha, t0.Add(time.Hour).UnixMilli()).wantStatus(200)
 	calls(200, "")
 	r.deny(denyList("l-1", t0, relay.DenyEntry{HostFP: alpha.Pub().Fingerprint(), Reason: "gone"})).wantStatus(200).wantBody(`{"added":1}`)
-	r.now.Add((2 * time.Hour).Milliseconds())
+	r.Clock.Advance(2 * time.Hour)
 	calls(401, "DENIED") // a denial takes precedence over an expired session
 }
 
@@ -98,7 +98,7 @@ func TestHostsWithoutATokenLeaveTheEnrolmentLimit(t *testing.T) {
 		if pass%10 == 9 {
 			r.tryEnrolWith(wiretest.NewHost(fmt.Sprint("new-", pass)), t0.Add(time.Hour).UnixMilli()).wantStatus(200)
 		}
-		r.now.Add(2000)
+		r.Clock.Advance(2 * time.Second)
 	}
 }
 

@@ -52,7 +52,11 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	session := t0.Add(time.Hour).UnixMilli()
 	r.tryEnrolWith(h, session).wantStatus(200)
 	fixed := func(body m) func() m { return func() m { return body } }
-	newHost := func() *wiretest.Host { return wiretest.NewHost(fmt.Sprint("h", r.now.Add(1))) }
+	nextMilli := func() int64 { // a new value at each call
+		r.Clock.Advance(time.Millisecond)
+		return r.Clock.Now().UnixMilli()
+	}
+	newHost := func() *wiretest.Host { return wiretest.NewHost(fmt.Sprint("h", nextMilli())) }
 
 	var old, next *wiretest.Host
 	rotation := func() m { return jsonTree(wire.MakeRotation(old.Key, next.Key, old.Name, next.Enc.Public(), t0)) }
@@ -75,7 +79,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	v1Key := m{"enc_pub": h.Enc.Public().String(), "sig": h.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc.Public()))}
 	r.call(h, "POST", "/v1/relay/enc-key", v1Key).wantStatus(200)
 	r.call(h, "POST", "/v2/relay/pairing/offers", offer).wantStatus(200)
-	_, _, err := r.relay.SetMove(r.t.Context(), "https://relay.example", relay.Action{Actor: "test", Reason: "test"})
+	_, _, err := r.Relay.SetMove(r.t.Context(), "https://relay.example", relay.Action{Actor: "test", Reason: "test"})
 	testkit.Must(0, err)
 
 	get := func(query ...string) []sample { return []sample{{query: strings.Join(query, "&"), body: fixed(m{})}} }
@@ -103,7 +107,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 			body["proof"] = session
 			return body
 		}}},
-		"POST /v2/relay/deny": {{limit: 64 << 10, body: func() m { return m{"token": denyList(fmt.Sprint(r.now.Add(1)), r.clock())} }}},
+		"POST /v2/relay/deny": {{limit: 64 << 10, body: func() m { return m{"token": denyList(fmt.Sprint(nextMilli()), r.Clock.Now())} }}},
 		"POST /v2/relay/rotate": {{body: func() m {
 			old, next = newHost(), newHost()
 			r.tryEnrolWith(old, session).wantStatus(200)
@@ -114,7 +118,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 			return m{"rotations": []m{rotation()}}
 		}, finish: func(body m) { resignRotation(descend(body, "rotations")) }}},
 		"POST /v2/relay/senders": {{limit: 128 << 10, stores: 50 << 10, body: func() m {
-			list, sig := wire.MakeSenderList(h.Key, []wire.PublicKey{h.Pub()}, time.UnixMilli(r.now.Add(1)))
+			list, sig := wire.MakeSenderList(h.Key, []wire.PublicKey{h.Pub()}, time.UnixMilli(nextMilli()))
 			return m{"list": jsonTree(list), "sig": sig}
 		}, finish: func(body m) { resign(body, "list", "sig", h) }}},
 		"POST /v2/relay/enc-key": {{stores: 2 << 10, body: func() m {

@@ -76,7 +76,7 @@ func withUnknownFields(body m) m {
 // storedBytes returns a function that measures all values in the store except mail, which
 // has quotas.
 func (r *rig) storedBytes() func() int {
-	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro"))
+	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.Dir, sqlite.FileName)+"?mode=ro"))
 	r.t.Cleanup(func() { testkit.Must(0, db.Close()) })
 	var sum string
 	testkit.Must(0, db.QueryRow(`SELECT group_concat(format('(SELECT total(%s) FROM "%s")', sizes, name), '+') FROM (
@@ -84,7 +84,7 @@ func (r *rig) storedBytes() func() int {
 		FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND c.name <> 'wire' GROUP BY t.name)`).Scan(&sum))
 	query := testkit.Must(db.Prepare("SELECT CAST(" + sum + " AS INTEGER)"))
 	return func() (n int) {
-		testkit.Must(0, r.relay.WriteHeartbeat(r.t.Context())) // saves the rejections
+		testkit.Must(0, r.Relay.WriteHeartbeat(r.t.Context())) // saves the rejections
 		testkit.Must(0, query.QueryRow().Scan(&n))
 		return n
 	}

@@ -13,13 +13,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -29,7 +27,6 @@ import (
 // challenges go to the first replica, and every other request goes to the second.
 type site struct {
 	*rig
-	options  relay.Options
 	database string // empty for SQLite
 	stores   []store.Store
 	relays   []*relay.Relay
@@ -48,11 +45,11 @@ func onEachStore(t *testing.T, change func(*relay.Options), test func(*testing.T
 func requireApproval(o *relay.Options) { o.RequireApproval = true }
 
 func newSite(t *testing.T, database string, change func(*relay.Options)) *site {
-	s := &site{rig: &rig{t: t, key: testkit.Must(wire.GenerateKey()), dir: t.TempDir()}, database: database}
-	s.now.Store(time.Now().UnixMilli())
-	s.options = relay.Options{Key: s.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: s.clock}
+	s := &site{rig: &rig{Rig: relaytest.New(t), t: t}, database: database}
+	s.Clock.Set(time.Now())
+	s.SeqNow = nil
 	if change != nil {
-		change(&s.options)
+		change(&s.Options)
 	}
 	s.start()
 	t.Cleanup(s.shutDown)
@@ -70,26 +67,31 @@ func newSite(t *testing.T, database string, change func(*relay.Options)) *site {
 
 func (s *site) start() {
 	if s.database == "" {
-		s.stores = []store.Store{testkit.Must(testdb.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock}))}
+		s.OpenStore()
+		s.stores = []store.Store{s.Store}
 	} else {
-		o := postgres.Options{URL: s.database, Key: s.key.Public()}
+		o := postgres.Options{URL: s.database, Key: s.Key.Public()}
 		s.stores = []store.Store{pgtest.Open(s.t, o), pgtest.Open(s.t, o)}
 	}
 	s.relays = nil
 	var handlers []http.Handler
 	for _, st := range s.stores {
-		s.options.Store = st
-		s.relay = testkit.Must(relay.New(context.Background(), s.options))
-		s.relays = append(s.relays, s.relay)
-		handlers = append(handlers, server.New(server.Options{Relay: s.relay}).Handler())
+		s.Options.Store = st
+		s.StartRelay()
+		s.relays = append(s.relays, s.Relay)
+		handlers = append(handlers, server.New(server.Options{Relay: s.Relay}).Handler())
 	}
 	s.handlers.Store(&handlers)
 }
 
 func (s *site) shutDown() {
+	if s.database == "" {
+		s.Stop()
+		return
+	}
 	for _, st := range s.stores {
 		if err := st.Close(); !errors.Is(err, store.ErrClosed) { // pgtest may have closed it
-			testkit.Must(0, err)
+			testkit.NoError(s.t, err)
 		}
 	}
 }
@@ -99,8 +101,6 @@ func (s *site) restart() {
 	s.start()
 }
 
-func (s *site) advance(d time.Duration) { s.now.Add(d.Milliseconds()) }
-
 // backUp returns a function that puts the store back under a new epoch. On SQLite it copies
 // the files to a new folder. On PostgreSQL it puts back only what the store has for h.
 func (s *site) backUp(h *legacyHost) (restore func()) {
@@ -108,13 +108,13 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 	if s.database == "" {
 		s.shutDown()
 		saved := s.t.TempDir()
-		testkit.Must(0, os.CopyFS(saved, os.DirFS(s.dir)))
+		testkit.Must(0, os.CopyFS(saved, os.DirFS(s.Dir)))
 		s.start()
 		return func() {
 			s.shutDown()
-			s.dir = saved
+			s.Dir = saved
 			s.start()
-			testkit.Must(s.relay.RotateEpoch(ctx, "test", "restore"))
+			testkit.Must(s.Relay.RotateEpoch(ctx, "test", "restore"))
 		}
 	}
 	var list store.SenderList
@@ -128,7 +128,7 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 			testkit.Must(0, tx.PutSenderList(list))
 			return tx.SetState(h.stateRow(), state)
 		}))
-		testkit.Must(s.relay.RotateEpoch(ctx, "test", "restore"))
+		testkit.Must(s.Relay.RotateEpoch(ctx, "test", "restore"))
 	}
 }
 
@@ -183,8 +183,8 @@ func (s *site) newHost(name string) *legacyHost {
 func (s *site) pairedHosts() (a, b *legacyHost) {
 	a, b = s.newHost("alpha"), s.newHost("beta")
 	a.peers, b.peers = []wire.PublicKey{b.Pub()}, []wire.PublicKey{a.Pub()}
-	if s.options.RequireApproval {
-		testkit.Must(s.relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, byOperator))
+	if s.Options.RequireApproval {
+		testkit.Must(s.Relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, byOperator))
 	}
 	s.run(1, a, b)
 	return a, b
@@ -194,7 +194,7 @@ func (s *site) pairedHosts() (a, b *legacyHost) {
 func (s *site) run(passes int, hosts ...*legacyHost) {
 	s.t.Helper()
 	for range passes {
-		s.advance(legacyPassEvery)
+		s.Clock.Advance(legacyPassEvery)
 		for _, h := range hosts {
 			h.pass()
 		}
@@ -250,7 +250,7 @@ func (h *legacyHost) pass() {
 		h.published = ""
 	}
 	if current := fmt.Sprint(h.Pub(), h.peers); current != h.published {
-		list, sig := wire.MakeSenderList(h.Key, h.peers, h.site.clock())
+		list, sig := wire.MakeSenderList(h.Key, h.peers, h.site.Clock.Now())
 		if h.call("POST", "/v2/relay/senders", fmt.Sprintf(`{"list":%s,"sig":%q}`, list, sig)).status == 200 {
 			h.published = current
 		}
@@ -268,7 +268,7 @@ func (h *legacyHost) send(to *legacyHost, mails, size int) {
 }
 
 func (h *legacyHost) pushDue(maxBatch int) {
-	now := h.site.clock()
+	now := h.site.Clock.Now()
 	var batch []m
 	for i := range h.outbox {
 		if o := &h.outbox[i]; !o.due.After(now) {

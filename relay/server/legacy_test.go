@@ -34,14 +34,14 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 	onEachStore(t, requireApproval, func(t *testing.T, s *site) {
 		removed, h := s.pairedHosts()
 		added, stranger := s.newHost("gamma"), s.newHost("stranger")
-		testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, byOperator))
+		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, byOperator))
 		s.run(1, added)
 		restore := s.backUp(h)
 		h.peers = []wire.PublicKey{added.Pub()}
 		s.run(1, h)
 		restore()
 
-		s.advance(5 * time.Minute) // h is offline
+		s.Clock.Advance(5 * time.Minute) // h is offline
 		s.restart()
 		testkit.Equal(t, "a new peer, before the host is back", s.pushStatus(added, h), notAccepted)
 		s.run(1, h, stranger)
@@ -54,7 +54,7 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 		testkit.Equal(t, "mails received", len(h.received), 1)
 		testkit.Equal(t, "enrolments of a stranger", stranger.enrolments, 0)
 
-		testkit.Must(s.relay.RevokeHost(t.Context(), removed.Pub(), byOperator))
+		testkit.Must(s.Relay.RevokeHost(t.Context(), removed.Pub(), byOperator))
 		s.run(1, removed)
 		removed.tryEnrol("").wantStatus(403, "REVOKED")
 	})
@@ -63,7 +63,7 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 func TestRequestsForASenderListBackOff(t *testing.T) {
 	onEachStore(t, nil, func(t *testing.T, s *site) {
 		a, h := s.pairedHosts()
-		testkit.Must(s.relay.RotateEpoch(t.Context(), "test", "failover"))
+		testkit.Must(s.Relay.RotateEpoch(t.Context(), "test", "failover"))
 		h.losesResponses = true
 		s.pushStatus(a, h)
 		s.run(30, h)
@@ -72,7 +72,7 @@ func TestRequestsForASenderListBackOff(t *testing.T) {
 
 		h.losesResponses = false
 		for range 3 {
-			s.advance(time.Hour)
+			s.Clock.Advance(time.Hour)
 			s.run(1, h)
 		}
 		testkit.Equal(t, "enrolments once it can publish", h.enrolments-1, 7)
@@ -85,17 +85,17 @@ func TestOnlyAStaleListHidesYou(t *testing.T) {
 	ours.userAgent = "agentmbx"
 	listless := s.newHost("listless")
 	listless.tryEnrol("").wantStatus(200)
-	testkit.Must(s.relay.RotateEpoch(t.Context(), "test", "restore"))
+	testkit.Must(s.Relay.RotateEpoch(t.Context(), "test", "restore"))
 	testkit.Equal(t, "our own host has you", ours.info().You != nil, true)
 	testkit.Equal(t, "a host without a list has you", listless.info().You != nil, true)
 
 	s.run(1, h)
 	old := *h
 	h.Host = wiretest.NewHost(h.Name)
-	s.call(nil, "POST", "/v2/relay/rotate", fmt.Sprintf(`{"rotation":%s}`, wire.MakeRotation(old.Key, h.Key, h.Name, h.Enc.Public(), s.clock()))).wantStatus(200)
+	s.call(nil, "POST", "/v2/relay/rotate", fmt.Sprintf(`{"rotation":%s}`, wire.MakeRotation(old.Key, h.Key, h.Name, h.Enc.Public(), s.Clock.Now()))).wantStatus(200)
 	testkit.Equal(t, "a rotated host has you", h.info().You != nil, true)
 	testkit.Equal(t, "state of the old key", s.hasState(&old), false)
-	testkit.Must(s.relay.ForgetHosts(t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, byOperator))
+	testkit.Must(s.Relay.ForgetHosts(t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, byOperator))
 	testkit.Equal(t, "state of a forgotten host", s.hasState(h), false)
 }
 
@@ -117,16 +117,16 @@ func TestLegacyBacklogGetsThrough(t *testing.T) {
 			a.send(b, 1, 10) // new mail passes while the backlog waits for its retry
 			mails++
 			s.run(1, a, b)
-			s.advance(time.Hour)
+			s.Clock.Advance(time.Hour)
 		}
 		if len(b.received) != mails {
 			t.Fatalf("%d of %d mails arrived in %d rounds, with %d responses 413", len(b.received), mails, rounds, a.tooLarge)
 		}
-		got := testkit.Must(s.relay.Rejections(t.Context()))
+		got := testkit.Must(s.Relay.Rejections(t.Context()))
 		if len(got) != 1 || got[0].Sender != a.Pub() || got[0].Count != int64(a.tooLarge) || !strings.Contains(got[0].Reason, "413") {
 			t.Errorf("rejections: got %+v; want the %d oversized pushes", got, a.tooLarge)
 		}
-		s.advance(time.Hour)
+		s.Clock.Advance(time.Hour)
 		testkit.Equal(t, "max_batch two hours later", a.info().Limits.MaxBatch, 200)
 	})
 }
@@ -146,7 +146,7 @@ func TestSmallBatchRecovers(t *testing.T) {
 		stranger := s.newHost("stranger")
 		s.announcePush(stranger, 9<<20)
 		testkit.Equal(t, "state of a key that is not enrolled", s.hasState(stranger), false)
-		testkit.Equal(t, "its rejections", len(testkit.Must(s.relay.Rejections(t.Context()))), 0)
+		testkit.Equal(t, "its rejections", len(testkit.Must(s.Relay.Rejections(t.Context()))), 0)
 		s.announcePush(a, 1000)
 		testkit.Equal(t, "max_batch after a small push was cut off", a.info().Limits.MaxBatch, 200)
 		s.announcePush(b, 4<<20)
@@ -185,19 +185,19 @@ func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
 		for i := range 6 { // more than the limit admits in a minute
 			waiting = append(waiting, s.newHost(fmt.Sprint("waiting-", i)))
 		}
-		testkit.Must(s.relay.Reject(t.Context(), []wire.PublicKey{waiting[0].Pub()}, byOperator))
+		testkit.Must(s.Relay.Reject(t.Context(), []wire.PublicKey{waiting[0].Pub()}, byOperator))
 		s.run(5, waiting...)
 		approved := s.newHost("approved")
-		testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, byOperator))
+		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, byOperator))
 		s.run(1, approved, waiting[1])
 		testkit.Equal(t, "enrolments of a host approved in advance", approved.enrolments, 1)
 		testkit.Equal(t, "enrolments of a host approved while it retried", waiting[1].enrolments, 1)
 
 		for range 2 {
-			s.advance(time.Minute)
+			s.Clock.Advance(time.Minute)
 			s.run(5, waiting...)
 		}
-		_, invite, err := s.relay.CreateInvite(t.Context(), 1, time.Hour, byOperator)
+		_, invite, err := s.Relay.CreateInvite(t.Context(), 1, time.Hour, byOperator)
 		testkit.Must(0, err)
 		s.newHost("invited").tryEnrol(invite).wantStatus(200)
 		testkit.Equal(t, "enrolments of a waiting host", waiting[5].enrolments, 0)
@@ -218,15 +218,15 @@ func TestEnrolmentLimitsBoundOneAddress(t *testing.T) {
 	for i := range 15 {
 		pending = append(pending, s.newHost(fmt.Sprint("pending-", i)))
 		pending[i].tryEnrol("").wantStatus(403, "DENIED")
-		s.advance(time.Minute)
+		s.Clock.Advance(time.Minute)
 	}
 	approved := s.newHost("approved")
-	testkit.Must(s.relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, byOperator))
+	testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, byOperator))
 	testkit.Equal(t, "served for new keys", served(3, s.newHost("aa"), s.newHost("bb"), s.newHost("cc")), 2)
 	testkit.Equal(t, "served for one pending key", served(5, pending[0]), 2)
 	testkit.Equal(t, "served for the other pending keys", served(28, pending[1:]...), 18)
 	testkit.Equal(t, "served for an approved key", served(5, approved), 2)
-	s.advance(time.Minute)
+	s.Clock.Advance(time.Minute)
 	served(200, pending[0])
 	testkit.Equal(t, "served for an approved key during a flood", served(1, approved), 0)
 }
@@ -238,7 +238,7 @@ func TestNamesKeepTheirCase(t *testing.T) {
 		h.Name = name
 		s.run(3, h)
 		testkit.Equal(t, "enrolments", h.enrolments, 2+i)
-		ad, sig := wire.MakeEncAd(h.Key, name, h.Enc.Public(), s.clock(), s.clock().Add(time.Hour))
+		ad, sig := wire.MakeEncAd(h.Key, name, h.Enc.Public(), s.Clock.Now(), s.Clock.Now().Add(time.Hour))
 		h.call("POST", "/v2/relay/enc-key", fmt.Sprintf(`{"ad":%s,"sig":%q}`, ad, sig)).wantStatus(200)
 		got := a.call("GET", "/v2/relay/enc-key?host=BETA", nil).wantStatus(200).json()
 		testkit.Equal(t, "host", got["host"], any(name))

@@ -14,7 +14,7 @@ import (
 func TestMoveAndHostsThatDoNotStateTheirURL(t *testing.T) {
 	onEachStore(t, nil, func(t *testing.T, s *site) {
 		a, h := s.pairedHosts()
-		m, _, err := s.relay.SetMove(t.Context(), "https://new.example", byOperator)
+		m, _, err := s.Relay.SetMove(t.Context(), "https://new.example", byOperator)
 		testkit.Equal(t, "error", err, nil)
 		moved := func() bool {
 			return testkit.Must(storeio.View(t.Context(), s.stores[len(s.stores)-1], func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Pub()) }))
@@ -45,7 +45,7 @@ func TestMoveProof(t *testing.T) {
 		s.call(nil, "GET", "/v2/relay/move?nonce=n", nil).wantStatus(404, "NO_MOVE")
 		m, _, err := s.relays[0].SetMove(t.Context(), "https://new.example", byOperator)
 		testkit.Equal(t, "error", err, nil)
-		proof := testkit.Must(wire.ParseMove(s.call(nil, "GET", "/v2/relay/move?nonce=n%22", nil).wantStatus(200).body, s.key.Public(), `n"`))
+		proof := testkit.Must(wire.ParseMove(s.call(nil, "GET", "/v2/relay/move?nonce=n%22", nil).wantStatus(200).body, s.Key.Public(), `n"`))
 		testkit.Equal(t, "URL", proof.URL, m.URL)
 		testkit.Equal(t, "time", proof.At.Equal(m.Since), true)
 		for _, query := range []string{"", "nonce=", "nonce=%ff", "nonce=a&nonce=b", "nonce=" + strings.Repeat("n", 65)} {

@@ -2,15 +2,11 @@ package server_test
 
 import (
 	"encoding/json"
-	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -25,19 +21,14 @@ func TestDatabaseOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{t: t, logs: &logLines{}, direct: true, key: testkit.Must(wire.GenerateKey())}
-	r.now.Store(time.Now().UnixMilli())
-	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
-		Store: pgtest.Open(t, postgres.Options{URL: url, Key: r.key.Public()}),
-		Key:   r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock,
-	}))
-	r.server = server.New(server.Options{Relay: r.relay, Log: slog.New(r.logs), Now: r.clock})
+	r := newReplicaRig(t)
+	r.startOn(pgtest.Open(t, postgres.Options{URL: url, Key: r.Key.Public()}))
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), wiretest.NewHost("gamma")
 	r.mustPush(alpha, mail(alpha, beta)) // alpha is now in the caller cache
 	enrolment := enrolBody(gamma, r.challenge(gamma))
 	ready := func(status int) {
 		t.Helper()
-		r.eventually("readyz changes", func() bool { return r.call(nil, "GET", "/readyz", nil).status == status })
+		testkit.WaitUntil(t, "readyz changes", func() bool { return r.call(nil, "GET", "/readyz", nil).status == status })
 	}
 	retryable := func(from *wiretest.Host, method, target string, body any) {
 		t.Helper()
@@ -49,7 +40,7 @@ func TestDatabaseOutage(t *testing.T) {
 		t.Helper()
 		retryable(nil, "POST", "/v1/relay/challenge", m{"host": gamma.Name, "pubkey": gamma.Pub()})
 		retryable(nil, "POST", "/v1/relay/enrol", enrolment)
-		retryable(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(wire.MakeRotation(beta.Key, gamma.Key, beta.Name, gamma.Enc.Public(), r.clock()))})
+		retryable(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(wire.MakeRotation(beta.Key, gamma.Key, beta.Name, gamma.Enc.Public(), r.Clock.Now()))})
 		retryable(alpha, "POST", "/v2/relay/items", m{"items": []m{mail(alpha, beta)}})
 		retryable(beta, "POST", "/v1/relay/ack", m{"cursor": 0})
 		ready(503)
@@ -65,8 +56,8 @@ func TestDatabaseOutage(t *testing.T) {
 		retryable(alpha, "GET", target, nil)
 	}
 	testkit.Equal(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
-	r.now.Add(3 * relay.HeartbeatInterval.Milliseconds())
-	testkit.Equal(t, "the heartbeat fails", r.relay.WriteHeartbeat(t.Context()) != nil, true)
+	r.Clock.Advance(3 * relay.HeartbeatInterval)
+	testkit.Equal(t, "the heartbeat fails", r.Relay.WriteHeartbeat(t.Context()) != nil, true)
 	database.Resume(t)
 	ready(200) // without another heartbeat
 	r.mustPush(alpha, mail(alpha, beta))

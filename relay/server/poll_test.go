@@ -55,18 +55,19 @@ func TestLongPollsOfAKeyAreBounded(t *testing.T) {
 	testkit.Equal(t, "the other", len((<-other).page().Items), 1)
 }
 
+// The stop allows requests more time than the poll's own wait, so a poll that is not ended
+// would respond only after that wait.
 func TestLongPollsEndAtAStop(t *testing.T) {
-	r := newRig(t)
+	const wait = testkit.Timeout / 2
+	r := newRig(t, times(server.Timeouts{Stop: testkit.Timeout}), limits(func(l *relay.Limits) { l.MaxWaitS = int64(wait.Seconds()) }))
 	beta := r.enrol("beta")
-	done := r.poll(beta, wait25)
-	r.wantLongPolls(1)
 	start := time.Now()
-	r.stop()
+	done := r.poll(beta, fmt.Sprint("/v2/relay/items?after=0&wait=", wait.Seconds()))
+	r.wantLongPolls(1)
+	r.serving.Stop()
 	testkit.Equal(t, "items", len((<-done).page().Items), 0)
-	err := <-r.served
-	r.served <- err // r.close reads it again
-	if took := time.Since(start); err != nil || took > 4*time.Second {
-		t.Errorf("stop: got %v after %v; want nil before requests are cut off", err, took)
+	if took := time.Since(start); took >= wait {
+		t.Errorf("the stop took %v; want it to end the poll before its wait of %v", took, wait)
 	}
 }
 
@@ -96,7 +97,7 @@ func TestRevokedWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
 	r.wantLongPolls(1)
-	testkit.Must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Action{Actor: "test"}))
+	testkit.Must(r.Relay.RevokeHost(t.Context(), beta.Pub(), relay.Action{Actor: "test"}))
 	(<-done).wantStatus(401)
 }
 
@@ -105,7 +106,7 @@ func TestBlockedWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
 	r.wantLongPolls(1)
-	if _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Action{Actor: "test", Reason: "it floods the others"}); err != nil {
+	if _, err := r.Relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Action{Actor: "test", Reason: "it floods the others"}); err != nil {
 		t.Fatal(err)
 	}
 	(<-done).wantStatus(401).wantBody(`{"error":"it floods the others","code":"DENIED"}`)
@@ -116,7 +117,7 @@ func TestEpochChangesWhileItPolls(t *testing.T) {
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25+"&epoch="+r.epoch())
 	r.wantLongPolls(1)
-	epoch := testkit.Must(r.relay.RotateEpoch(t.Context(), "test", "test"))
+	epoch := testkit.Must(r.Relay.RotateEpoch(t.Context(), "test", "test"))
 	(<-done).wantStatus(409).wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 }
 

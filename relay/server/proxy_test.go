@@ -21,7 +21,7 @@ func TestCloudflareIsSeen(t *testing.T) {
 		r.do(q)
 	}
 	seen := func() (calls, cloudflare int64) {
-		st, err := r.relay.Status(t.Context())
+		st, err := r.Relay.Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

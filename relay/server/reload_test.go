@@ -10,7 +10,7 @@ import (
 func (r *rig) setLimits(change func(*relay.Limits)) {
 	l := relay.DefaultLimits()
 	change(&l)
-	r.relay.SetLimits(l)
+	r.Relay.SetLimits(l)
 }
 
 func TestSetLimits(t *testing.T) {

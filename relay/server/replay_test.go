@@ -49,17 +49,17 @@ func TestReplayedRequests(t *testing.T) {
 	testkit.Equal(t, "the store", r.snapshot(alpha, beta), before)
 
 	list := func(keys ...wire.PublicKey) func() *reply {
-		l, sig := wire.MakeSenderList(alpha.Key, keys, r.clock())
+		l, sig := wire.MakeSenderList(alpha.Key, keys, r.Clock.Now())
 		return call("POST", "/v2/relay/senders", m{"list": json.RawMessage(l), "sig": sig})
 	}
 	wide := list(beta.Pub(), wire.PublicKey{1})
 	wide().wantStatus(200)
-	r.now.Add(time.Second.Milliseconds())
+	r.Clock.Advance(time.Second)
 	list(beta.Pub())().wantStatus(200)
 	before = r.snapshot(alpha, beta)
 	wide().wantStatus(409, "NOT_NEWER")
 	testkit.Equal(t, "the sender list", r.snapshot(alpha, beta), before)
 
-	r.now.Add((5*time.Minute + time.Second).Milliseconds())
+	r.Clock.Advance(5*time.Minute + time.Second)
 	push().wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 }

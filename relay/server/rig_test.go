@@ -14,16 +14,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -32,31 +29,24 @@ import (
 // The tests of this package send HTTP requests to a relay on a real store. They control
 // the relay's clock, and sequence numbers start at 1.
 
-var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+var t0 = relaytest.T0
 
+// rig is the shared rig, with a server and a client for it.
 type rig struct {
-	t      testing.TB
-	now    atomic.Int64 // Unix milliseconds
-	store  *sqlite.Store
-	relay  *relay.Relay
-	server *server.Server
-	url    string
-	addr   string
-	client *http.Client
-	logs   *logLines
-	direct bool // bypass the network, for tests that send thousands of requests
-
-	key    wire.PrivateKey
-	dir    string
-	stop   context.CancelFunc
-	served chan error
+	*relaytest.Rig
+	t       testing.TB
+	server  *server.Server
+	serving *relaytest.Server
+	url     string
+	addr    string
+	client  *http.Client
+	logs    *logLines
+	direct  bool // bypass the network, for tests that send thousands of requests
 }
 
+// setup holds the options that a test may change before its rig starts.
 type setup struct {
-	Limits      relay.Limits
-	Authority   relay.EnrolmentAuthority
-	Observers   []relay.Observer
-	Life        time.Duration // lifetime of an enrolment challenge
+	*relaytest.Config
 	Server      server.Options
 	Connections int
 	Listener    func(net.Listener) net.Listener
@@ -81,56 +71,42 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 // startRig is newRig without t.Parallel, which synctest does not allow.
 func startRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()
-	r := &rig{t: t, logs: &logLines{}, served: make(chan error, 1)}
-	r.now.Store(t0.UnixMilli())
-	s := setup{Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Connections: 1000}
+	r := &rig{Rig: relaytest.New(t), t: t, logs: &logLines{}}
+	s := setup{Config: &r.Config, Connections: 1000}
 	s.Server.Log = slog.New(r.logs)
 	for _, f := range change {
 		f(&s)
 	}
-	r.key, r.dir = testkit.Must(wire.GenerateKey()), t.TempDir()
-	r.reopen()
-	r.relay = testkit.Must(relay.New(context.Background(), relay.Options{
-		Store: r.store, Key: r.key, Version: "test", Limits: s.Limits, Authority: s.Authority, Observers: s.Observers, Now: r.clock, ChallengeLife: s.Life,
-	}))
-	s.Server.Relay = r.relay
+	r.Start()
+	s.Server.Relay = r.Relay
 	r.server = server.New(s.Server)
-	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
-	r.addr = l.Addr().String()
-	r.url = "http://" + r.addr
-	if s.Listener != nil {
-		l = s.Listener(l)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	r.stop = stop
-	go func() { r.served <- r.server.ServeLimited(ctx, l, s.Connections) }()
+	r.serving = relaytest.Serve(t, relaytest.AnyPort, func(ctx context.Context, l net.Listener) error {
+		if s.Listener != nil {
+			l = s.Listener(l)
+		}
+		return r.server.ServeLimited(ctx, l, s.Connections)
+	})
+	r.addr, r.url = r.serving.Addr, r.serving.URL
 	r.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
-	t.Cleanup(r.close)
+	t.Cleanup(r.client.CloseIdleConnections)
 	return r
 }
 
-func (r *rig) reopen() {
-	r.store = testkit.Must(testdb.Open(context.Background(), sqlite.Options{
-		Dir: r.dir, Key: r.key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
-	}))
+// newReplicaRig returns a rig that is not yet started, for a test that supplies a PostgreSQL
+// store. Its clock is stopped at the real time, which the database also uses.
+func newReplicaRig(t testing.TB) *rig {
+	r := &rig{Rig: relaytest.New(t), t: t, logs: &logLines{}, direct: true}
+	r.Clock.Set(time.Now())
+	return r
 }
 
-// close stops the server and checks the store's integrity.
-func (r *rig) close() {
-	r.client.CloseIdleConnections()
-	r.stop()
-	if err := <-r.served; err != nil {
-		r.t.Errorf("serve: %v", err)
-	}
-	if err := r.store.Check(context.Background()); err != nil {
-		r.t.Errorf("check the store: %v", err)
-	}
-	if err := r.store.Close(); err != nil {
-		r.t.Errorf("close the store: %v", err)
-	}
+// startOn starts the relay on st, with a server that does not listen.
+func (r *rig) startOn(st store.Store) {
+	r.t.Helper()
+	r.Options.Store = st
+	r.StartRelay()
+	r.server = server.New(server.Options{Relay: r.Relay, Log: slog.New(r.logs), Now: r.Clock.Now})
 }
-
-func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
 // reply is a response whose body has been read.
 type reply struct {
@@ -151,7 +127,7 @@ func (r *rig) request(from *wiretest.Host, method, target string, body any) *htt
 		q.Body = http.NoBody
 	}
 	if from != nil {
-		for k, v := range from.Hop(method, signedPath(target), b, r.clock()) {
+		for k, v := range from.Hop(method, signedPath(target), b, r.Clock.Now()) {
 			q.Header.Set(k, v)
 		}
 	}
@@ -263,7 +239,7 @@ func enrolBody(h *wiretest.Host, challenge string) m {
 		"sig": h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 }
 
-// enrol creates a host and enrols it.
+// enrol creates a host and enrols it over HTTP.
 func (r *rig) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
@@ -347,7 +323,7 @@ func (r *rig) epoch() string {
 func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 	r.t.Helper()
 	var b strings.Builder
-	err := r.store.View(context.Background(), func(v store.Reader) error {
+	err := r.Store.View(context.Background(), func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
 			return err
@@ -387,24 +363,9 @@ func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 // wantLongPolls waits until the given number of long polls are waiting.
 func (r *rig) wantLongPolls(polls int) {
 	r.t.Helper()
-	r.eventually(fmt.Sprintf("%d long polls wait", polls), func() bool {
-		return testkit.Must(r.relay.Status(context.Background())).LongPolls == polls
+	testkit.WaitUntil(r.t, fmt.Sprintf("%d long polls wait", polls), func() bool {
+		return testkit.Must(r.Relay.Status(context.Background())).LongPolls == polls
 	})
-}
-
-// eventually polls a condition, and fails the test if it is not true within ten seconds.
-func (r *rig) eventually(what string, is func() bool) {
-	r.t.Helper()
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	late := time.After(10 * time.Second)
-	for !is() {
-		select {
-		case <-look.C:
-		case <-late:
-			r.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // logLines is a slog.Handler that keeps its records for inspection.
@@ -462,7 +423,7 @@ func (r *rig) rawHead(from *wiretest.Host, method, target string, body []byte, h
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: relay\r\n", method, target)
 	if from != nil {
-		for k, v := range from.Hop(method, signedPath(target), body, r.clock()) {
+		for k, v := range from.Hop(method, signedPath(target), body, r.Clock.Now()) {
 			fmt.Fprintf(&b, "%s: %s\r\n", k, v)
 		}
 	}

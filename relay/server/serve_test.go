@@ -21,12 +21,7 @@ func TestStopIsBounded(t *testing.T) {
 	testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
 	b := make([]byte, 1)
 	testkit.Must(c.Read(b)) // the server now waits up to 30 s for the body
-	r.stop()
-	err := <-r.served
-	r.served <- nil
-	if err != nil {
-		t.Errorf("serve: got %v; want nil", err)
-	}
+	r.serving.Stop()
 	io.Copy(io.Discard, c) // returns when the server closes the connection
 }
 
@@ -72,7 +67,7 @@ func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	for range 4 { // a panic must not leak body memory
 		r.tryEnrol(wiretest.NewHost("bug")).wantStatus(500)
 	}
-	testkit.Equal(t, "items", testkit.Must(r.relay.Status(t.Context())).Totals.Items, 0)
+	testkit.Equal(t, "items", testkit.Must(r.Relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestHealth(t *testing.T) {
@@ -80,20 +75,20 @@ func TestHealth(t *testing.T) {
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200).wantBody(`{"ok":true}`)
 	r.call(nil, "HEAD", "/healthz", nil).wantStatus(200).wantBody(``)
 	r.call(nil, "GET", "/readyz", nil).wantStatus(200).wantBody(`{"ok":true,"problems":[]}`)
-	r.now.Add((3 * relay.HeartbeatInterval).Milliseconds())
+	r.Clock.Advance(3 * relay.HeartbeatInterval)
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-	testkit.Must(0, r.relay.WriteHeartbeat(t.Context()))
+	testkit.Must(0, r.Relay.WriteHeartbeat(t.Context()))
 	r.call(nil, "GET", "/readyz?x=1", nil).wantStatus(200)
 }
 
 func TestClosedStore(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	testkit.Must(0, r.store.Close())
+	testkit.Must(0, r.Store.Close())
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["the store cannot be read: check the relay's log"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	r.call(alpha, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "STOPPING")
 	r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(503, "STOPPING")
-	r.reopen()
+	r.OpenStore() // for the check at the end of the test
 }

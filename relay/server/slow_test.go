@@ -48,7 +48,7 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, transport := slowRig(t, sharedLink, buffer)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			client := testkit.Must(relayclient.New(r.url, relayclient.Options{Now: r.clock, Transport: transport}))
+			client := testkit.Must(relayclient.New(r.url, relayclient.Options{Now: r.Clock.Now, Transport: transport}))
 			fill(r, alpha, beta, 21)
 			page := testkit.Must(client.PullPage(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 			testkit.Equal(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
@@ -59,7 +59,7 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 				batch = append(batch, relayclient.Item{Kind: it.Kind, ID: it.ID, Target: beta.Pub(), Wire: it.Wire})
 			}
 			// The signed timestamp expires during the upload.
-			time.AfterFunc(time.Minute, func() { r.now.Add(time.Hour.Milliseconds()) })
+			time.AfterFunc(time.Minute, func() { r.Clock.Advance(time.Hour) })
 			results := testkit.Must(client.Push(context.Background(), relayclient.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
 			testkit.Equal(t, "last result", results[14].Status, "duplicate")
 		})

@@ -105,7 +105,7 @@ func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 	r.mustPush(alpha, item("envelope", id, w, alpha))
 	c := r.dialSlowReader()
 	testkit.Must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil, "Connection: close")))
-	r.eventually("the handler has ended", func() bool {
+	testkit.WaitUntil(t, "the handler has ended", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == 1
 	})
 	client := &rawClient{host: alpha, reader: bufio.NewReader(c)}

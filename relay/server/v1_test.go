@@ -53,7 +53,7 @@ func TestV1MailOverHTTP(t *testing.T) {
 
 	r.call(beta, "POST", "/v1/relay/ack", m{"cursor": page.Cursor}).wantStatus(200).wantBody(`{"ok":true}`)
 	r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200).wantBody(`{"items":[],"cursor":%d}`, page.Cursor)
-	testkit.Equal(t, "items left", testkit.Must(r.relay.Status(t.Context())).Totals.Items, 0)
+	testkit.Equal(t, "items left", testkit.Must(r.Relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestEnrolmentIsProven(t *testing.T) {
@@ -114,7 +114,7 @@ func TestSenderListHoldsForV1AndV2(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
 	r.mustPush(mallory, mail(mallory, beta)) // without a list, any enrolled host may send
-	list, sig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.clock())
+	list, sig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.Clock.Now())
 	r.call(beta, "POST", "/v2/relay/senders", m{"list": json.RawMessage(list), "sig": sig}).wantStatus(200).wantBody(`{"ok":true}`)
 
 	before := r.snapshot(beta)

@@ -26,7 +26,7 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	testkit.Equal(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
+	testkit.Equal(t, "relay key", info["relay_pubkey"].(string), r.Relay.Key().String())
 	testkit.Equal(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
 		t.Error("unsigned info has a `you` field")
@@ -62,7 +62,7 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 
 	next := wiretest.NewHost("beta")
-	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
+	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.Clock.Now())
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
 	testkit.Equal(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
@@ -84,7 +84,7 @@ func TestPushResponses(t *testing.T) {
 	if !strings.HasPrefix(string(p.body), `{"results":[{"item_id":"x\"`+"\u2028"+`","status":"rejected:bad kind","targets":[]},`) {
 		t.Errorf("a rejected item: got %.200s; want no accept and no targets", p.body)
 	}
-	a, err := wire.VerifyAccept(res[1].Accept, res[1].Sig, r.relay.Key())
+	a, err := wire.VerifyAccept(res[1].Accept, res[1].Sig, r.Relay.Key())
 	if err != nil {
 		t.Fatalf("accept: %v", err)
 	}
@@ -184,15 +184,15 @@ func TestSenderList(t *testing.T) {
 		}
 		return put(wire.MakeSenderList(by.Key, list, iat))
 	}
-	made(beta, 1, r.clock().Add(6*time.Minute)).wantStatus(400, "BAD_LIST")
-	made(beta, 1025, r.clock()).wantStatus(400, "BAD_LIST")
-	made(alpha, 1, r.clock()).wantStatus(400, "BAD_LIST") // another host's list
-	list, _ := wire.MakeSenderList(beta.Key, nil, r.clock())
+	made(beta, 1, r.Clock.Now().Add(6*time.Minute)).wantStatus(400, "BAD_LIST")
+	made(beta, 1025, r.Clock.Now()).wantStatus(400, "BAD_LIST")
+	made(alpha, 1, r.Clock.Now()).wantStatus(400, "BAD_LIST") // another host's list
+	list, _ := wire.MakeSenderList(beta.Key, nil, r.Clock.Now())
 	put(list, alpha.Key.Sign(list)).wantStatus(401, "BAD_SIGNATURE")
-	made(beta, 1024, r.clock()).wantStatus(200)
-	made(beta, 2, r.clock()).wantStatus(409, "NOT_NEWER")
-	made(beta, 2, r.clock().Add(-time.Second)).wantStatus(409, "NOT_NEWER")
-	made(beta, 2, r.clock().Add(time.Second)).wantStatus(200)
+	made(beta, 1024, r.Clock.Now()).wantStatus(200)
+	made(beta, 2, r.Clock.Now()).wantStatus(409, "NOT_NEWER")
+	made(beta, 2, r.Clock.Now().Add(-time.Second)).wantStatus(409, "NOT_NEWER")
+	made(beta, 2, r.Clock.Now().Add(time.Second)).wantStatus(200)
 }
 
 func TestInfoWithABadSignature(t *testing.T) {
@@ -243,8 +243,8 @@ func TestInfo(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/enc-key", m{"enc_pub": alpha.Enc.Public(), "sig": sig}).wantStatus(200)
 	enc := alpha.Enc.Public()
 	testkit.Equal(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
-	exp := r.clock().Add(wire.EncAdLifetime)
-	ad, adSig := wire.MakeEncAd(alpha.Key, "alpha", enc, r.clock(), exp)
+	exp := r.Clock.Now().Add(wire.EncAdLifetime)
+	ad, adSig := wire.MakeEncAd(alpha.Key, "alpha", enc, r.Clock.Now(), exp)
 	r.call(alpha, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": adSig}).wantStatus(200)
 	testkit.Equal(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
 }
@@ -253,7 +253,7 @@ func TestEncKey(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	enc := beta.Enc.Public()
-	ad, sig := wire.MakeEncAd(beta.Key, "beta", enc, r.clock(), r.clock().Add(time.Hour))
+	ad, sig := wire.MakeEncAd(beta.Key, "beta", enc, r.Clock.Now(), r.Clock.Now().Add(time.Hour))
 	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": alpha.Key.Sign(ad)}).wantStatus(400, "BAD_AD")
 	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad)}).wantStatus(400, "BAD_AD")
 	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": sig}).wantStatus(200).wantBody(`{"ok":true}`)
@@ -266,6 +266,6 @@ func TestEncKey(t *testing.T) {
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", other))
 	r.call(beta, "POST", "/v1/relay/enc-key", m{"enc_pub": other, "sig": v1Sig}).wantStatus(200)
 	r.call(alpha, "GET", get, nil).wantStatus(200).wantBody(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s","ad":%s,"ad_sig":"%s"}`, beta.Pub(), other, v1Sig, ad, sig)
-	r.now.Add(time.Hour.Milliseconds())
+	r.Clock.Advance(time.Hour)
 	r.call(alpha, "GET", get, nil).wantStatus(200).wantBody(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s"}`, beta.Pub(), other, v1Sig)
 }

@@ -3,7 +3,6 @@ package server_test
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,38 +39,35 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, operator := t.Context(), relay.Action{Actor: "operator", Reason: "a test"}
-			r := &rig{t: t, logs: &logLines{}, direct: true, key: testkit.Must(wire.GenerateKey())}
-			r.now.Store(time.Now().UnixMilli())
-			st := &writeCounter{Store: pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: r.key.Public()})}
-			o.Store, o.Key, o.Now, o.Limits = st, r.key, r.clock, relay.DefaultLimits()
-			o.Limits.EnrolPerMinute = 1e6
-			r.relay = testkit.Must(relay.New(ctx, o))
-			r.server = server.New(server.Options{Relay: r.relay, Log: slog.New(r.logs), Now: r.clock})
+			r := newReplicaRig(t)
+			st := &writeCounter{Store: pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: r.Key.Public()})}
+			r.Authority, r.RequireApproval, r.Limits.EnrolPerMinute = o.Authority, o.RequireApproval, 1e6
+			r.startOn(st)
 
-			token := r.clock().Add(time.Hour).UnixMilli()
+			token := r.Clock.Now().Add(time.Hour).UnixMilli()
 			live, revoked, blocked := wiretest.NewHost("live"), wiretest.NewHost("revoked"), wiretest.NewHost("blocked")
 			unknown, rejected, next := wiretest.NewHost("unknown"), wiretest.NewHost("rejected"), wiretest.NewHost("next")
 			var replay m
 			for _, h := range []*wiretest.Host{revoked, blocked, live} {
-				testkit.Must(r.relay.Approve(ctx, []wire.PublicKey{h.Pub()}, operator))
+				testkit.Must(r.Relay.Approve(ctx, []wire.PublicKey{h.Pub()}, operator))
 				replay = enrolBody(h, r.challenge(h))
 				replay["proof"] = token
 				r.call(nil, "POST", "/v1/relay/enrol", replay).wantStatus(200)
 			}
-			testkit.Must(r.relay.RevokeHost(ctx, revoked.Pub(), operator))
-			testkit.Must(r.relay.Block(ctx, blocked.Pub(), time.Time{}, operator))
-			testkit.Must(r.relay.Reject(ctx, []wire.PublicKey{rejected.Pub()}, operator))
-			refused, list := []*wiretest.Host{unknown, revoked, blocked, rejected}, denyList("one", r.clock())
+			testkit.Must(r.Relay.RevokeHost(ctx, revoked.Pub(), operator))
+			testkit.Must(r.Relay.Block(ctx, blocked.Pub(), time.Time{}, operator))
+			testkit.Must(r.Relay.Reject(ctx, []wire.PublicKey{rejected.Pub()}, operator))
+			refused, list := []*wiretest.Host{unknown, revoked, blocked, rejected}, denyList("one", r.Clock.Now())
 			switch name {
 			case "accounts":
 				r.deny(list).wantStatus(200)
-				testkit.Must(r.relay.BlockAccount(ctx, "acme", operator))
+				testkit.Must(r.Relay.BlockAccount(ctx, "acme", operator))
 				refused = append(refused, live)
 			case "approval":
 				r.tryEnrol(unknown).wantStatus(403) // the first request adds the key to the pending list
 			default:
-				o.Limits.Enrolments = 1
-				r.relay.SetLimits(o.Limits)
+				r.Limits.Enrolments = 1
+				r.Relay.SetLimits(r.Limits)
 			}
 
 			testkit.Equal(t, "writes are counted", st.writes.Swap(0) > 0, true)
@@ -88,7 +84,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 					// One body has the fields of every route that needs no signed request.
 					body := enrolBody(h, r.challenge(h))
 					body["proof"], body["token"] = token, list
-					body["rotation"] = json.RawMessage(wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), r.clock()))
+					body["rotation"] = json.RawMessage(wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), r.Clock.Now()))
 					check(h.Name, r.call(h, method, path, body))
 					body["proof"], body["token"] = wire.InviteProof{Token: wire.NewInvite().Token()}, "TOKEN_SIGNATURE"
 					check(h.Name+" with a bad token", r.call(nil, method, path, body))
@@ -97,7 +93,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 				q.Header.Set("X-Mbx-Key", live.Pub().String())
 				check("bad signature", r.do(q))
 			}
-			_, err := r.relay.VerifyAdminToken(ctx, "mbxa_wrong")
+			_, err := r.Relay.VerifyAdminToken(ctx, "mbxa_wrong")
 			testkit.Equal(t, "a wrong admin token is refused without a write", err != nil && st.writes.Load() == 0, true)
 		})
 	}

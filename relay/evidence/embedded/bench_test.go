@@ -28,7 +28,7 @@ func BenchmarkPushEvidence(b *testing.B) {
 			}
 			sides := []*side{{rig: newRig(b, unbounded)}, {rig: newRig(b, unbounded, func(o *relay.Options) { o.Observers = []relay.Observer{embedded.Producer{}} })}}
 			for _, s := range sides {
-				s.from, s.to = s.enrol("from"), s.enrol("to")
+				s.from, s.to = s.Enrol("from"), s.Enrol("to")
 			}
 			body, n := strings.Repeat("x", 900), 0
 			for b.Loop() {

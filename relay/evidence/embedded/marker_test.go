@@ -25,14 +25,14 @@ func (r *fileRig) wantLost(when string, want bool) {
 	if r.options.Now != nil {
 		now = r.options.Now
 	}
-	if got, err := embedded.HistoryLost(r.Context(), r.store, s.Received, r.options.Keep, now()); err != nil || got != want {
+	if got, err := embedded.HistoryLost(r.Context(), r.Store, s.Received, r.options.Keep, now()); err != nil || got != want {
 		r.Errorf("%s: got lost %v, %v; want %v", when, got, err, want)
 	}
 }
 
 func (r *fileRig) rebuild(dryRun bool, want int64) {
 	r.Helper()
-	if n, err := embedded.Rebuild(r.Context(), r.store, time.Now(), dryRun, func(store.Tx, int64) error { return nil }); err != nil || n != want {
+	if n, err := embedded.Rebuild(r.Context(), r.Store, time.Now(), dryRun, func(store.Tx, int64) error { return nil }); err != nil || n != want {
 		r.Fatalf("rebuild: got %d events, %v; want %d", n, err, want)
 	}
 }
@@ -43,7 +43,7 @@ func (r *fileRig) projectWithoutMarker() {
 	s, err := sink.OpenSQLite(r.Context(), r.path)
 	r.must(nil, err)
 	defer s.Close()
-	r.must(evidence.New(evidence.Options{Outbox: embedded.New(r.store), Sink: s}).Once(r.Context()))
+	r.must(evidence.New(evidence.Options{Outbox: embedded.New(r.Store), Sink: s}).Once(r.Context()))
 }
 
 func TestLostFileIsReportedUntilRebuild(t *testing.T) {
@@ -66,7 +66,7 @@ func TestLostFileIsReportedUntilRebuild(t *testing.T) {
 				t.Parallel()
 				r := newFileRig(t)
 				project := map[string]func(){"current": r.pass, "released": r.projectWithoutMarker}[writer]
-				host := r.enrol("host")
+				host := r.Enrol("host")
 				r.send(host, 2)
 				project()
 				older, err := os.ReadFile(r.path)
@@ -100,7 +100,7 @@ func TestFileDeletedDuringPass(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
 	*r.interpose() = func() { r.must(nil, os.Remove(r.path)) }
-	r.send(r.enrol("host"), 1)
+	r.send(r.Enrol("host"), 1)
 	r.pass()
 	r.wantLost("after the first pass", true)
 }
@@ -108,8 +108,8 @@ func TestFileDeletedDuringPass(t *testing.T) {
 func TestExpiryPurgeAndNewSinkAreNoLoss(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
-	host, other := r.enrol("host"), r.enrol("other")
-	save := func(s embedded.Setting, at time.Time) { r.must(nil, embedded.SaveSetting(t.Context(), r.store, s, at)) }
+	host, other := r.Enrol("host"), r.Enrol("other")
+	save := func(s embedded.Setting, at time.Time) { r.must(nil, embedded.SaveSetting(t.Context(), r.Store, s, at)) }
 	save(embedded.Setting{On: true}, time.Now())
 	r.send(other, 1)
 	r.projectWithoutMarker()
@@ -119,8 +119,8 @@ func TestExpiryPurgeAndNewSinkAreNoLoss(t *testing.T) {
 
 	r.send(host, 1)
 	r.pass()
-	r.must(r.relay.StartPurge(t.Context(), "host", operator))
-	r.must(r.relay.ContinuePurge(t.Context(), "host"))
+	r.must(r.Relay.StartPurge(t.Context(), "host", operator))
+	r.must(r.Relay.ContinuePurge(t.Context(), "host"))
 	r.projectWithoutMarker() // as if the relay crashed before it moved the marker
 	r.wantLost("after a purge", false)
 
@@ -136,11 +136,11 @@ func TestExpiryPurgeAndNewSinkAreNoLoss(t *testing.T) {
 // tombstone does to a host what version 0.6 did when it found a pending event after a revocation.
 func (r *fileRig) tombstone(h *wiretest.Host) {
 	r.Helper()
-	r.must(r.relay.RevokeHost(r.Context(), h.Pub(), operator))
+	r.must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator))
 	s, err := sink.OpenSQLite(r.Context(), r.path)
 	r.must(nil, err)
 	defer s.Close()
-	r.must(evidence.New(evidence.Options{Outbox: revokedIsDeleted{embedded.New(r.store), h}, Sink: s}).Once(r.Context()))
+	r.must(evidence.New(evidence.Options{Outbox: revokedIsDeleted{embedded.New(r.Store), h}, Sink: s}).Once(r.Context()))
 }
 
 type revokedIsDeleted struct {
@@ -158,12 +158,12 @@ func (o revokedIsDeleted) Fence(ctx context.Context, e evidence.Event) (evidence
 func TestReleasedTombstoneIsRemoved(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
-	revoked, purged := r.enrol("revoked"), r.enrol("purged")
+	revoked, purged := r.Enrol("revoked"), r.Enrol("purged")
 	r.send(revoked, 5)
 	r.send(purged, 2)
 	r.projectWithoutMarker()
-	r.must(r.relay.StartPurge(t.Context(), "purged", operator))
-	r.must(r.relay.ContinuePurge(t.Context(), "purged"))
+	r.must(r.Relay.StartPurge(t.Context(), "purged", operator))
+	r.must(r.Relay.ContinuePurge(t.Context(), "purged"))
 	r.send(revoked, 1)
 	r.tombstone(revoked)
 
@@ -174,7 +174,7 @@ func TestReleasedTombstoneIsRemoved(t *testing.T) {
 
 	// A rebuild does not bring the purged host back either.
 	r.must(nil, os.Remove(r.path))
-	r.must(embedded.Rebuild(t.Context(), r.store, time.Now(), false, func(store.Tx, int64) error { return nil }))
+	r.must(embedded.Rebuild(t.Context(), r.Store, time.Now(), false, func(store.Tx, int64) error { return nil }))
 	r.pass()
 	r.wantHistory(revoked, 6)
 	r.wantHistory(purged, 0)
@@ -189,16 +189,16 @@ func TestOldCopyDoesNotUndoPurge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newFileRig(t)
-			purged, other := r.enrol("purged"), r.enrol("other")
+			purged, other := r.Enrol("purged"), r.Enrol("other")
 			r.send(purged, 2)
 			r.send(other, 3)
 			r.pass()
 			backup, err := os.ReadFile(r.path)
 			r.must(nil, err)
-			r.must(r.relay.StartPurge(t.Context(), "purged", operator))
-			r.must(r.relay.ContinuePurge(t.Context(), "purged"))
+			r.must(r.Relay.StartPurge(t.Context(), "purged", operator))
+			r.must(r.Relay.ContinuePurge(t.Context(), "purged"))
 			r.pass()
-			r.must(embedded.New(r.store).Prune(t.Context(), time.Now().Add(time.Hour), 100)) // as after 7 days
+			r.must(embedded.New(r.Store).Prune(t.Context(), time.Now().Add(time.Hour), 100)) // as after 7 days
 
 			r.must(nil, os.WriteFile(r.path, backup, 0o600))
 			then(r)
@@ -213,7 +213,7 @@ func TestRebuildSpansTransactions(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	const events = 2001
-	if err := r.store.Update(t.Context(), func(tx store.Tx) (err error) {
+	if err := r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for range events {
 			err = errors.Join(err, tx.AddEvidence(store.Evidence{Aggregate: "a", Type: "test", ResourceID: "a", At: time.UnixMilli(1), Payload: "{}"}))
 		}

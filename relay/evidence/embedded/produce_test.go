@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -24,7 +25,7 @@ func withEvidence(o *relay.Options) { o.Observers = []relay.Observer{embedded.Pr
 // claimAll claims and returns the events written since the last call.
 func (r *rig) claimAll() []evidence.Row {
 	r.Helper()
-	rows, err := embedded.New(r.store).Claim(r.Context(), 1000, time.Now())
+	rows, err := embedded.New(r.Store).Claim(r.Context(), 1000, time.Now())
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -45,10 +46,10 @@ func TestEffects(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	r := newRig(t, withEvidence, func(o *relay.Options) { o.Now = func() time.Time { return now } })
-	ann, bob, eve := r.enrol("ann"), r.enrol("bob"), r.enrol("eve")
+	ann, bob, eve := r.Enrol("ann"), r.Enrol("bob"), r.Enrol("eve")
 	next := wiretest.NewHost("bob")
 	by := relay.Action{Actor: "operator", Reason: "a secret reason"}
-	self := r.key.Public().String()
+	self := r.Key.Public().String()
 	var seqs []int64
 	for _, tt := range []struct {
 		name string
@@ -61,29 +62,29 @@ func TestEffects(t *testing.T) {
 		},
 			[]string{"relay.accepted BOB BOB \"sender_host\":\"ann\"", "relay.accepted BOB BOB \"kind\":\"envelope\"", "relay.accepted EVE EVE \"wire_hash\":"}},
 		{"ack", func() error {
-			page, err := r.relay.Pull(t.Context(), caller(bob), relay.PullQuery{})
+			page, err := r.Relay.Pull(t.Context(), relaytest.Caller(bob), relay.PullQuery{})
 			if err != nil {
 				return err
 			}
 			for _, it := range page.Items {
 				seqs = append(seqs, it.Seq)
 			}
-			_, err = r.relay.Ack(t.Context(), caller(bob), page.Epoch, float64(seqs[0]))
+			_, err = r.Relay.Ack(t.Context(), relaytest.Caller(bob), page.Epoch, float64(seqs[0]))
 			if err == nil { // a repeated ack removes nothing, so it has no event
-				_, err = r.relay.Ack(t.Context(), caller(bob), page.Epoch, float64(seqs[0]))
+				_, err = r.Relay.Ack(t.Context(), relaytest.Caller(bob), page.Epoch, float64(seqs[0]))
 			}
 			return err
 		}, []string{"relay.acked BOB BOB {\"items\":1,\"seq\":"}},
 		{"rotate", func() error {
-			_, err := r.relay.Rotate(t.Context(), wire.MakeRotation(bob.Key, next.Key, "bob", next.Enc.Public(), now))
+			_, err := r.Relay.Rotate(t.Context(), wire.MakeRotation(bob.Key, next.Key, "bob", next.Enc.Public(), now))
 			return err
 		}, []string{"relay.rotated BOB SELF {\"items\":1,\"new_host_pubkey\":"}},
-		{"revoke", func() error { _, err := r.relay.RevokeHost(t.Context(), eve.Pub(), by); return err }, []string{"relay.revoked EVE SELF {}"}},
-		{"epoch", func() error { _, err := r.relay.RotateEpoch(t.Context(), "operator", "a secret reason"); return err },
+		{"revoke", func() error { _, err := r.Relay.RevokeHost(t.Context(), eve.Pub(), by); return err }, []string{"relay.revoked EVE SELF {}"}},
+		{"epoch", func() error { _, err := r.Relay.RotateEpoch(t.Context(), "operator", "a secret reason"); return err },
 			[]string{"relay.epoch SELF SELF {\"actor\":\"operator\",\"epoch\":"}},
 		{"sweep", func() error {
 			now = now.Add(400 * 24 * time.Hour)
-			_, err := r.relay.SweepConfirmed(t.Context())
+			_, err := r.Relay.SweepConfirmed(t.Context())
 			return err
 		}, []string{"relay.expired EVE SELF \"bytes\":", "relay.accepted ANN ANN \"kind\":\"expired\"", "relay.expired NEXT NEXT \"bytes\":", "relay.accepted ANN ANN \"kind\":\"expired\""}},
 	} {
@@ -98,7 +99,7 @@ func TestEffects(t *testing.T) {
 			if strings.Contains(string(e.Payload), "secret") || strings.Contains(string(e.Payload), "subject") {
 				t.Errorf("%s: got %s; want nothing of a mail or a reason in it", tt.name, e.Payload)
 			}
-			if e.OrgID != embedded.Organization(r.key.Public(), "") || e.Fence.Version != 1 || e.AggregateSeq != row.ID || !e.At.Equal(now) {
+			if e.OrgID != embedded.Organization(r.Key.Public(), "") || e.Fence.Version != 1 || e.AggregateSeq != row.ID || !e.At.Equal(now) {
 				t.Errorf("%s: got %+v; want it of the relay's organization, at %s, in the order of the rows", tt.name, e, now)
 			}
 			got = append(got, names.Replace(fmt.Sprintf("%s %s %s %s", e.Type, e.Aggregate, e.Fence.ID, e.Payload)))
@@ -122,8 +123,8 @@ func TestEffects(t *testing.T) {
 func TestDryRunWritesNoEvent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
-	h := r.enrol("ann")
-	if _, err := r.relay.RevokeHost(t.Context(), h.Pub(), relay.Action{Actor: "operator", Reason: "a try", Dry: true}); err != nil {
+	h := r.Enrol("ann")
+	if _, err := r.Relay.RevokeHost(t.Context(), h.Pub(), relay.Action{Actor: "operator", Reason: "a try", Dry: true}); err != nil {
 		t.Fatal(err)
 	}
 	if rows := r.claimAll(); len(rows) != 0 {
@@ -182,8 +183,8 @@ func (t onlyEvents) AddEvidence(e store.Evidence) error { *t.added = e; return n
 func TestFence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	a, b := r.enrol("a"), r.enrol("b")
-	out := embedded.New(r.store)
+	a, b := r.Enrol("a"), r.Enrol("b")
+	out := embedded.New(r.Store)
 	look := func(what string, key string, version int64, want evidence.Fencing) {
 		t.Helper()
 		got, err := out.Fence(t.Context(), evidence.Event{Fence: evidence.Fence{Resource: evidence.Session, ID: key, Version: version}})
@@ -194,7 +195,7 @@ func TestFence(t *testing.T) {
 	first, last := b, b
 	for range 2 {
 		next := wiretest.NewHost("b")
-		if err := r.store.Update(t.Context(), func(tx store.Tx) error {
+		if err := r.Store.Update(t.Context(), func(tx store.Tx) error {
 			_, err := tx.Rotate(store.Rotation{Old: last.Pub(), New: next.Pub(), Name: "b", Record: []byte("{}"), At: time.Now()})
 			return err
 		}); err != nil {
@@ -205,22 +206,22 @@ func TestFence(t *testing.T) {
 	look("a host", a.Pub().String(), 1, evidence.Alive)
 	look("another version of it", a.Pub().String(), 2, evidence.StaleVersion)
 	look("one that changed its key", first.Pub().String(), 1, evidence.Alive)
-	look("the relay", r.key.Public().String(), 1, evidence.Alive)
+	look("the relay", r.Key.Public().String(), 1, evidence.Alive)
 	look("nobody", wiretest.NewHost("x").Pub().String(), 1, evidence.NotFound)
 	look("no key", "x", 1, evidence.NotFound)
 	by := relay.Action{Actor: "operator", Reason: "gone"}
-	_, err := r.relay.RevokeHost(t.Context(), last.Pub(), by)
-	_, err2 := r.relay.RevokeHost(t.Context(), a.Pub(), by)
+	_, err := r.Relay.RevokeHost(t.Context(), last.Pub(), by)
+	_, err2 := r.Relay.RevokeHost(t.Context(), a.Pub(), by)
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
 	look("a revoked host", a.Pub().String(), 1, evidence.Alive)
 	look("one whose last key was revoked", first.Pub().String(), 1, evidence.Alive)
-	old := r.key
-	if r.key, err = wire.GenerateKey(); err != nil {
+	old := r.Key
+	if r.Key, err = wire.GenerateKey(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.store.Rekey(t.Context(), old.Public(), r.key, time.Now(), "operator", "lost"); err != nil {
+	if _, err := r.Store.Rekey(t.Context(), old.Public(), r.Key, time.Now(), "operator", "lost"); err != nil {
 		t.Fatal(err)
 	}
 	look("the relay by its old key", old.Public().String(), 1, evidence.Alive)

@@ -31,7 +31,7 @@ func TestProject(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "projected.db")
 	s := &unreadySink{}
 	opened := 0
-	p := embedded.NewProjector(embedded.Options{Store: r.store, Now: clock, Open: func(ctx context.Context) (_ evidence.Sink, err error) {
+	p := embedded.NewProjector(embedded.Options{Store: r.Store, Now: clock, Open: func(ctx context.Context) (_ evidence.Sink, err error) {
 		if opened++; opened == 1 {
 			return nil, errors.New("no such folder")
 		}
@@ -46,7 +46,7 @@ func TestProject(t *testing.T) {
 	step := func(name string, due bool, detail, failure string, counts map[string]int64) {
 		t.Helper()
 		got := false
-		if err := r.store.View(t.Context(), func(v store.Reader) (err error) { got, err = p.Due(v, now); return err }); err != nil || got != due {
+		if err := r.Store.View(t.Context(), func(v store.Reader) (err error) { got, err = p.Due(v, now); return err }); err != nil || got != due {
 			t.Errorf("%s: due: got %v, %v; want %v", name, got, err, due)
 		}
 		summary, err := p.Pass(t.Context())
@@ -54,7 +54,7 @@ func TestProject(t *testing.T) {
 			t.Errorf("%s: got %q, %v; want %q, %q", name, summary, err, detail, failure)
 		}
 		var c store.EvidenceCounts
-		if err := r.store.View(t.Context(), func(v store.Reader) (err error) { c, err = v.EvidenceCounts(); return err }); err != nil {
+		if err := r.Store.View(t.Context(), func(v store.Reader) (err error) { c, err = v.EvidenceCounts(); return err }); err != nil {
 			t.Fatal(err)
 		}
 		for _, state := range store.EvidenceStates {
@@ -64,7 +64,7 @@ func TestProject(t *testing.T) {
 		}
 	}
 	const pending, delivered, poison = store.EvidencePending, store.EvidenceDelivered, store.EvidencePoison
-	ann, bob := r.enrol("ann"), r.enrol("bob")
+	ann, bob := r.Enrol("ann"), r.Enrol("bob")
 	r.push(ann, mail(ann, bob, "one"), mail(ann, bob, "two"))
 	step("a sink that can't be opened", true, "", "open the evidence sink: no such folder", map[string]int64{pending: 2})
 	step("two", true, "2 delivered", "", map[string]int64{delivered: 2})
@@ -73,18 +73,18 @@ func TestProject(t *testing.T) {
 	s.down = errors.New("away")
 	step("a sink that is away", true, "", "the evidence sink is not ready: away", map[string]int64{pending: 1, delivered: 2})
 	s.down = nil
-	if _, err := r.relay.RevokeHost(t.Context(), bob.Pub(), relay.Action{Actor: "operator", Reason: "gone"}); err != nil {
+	if _, err := r.Relay.RevokeHost(t.Context(), bob.Pub(), relay.Action{Actor: "operator", Reason: "gone"}); err != nil {
 		t.Fatal(err)
 	}
 	step("a host that was revoked", true, "2 delivered", "", map[string]int64{delivered: 4})
-	outbox := embedded.New(r.store)
+	outbox := embedded.New(r.Store)
 	outbox.Now = clock
 	if _, err := outbox.Put(t.Context(), []evidence.Event{{OrgID: [16]byte{1}, Type: evidence.RelayAcked, Aggregate: "x", AggregateSeq: 1, Payload: []byte("{}"),
 		Class: evidence.Metadata, Fence: evidence.Fence{Resource: evidence.Session, ID: "unknown", Version: 1}}}); err != nil {
 		t.Fatal(err)
 	}
 	step("an unknown session", true, "1 poison", "", map[string]int64{delivered: 4, poison: 1})
-	if err := r.store.View(t.Context(), func(v store.Reader) error {
+	if err := r.Store.View(t.Context(), func(v store.Reader) error {
 		alerts, err := v.Alerts(9)
 		if len(alerts) != 1 || alerts[0].Kind != "evidence-poison" {
 			t.Errorf("got %+v; want one alert about the poison", alerts)
@@ -93,7 +93,7 @@ func TestProject(t *testing.T) {
 	}); err != nil {
 		t.Error(err)
 	}
-	eve := r.enrol("eve")
+	eve := r.Enrol("eve")
 	r.push(ann, mail(ann, eve, "four"))
 	if _, err := outbox.Claim(t.Context(), 10, now); err != nil { // as if by a relay that then crashed
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -28,7 +29,7 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence, func(o *relay.Options) { o.Authority = nameIsAccount{} })
 	path := filepath.Join(t.TempDir(), "projected.db")
-	p := embedded.NewProjector(embedded.Options{Store: r.store, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, path) }})
+	p := embedded.NewProjector(embedded.Options{Store: r.Store, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, path) }})
 	check := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -36,14 +37,14 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 		}
 	}
 	by := relay.Action{Actor: "test"}
-	sender, purged, expired := r.enrol("sender"), r.enrol("purged"), r.enrol("forgotten")
+	sender, purged, expired := r.Enrol("sender"), r.Enrol("purged"), r.Enrol("forgotten")
 	r.push(sender, mail(sender, purged, "projected"))
 	check(p.Pass(t.Context()))
 	r.push(sender, mail(sender, purged, "pending"), mail(sender, expired, "pending"))
-	check(nil, r.relay.AckV1(t.Context(), caller(expired), 1e18))
-	check(r.relay.ForgetHosts(t.Context(), []wire.PublicKey{expired.Pub()}, time.Time{}, by))
-	check(r.relay.StartPurge(t.Context(), "purged", by))
-	check(r.relay.ContinuePurge(t.Context(), "purged"))
+	check(nil, r.Relay.AckV1(t.Context(), relaytest.Caller(expired), 1e18))
+	check(r.Relay.ForgetHosts(t.Context(), []wire.PublicKey{expired.Pub()}, time.Time{}, by))
+	check(r.Relay.StartPurge(t.Context(), "purged", by))
+	check(r.Relay.ContinuePurge(t.Context(), "purged"))
 	if detail, err := p.Pass(t.Context()); err != nil || strings.Contains(detail, "poison") {
 		t.Errorf("got %q, %v; want no poison", detail, err)
 	}
@@ -59,7 +60,7 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 			t.Errorf("got %d projected events; want %d", got, want)
 		}
 	}
-	check(nil, r.store.View(t.Context(), func(v store.Reader) error {
+	check(nil, r.Store.View(t.Context(), func(v store.Reader) error {
 		counts, err := v.EvidenceCounts()
 		alerts, alertsErr := v.Alerts(1)
 		if n := counts.ByState[store.EvidencePoison] + counts.ByState[store.EvidencePending]; n > 0 || len(alerts) > 0 {

@@ -29,10 +29,10 @@ type fileRig struct {
 
 func newFileRig(t *testing.T) *fileRig {
 	r := &fileRig{rig: newRig(t, withEvidence, func(o *relay.Options) { o.Authority = nameIsAccount{} }), path: filepath.Join(t.TempDir(), "evidence.db")}
-	r.options = embedded.Options{Store: r.store, Inside: true, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, r.path) }}
+	r.options = embedded.Options{Store: r.Store, Inside: true, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, r.path) }}
 	r.restart()
 	t.Cleanup(func() { r.must(nil, r.projector.Close()) })
-	r.sender = r.enrol("sender")
+	r.sender = r.Enrol("sender")
 	return r
 }
 
@@ -65,7 +65,7 @@ func (r *fileRig) wantHistory(h *wiretest.Host, want int) {
 	if list, err := s.Query(r.Context(), sink.Filter{Session: h.Pub().String()}, 10_000); err != nil || len(list) != want {
 		r.Errorf("%s: got %d events, %v; want %d", h.Name, len(list), err, want)
 	}
-	c, err := embedded.New(r.store).Counts(r.Context())
+	c, err := embedded.New(r.Store).Counts(r.Context())
 	if err != nil || c.ByState[evidence.Poison]+c.ByState[evidence.Pending]+c.ByState[evidence.Failed] > 0 {
 		r.Errorf("got %v, %v; want only delivered events", c.ByState, err)
 	}
@@ -99,24 +99,24 @@ func (r *fileRig) interpose() *func() {
 
 func TestOnlyPurgeRemovesHistory(t *testing.T) {
 	t.Parallel()
-	revoke := func(r *fileRig, h *wiretest.Host) { r.must(r.relay.RevokeHost(r.Context(), h.Pub(), operator)) }
+	revoke := func(r *fileRig, h *wiretest.Host) { r.must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator)) }
 	rotate := func(r *fileRig, h *wiretest.Host) *wiretest.Host {
 		next := wiretest.NewHost(h.Name)
-		r.must(r.relay.Rotate(r.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), time.Now())))
+		r.must(r.Relay.Rotate(r.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), time.Now())))
 		return next
 	}
 	for name, change := range map[string]func(*fileRig, *wiretest.Host){
 		"revoke":             revoke,
 		"rotate":             func(r *fileRig, h *wiretest.Host) { rotate(r, h) },
 		"rotate then revoke": func(r *fileRig, h *wiretest.Host) { revoke(r, rotate(r, h)) },
-		"block the account":  func(r *fileRig, h *wiretest.Host) { r.must(r.relay.BlockAccount(r.Context(), h.Name, operator)) },
+		"block the account":  func(r *fileRig, h *wiretest.Host) { r.must(r.Relay.BlockAccount(r.Context(), h.Name, operator)) },
 	} {
 		for _, when := range []string{"idle", "pending", "in flight"} {
 			t.Run(fmt.Sprint(name, "/", when), func(t *testing.T) {
 				t.Parallel()
 				r := newFileRig(t)
 				during := r.interpose()
-				host := r.enrol("host")
+				host := r.Enrol("host")
 				r.send(host, 5)
 				r.pass()
 				r.send(host, 1)
@@ -133,8 +133,8 @@ func TestOnlyPurgeRemovesHistory(t *testing.T) {
 				r.pass()
 				r.wantHistory(host, 6)
 
-				r.must(r.relay.StartPurge(t.Context(), "host", operator))
-				r.must(r.relay.ContinuePurge(t.Context(), "host"))
+				r.must(r.Relay.StartPurge(t.Context(), "host", operator))
+				r.must(r.Relay.ContinuePurge(t.Context(), "host"))
 				r.pass()
 				r.wantHistory(host, 0)
 			})
@@ -146,9 +146,9 @@ func TestOnlyPurgeRemovesHistory(t *testing.T) {
 func TestRejectedHostKeepsHistory(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
-	host := r.enrol("host")
+	host := r.Enrol("host")
 	r.send(host, 2)
-	r.must(nil, r.store.Update(t.Context(), func(tx store.Tx) error {
+	r.must(nil, r.Store.Update(t.Context(), func(tx store.Tx) error {
 		r.must(nil, tx.(store.AccountTx).RemoveEnrolment(host.Pub()))
 		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
 	}))

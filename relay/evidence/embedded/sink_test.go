@@ -76,7 +76,7 @@ func newProjectorRig(t *testing.T, change ...func(o *embedded.Options)) *project
 	t.Helper()
 	d := &projectorRig{sink: &memSink{}, clock: testkit.NewClock(time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC))}
 	d.rig = newRig(t, withEvidence, func(o *relay.Options) { o.Now = d.clock.Now })
-	d.store = &lowDiskStore{Store: d.rig.store}
+	d.store = &lowDiskStore{Store: d.rig.Store}
 	o := embedded.Options{Store: d.store, Now: d.clock.Now, Open: func(context.Context) (evidence.Sink, error) { return d.sink, nil }}
 	for _, f := range change {
 		f(&o)
@@ -88,7 +88,7 @@ func newProjectorRig(t *testing.T, change ...func(o *embedded.Options)) *project
 // pushMails pushes n items, each of which produces an event.
 func (d *projectorRig) pushMails(n int) {
 	d.Helper()
-	from, to := d.enrol("from"), d.enrol("to")
+	from, to := d.Enrol("from"), d.Enrol("to")
 	for range n {
 		d.push(from, mail(from, to, "a body"))
 	}

@@ -20,7 +20,7 @@ import (
 func TestInfo(t *testing.T) {
 	r := newRig(t)
 	in := testkit.Must(r.client.Info(t.Context(), nil))
-	testkit.Equal(t, "relay key", in.RelayKey, r.relay.Key())
+	testkit.Equal(t, "relay key", in.RelayKey, r.Relay.Key())
 	testkit.Equal(t, "version", in.Version, "test")
 	testkit.Equal(t, "you of nobody", in.You, nil)
 	testkit.Equal(t, "limits", in.Limits, relayclient.Limits{
@@ -80,7 +80,7 @@ func TestEnrolRefusals(t *testing.T) {
 
 	testkit.Must(r.client.Challenge(ctx, caller(alpha)))
 	alpha = r.enrol("alpha")
-	testkit.Must(r.relay.RevokeHost(ctx, alpha.Pub(), relay.Action{Actor: "test"}))
+	testkit.Must(r.Relay.RevokeHost(ctx, alpha.Pub(), relay.Action{Actor: "test"}))
 	c, err = r.client.Challenge(ctx, caller(alpha))
 	if err == nil {
 		err = r.client.Enrol(ctx, caller(alpha), "", c, nil)
@@ -171,7 +171,7 @@ func TestLongPoll(t *testing.T) {
 	waits := func(polls int) {
 		look := time.NewTicker(time.Millisecond)
 		defer look.Stop()
-		for testkit.Must(r.relay.Status(t.Context())).LongPolls != polls {
+		for testkit.Must(r.Relay.Status(t.Context())).LongPolls != polls {
 			<-look.C
 		}
 	}

@@ -1,70 +1,43 @@
 package relayclient_test
 
 import (
-	"context"
 	"errors"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+var t0 = relaytest.T0
 
-// rig is a real relay and store on loopback, and a client for it. The test controls both
-// clocks, and sequence numbers start at 1.
+// rig is the shared rig, served on loopback, and a client for it.
 type rig struct {
+	*relaytest.Rig
 	t      testing.TB
-	now    atomic.Int64 // the relay's clock, in Unix milliseconds
 	ahead  atomic.Int64 // how far the client's clock is ahead, in milliseconds
-	relay  *relay.Relay
 	client *relayclient.Client
 }
 
 func newRig(t *testing.T, change ...func(l *relay.Limits)) *rig {
 	t.Helper()
 	t.Parallel()
-	r := &rig{t: t}
-	r.now.Store(t0.UnixMilli())
-	l := relay.DefaultLimits()
+	r := &rig{Rig: relaytest.New(t), t: t}
 	for _, f := range change {
-		f(&l)
+		f(&r.Limits)
 	}
-	key := testkit.Must(wire.GenerateKey())
-	store := testkit.Must(testdb.Open(t.Context(), sqlite.Options{
-		Dir: t.TempDir(), Key: key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
-	}))
-	r.relay = testkit.Must(relay.New(t.Context(), relay.Options{
-		Store: store, Key: key, Version: "test", Limits: l, Authority: authority.HostKey{}, Now: r.clock,
-	}))
-	listener := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
-	ctx, stop := context.WithCancel(context.Background())
-	served := make(chan error, 1)
-	go func() { served <- server.New(server.Options{Relay: r.relay}).Serve(ctx, listener) }()
-	r.client = testkit.Must(relayclient.New("http://"+listener.Addr().String()+"/", relayclient.Options{Now: func() time.Time {
-		return r.clock().Add(time.Duration(r.ahead.Load()) * time.Millisecond)
+	r.Start()
+	r.client = testkit.Must(relayclient.New(r.Serve(relaytest.AnyPort).URL+"/", relayclient.Options{Now: func() time.Time {
+		return r.Clock.Now().Add(time.Duration(r.ahead.Load()) * time.Millisecond)
 	}}))
-	t.Cleanup(func() {
-		r.client.Close()
-		stop()
-		if err := errors.Join(<-served, store.Check(context.Background()), store.Close()); err != nil {
-			t.Errorf("end the relay: %v", err)
-		}
-	})
+	t.Cleanup(func() { r.client.Close() })
 	return r
 }
-
-func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
 func caller(h *wiretest.Host) relayclient.Caller {
 	return relayclient.Caller{Host: h.Name, Key: h.Key}
