@@ -3,10 +3,10 @@ package relay
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -60,44 +60,58 @@ const withheldState = "withheld-recorded"
 // RecordEarlierHolds stores the holds and discards in the relay log as store.PolicyWithheld, which
 // earlier releases did not. It does so once for a store.
 func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
-	kinds := map[string]EffectKind{"hold": Held, "discard": Discarded, "release": Released}
-	var entries []store.Op
+	var actions []holdlog.Action
 	var done []byte
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
 		if done, err = storeio.State(v, withheldState); done != nil || err != nil {
 			return err
 		}
-		for op := range kinds {
-			list, err := v.Log(op, 0, store.LogKeep)
-			if err != nil {
-				return err
-			}
-			entries = append(entries, list...)
-		}
-		return nil
+		actions, err = replayHoldLog(v, r.now())
+		return err
 	})
 	if err != nil || done != nil {
 		return err
 	}
-	slices.SortFunc(entries, func(a, b store.Op) int { return cmp.Compare(a.ID, b.ID) }) // the last action on an item counts
-	for _, logged := range entries {
-		var entry struct{ Groups []itemGroup }
-		if r.now().Sub(logged.At) > store.WithheldFor || json.Unmarshal(logged.Receipt, &entry) != nil { // an imported entry has another form
-			continue
-		}
-		if err := r.update(ctx, func(c *txn) error { return c.recordGroups(kinds[logged.Op], entry.Groups) }); err != nil {
+	for batch := range slices.Chunk(actions, MaxItems) {
+		if err := r.update(ctx, func(c *txn) error { return c.recordLoggedActions(batch) }); err != nil {
 			return err
 		}
 	}
 	return r.update(ctx, func(c *txn) error { return storeio.SetStateJSON(c, withheldState, true) })
 }
 
-func (c *txn) recordGroups(kind EffectKind, groups []itemGroup) error {
-	for _, g := range groups {
-		for _, it := range g.Items {
-			if err := c.recordWithheld(Effect{Kind: kind, At: c.r.now(), Item: store.Item{ID: it.ID, Sender: g.Sender, Target: g.Target}}); err != nil {
-				return err
-			}
+// loggedEffects has the effect of each kind of log entry that package holdlog reads.
+var loggedEffects = map[string]EffectKind{holdlog.Hold: Held, holdlog.Discard: Discarded, holdlog.Release: Released}
+
+// replayHoldLog returns the deciding action for each copy that the relay log has named within
+// store.WithheldFor.
+func replayHoldLog(v store.Reader, now time.Time) ([]holdlog.Action, error) {
+	var log []store.Op
+	for op := range loggedEffects {
+		list, err := v.Log(op, 0, store.LogKeep)
+		if err != nil {
+			return nil, err
+		}
+		log = append(log, list...)
+	}
+	slices.SortFunc(log, func(a, b store.Op) int { return cmp.Compare(a.ID, b.ID) })
+	var entries []holdlog.Entry
+	for _, logged := range log {
+		if now.Sub(logged.At) > store.WithheldFor {
+			continue
+		}
+		if entry, err := holdlog.Parse(logged); err == nil { // an imported entry has another form
+			entries = append(entries, entry)
+		}
+	}
+	return holdlog.Replay(entries, capability.ReaderOf(v).CurrentKey)
+}
+
+func (c *txn) recordLoggedActions(actions []holdlog.Action) error {
+	for _, a := range actions {
+		it := store.Item{ID: a.ItemID, Sender: a.Sender, Target: a.Target}
+		if err := c.recordWithheld(Effect{Kind: loggedEffects[a.Op], At: c.r.now(), Item: it}); err != nil {
+			return err
 		}
 	}
 	return nil
