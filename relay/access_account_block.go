@@ -126,8 +126,9 @@ func checkNotBlocked(v store.Reader, kind Kind, accounts ...string) error {
 // checkAccounts refuses to enrol a key for an account, directly or by a rotation, if that
 // account or the key's previous one is blocked.
 func checkAccounts(v store.Reader, key wire.PublicKey, account string, kind Kind) error {
-	previous, _, err := accountOfKey(v, key)
-	return cmp.Or(err, checkNotBlocked(v, kind, previous, account))
+	previous, _, errAccount := accountOfKey(v, key)
+	errBlocked := checkNotBlocked(v, kind, previous, account)
+	return cmp.Or(errAccount, errBlocked)
 }
 
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends

@@ -50,7 +50,10 @@ const (
 // checkNotDenied refuses a host that an active denial matches, and all hosts while the store
 // may lack denials.
 func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	return cmp.Or(r.checkPinnedStore(v), r.checkMerged(v), checkNotDeniedAt(v, key, clientID, kind, r.now()))
+	errPinned := r.checkPinnedStore(v)
+	errMerged := r.checkMerged(v)
+	errDenied := checkNotDeniedAt(v, key, clientID, kind, r.now())
+	return cmp.Or(errPinned, errMerged, errDenied)
 }
 
 func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
@@ -187,7 +190,8 @@ func (c *txn) putOperatorDenial(want store.Denial, entry *actionEntry) (stored s
 // operatorDenials returns the operator's active denials with the same host and credential as want.
 func (c *txn) operatorDenials(want store.Denial, at time.Time) (list []store.Denial, err error) {
 	err = c.DenialsNaming(want.HostFP, want.ClientID, func(d store.Denial) bool {
-		if d.Source == SourceOperator && (d.Until.IsZero() || d.Until.After(at)) {
+		active := d.Until.IsZero() || d.Until.After(at)
+		if active && d.Source == SourceOperator {
 			list = append(list, d)
 		}
 		return true
@@ -213,7 +217,9 @@ type DenialRef struct {
 }
 
 func (ref DenialRef) matches(d store.Denial) bool {
-	return d.ID == ref.ID && (ref.HostFP == "" || ref.HostFP == d.HostFP) && (ref.AddedAt.IsZero() || ref.AddedAt.Equal(d.AddedAt))
+	sameHost := ref.HostFP == "" || ref.HostFP == d.HostFP
+	sameTime := ref.AddedAt.IsZero() || ref.AddedAt.Equal(d.AddedAt)
+	return d.ID == ref.ID && sameHost && sameTime
 }
 
 // Unblock removes a denial and returns it. It returns [store.ErrNotFound] if no denial
@@ -289,7 +295,8 @@ func (r *Relay) ApplyDenyList(ctx context.Context, source, token string) (res De
 			return DenyResult{}, err
 		}
 		res.Added += added
-		if rest = rest[n:]; res.Known || len(rest) == 0 {
+		rest = rest[n:]
+		if res.Known || len(rest) == 0 {
 			break
 		}
 	}
@@ -391,10 +398,18 @@ func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, 
 // entries again.
 func (c *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
 	err = c.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
-		exists = o.Source == d.Source && (o.Until.IsZero() || !d.Until.IsZero() && !o.Until.Before(d.Until))
+		exists = o.Source == d.Source && !endsEarlier(o, d)
 		return !exists
 	})
 	return exists, err
+}
+
+// endsEarlier reports whether a ends before b. A denial whose Until is zero never ends.
+func endsEarlier(a, b store.Denial) bool {
+	if a.Until.IsZero() {
+		return false
+	}
+	return b.Until.IsZero() || a.Until.Before(b.Until)
 }
 
 // withSuccessors returns fp, followed by the current fingerprints of the hosts that have
@@ -447,11 +462,13 @@ func (c *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool,
 	} else {
 		all, err = c.ByClientID(d.ClientID, maxDeniedEffects+1)
 	}
-	if more = len(all) > maxDeniedEffects; more {
+	more = len(all) > maxDeniedEffects
+	if more {
 		all = all[:maxDeniedEffects]
 	}
 	for _, e := range all {
-		if e.Live() && (d.ClientID == "" || d.ClientID == e.ClientID) {
+		sameCredential := d.ClientID == "" || d.ClientID == e.ClientID
+		if e.Live() && sameCredential {
 			hosts = append(hosts, e)
 		}
 	}

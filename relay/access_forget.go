@@ -89,7 +89,7 @@ func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome
 	if err := c.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	if err := cmp.Or(c.removePolicies(key), c.removeFormerNames(key), c.removeLegacyState(key)); err != nil {
+	if err := c.removeHostRecords(key); err != nil {
 		return o, err
 	}
 	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {
@@ -112,6 +112,14 @@ func (c *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem str
 		return ProblemHasMail, err
 	}
 	return "", nil
+}
+
+// removeHostRecords removes the policies, former names and legacy state of a key.
+func (c *txn) removeHostRecords(key wire.PublicKey) error {
+	errPolicies := c.removePolicies(key)
+	errNames := c.removeFormerNames(key)
+	errLegacy := c.removeLegacyState(key)
+	return cmp.Or(errPolicies, errNames, errLegacy)
 }
 
 // clearForgotten removes the record of a forgotten key that is enrolled again.

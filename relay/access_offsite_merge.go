@@ -41,8 +41,11 @@ func (r *Relay) checkMerged(v store.Reader) error {
 		return nil
 	}
 	in, err := v.Info()
-	if merged := r.mergedEpoch.Load(); err != nil || merged != nil && *merged == in.Epoch {
+	if err != nil {
 		return err
+	}
+	if merged := r.mergedEpoch.Load(); merged != nil && *merged == in.Epoch {
+		return nil
 	}
 	reason, err := AwaitingMerge(v)
 	if err != nil {

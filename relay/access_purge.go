@@ -130,32 +130,48 @@ func NextPurge(v store.Reader) (account string, ok bool, err error) {
 
 // PlanPurge counts the keys and items that a purge of an account would remove now.
 func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
-	found, _, err := forgottenKeys(v, account, "", math.MaxInt)
-	err = errors.Join(err, AccountEnrolments(v, account, func(e store.Enrolment) error { found = append(found, e.Key); return nil }))
-	keys := map[wire.PublicKey]bool{}
-	for i := 0; i < len(found) && err == nil; i++ {
-		var ofHost []wire.PublicKey
-		ofHost, _, err = keysToPurge(v, account, found[i])
-		for _, key := range ofHost {
-			keys[key] = true
-		}
-	}
+	keys, err := accountKeys(v, account)
 	n.Keys = int64(len(keys))
+	if err != nil {
+		return n, err
+	}
 	for key := range keys {
-		if err != nil {
-			break
-		}
-		var u store.Usage
-		u, err = v.QueueUsage(key)
-		n.Received += u.Items
-		err = errors.Join(err, v.SharesOf(key, wire.PublicKey{}, func(target wire.PublicKey, u store.Usage) bool {
+		queue, errQueue := v.QueueUsage(key)
+		n.Received += queue.Items
+		errShares := v.SharesOf(key, wire.PublicKey{}, func(target wire.PublicKey, u store.Usage) bool {
 			if !keys[target] {
 				n.Sent += u.Items
 			}
 			return true
-		}))
+		})
+		if err := errors.Join(errQueue, errShares); err != nil {
+			return n, err
+		}
 	}
-	return n, err
+	return n, nil
+}
+
+// accountKeys returns the keys that a purge of an account would remove.
+func accountKeys(v store.Reader, account string) (map[wire.PublicKey]bool, error) {
+	found, _, errForgotten := forgottenKeys(v, account, "", math.MaxInt)
+	errEnrolled := AccountEnrolments(v, account, func(e store.Enrolment) error {
+		found = append(found, e.Key)
+		return nil
+	})
+	if err := errors.Join(errForgotten, errEnrolled); err != nil {
+		return nil, err
+	}
+	keys := map[wire.PublicKey]bool{}
+	for _, key := range found {
+		ofHost, _, err := keysToPurge(v, account, key)
+		if err != nil {
+			return nil, err
+		}
+		for _, k := range ofHost {
+			keys[k] = true
+		}
+	}
+	return keys, nil
 }
 
 // StartPurge blocks an account and records that it is to be purged; ContinuePurge does
@@ -247,9 +263,13 @@ func (p *purger) recordResult() error {
 	s.Purge.FinishedAt = now
 	entry := newActionEntry("account-purged", s.Purge.Actor, s.Purge.Reason, now)
 	entry.Change = accountEntry{p.account, p.Counts}
+	var errMark, errQuota error
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
-		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicy(policyAccountQuota, accountPrefix+p.account))
+		errMark = p.removePolicy(policyPurging, accountPrefix+p.account)
+		errQuota = p.removePolicy(policyAccountQuota, accountPrefix+p.account)
 	}
-	return errors.Join(err, p.setAccountState(p.account, s), p.logAction(entry))
+	errState := p.setAccountState(p.account, s)
+	errLog := p.logAction(entry)
+	return errors.Join(errMark, errQuota, errState, errLog)
 }

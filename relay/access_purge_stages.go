@@ -79,7 +79,8 @@ func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wir
 		if key, err := wire.ParsePublicKey(subject); err == nil && h.Account == account {
 			keys = append(keys, key)
 		}
-		if limit--; limit == 0 {
+		limit--
+		if limit == 0 {
 			next = subject
 		}
 		return limit > 0
@@ -96,7 +97,8 @@ func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wir
 		return nil, "", err
 	}
 	owner, _, err := accountOfKey(v, current)
-	if err != nil || owner != account && owner != "" {
+	moved := owner != account && owner != ""
+	if err != nil || moved {
 		return nil, owner, err
 	}
 	if current == key {
@@ -146,7 +148,8 @@ func (p *purger) eachKey(work func(key wire.PublicKey, limit int) (int, error)) 
 	done = len(keys) < p.limit
 	for left := p.limit; len(keys) > 0; {
 		n, err := work(keys[0], left)
-		if left -= n; err != nil || left <= 0 {
+		left -= n
+		if err != nil || left <= 0 {
 			return false, err
 		}
 		if n == 0 {
@@ -269,7 +272,9 @@ func (p *purger) removeMetadata() (bool, error) {
 	done := len(keys) <= limit
 	keys = keys[:min(len(keys), limit)]
 	for _, key := range keys {
-		if err := cmp.Or(p.removePolicies(key), p.removeFormerNames(key), p.removeLegacyState(key), p.saveSlots(pairingPrefix+key.String(), nil)); err != nil {
+		errRecords := p.removeHostRecords(key)
+		errSlots := p.saveSlots(pairingPrefix+key.String(), nil)
+		if err := cmp.Or(errRecords, errSlots); err != nil {
 			return false, err
 		}
 		if err := p.FinishPurge(key); err != nil {

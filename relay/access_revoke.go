@@ -36,7 +36,7 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Action) 
 		entry.Change = map[string]any{"stolen": true, "held": held}
 		return was || held > 0, err
 	})
-	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Code == codeStoreFull && !d.Dry {
+	if isStoreFull(err) && !d.Dry {
 		if was, err = r.RevokeHost(ctx, key, d); err == nil {
 			return was, 0, errMailNotHeld
 		}

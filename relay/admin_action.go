@@ -23,21 +23,19 @@ var ErrBadAction = errors.New("bad request")
 func (r *Relay) runAdminAction(ctx context.Context, op string, d Action, fn func(c *txn, entry *actionEntry) (done bool, err error)) error {
 	now := r.now()
 	var done bool
-	err := r.update(ctx, func(c *txn) (err error) {
+	apply := func(c *txn) (err error) {
 		entry := newActionEntry(op, d.Actor, d.Reason, now)
-		if done, err = fn(c, &entry); err == nil && done {
-			err = c.logAction(entry)
+		if done, err = fn(c, &entry); err != nil || !done {
+			return err
 		}
-		if err == nil && d.Dry {
-			err = errDryRun
-		}
+		return c.logAction(entry)
+	}
+	if d.Dry {
+		return r.dryRun(ctx, apply)
+	}
+	if err := r.update(ctx, apply); err != nil || !done {
 		return err
-	})
-	if errors.Is(err, errDryRun) {
-		return nil
 	}
-	if err == nil && done {
-		r.log.Info("admin action applied", "op", op, "actor", d.Actor, "reason", d.Reason)
-	}
-	return err
+	r.log.Info("admin action applied", "op", op, "actor", d.Actor, "reason", d.Reason)
+	return nil
 }

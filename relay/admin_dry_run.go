@@ -12,20 +12,35 @@ import (
 // errDryRun rolls back a dry run.
 var errDryRun = errors.New("dry run")
 
-// PlanEpoch runs [Relay.RotateEpoch] and rolls it back. It returns the current epoch.
-func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	err = r.update(ctx, func(c *txn) error {
-		in, err := c.Info()
-		if err == nil {
-			epoch = in.Epoch
-			_, err = c.rotateEpochNow(actor, reason)
+// dryRun runs fn as update does, and rolls its transaction back.
+func (r *Relay) dryRun(ctx context.Context, fn func(c *txn) error) error {
+	err := r.update(ctx, func(c *txn) error {
+		if err := fn(c); err != nil {
+			return err
 		}
-		return cmp.Or(err, errDryRun)
+		return errDryRun
 	})
 	if errors.Is(err, errDryRun) {
-		return epoch, nil
+		return nil
 	}
-	return "", err
+	return err
+}
+
+// PlanEpoch runs [Relay.RotateEpoch] and rolls it back. It returns the current epoch.
+func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
+	err = r.dryRun(ctx, func(c *txn) error {
+		in, err := c.Info()
+		if err != nil {
+			return err
+		}
+		epoch = in.Epoch
+		_, err = c.rotateEpochNow(actor, reason)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	return epoch, nil
 }
 
 // PlanSweep counts the items that [Relay.Sweep], or [Relay.SweepConfirmed] if confirmed is
@@ -39,8 +54,11 @@ func (r *Relay) PlanSweep(ctx context.Context, confirmed bool) (expire int64, er
 		jump, jumpErr := r.clockWatch.currentJump(v)
 		n, of, err := countExpiring(v, now)
 		expire = min(n, sweepBatches*sweepBatch)
-		if err = cmp.Or(timeErr, jumpErr, err); err != nil || confirmed || n == 0 || jump == nil || jump.holdEnded(now) {
+		if err := cmp.Or(timeErr, jumpErr, err); err != nil {
 			return err
+		}
+		if confirmed || n == 0 || jump == nil || jump.holdEnded(now) {
+			return nil
 		}
 		held := *jump
 		held.Expire, held.Of, held.HeldSince = n, of, cmp.Or(held.HeldSince, now)

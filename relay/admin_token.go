@@ -155,7 +155,9 @@ func (c *txn) reserveTokenName(name string) error {
 		case t.State == TokenActive:
 			active++
 		case i-active >= maxAdminTokens:
-			if err := errors.Join(c.removePolicy(store.PolicyAdminToken, t.subject), c.SetState(t.useState(), nil)); err != nil {
+			errPolicy := c.removePolicy(store.PolicyAdminToken, t.subject)
+			errLastUse := c.SetState(t.useState(), nil)
+			if err := errors.Join(errPolicy, errLastUse); err != nil {
 				return err
 			}
 		}

@@ -42,6 +42,18 @@ func readAdmission(v store.Reader, key wire.PublicKey) (admission, error) {
 	return a, err
 }
 
+// approvesName reports whether a is an approval of this name.
+func (a admission) approvesName(name string) bool {
+	return a.State == StateApproved && strings.EqualFold(a.Name, name)
+}
+
+// approvesFirstName is approvesName for a key that has not enrolled, which may take any name
+// if it was approved in advance.
+func (a admission) approvesFirstName(name string) bool {
+	inAdvance := a.State == StateApproved && a.Name == ""
+	return inAdvance || a.approvesName(name)
+}
+
 // authorizedBy returns the value of store.Enrolment.AuthorizedBy for the admitted host.
 func (a admission) authorizedBy() string {
 	if a.Invite != "" {
@@ -79,6 +91,15 @@ func errWaiting(key wire.PublicKey, reason, prefix string) *Error {
 		Text: prefix + "waiting for approval: the relay's operator must run: agentmbx relay admin hosts approve " + key.Fingerprint()}
 }
 
+// isWaiting reports whether err is a refusal from errWaiting.
+func isWaiting(err error) bool {
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok {
+		return false
+	}
+	return refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite
+}
+
 // checkRejected refuses a key that the operator rejected, under every authority.
 func checkRejected(v store.Reader, key wire.PublicKey, kind Kind) error {
 	a, err := readAdmission(v, key)
@@ -98,12 +119,14 @@ func admittedBy(v store.Reader, key wire.PublicKey, name string) (string, error)
 		return "", err
 	}
 	enrolled := errEnrolment == nil
-	approved := a.State == StateApproved && (strings.EqualFold(a.Name, name) || a.Name == "" && !enrolled)
-	switch {
-	case enrolled && (approved || strings.EqualFold(e.Name, name)):
+	if !enrolled {
+		if a.approvesFirstName(name) {
+			return a.authorizedBy(), nil
+		}
+		return "", nil
+	}
+	if a.approvesName(name) || strings.EqualFold(e.Name, name) {
 		return cmp.Or(e.AuthorizedBy, "approval"), nil
-	case approved:
-		return a.authorizedBy(), nil
 	}
 	return "", nil
 }
@@ -130,7 +153,7 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 	if err == nil {
 		err = r.commitEnrolment(ctx, q, key, g, challenge)
 	}
-	if refusal, ok := errors.AsType[*Error](err); ok && (refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite) {
+	if isWaiting(err) {
 		r.pending.recordRequest(pendingHost{Key: key, Name: q.Host, Address: q.Addr, Approved: decided.Name}, r.now())
 		listed := func(h pendingHost) bool { return h.Key == key && h.Approved == decided.Name && !h.isExpired(r.now()) }
 		if !slices.ContainsFunc(stored, listed) { // a replica's next heartbeat stores a retry
@@ -146,7 +169,8 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 // the authority again, because another replica may have changed it.
 func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	approval, err := c.r.needsApproval(c)
-	if err := cmp.Or(err, c.r.checkMayEnrol(c, key)); err != nil {
+	errKey := c.r.checkMayEnrol(c, key)
+	if err := cmp.Or(err, errKey); err != nil {
 		return err
 	}
 	if !approval {
@@ -175,7 +199,7 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 // under that name but has not enrolled. It returns store.ErrNotFound for any other key.
 func (r *Relay) approvalForRotation(v store.Reader, rot wire.Rotation) (string, error) {
 	a, err := readAdmission(v, rot.OldPub)
-	if err != nil || a.State != StateApproved || a.Name != "" && !strings.EqualFold(a.Name, rot.Host) {
+	if err != nil || !a.approvesFirstName(rot.Host) {
 		return "", cmp.Or(err, store.ErrNotFound)
 	}
 	if approval, err := r.needsApproval(v); err != nil || !approval {
@@ -230,8 +254,12 @@ func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize
 		start := cursor
 		err := listPolicies(v, kind, start, func(subject string, a admission) bool {
 			cursor = subject
-			if key, err := wire.ParsePublicKey(subject); err == nil && (match == nil || match(a.joinRequest(key))) {
-				batch = append(batch, a.joinRequest(key))
+			key, err := wire.ParsePublicKey(subject)
+			if err != nil {
+				return true
+			}
+			if j := a.joinRequest(key); match == nil || match(j) {
+				batch = append(batch, j)
 			}
 			return len(batch) < batchSize
 		})
@@ -341,7 +369,16 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
 	a.Name = cmp.Or(a.Name, was.Name)
-	return Decision{a.joinRequest(key), true}, cmp.Or(c.setIndexed(key, false), c.setPolicy(store.PolicyAdmission, key.String(), a), c.setIndexed(key, !enrolled))
+	errReplace := c.replaceAdmission(key, a)
+	errIndex := c.setIndexed(key, !enrolled)
+	return Decision{a.joinRequest(key), true}, cmp.Or(errReplace, errIndex)
+}
+
+// replaceAdmission stores a decision about a key, and removes the previous one from the index.
+func (c *txn) replaceAdmission(key wire.PublicKey, a admission) error {
+	errIndex := c.setIndexed(key, false)
+	errPolicy := c.setPolicy(store.PolicyAdmission, key.String(), a)
+	return cmp.Or(errIndex, errPolicy)
 }
 
 // HasApprovals reports whether the store has an approval or an invite, which shows that its

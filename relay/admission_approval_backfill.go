@@ -96,9 +96,11 @@ func (r *Relay) markUnreviewed(ctx context.Context, hosts []store.Enrolment) err
 		missing, err := unapprovedHosts(c, hosts) // a host may have been approved, revoked or forgotten since
 		for _, e := range missing {
 			approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
-			err = cmp.Or(err,
-				c.setPolicy(store.PolicyAdmission, e.Key.String(), admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}),
-				c.setPolicy(policyReview, e.Key.String(), admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}))
+			approval := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}
+			review := admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}
+			errApproval := c.setPolicy(store.PolicyAdmission, e.Key.String(), approval)
+			errReview := c.setPolicy(policyReview, e.Key.String(), review)
+			err = cmp.Or(err, errApproval, errReview)
 		}
 		entry.Change = approved
 		return len(missing) > 0, err

@@ -138,11 +138,13 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 	if err != nil {
 		return err
 	}
-	r.authorityState.Store(&AuthorityState{s.Configured, next, s.applied || !waiting || r.now().Sub(r.started) > openingWindow})
+	applied := s.applied || !waiting || r.now().Sub(r.started) > openingWindow
+	r.authorityState.Store(&AuthorityState{Configured: s.Configured, Stored: next, applied: applied})
 	if was.differsFrom(next) {
 		r.log.Warn("the authority has changed", "from", was.String(), "to", next.String())
 	}
-	if next.Name == AuthorityApproval && (write || next != s.Stored) { // other replicas were open until now
+	changed := write || next != s.Stored
+	if changed && next.Name == AuthorityApproval { // other replicas were open until now
 		r.startApproval(ctx)
 	}
 	return nil
@@ -180,13 +182,22 @@ func (r *Relay) needsApproval(v store.Reader) (bool, error) {
 
 // CanEnforce reports whether this process can enrol hosts as a stored authority requires.
 func (r *Relay) CanEnforce(a StoredAuthority) bool {
-	return !a.Private() || a.Name == AuthorityApproval && r.issuer == nil || a.Name == AuthorityJWKS && r.issuer != nil
+	switch a.Name {
+	case AuthorityApproval:
+		return r.issuer == nil
+	case AuthorityJWKS:
+		return r.issuer != nil
+	}
+	return !a.Private()
 }
 
 // hasSessions reports whether hosts are served only until their sessions end.
 func (r *Relay) hasSessions() bool {
+	if r.issuer != nil {
+		return true
+	}
 	s := r.authorityState.Load()
-	return r.issuer != nil || s != nil && s.Stored.Name == AuthorityJWKS
+	return s != nil && s.Stored.Name == AuthorityJWKS
 }
 
 // Values of Status.Enrolment.

@@ -48,13 +48,15 @@ func readDecisionIndex(v store.Reader) (decisionIndex, error) {
 
 // logDecision logs an approval or a rejection without outdating the index.
 func (c *txn) logDecision(entry actionEntry) error {
-	index, err := readDecisionIndex(c)
-	if err := cmp.Or(err, storeio.AppendLog(c, entry.at, entry.op, entry)); err != nil {
+	index, errRead := readDecisionIndex(c)
+	errLog := storeio.AppendLog(c, entry.at, entry.op, entry)
+	if err := cmp.Or(errRead, errLog); err != nil {
 		return err
 	}
-	next, err := readDecisionIndex(c)
+	next, errRead := readDecisionIndex(c)
 	index.Version = next.Version
-	return cmp.Or(err, storeio.SetStateJSON(c, decisionIndexRow, index))
+	errSave := storeio.SetStateJSON(c, decisionIndexRow, index)
+	return cmp.Or(errRead, errSave)
 }
 
 func (j JoinRequest) searchTerms() []string {
@@ -72,7 +74,8 @@ func (c *txn) setIndexed(key wire.PublicKey, indexed bool) error {
 		value = []byte("true")
 	}
 	for _, term := range a.joinRequest(key).searchTerms() {
-		err = cmp.Or(err, c.SetState(decisionRows+term+"/"+key.String(), value))
+		errRow := c.SetState(decisionRows+term+"/"+key.String(), value)
+		err = cmp.Or(err, errRow)
 	}
 	return err
 }
@@ -161,7 +164,8 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 		read := 0
 		next.Complete = true
 		return listAdmissions(v, store.PolicyAdmission, index.After, MaxItems, nil, func(j JoinRequest, e store.Enrolment) bool {
-			if read++; e.Key.IsZero() {
+			read++
+			if e.Key.IsZero() {
 				keys = append(keys, j.Key)
 			}
 			next.After, next.Complete = j.Key, read < MaxItems && len(keys) < r.batchSize(MaxItems)
@@ -173,19 +177,23 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 	}
 	err = r.update(ctx, func(c *txn) error {
 		current, err := readDecisionIndex(c)
-		if more = c.Room(); err != nil || !more || current != index { // another writer came first
+		more = c.Room()
+		if err != nil || !more || current != index { // another writer came first
 			return err
 		}
+		var errs []error
 		for _, name := range old {
-			err = cmp.Or(err, c.SetState(name, nil))
+			errs = append(errs, c.SetState(name, nil))
 		}
 		for _, key := range keys {
-			err = cmp.Or(err, c.setIndexed(key, true))
+			errs = append(errs, c.setIndexed(key, true))
 		}
-		if more = !next.Complete; !more {
+		if next.Complete {
+			more = false
 			next.After = wire.PublicKey{} // the key may be purged later
 		}
-		return cmp.Or(err, storeio.SetStateJSON(c, decisionIndexRow, next))
+		errs = append(errs, storeio.SetStateJSON(c, decisionIndexRow, next))
+		return cmp.Or(errs...)
 	})
 	return more && err == nil, err
 }

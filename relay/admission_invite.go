@@ -194,7 +194,8 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is malformed; ")
 	}
 	i, ok, err := readPolicy[store.Invite](v, store.PolicyInvite, secret.ID())
-	switch state := i.State(r.now()); {
+	state := i.State(r.now())
+	switch {
 	case err != nil:
 		return "", i, err
 	case !ok || subtle.ConstantTimeCompare([]byte(i.Hash), []byte(secret.Hash())) != 1:
@@ -215,7 +216,7 @@ func (c *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name stri
 		return err
 	}
 	a := admission{State: StateApproved, Name: name, Invite: id, Actor: entry.Actor, Reason: i.Reason, At: now}
-	if err := cmp.Or(c.setIndexed(key, false), c.setPolicy(store.PolicyAdmission, key.String(), a)); err != nil {
+	if err := c.replaceAdmission(key, a); err != nil {
 		return err
 	}
 	return c.logAction(entry)

@@ -68,7 +68,8 @@ func (p *pendingList) recordRequest(h pendingHost, now time.Time) {
 	} else {
 		p.dirty = true
 	}
-	if p.hosts = append(p.hosts, h); len(p.hosts) > maxPending {
+	p.hosts = append(p.hosts, h)
+	if len(p.hosts) > maxPending {
 		p.evictOne()
 	}
 }

@@ -105,8 +105,16 @@ func (w *clockWatch) currentJump(v store.Reader) (*clockJump, error) {
 // or was wrong. A running relay knows how much time has passed since its own heartbeat.
 // With a short retention period, a jump of less than clockJumpAge can expire all mail.
 func (w *clockWatch) clockJumped(age time.Duration) bool {
+	tooOld := age > min(clockJumpAge, w.r.retentionPeriod()/2)
+	if tooOld || age < -clockJumpAhead {
+		return true
+	}
 	own := w.r.heartbeat.Load()
-	return age > min(clockJumpAge, w.r.retentionPeriod()/2) || age < -clockJumpAhead || own != 0 && age > heartbeatMaxAge+w.r.now().Sub(time.UnixMilli(own)).Abs()
+	if own == 0 {
+		return false
+	}
+	sinceOwn := w.r.now().Sub(time.UnixMilli(own)).Abs()
+	return age > heartbeatMaxAge+sinceOwn
 }
 
 // checkClock compares now with the time at which the store was last served. If the clock
@@ -121,13 +129,17 @@ func (c *txn) checkClock(in store.Info, now time.Time) (why string, err error) {
 			return "", err
 		}
 	}
-	if why = staleReason(last, now); why == "" || last.IsZero() {
+	why = staleReason(last, now)
+	if why == "" || last.IsZero() {
 		return "", nil
 	}
 	// Downtime does not count towards a hold, because no alert could reach the operator.
 	suspected, err := store.ClockSuspected(c)
-	if err != nil || !suspected && !c.r.clockWatch.clockJumped(now.Sub(last)) {
+	if err != nil {
 		return "", err
+	}
+	if !suspected && !c.r.clockWatch.clockJumped(now.Sub(last)) {
+		return "", nil
 	}
 	return why, c.putClockJump(&clockJump{Why: why, Since: now}, now, opClockJump, why)
 }

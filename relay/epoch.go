@@ -32,6 +32,11 @@ func staleReason(last, now time.Time) string {
 // this last heartbeat.
 func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, now) == "" }
 
+// epochChangedError refuses a pull or an ack that names an earlier epoch.
+func epochChangedError(at *Position) *Error {
+	return &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
+}
+
 // RotateEpoch gives the store a new epoch and returns it. Senders then push their
 // unconfirmed mail again, and receivers pull from the start. Call it after restoring a
 // store by any means other than this program's restore.
@@ -51,11 +56,13 @@ func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch st
 // rotateEpochNow is rotateEpoch for a caller that has not checked the clock.
 func (c *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
 	now, err := c.r.databaseTime(c)
-	if err == nil && (c.r.detached || c.r.Shared()) { // otherwise the scheduler detects a jump
-		err = store.AdvanceHeartbeat(c, now)
-	}
 	if err != nil {
 		return "", err
+	}
+	if c.r.detached || c.r.Shared() { // otherwise the scheduler detects a jump
+		if err := store.AdvanceHeartbeat(c, now); err != nil {
+			return "", err
+		}
 	}
 	return c.rotateEpoch(now, actor, reason)
 }
@@ -73,7 +80,8 @@ func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, er
 	if err := c.SetHeartbeat(now); err != nil {
 		return "", err
 	}
-	if c.r.detached || actor == actorDatabase && c.r.heartbeat.Load() != 0 { // in other cases, the start has checked the store
+	rewoundWhileRunning := actor == actorDatabase && c.r.heartbeat.Load() != 0
+	if c.r.detached || rewoundWhileRunning { // in other cases, the start has checked the store
 		if err := SetAwaitingMerge(c, "its epoch was rotated by "+actor); err != nil {
 			return "", err
 		}

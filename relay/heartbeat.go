@@ -43,7 +43,8 @@ func (c *txn) writeHeartbeat(actor, reason string) (b heartbeatResult, err error
 	if b.clockJump, err = c.checkClock(in, b.at); err != nil {
 		return b, err
 	}
-	if b.reason = cmp.Or(reason, staleReason(in.Heartbeat, b.at)); b.reason == "" {
+	b.reason = cmp.Or(reason, staleReason(in.Heartbeat, b.at))
+	if b.reason == "" {
 		return b, c.SetHeartbeat(b.at)
 	}
 	b.epoch, err = c.rotateEpoch(b.at, actor, b.reason)
@@ -109,7 +110,8 @@ func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 		if err := c.SetHeartbeat(now); err != nil {
 			return err
 		}
-		if hasSpace = c.Room(); !hasSpace { // the last free space is reserved for heartbeats and acks
+		hasSpace = c.Room()
+		if !hasSpace { // the last free space is reserved for heartbeats and acks
 			return nil
 		}
 		if err := refusals.Save(c); err != nil {
@@ -148,7 +150,9 @@ func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
 		func(ctx context.Context) error { return r.lastSeen.Merge(ctx, r.env, sharedBatch) },
 		func(ctx context.Context) error { return r.traffic.Publish(ctx, r.env, r.clock()) },
 	} {
-		if failures = errors.Join(failures, save(ctx)); errors.Is(failures, store.ErrUnavailable) || ctx.Err() != nil {
+		err := save(ctx)
+		failures = errors.Join(failures, err)
+		if errors.Is(failures, store.ErrUnavailable) || ctx.Err() != nil {
 			break
 		}
 	}

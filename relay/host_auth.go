@@ -2,7 +2,6 @@ package relay
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -51,7 +50,8 @@ func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion
 		return nil, errUnauthenticated
 	}
 	version, stable := hostVersion()
-	if cached := r.callers.get(version, h.callerName(), now); stable && !r.Suspended() && r.cachedStillValid(h, cached, now) {
+	cached := r.callers.get(version, h.callerName(), now)
+	if stable && !r.Suspended() && r.cachedStillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}
 	err = r.store.View(ctx, func(v store.Reader) error {
@@ -78,7 +78,8 @@ func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion
 // cachedStillValid checks a cached list against what can change without a write to the store:
 // the time and the limit of hosts per name.
 func (r *Relay) cachedStillValid(h SignedHeaders, list []Candidate, now time.Time) bool {
-	if len(list) == 0 || h.Key == "" && int64(len(list)) > r.limits.Load().PerName {
+	overNameLimit := h.Key == "" && int64(len(list)) > r.limits.Load().PerName
+	if len(list) == 0 || overNameLimit {
 		return false
 	}
 	return !slices.ContainsFunc(list, func(c Candidate) bool { return r.sessionExpired(c.Enrolment, now) })
@@ -115,10 +116,13 @@ func checkHostNotBlocked(v store.Reader, e store.Enrolment, now time.Time) error
 // liveEnrolment returns a key's enrolment, or errNotLive if it is unknown or revoked.
 func liveEnrolment(v store.Reader, key wire.PublicKey, errNotLive error) (store.Enrolment, error) {
 	e, err := v.Enrolment(key)
-	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
+	if ignoreNotFound(err) != nil {
+		return e, err
+	}
+	if err != nil || !e.Live() {
 		return e, errNotLive
 	}
-	return e, err
+	return e, nil
 }
 
 func (r *Relay) hostsNamedBy(v store.Reader, h SignedHeaders) ([]store.Enrolment, error) {
@@ -135,10 +139,13 @@ func (r *Relay) hostsNamedBy(v store.Reader, h SignedHeaders) ([]store.Enrolment
 	}
 	perName := int(r.limits.Load().PerName)
 	hosts, err := v.LiveByName(h.Host, perName+1)
-	if err == nil && (len(hosts) == 0 || len(hosts) > perName) {
-		err = errUnauthenticated
+	if err != nil {
+		return nil, err
 	}
-	return hosts, err
+	if len(hosts) == 0 || len(hosts) > perName {
+		return nil, errUnauthenticated
+	}
+	return hosts, nil
 }
 
 // Verify returns the candidate that signed the request. It returns an [*Error] if none

@@ -127,8 +127,11 @@ type EncKeyInfo struct {
 func readEncKeyInfo(v store.Reader, e store.Enrolment, now time.Time) (*EncKeyInfo, error) {
 	v1, errV1 := currentEncKey(v, e)
 	ad, parsed, errAd := currentAd(v, e, now)
-	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
+	if err := cmp.Or(errV1, errAd); err != nil {
 		return nil, err
+	}
+	if ad == nil && v1.EncPub == "" {
+		return nil, nil
 	}
 	a := &EncKeyInfo{V1: v1.EncPub}
 	if ad != nil {

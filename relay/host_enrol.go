@@ -64,7 +64,8 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	var approval bool
 	if err := r.store.View(ctx, func(v store.Reader) (err error) {
 		approval, err = r.needsApproval(v)
-		return cmp.Or(r.checkMayEnrol(v, key), err)
+		errKey := r.checkMayEnrol(v, key)
+		return cmp.Or(errKey, err)
 	}); err != nil {
 		return storeError(err)
 	}
@@ -124,7 +125,9 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	if !e.Live() {
 		return refuseRevokedKey(v, key)
 	}
-	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
+	errDenied := r.checkNotDenied(v, key, "", Forbidden)
+	errRejected := checkRejected(v, key, Forbidden)
+	return cmp.Or(errDenied, errRejected)
 }
 
 // refuseRevokedKey returns the refusal to enrol a revoked key.
@@ -160,7 +163,9 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 		e.EnrolledAt = was.EnrolledAt
 		preserveEnrolment(&e, was)
 	}
-	if err := cmp.Or(r.checkNotDenied(v, key, e.ClientID, Forbidden), checkAccounts(v, key, e.Account, Forbidden)); err != nil || known {
+	errDenied := r.checkNotDenied(v, key, e.ClientID, Forbidden)
+	errBlocked := checkAccounts(v, key, e.Account, Forbidden)
+	if err := cmp.Or(errDenied, errBlocked); err != nil || known {
 		return e, was, err
 	}
 	totals, err := v.Totals()
@@ -181,7 +186,9 @@ func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if was.Key.IsZero() && !c.Room() {
 		return store.ErrFull
 	}
-	if err := cmp.Or(c.recordRename(was, e.Name), c.setIndexed(key, false)); err != nil {
+	errRename := c.recordRename(was, e.Name)
+	errIndex := c.setIndexed(key, false)
+	if err := cmp.Or(errRename, errIndex); err != nil {
 		return err
 	}
 	if err := c.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {

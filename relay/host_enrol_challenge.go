@@ -219,20 +219,27 @@ func needsStoredChallenges(v store.Reader, now time.Time) (bool, error) {
 	const maxReplicas = 100
 	replicas, err := capability.ReaderOf(v).Entries(store.EntryReplica, "", maxReplicas)
 	return slices.ContainsFunc(replicas, func(e store.Entry) bool {
+		if !e.Expires.After(now) {
+			return false
+		}
 		var replica struct {
 			Derives bool `json:"derives_challenges"`
 		}
-		return e.Expires.After(now) && (json.Unmarshal(e.Value, &replica) != nil || !replica.Derives)
+		return json.Unmarshal(e.Value, &replica) != nil || !replica.Derives
 	}), err
 }
 
 // findSharedChallenge returns the open challenge that signed accepts. It only reads.
 func (r *Relay) findSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (string, error) {
 	s, err := storeio.View(ctx, r.store, func(v store.Reader) (sharedChallenges, error) { return r.readChallenges(v, key) })
-	if i := slices.IndexFunc(s.open, signed); i >= 0 && r.challenges.lifetime > 0 && !r.lacksKey() {
-		return s.open[i], storeError(err)
+	if err != nil {
+		return "", storeError(err)
 	}
-	return "", cmp.Or(storeError(err), error(errBadChallenge))
+	i := slices.IndexFunc(s.open, signed)
+	if i < 0 || r.challenges.lifetime <= 0 || r.lacksKey() {
+		return "", errBadChallenge
+	}
+	return s.open[i], nil
 }
 
 // consumeSharedChallenge closes all challenges of a key, or fails if text is not one of them.
@@ -248,7 +255,9 @@ func (c *txn) consumeSharedChallenge(key wire.PublicKey, text string) error {
 	if s.used.Expires.After(expires) { // the database's clock was set back
 		expires = s.used.Expires
 	}
-	return cmp.Or(c.RemoveEntry(entryChallenge, key.String()), c.putChallenge(usedPrefix+key.String(), text, s.now, expires))
+	errStored := c.RemoveEntry(entryChallenge, key.String())
+	errUsed := c.putChallenge(usedPrefix+key.String(), text, s.now, expires)
+	return cmp.Or(errStored, errUsed)
 }
 
 func (c *txn) putChallenge(name, text string, now, expires time.Time) error {

@@ -42,24 +42,28 @@ func (r *Relay) AllowApplicant(ctx context.Context, addr, key string) error {
 		admitted, retrying, err = r.classifyApplicant(v, k)
 		return err
 	})
-	switch now := r.now(); {
+	now := r.now()
+	switch {
 	case admitted: // counted apart from its earlier retries, so that an approval works at once
 		return rateError(r.enrolRate.Allow(addr+" admitted "+key, now))
 	case retrying, err == nil && r.refusedKeys.Spent(k.String(), now):
 		return rateError(r.enrolRate.Allow(addr+" retrying "+key, now) && r.retryRate.Allow(addr, now))
 	}
-	return cmp.Or(r.AllowAddress(addr), err)
+	errRate := r.AllowAddress(addr)
+	return cmp.Or(errRate, err)
 }
 
 // classifyApplicant reports whether a key is admitted to a private relay, or else whether it
 // is pending or refused.
 func (r *Relay) classifyApplicant(v store.Reader, key wire.PublicKey) (admitted, retrying bool, err error) {
 	approval, err := r.needsApproval(v)
-	err = cmp.Or(r.checkMayEnrol(v, key), err)
+	errKey := r.checkMayEnrol(v, key)
+	err = cmp.Or(errKey, err)
 	if refusal, ok := errors.AsType[*Error](err); ok { // Enrol returns it
 		return false, refusal.Kind == Forbidden, nil
 	}
-	if err != nil || !approval && !r.hasSessions() {
+	private := approval || r.hasSessions()
+	if err != nil || !private {
 		return false, false, err
 	}
 	e, errEnrolment := v.Enrolment(key)

@@ -97,7 +97,10 @@ func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
 	}
 	// The TypeScript relay kept no rotations, so a key that it revoked may have a successor.
 	imports, err := v.Log("import", 0, 1)
-	return err == nil && (len(imports) == 0 || e.RevokedAt.After(imports[0].At)), err
+	if err != nil {
+		return false, err
+	}
+	return len(imports) == 0 || e.RevokedAt.After(imports[0].At), nil
 }
 
 // explainInactiveKey returns why a key is not live, and the key that it was rotated to, if

@@ -48,8 +48,11 @@ func (s legacyState) batchLimit(now time.Time) int64 {
 // shouldAskForList reports whether to make the host enrol again now. The wait doubles each
 // time, so a host that cannot enrol, or never publishes, still gets its mail.
 func (s legacyState) shouldAskForList(epoch string, now time.Time) bool {
+	if s.ListEpoch == epoch {
+		return false
+	}
 	wait := time.Second << min(max(s.Asks-1, 0), maxAskDoublings)
-	return s.ListEpoch != epoch && (s.AskedEpoch != epoch || now.Sub(s.AskedAt).Abs() >= wait)
+	return s.AskedEpoch != epoch || now.Sub(s.AskedAt).Abs() >= wait
 }
 
 func readLegacyState(v store.Reader, key wire.PublicKey) (legacyState, error) {
@@ -85,7 +88,9 @@ func (c *txn) moveLegacyState(from, to wire.PublicKey) error {
 	if value == nil {
 		return err
 	}
-	return cmp.Or(c.SetState(legacyStateRow+to.String(), value), c.removeLegacyState(from))
+	errCopy := c.SetState(legacyStateRow+to.String(), value)
+	errRemove := c.removeLegacyState(from)
+	return cmp.Or(errCopy, errRemove)
 }
 
 // markListCurrent records that a host has published its sender list in this epoch.
@@ -140,7 +145,8 @@ func (r *Relay) LegacyInfo(ctx context.Context, caller Caller) (Info, error) {
 // Repeating it writes to the store only once in ten minutes, unless the batch has grown.
 func (r *Relay) ShrinkBatch(ctx context.Context, host Candidate, batch int64) error {
 	s, err := r.viewLegacyState(ctx, host.Key)
-	if err != nil || host.refusal != nil || s.Batch == batch && r.now().Sub(s.BatchAt).Abs() < 10*time.Minute {
+	recentlyStored := s.Batch == batch && r.now().Sub(s.BatchAt).Abs() < 10*time.Minute
+	if err != nil || host.refusal != nil || recentlyStored {
 		return err
 	}
 	return r.storeBatch(ctx, host.Key, batch)
@@ -151,8 +157,11 @@ func (r *Relay) ShrinkBatch(ctx context.Context, host Candidate, batch int64) er
 // waiting for their retry.
 func (r *Relay) GrowBatch(ctx context.Context, caller Caller, pushed, batch int64) error {
 	s, err := r.viewLegacyState(ctx, caller.Key)
-	if current := s.batchLimit(r.now()); err != nil || current == 0 || pushed < current || batch <= current {
+	if err != nil {
 		return err
+	}
+	if current := s.batchLimit(r.now()); current == 0 || pushed < current || batch <= current {
+		return nil
 	}
 	return r.storeBatch(ctx, caller.Key, batch)
 }

@@ -70,7 +70,8 @@ func (r *Relay) RequestPairing(ctx context.Context, caller Caller, inviter wire.
 			return nil, errLinkUnknown
 		}
 		s := &slots[i]
-		if reply = s.Reply; !reply.IsZero() {
+		reply = s.Reply
+		if !reply.IsZero() {
 			return slots, nil
 		}
 		if s.Request.IsZero() {
@@ -107,8 +108,8 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 	if err := r.view(ctx, apply); err != nil || slices.Equal(stored, slots) {
 		return err
 	}
-	if !r.pushRate.Allow(string(caller.Key[:]), r.now()) {
-		return newError(TooMany, "RATE", "too many requests from this host; try again in a minute")
+	if !r.allowHost(caller) {
+		return errHostRate
 	}
 	return r.updateAs(ctx, caller, func(c *txn) error {
 		if err := apply(c); err != nil {
@@ -194,15 +195,7 @@ func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 		after = names[len(names)-1]
 		err = r.update(ctx, func(c *txn) error {
 			for _, name := range names {
-				stored, err := storeio.StateJSON[[]wire.PairSlot](c, name)
-				if err != nil {
-					return err
-				}
-				slots, err := usableSlots(c, stored, now)
-				if err == nil && (len(slots) == 0 || !slices.Equal(stored, slots)) {
-					err = c.saveSlots(name, slots)
-				}
-				if err != nil {
+				if err := c.pruneSlotRow(name, now); err != nil {
 					return err
 				}
 			}
@@ -212,4 +205,20 @@ func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 			return err
 		}
 	}
+}
+
+// pruneSlotRow removes the ended slots of one host, and its row if none remain.
+func (c *txn) pruneSlotRow(name string, now time.Time) error {
+	stored, err := storeio.StateJSON[[]wire.PairSlot](c, name)
+	if err != nil {
+		return err
+	}
+	slots, err := usableSlots(c, stored, now)
+	if err != nil {
+		return err
+	}
+	if len(slots) > 0 && slices.Equal(stored, slots) {
+		return nil
+	}
+	return c.saveSlots(name, slots)
 }

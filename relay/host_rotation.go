@@ -53,7 +53,8 @@ func (r *Relay) applyRotation(c *txn, rot wire.Rotation, name string, current wi
 		return 0, err
 	}
 	next, err := c.Enrolment(current) // if it is enrolled, it takes the old key's name
-	if err := cmp.Or(ignoreNotFound(err), c.recordRename(next, name)); err != nil {
+	errRename := c.recordRename(next, name)
+	if err := cmp.Or(ignoreNotFound(err), errRename); err != nil {
 		return 0, err
 	}
 	moved, err = c.RotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
@@ -92,13 +93,16 @@ func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (store.Enrolment
 		old.Name = rot.Host
 		old.AuthorizedBy, err = r.approvalForRotation(v, rot)
 	}
-	if errors.Is(err, store.ErrNotFound) || err == nil && !old.Live() {
-		return old, refuseOldKey(v, rot)
-	}
-	if err != nil {
+	if ignoreNotFound(err) != nil {
 		return old, err
 	}
-	return old, cmp.Or(r.checkMayRotate(v, old, rot), checkAccounts(v, rot.NewPub, old.Account, BadRequest), r.checkRotationLimit(v, rot))
+	if err != nil || !old.Live() {
+		return old, refuseOldKey(v, rot)
+	}
+	errKeys := r.checkMayRotate(v, old, rot)
+	errBlocked := checkAccounts(v, rot.NewPub, old.Account, BadRequest)
+	errLimit := r.checkRotationLimit(v, rot)
+	return old, cmp.Or(errKeys, errBlocked, errLimit)
 }
 
 // refuseOldKey returns the refusal of a rotation whose old key is not live. Older hosts
@@ -136,7 +140,9 @@ func (r *Relay) checkMayRotate(v store.Reader, old store.Enrolment, rot wire.Rot
 	if err := r.checkNotDenied(v, rot.OldPub, old.ClientID, BadRequest); err != nil {
 		return err
 	}
-	return cmp.Or(r.checkNotDenied(v, rot.NewPub, next.ClientID, BadRequest), checkRejected(v, rot.NewPub, BadRequest))
+	errDenied := r.checkNotDenied(v, rot.NewPub, next.ClientID, BadRequest)
+	errRejected := checkRejected(v, rot.NewPub, BadRequest)
+	return cmp.Or(errDenied, errRejected)
 }
 
 // checkRotationLimit refuses a host that has used up its rotations of the last

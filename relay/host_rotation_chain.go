@@ -148,8 +148,8 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 	if len(records) == 0 || len(records) > store.MaxPublishedRotations {
 		return newError(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
 	}
-	if !r.pushRate.Allow(string(from.Key[:]), r.now()) {
-		return newError(TooMany, "RATE", "too many requests from this host; try again in a minute")
+	if !r.allowHost(from) {
+		return errHostRate
 	}
 	chain, err := parseChain(records, from.Key)
 	if err != nil {

@@ -34,9 +34,10 @@ func (r *Relay) Ack(ctx context.Context, caller Caller, epoch string, through fl
 		}
 		at := &Position{in.Epoch, head}
 		if epoch != in.Epoch {
-			return 0, 0, &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: at}
+			return 0, 0, epochChangedError(at)
 		}
-		if !(through >= 0 && through <= float64(head)) || through != float64(int64(through)) {
+		inQueue := through >= 0 && through <= float64(head) // false for NaN
+		if !inQueue || through != float64(int64(through)) {
 			return 0, 0, &Error{Kind: BadRequest, Code: "BAD_ACK", Text: "through is no sequence number of this queue", At: at}
 		}
 		return int64(through), head, nil
@@ -86,7 +87,8 @@ func (c *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 		if it.Target != target || it.Seq >= through {
 			return false
 		}
-		if n++; n == lowSpaceBatch {
+		n++
+		if n == lowSpaceBatch {
 			through = it.Seq
 		}
 		return n < lowSpaceBatch

@@ -130,12 +130,8 @@ func (c *txn) holdIfWithheld(it store.Item, now time.Time) error {
 	if err != nil || !w.found {
 		return err
 	}
-	reason := store.WithheldCopy{Discarded: w.discarded}.Reason()
-	if err := c.Hold(it.Target, it.Seq, now, store.ActorRestore, reason); err != nil {
-		return err
-	}
-	it.Held = true
-	return c.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	restore := Action{Actor: store.ActorRestore, Reason: store.WithheldCopy{Discarded: w.discarded}.Reason()}
+	return restore.holdItem(c, now, nil, it)
 }
 
 // maxSharedCopies is how many withheld copies of an item share one row. Every further copy is

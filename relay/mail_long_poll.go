@@ -30,7 +30,8 @@ type Poll struct {
 func (r *Relay) StartPoll(caller Caller, q PullQuery) *Poll {
 	q.Epoch = strings.Clone(q.Epoch) // it may be a part of a long URL
 	p := &Poll{r: r, caller: caller, query: q, woken: make(chan struct{}, 1)}
-	if p.listed = q.Wait > 0 && r.polls.add(p); p.listed {
+	p.listed = q.Wait > 0 && r.polls.add(p)
+	if p.listed {
 		p.deadline = time.Now().Add(r.untilSessionEnds(caller, q.Wait))
 	}
 	return p
@@ -77,7 +78,8 @@ func (p *Poll) Expire() { p.deadline = time.Time{} }
 func (p *Poll) Notify(wake func()) {
 	p.r.polls.mu.Lock()
 	defer p.r.polls.mu.Unlock()
-	if p.notify = wake; len(p.woken) > 0 {
+	p.notify = wake
+	if len(p.woken) > 0 {
 		p.wake()
 	}
 }

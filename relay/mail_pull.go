@@ -148,12 +148,13 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 			return err
 		}
 		if q.Epoch != "" && q.Epoch != in.Epoch {
-			return &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: &Position{in.Epoch, p.HeadSeq}}
+			return epochChangedError(&Position{in.Epoch, p.HeadSeq})
 		}
 		bytes := int64(0)
 		return v.Page(caller.Key, q.After, limit+1, func(it store.Item) bool {
 			bytes += it.Size
-			if len(p.Items) == limit || len(p.Items) > 0 && bytes > maxBytes || !reserve(it.Size) {
+			tooLarge := len(p.Items) > 0 && bytes > maxBytes // the first item is served whatever its size
+			if len(p.Items) == limit || tooLarge || !reserve(it.Size) {
 				p.More = true
 				return false
 			}

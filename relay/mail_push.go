@@ -111,8 +111,14 @@ func (r *Relay) allowPush(ctx context.Context, from Caller) (bool, error) {
 		}
 		r.accepting.Store(true)
 	}
-	return r.pushRate.Allow(string(from.Key[:]), r.now()), nil
+	return r.allowHost(from), nil
 }
+
+// errHostRate refuses a request other than a push that exceeds the push rate limit.
+var errHostRate = newError(TooMany, "RATE", "too many requests from this host; try again in a minute")
+
+// allowHost counts a request against a host's push rate limit.
+func (r *Relay) allowHost(from Caller) bool { return r.pushRate.Allow(string(from.Key[:]), r.now()) }
 
 // prepareItem runs the checks of one item that need no write transaction. It only records
 // the refusals, and pushItem reports them in the order that the protocol requires.
@@ -274,7 +280,8 @@ func (b *pushBatch) pushItem(p *preparedItem) (pushOutcome, error) {
 		if refusal == nil && containsTarget(p.targets[:i], pt.key) {
 			refusal = malformedError("duplicate target")
 		}
-		if refusal = cmp.Or(refusal, pt.refusal); refusal != nil {
+		refusal = cmp.Or(refusal, pt.refusal)
+		if refusal != nil {
 			return rejectedOutcome(refusal, pt.key), nil
 		}
 	}

@@ -101,7 +101,8 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 		if !wire.ValidItemID(id) || len(id) > wire.MaxItemID { // no envelope or receipt has an ID of more bytes
 			id = ""
 		}
-		if budget -= max(len(targets), 1); budget < 0 || len(targets) == 0 {
+		budget -= max(len(targets), 1)
+		if budget < 0 || len(targets) == 0 {
 			targets = []preparedTarget{{}}
 		}
 		for n, t := range targets {

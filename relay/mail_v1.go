@@ -70,7 +70,8 @@ func (r *Relay) skimV1(wires [][]byte) []preparedItem {
 	items := make([]preparedItem, len(wires))
 	budget := r.limits.Load().MaxItemBytes
 	for i, w := range wires {
-		if budget -= int64(len(w)); budget < 0 {
+		budget -= int64(len(w))
+		if budget < 0 {
 			break
 		}
 		head, err := wire.CheckEnvelope(w)

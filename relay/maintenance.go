@@ -56,7 +56,8 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Action) (m *Maint
 		if m, err = ReadMaintenance(c); err != nil {
 			return false, err
 		}
-		if changed = on != (m != nil); !changed {
+		changed = on != (m != nil)
+		if !changed {
 			return false, nil
 		}
 		entry.Change = struct {

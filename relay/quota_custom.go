@@ -45,7 +45,11 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Action)
 			return q.withDefaults(was.Custom), nil
 		}
 		hosts, accounts, err := customQuotas(c)
-		if s.Account == "" && len(hosts) >= maxQuotas || s.Account != "" && len(accounts) >= maxQuotas {
+		sameKind := hosts
+		if s.Account != "" {
+			sameKind = accounts
+		}
+		if len(sameKind) >= maxQuotas {
 			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadAction, maxQuotas, was.Kind)
 		}
 		return q, err
@@ -68,7 +72,8 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Ac
 		}
 		was := u
 		q, err := next(c, was)
-		if changed = err == nil && q != was.Custom; !changed {
+		changed = err == nil && q != was.Custom
+		if !changed {
 			return false, err
 		}
 		kind, subject := was.Subject().policyKey()

@@ -142,7 +142,8 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 			return nil, err
 		}
 	}
-	if scan && (input != last || !r.Shared()) {
+	mayHaveChanged := input != last || !r.Shared()
+	if scan && mayHaveChanged {
 		found, err := scanQueues(v, defaults)
 		if err != nil {
 			return nil, err
@@ -167,7 +168,7 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 		if err != nil {
 			return nil, err
 		}
-		if u.receivesMail() && (u.Full || u.Percent >= drainedPercent) {
+		if u.hasReached(drainedPercent) {
 			list = append(list, u)
 		} else {
 			f.forgetQueue(id, now)
@@ -197,8 +198,14 @@ func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
 		}
 	}
 	return slices.DeleteFunc(list, func(u QuotaUsage) bool {
+		if u.Kind != QuotaOfSender {
+			return false
+		}
 		host := hosts[u.Host.Key]
-		return u.Kind == QuotaOfSender && (host.Full || !u.Full && host.Percent >= u.Percent)
+		if host.Full {
+			return true
+		}
+		return !u.Full && host.Percent >= u.Percent
 	})
 }
 

@@ -68,12 +68,24 @@ func (u QuotaUsage) Name() string {
 
 // NearlyFull reports whether u is full or has reached 80% of its limit. It is false for
 // a revoked host, which receives no mail.
-func (u QuotaUsage) NearlyFull() bool {
-	return u.receivesMail() && (u.Full || u.Percent >= nearlyFullPercent)
+func (u QuotaUsage) NearlyFull() bool { return u.hasReached(nearlyFullPercent) }
+
+// hasReached is [QuotaUsage.NearlyFull] for any percentage.
+func (u QuotaUsage) hasReached(percent int) bool {
+	if !u.receivesMail() {
+		return false
+	}
+	return u.Full || u.Percent >= percent
 }
 
 func (u QuotaUsage) receivesMail() bool {
-	return u.Kind == QuotaOfAccount || u.Host.Live && (u.Kind == QuotaOfHost || u.Sender.Live)
+	switch u.Kind {
+	case QuotaOfAccount:
+		return true
+	case QuotaOfHost:
+		return u.Host.Live
+	}
+	return u.Host.Live && u.Sender.Live
 }
 
 func sortFullestFirst(list []QuotaUsage) {

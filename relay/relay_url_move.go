@@ -44,7 +44,8 @@ func (r *Relay) SetMove(ctx context.Context, url string, d Action) (m *Move, cha
 		if err != nil || !changed {
 			return false, err
 		}
-		if entry.Change = (Move{URL: url}); url == "" {
+		entry.Change = Move{URL: url}
+		if url == "" {
 			m = nil
 			return true, c.removePolicy(policyMove, "")
 		}

@@ -206,7 +206,8 @@ func (l *RefusalLog) Remove(chosen func(Refusal) bool, dry bool, inTx func(remov
 				return nil, err
 			}
 		}
-		if removed, s.List = partition(s.List, chosen); len(removed) == 0 {
+		removed, s.List = partition(s.List, chosen)
+		if len(removed) == 0 {
 			return nil, nil
 		}
 		return removed, storeio.SetStateJSON(tx, refusalsState, s)

@@ -125,7 +125,8 @@ func (h *History) Record(ctx context.Context) error {
 			return err
 		}
 		// The last free space is reserved for acks.
-		if deferred = !tx.Room(); deferred {
+		deferred = !tx.Room()
+		if deferred {
 			return nil
 		}
 		cursor, err := h.readCursor(tx)
