@@ -65,11 +65,11 @@ func HasAccountStates(v store.Reader) (found bool, err error) {
 	return found, err
 }
 
-func (c *txn) setAccountState(account string, s AccountState) error {
+func (tx *txn) setAccountState(account string, s AccountState) error {
 	if s == (AccountState{}) {
-		return c.removePolicy(policyAccount, accountPrefix+account)
+		return tx.removePolicy(policyAccount, accountPrefix+account)
 	}
-	return c.setPolicy(policyAccount, accountPrefix+account, s)
+	return tx.setPolicy(policyAccount, accountPrefix+account, s)
 }
 
 // NextAccount returns the first account greater than after that has an enrolment or
@@ -133,19 +133,19 @@ func checkAccounts(v store.Reader, key wire.PublicKey, account string, kind Kind
 
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends
 // their long polls. Their mail stays queued. The account need not have a host yet.
-func (r *Relay) BlockAccount(ctx context.Context, account string, d Action) (changed bool, err error) {
-	return r.changeAccount(ctx, "block-account", account, d, func(c *txn, s *AccountState, entry *actionEntry) (bool, error) {
-		if s.Block != nil && s.Block.Reason == d.Reason {
+func (r *Relay) BlockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
+	return r.changeAccount(ctx, "block-account", account, act, func(tx *txn, s *AccountState, entry *actionEntry) (bool, error) {
+		if s.Block != nil && s.Block.Reason == act.Reason {
 			return false, nil
 		}
-		s.Block = &AccountBlock{Since: entry.at, Actor: d.Actor, Reason: d.Reason}
-		return true, c.reportBlocked(account)
+		s.Block = &AccountBlock{Since: entry.at, Actor: act.Actor, Reason: act.Reason}
+		return true, tx.reportBlocked(account)
 	})
 }
 
 // UnblockAccount ends a block. The keys of a purged account stay revoked.
-func (r *Relay) UnblockAccount(ctx context.Context, account string, d Action) (changed bool, err error) {
-	return r.changeAccount(ctx, "unblock-account", account, d, func(_ *txn, s *AccountState, _ *actionEntry) (bool, error) {
+func (r *Relay) UnblockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
+	return r.changeAccount(ctx, "unblock-account", account, act, func(_ *txn, s *AccountState, _ *actionEntry) (bool, error) {
 		if s.Purge != nil && s.Purge.FinishedAt.IsZero() {
 			return false, newError(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
 		}
@@ -157,38 +157,38 @@ func (r *Relay) UnblockAccount(ctx context.Context, account string, d Action) (c
 
 // changeAccount runs an admin action that applies edit to an account's state and stores the
 // result if edit reports a change.
-func (r *Relay) changeAccount(ctx context.Context, op, account string, d Action, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
+func (r *Relay) changeAccount(ctx context.Context, op, account string, act Action, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
 	if err := CheckAccount(account); err != nil {
 		return false, err
 	}
-	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
-		s, err := ReadAccountState(c, account)
+	err = r.runAdminAction(ctx, op, act, func(tx *txn, entry *actionEntry) (bool, error) {
+		s, err := ReadAccountState(tx, account)
 		if err != nil {
 			return false, err
 		}
-		if changed, err = edit(c, &s, entry); err != nil || !changed {
+		if changed, err = edit(tx, &s, entry); err != nil || !changed {
 			return false, err
 		}
 		entry.Change = accountEntry{Account: account}
-		return true, c.setAccountState(account, s)
+		return true, tx.setAccountState(account, s)
 	})
 	return changed && err == nil, err
 }
 
 // reportBlocked notifies the observers and long polls of an account's hosts.
-func (c *txn) reportBlocked(account string) error {
-	list, err := c.AccountEnrolments(account, wire.PublicKey{}, maxDeniedEffects+1)
+func (tx *txn) reportBlocked(account string) error {
+	list, err := tx.AccountEnrolments(account, wire.PublicKey{}, maxDeniedEffects+1)
 	if err != nil {
 		return err
 	}
 	if len(list) > maxDeniedEffects {
-		return c.emitEffect(Effect{Kind: Denied, Count: maxDeniedEffects})
+		return tx.emitEffect(Effect{Kind: Denied, Count: maxDeniedEffects})
 	}
 	for _, e := range list {
 		if !e.Live() {
 			continue
 		}
-		if err := c.emitEffect(Effect{Kind: Denied, Host: e.Key}); err != nil {
+		if err := tx.emitEffect(Effect{Kind: Denied, Host: e.Key}); err != nil {
 			return err
 		}
 	}

@@ -77,17 +77,17 @@ type DenialSpec struct {
 
 // Block denies a host until the given time, or until it is unblocked if that is zero,
 // and ends its long polls. changed is false if the same block already exists.
-func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, d Action) (changed bool, err error) {
+func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, act Action) (changed bool, err error) {
 	if key.IsZero() {
 		return false, fmt.Errorf("%w: a host key is required", ErrBadAction)
 	}
-	_, changed, err = r.denyHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, d)
+	_, changed, err = r.denyHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, act)
 	return changed, err
 }
 
 // AddDenial denies the hosts that match s and ends their long polls. changed is false
 // if the same denial already exists.
-func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Action) (added store.Denial, changed bool, err error) {
+func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, act Action) (added store.Denial, changed bool, err error) {
 	if s.HostFP == "" && s.ClientID == "" {
 		return added, false, fmt.Errorf("%w: a host fingerprint or a client ID is required", ErrBadAction)
 	}
@@ -99,29 +99,29 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Action) (added st
 	if !ValidClientID(s.ClientID) && s.ClientID != "" {
 		return added, false, fmt.Errorf("%w: a client ID must be 1 to %d printable characters", ErrBadAction, MaxClientID)
 	}
-	return r.denyHosts(ctx, "deny", s, wire.PublicKey{}, d)
+	return r.denyHosts(ctx, "deny", s, wire.PublicKey{}, act)
 }
 
 // denyHosts adds an operator's denial, replacing the operator's active denials of the same
 // host and credential, so that one Unblock lifts it. If the host has rotated, its new key
-// gets a separate denial. Denied hosts are sent d.Reason. key is the host's key, or zero if
+// gets a separate denial. Denied hosts are sent act.Reason. key is the host's key, or zero if
 // it is unknown.
-func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Action) (put store.Denial, changed bool, err error) {
+func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, act Action) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
 		s.Until = storeio.Time(s.Until)
 		if !s.Until.After(r.now()) {
 			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadAction)
 		}
 	}
-	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
+	err = r.runAdminAction(ctx, op, act, func(tx *txn, entry *actionEntry) (bool, error) {
 		changed = false
-		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: d.Reason, Source: SourceOperator, AddedAt: entry.at, Until: s.Until}
-		fps, err := c.withSuccessors(s.HostFP)
+		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: act.Reason, Source: SourceOperator, AddedAt: entry.at, Until: s.Until}
+		fps, err := tx.withSuccessors(s.HostFP)
 		if err != nil {
 			return false, err
 		}
 		if !key.IsZero() { // withSuccessors does not follow published rotations
-			current, err := CurrentKey(c, key)
+			current, err := CurrentKey(tx, key)
 			if err != nil {
 				return false, err
 			}
@@ -130,7 +130,7 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 		for i, fp := range fps {
 			w := want
 			w.HostFP = fp
-			stored, added, err := c.putOperatorDenial(w, entry)
+			stored, added, err := tx.putOperatorDenial(w, entry)
 			if err != nil {
 				return false, err
 			}
@@ -148,7 +148,7 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 		if key.IsZero() {
 			return true, nil
 		}
-		e, err := c.Enrolment(key)
+		e, err := tx.Enrolment(key)
 		reported := err == nil && e.Live()
 		if err := ignoreNotFound(err); err != nil {
 			return false, err
@@ -157,15 +157,15 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 		if reported {
 			return true, nil
 		}
-		return true, c.emitEffect(Effect{Kind: Denied, At: entry.at, Host: key}) // reportDenied skips hosts that are not enrolled
+		return true, tx.emitEffect(Effect{Kind: Denied, At: entry.at, Host: key}) // reportDenied skips hosts that are not enrolled
 	})
 	return put, changed && err == nil, err
 }
 
 // putOperatorDenial replaces the denials of the same host and credential, unless an
 // equal one exists. It returns the denial that is then in force.
-func (c *txn) putOperatorDenial(want store.Denial, entry *actionEntry) (stored store.Denial, added bool, err error) {
-	older, err := c.operatorDenials(want, entry.at)
+func (tx *txn) putOperatorDenial(want store.Denial, entry *actionEntry) (stored store.Denial, added bool, err error) {
+	older, err := tx.operatorDenials(want, entry.at)
 	if err != nil {
 		return stored, false, err
 	}
@@ -173,23 +173,23 @@ func (c *txn) putOperatorDenial(want store.Denial, entry *actionEntry) (stored s
 		return older[0], false, nil
 	}
 	for _, o := range older {
-		if err := c.RemoveDenial(o.ID); err != nil {
+		if err := tx.RemoveDenial(o.ID); err != nil {
 			return stored, false, err
 		}
 		entry.Replaced = append(entry.Replaced, o.ID)
 	}
-	if err := c.AddDenial(want); err != nil {
+	if err := tx.AddDenial(want); err != nil {
 		return stored, false, err
 	}
-	if err := c.DenialsNaming(want.HostFP, want.ClientID, func(o store.Denial) bool { stored = o; return false }); err != nil {
+	if err := tx.DenialsNaming(want.HostFP, want.ClientID, func(o store.Denial) bool { stored = o; return false }); err != nil {
 		return stored, false, err
 	}
-	return stored, true, c.reportDenied(want)
+	return stored, true, tx.reportDenied(want)
 }
 
 // operatorDenials returns the operator's active denials with the same host and credential as want.
-func (c *txn) operatorDenials(want store.Denial, at time.Time) (list []store.Denial, err error) {
-	err = c.DenialsNaming(want.HostFP, want.ClientID, func(d store.Denial) bool {
+func (tx *txn) operatorDenials(want store.Denial, at time.Time) (list []store.Denial, err error) {
+	err = tx.DenialsNaming(want.HostFP, want.ClientID, func(d store.Denial) bool {
 		active := d.Until.IsZero() || d.Until.After(at)
 		if active && d.Source == SourceOperator {
 			list = append(list, d)
@@ -224,32 +224,32 @@ func (ref DenialRef) matches(d store.Denial) bool {
 
 // Unblock removes a denial and returns it. It returns [store.ErrNotFound] if no denial
 // matches ref.
-func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Action) (was store.Denial, err error) {
+func (r *Relay) Unblock(ctx context.Context, ref DenialRef, act Action) (was store.Denial, err error) {
 	id := ref.ID
 	if id <= 0 || id == math.MaxInt64 {
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
 	}
-	err = r.runAdminAction(ctx, "unblock", d, func(c *txn, entry *actionEntry) (bool, error) {
+	err = r.runAdminAction(ctx, "unblock", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		was = store.Denial{}
-		err := c.Denials("", id+1, func(d store.Denial) bool { was = d; return false })
+		err := tx.Denials("", id+1, func(next store.Denial) bool { was = next; return false })
 		if err == nil && !ref.matches(was) {
 			err = store.ErrNotFound
 		}
 		if err == nil {
-			err = c.RemoveDenial(id)
+			err = tx.RemoveDenial(id)
 		}
 		if err != nil {
 			return false, fmt.Errorf("denial %d: %w", id, err)
 		}
 		e := Effect{Kind: Undenied, At: entry.at}
-		if hosts, _, err := c.hostsDeniedBy(was); err != nil {
+		if hosts, _, err := tx.hostsDeniedBy(was); err != nil {
 			return false, err
 		} else if len(hosts) > 0 {
 			e.Host = hosts[0].Key
 			entry.Host = &hostEntry{e.Host, e.Host.Fingerprint(), hosts[0].Name}
 		}
 		entry.Denial = newDenialEntry(was)
-		return true, c.emitEffect(e)
+		return true, tx.emitEffect(e)
 	})
 	if err != nil {
 		return store.Denial{}, err
@@ -286,8 +286,8 @@ func (r *Relay) ApplyDenyList(ctx context.Context, source, token string) (res De
 	for rest := list.Deny; ; {
 		n := min(r.batchSize(denyBatch), len(rest))
 		var added int64
-		err := r.updateIf(ctx, check, func(c *txn) (err error) {
-			added, err = c.applyDenyEntries(source, list, rest[:n], n == len(rest))
+		err := r.updateIf(ctx, check, func(tx *txn) (err error) {
+			added, err = tx.applyDenyEntries(source, list, rest[:n], n == len(rest))
 			return err
 		})
 		res.Known = errors.Is(err, errListSeen) && source == SourceIssuerList
@@ -308,17 +308,17 @@ func (r *Relay) ApplyDenyList(ctx context.Context, source, token string) (res De
 
 // applyDenyEntries adds a batch of a list's entries. If last is set, it also records the
 // list as applied.
-func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry, last bool) (added int64, err error) {
-	if err := checkDenyList(c, source, list); err != nil {
+func (tx *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry, last bool) (added int64, err error) {
+	if err := checkDenyList(tx, source, list); err != nil {
 		return 0, err
 	}
-	entry := newActionEntry("deny", source, "deny list "+quoteForLog(list.ID), c.r.now())
+	entry := newActionEntry("deny", source, "deny list "+quoteForLog(list.ID), tx.r.now())
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
 			Source: source, AddedAt: entry.at, Until: storeio.Time(e.Until),
 		}
-		n, err := c.addIssuerDenial(d, &entry)
+		n, err := tx.addIssuerDenial(d, &entry)
 		if err != nil {
 			return 0, err
 		}
@@ -326,10 +326,10 @@ func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry
 	}
 	if added > 0 {
 		entry.Added = added
-		if err := c.logAction(entry); err != nil {
+		if err := tx.logAction(entry); err != nil {
 			return 0, err
 		}
-		if err := c.emitEffect(Effect{Kind: DenyListed, At: entry.at, Count: added, Actor: source}); err != nil {
+		if err := tx.emitEffect(Effect{Kind: DenyListed, At: entry.at, Count: added, Actor: source}); err != nil {
 			return 0, err
 		}
 	}
@@ -340,7 +340,7 @@ func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry
 	if limit := entry.at.Add(denyListRetention); expires.After(limit) {
 		expires = limit
 	}
-	return added, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storeio.Time(expires)})
+	return added, tx.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storeio.Time(expires)})
 }
 
 // checkDenyList refuses a list that was already applied or is older than the source's newest.
@@ -361,14 +361,14 @@ func checkDenyList(v store.Reader, source string, list DenyList) error {
 
 // addIssuerDenial adds an issuer's denial. If the host has rotated, it also denies the
 // current key, so that a rotation cannot evade the denial.
-func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, err error) {
-	fps, err := c.withSuccessors(d.HostFP)
+func (tx *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, err error) {
+	fps, err := tx.withSuccessors(d.HostFP)
 	if err != nil {
 		return 0, err
 	}
 	for _, fp := range fps {
 		d.HostFP = fp
-		exists, err := c.hasLongerDenial(d)
+		exists, err := tx.hasLongerDenial(d)
 		if err != nil {
 			return added, err
 		}
@@ -379,14 +379,14 @@ func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, 
 		if least := d.AddedAt.Add(minDenialLife); !put.Until.IsZero() && put.Until.Before(least) {
 			put.Until = least
 		}
-		if err := c.AddDenial(put); err != nil {
+		if err := tx.AddDenial(put); err != nil {
 			return added, err
 		}
 		added++
 		if len(entry.Denials) < maxLoggedDenials {
 			entry.Denials = append(entry.Denials, newDenialEntry(put))
 		}
-		if err := c.reportDenied(put); err != nil {
+		if err := tx.reportDenied(put); err != nil {
 			return added, err
 		}
 	}
@@ -396,8 +396,8 @@ func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, 
 // hasLongerDenial reports whether d's source already has a matching denial, even an expired
 // one, that ends no earlier than d. This stops repeated fetches of a list from adding old
 // entries again.
-func (c *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
-	err = c.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
+func (tx *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
+	err = tx.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
 		exists = o.Source == d.Source && !endsEarlier(o, d)
 		return !exists
 	})
@@ -414,17 +414,17 @@ func endsEarlier(a, b store.Denial) bool {
 
 // withSuccessors returns fp, followed by the current fingerprints of the hosts that have
 // rotated away from it. An empty fp, which matches any host, is returned alone.
-func (c *txn) withSuccessors(fp string) (list []string, err error) {
+func (tx *txn) withSuccessors(fp string) (list []string, err error) {
 	list = []string{fp}
 	if fp == "" {
 		return list, nil
 	}
-	hosts, err := c.ByFingerprint(fp, maxDeniedEffects)
+	hosts, err := tx.ByFingerprint(fp, maxDeniedEffects)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := c.CurrentKey(e.Key)
+		current, err := tx.CurrentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -437,16 +437,16 @@ func (c *txn) withSuccessors(fp string) (list []string, err error) {
 
 // reportDenied notifies the observers and long polls of the hosts that a new denial
 // matches. Above maxDeniedEffects keys, it emits a single effect that wakes all polls.
-func (c *txn) reportDenied(d store.Denial) error {
-	hosts, more, err := c.hostsDeniedBy(d)
+func (tx *txn) reportDenied(d store.Denial) error {
+	hosts, more, err := tx.hostsDeniedBy(d)
 	if err != nil {
 		return err
 	}
 	if more {
-		return c.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Count: maxDeniedEffects})
+		return tx.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Count: maxDeniedEffects})
 	}
 	for _, e := range hosts {
-		if err := c.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Host: e.Key}); err != nil {
+		if err := tx.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Host: e.Key}); err != nil {
 			return err
 		}
 	}
@@ -455,12 +455,12 @@ func (c *txn) reportDenied(d store.Denial) error {
 
 // hostsDeniedBy returns the live hosts that d matches, examining at most maxDeniedEffects
 // keys. more reports whether there are further keys.
-func (c *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool, err error) {
+func (tx *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool, err error) {
 	var all []store.Enrolment
 	if d.HostFP != "" {
-		all, err = c.ByFingerprint(d.HostFP, maxDeniedEffects+1)
+		all, err = tx.ByFingerprint(d.HostFP, maxDeniedEffects+1)
 	} else {
-		all, err = c.ByClientID(d.ClientID, maxDeniedEffects+1)
+		all, err = tx.ByClientID(d.ClientID, maxDeniedEffects+1)
 	}
 	more = len(all) > maxDeniedEffects
 	if more {
@@ -485,15 +485,15 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	}
 	for {
 		var n int64
-		err := r.update(ctx, func(c *txn) (err error) {
-			if jump, err := r.clockWatch.currentJump(c); jump != nil || err != nil {
+		err := r.update(ctx, func(tx *txn) (err error) {
+			if jump, err := r.clockWatch.currentJump(tx); jump != nil || err != nil {
 				return err
 			}
-			if n, err = c.PruneDenials(now.Add(-expiredDenialRetention), now.Add(-minDenialLife), denyBatch); err != nil {
+			if n, err = tx.PruneDenials(now.Add(-expiredDenialRetention), now.Add(-minDenialLife), denyBatch); err != nil {
 				return err
 			}
-			c.MarkRoutine()
-			_, err = c.ForgetDenyLists(now)
+			tx.MarkRoutine()
+			_, err = tx.ForgetDenyLists(now)
 			return err
 		})
 		pruned += n

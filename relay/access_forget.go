@@ -41,15 +41,15 @@ type HostOutcome struct {
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
 // Unless idleSince is zero, it skips the hosts that were seen since then. A former key
 // selects its host.
-func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Action) (list []HostOutcome, err error) {
+func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, act Action) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
 	}
-	err = r.runAdminAction(ctx, "forget", d, func(c *txn, entry *actionEntry) (bool, error) {
+	err = r.runAdminAction(ctx, "forget", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		list = make([]HostOutcome, len(keys))
 		var logged hostsEntry
 		for i, key := range keys {
-			o, err := c.forgetHost(key, idleSince)
+			o, err := tx.forgetHost(key, idleSince)
 			if err != nil {
 				return false, fmt.Errorf("forget %s: %w", key.Fingerprint(), err)
 			}
@@ -67,14 +67,14 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 	return list, nil
 }
 
-func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
-	if err := c.Require(capability.HostRemoval); err != nil {
+func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
+	if err := tx.Require(capability.HostRemoval); err != nil {
 		return o, err
 	}
-	if key, err = CurrentKey(c, key); err != nil {
+	if key, err = CurrentKey(tx, key); err != nil {
 		return o, err
 	}
-	e, err := c.Enrolment(key)
+	e, err := tx.Enrolment(key)
 	o = HostOutcome{Key: key, Name: e.Name}
 	if errors.Is(err, store.ErrNotFound) {
 		o.Problem = ProblemNotEnrolled
@@ -83,51 +83,51 @@ func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome
 	if err != nil {
 		return o, err
 	}
-	if o.Problem, err = c.forgetProblem(e, idleSince); err != nil || o.Problem != "" {
+	if o.Problem, err = tx.forgetProblem(e, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
-	if err := c.RemoveEnrolment(key); err != nil {
+	if err := tx.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	if err := c.removeHostRecords(key); err != nil {
+	if err := tx.removeHostRecords(key); err != nil {
 		return o, err
 	}
-	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {
+	if err := tx.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {
 		return o, err
 	}
 	o.Done = true
-	return o, c.emitEffect(Effect{Kind: Forgotten, Host: key})
+	return o, tx.emitEffect(Effect{Kind: Forgotten, Host: key})
 }
 
-func (c *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem string, err error) {
+func (tx *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem string, err error) {
 	if !e.Live() {
 		return ProblemRevoked, nil
 	}
 	if !idleSince.IsZero() {
-		if idle, err := c.r.IdleSince(c, e, idleSince); err != nil || !idle {
+		if idle, err := tx.r.IdleSince(tx, e, idleSince); err != nil || !idle {
 			return ProblemSeen, err
 		}
 	}
-	if u, err := c.QueueUsage(e.Key); err != nil || u.Items > 0 {
+	if u, err := tx.QueueUsage(e.Key); err != nil || u.Items > 0 {
 		return ProblemHasMail, err
 	}
 	return "", nil
 }
 
 // removeHostRecords removes the policies, former names and legacy state of a key.
-func (c *txn) removeHostRecords(key wire.PublicKey) error {
-	errPolicies := c.removePolicies(key)
-	errNames := c.removeFormerNames(key)
-	errLegacy := c.removeLegacyState(key)
+func (tx *txn) removeHostRecords(key wire.PublicKey) error {
+	errPolicies := tx.removePolicies(key)
+	errNames := tx.removeFormerNames(key)
+	errLegacy := tx.removeLegacyState(key)
 	return cmp.Or(errPolicies, errNames, errLegacy)
 }
 
 // clearForgotten removes the record of a forgotten key that is enrolled again.
-func (c *txn) clearForgotten(key wire.PublicKey) error {
-	if _, forgotten, err := readPolicy[forgottenHost](c, store.PolicyForgotten, key.String()); err != nil || !forgotten {
+func (tx *txn) clearForgotten(key wire.PublicKey) error {
+	if _, forgotten, err := readPolicy[forgottenHost](tx, store.PolicyForgotten, key.String()); err != nil || !forgotten {
 		return err
 	}
-	return c.removePolicy(store.PolicyForgotten, key.String())
+	return tx.removePolicy(store.PolicyForgotten, key.String())
 }
 
 // accountOfKey returns the account of an enrolled or forgotten key.

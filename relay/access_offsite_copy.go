@@ -73,20 +73,20 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 	})
 }
 
-func (a pendingAccess) save(tx store.Tx) error {
-	a.Subjects = a.Subjects[max(len(a.Subjects)-int(min(a.Count, maxListedChanges)), 0):]
-	return storeio.SetStateJSON(tx, accessState, a)
+func (p pendingAccess) save(tx store.Tx) error {
+	p.Subjects = p.Subjects[max(len(p.Subjects)-int(min(p.Count, maxListedChanges)), 0):]
+	return storeio.SetStateJSON(tx, accessState, p)
 }
 
 // countAccessChange counts an access change for each subject. Without a subject, it counts one
 // change that requires a full copy.
-func (c *txn) countAccessChange(subjects ...string) error {
-	a, err := readPendingAccess(c)
+func (tx *txn) countAccessChange(subjects ...string) error {
+	a, err := readPendingAccess(tx)
 	if err != nil {
 		return err
 	}
 	if a.Count == 0 {
-		a.Since = c.r.now()
+		a.Since = tx.r.now()
 	}
 	if len(subjects) == 0 {
 		a.Count++
@@ -95,19 +95,19 @@ func (c *txn) countAccessChange(subjects ...string) error {
 		a.Count += int64(len(subjects))
 		a.Subjects = append(a.Subjects, subjects...)
 	}
-	return a.save(c)
+	return a.save(tx)
 }
 
 // The methods below shadow those of capability.Tx, so that every access change is counted.
 
-func (c *txn) Revoke(key wire.PublicKey, at time.Time) (wasLive bool, err error) {
-	if wasLive, err = c.Tx.Revoke(key, at); err != nil || !wasLive {
+func (tx *txn) Revoke(key wire.PublicKey, at time.Time) (wasLive bool, err error) {
+	if wasLive, err = tx.Tx.Revoke(key, at); err != nil || !wasLive {
 		return wasLive, err
 	}
-	if _, err := c.endReview(key); err != nil {
+	if _, err := tx.endReview(key); err != nil {
 		return true, err
 	}
-	former, err := c.RotatedFrom(key, maxListedChanges) // the copy may have omitted the rotations of a live host
+	former, err := tx.RotatedFrom(key, maxListedChanges) // the copy may have omitted the rotations of a live host
 	if err != nil {
 		return true, err
 	}
@@ -115,71 +115,71 @@ func (c *txn) Revoke(key wire.PublicKey, at time.Time) (wasLive bool, err error)
 	for _, k := range former {
 		subjects = append(subjects, k.String())
 	}
-	return true, c.countAccessChange(subjects...)
+	return true, tx.countAccessChange(subjects...)
 }
 
-func (c *txn) Rotate(r store.Rotation) (moved int64, err error) { return c.RotateInto(r.New, r) }
+func (tx *txn) Rotate(r store.Rotation) (moved int64, err error) { return tx.RotateInto(r.New, r) }
 
 // RotateInto also gives the host's policies to current.
-func (c *txn) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
+func (tx *txn) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
 	if current == r.New {
-		moved, err = c.Tx.Rotate(r)
+		moved, err = tx.Tx.Rotate(r)
 	} else {
-		moved, err = c.Tx.RotateInto(current, r)
+		moved, err = tx.Tx.RotateInto(current, r)
 	}
 	if err != nil {
 		return moved, err
 	}
-	errIndex := c.setIndexed(current, false)
-	errPolicies := c.movePolicies(r.Old, current)
+	errIndex := tx.setIndexed(current, false)
+	errPolicies := tx.movePolicies(r.Old, current)
 	if err := errors.Join(errIndex, errPolicies); err != nil {
 		return moved, err
 	}
-	return moved, c.countAccessChange(r.Old.String())
+	return moved, tx.countAccessChange(r.Old.String())
 }
 
-func (c *txn) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
-	if err := c.Tx.PublishRotations(host, links); err != nil {
+func (tx *txn) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
+	if err := tx.Tx.PublishRotations(host, links); err != nil {
 		return err
 	}
-	return c.countAccessChange(host.String())
+	return tx.countAccessChange(host.String())
 }
 
-func (c *txn) SetPolicy(p store.Policy) error {
-	if err := c.Tx.SetPolicy(p); err != nil {
+func (tx *txn) SetPolicy(p store.Policy) error {
+	if err := tx.Tx.SetPolicy(p); err != nil {
 		return err
 	}
-	return c.countAccessChange(p.Subject)
+	return tx.countAccessChange(p.Subject)
 }
 
-func (c *txn) MarkPurging(key wire.PublicKey, account string, at time.Time) error {
-	if err := c.Tx.MarkPurging(key, account, at); err != nil {
+func (tx *txn) MarkPurging(key wire.PublicKey, account string, at time.Time) error {
+	if err := tx.Tx.MarkPurging(key, account, at); err != nil {
 		return err
 	}
-	return c.countAccessChange()
+	return tx.countAccessChange()
 }
 
-func (c *txn) FinishPurge(key wire.PublicKey) error {
-	if err := c.Tx.FinishPurge(key); err != nil {
+func (tx *txn) FinishPurge(key wire.PublicKey) error {
+	if err := tx.Tx.FinishPurge(key); err != nil {
 		return err
 	}
-	return c.countAccessChange()
+	return tx.countAccessChange()
 }
 
 // denialSubject is the subject of a change to the deny list. Every copy of changes includes
 // the recent denials, so they need no subject of their own.
 const denialSubject = ""
 
-func (c *txn) AddDenial(d store.Denial) error {
-	if err := c.Tx.AddDenial(d); err != nil {
+func (tx *txn) AddDenial(d store.Denial) error {
+	if err := tx.Tx.AddDenial(d); err != nil {
 		return err
 	}
-	return c.countAccessChange(denialSubject)
+	return tx.countAccessChange(denialSubject)
 }
 
-func (c *txn) RemoveDenial(id int64) error {
-	if err := c.Tx.RemoveDenial(id); err != nil {
+func (tx *txn) RemoveDenial(id int64) error {
+	if err := tx.Tx.RemoveDenial(id); err != nil {
 		return err
 	}
-	return c.countAccessChange(denialSubject)
+	return tx.countAccessChange(denialSubject)
 }

@@ -69,15 +69,15 @@ type mergeEntry struct {
 // a new epoch. The same transaction removes the mark of [SetAwaitingMerge].
 func (r *Relay) MergeAccess(ctx context.Context, merge func(store.Tx) (lacked int, warnings []string, err error)) error {
 	var result mergeEntry
-	err := r.update(ctx, func(c *txn) (err error) {
-		if result.Lacked, result.Warnings, err = merge(c); err != nil {
+	err := r.update(ctx, func(tx *txn) (err error) {
+		if result.Lacked, result.Warnings, err = merge(tx); err != nil {
 			return err
 		}
 		var errRecord error
 		if result.Lacked > 0 {
-			errRecord = c.recordMerge(result)
+			errRecord = tx.recordMerge(result)
 		}
-		errUnmark := SetAwaitingMerge(c, "")
+		errUnmark := SetAwaitingMerge(tx, "")
 		return errors.Join(errRecord, errUnmark)
 	})
 	if err != nil {
@@ -90,14 +90,14 @@ func (r *Relay) MergeAccess(ctx context.Context, merge func(store.Tx) (lacked in
 }
 
 // recordMerge rotates the epoch of a store that lacked entries, and logs the merge.
-func (c *txn) recordMerge(result mergeEntry) error {
+func (tx *txn) recordMerge(result mergeEntry) error {
 	reason := "the store had gone back in time, and " + display.Plural(result.Lacked, "admin change") + " from the bucket had to be merged"
-	_, errEpoch := c.rotateEpochNow(store.ActorRestore, strings.Join(append([]string{reason}, result.Warnings...), "; "))
-	entry := newActionEntry("merge", store.ActorRestore, reason, c.r.now())
+	_, errEpoch := tx.rotateEpochNow(store.ActorRestore, strings.Join(append([]string{reason}, result.Warnings...), "; "))
+	entry := newActionEntry("merge", store.ActorRestore, reason, tx.r.now())
 	entry.Change = result
-	errLog := c.logAction(entry)
+	errLog := tx.logAction(entry)
 	if err := errors.Join(errEpoch, errLog); err != nil {
 		return err
 	}
-	return c.countAccessChange()
+	return tx.countAccessChange()
 }

@@ -177,23 +177,23 @@ func accountKeys(v store.Reader, account string) (map[wire.PublicKey]bool, error
 // StartPurge blocks an account and records that it is to be purged; ContinuePurge does
 // the work. It reports false if that purge has already started. It returns ErrDetached
 // without the relay's key, which signs the notices.
-func (r *Relay) StartPurge(ctx context.Context, account string, d Action) (started bool, err error) {
+func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (started bool, err error) {
 	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}
-	return r.changeAccount(ctx, "purge-account", account, d, func(c *txn, s *AccountState, entry *actionEntry) (bool, error) {
-		if _, unfinished, err := purgePending(c, account); err != nil || unfinished {
+	return r.changeAccount(ctx, "purge-account", account, act, func(tx *txn, s *AccountState, entry *actionEntry) (bool, error) {
+		if _, unfinished, err := purgePending(tx, account); err != nil || unfinished {
 			return false, err
 		}
-		s.Block = &AccountBlock{Since: entry.at, Actor: d.Actor, Reason: "it was removed from this relay"}
-		s.Purge = &Purge{StartedAt: entry.at, Actor: d.Actor, Reason: d.Reason}
-		if err := c.SetState(purgeState+account, nil); err != nil {
+		s.Block = &AccountBlock{Since: entry.at, Actor: act.Actor, Reason: "it was removed from this relay"}
+		s.Purge = &Purge{StartedAt: entry.at, Actor: act.Actor, Reason: act.Reason}
+		if err := tx.SetState(purgeState+account, nil); err != nil {
 			return false, err
 		}
-		if err := c.setPolicy(policyPurging, accountPrefix+account, struct{}{}); err != nil {
+		if err := tx.setPolicy(policyPurging, accountPrefix+account, struct{}{}); err != nil {
 			return false, err
 		}
-		return true, c.reportBlocked(account)
+		return true, tx.reportBlocked(account)
 	})
 }
 
@@ -205,7 +205,7 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 	}
 	p := purger{account: account, limit: r.batchSize(accountBatch)}
 	for n := 0; n < purgeBatchesPerCall && !finished; n++ {
-		err := r.update(ctx, func(c *txn) (err error) { finished, err = p.runBatch(c); return err })
+		err := r.update(ctx, func(tx *txn) (err error) { finished, err = p.runBatch(tx); return err })
 		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsRemoved {
 			err = r.forgetRejections(ctx, p.keys) // runs its own transactions
 			p.rejectionsRemoved = err == nil
@@ -220,19 +220,19 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 }
 
 // runBatch runs the next batch and stores the cursor.
-func (p *purger) runBatch(c *txn) (finished bool, err error) {
+func (p *purger) runBatch(tx *txn) (finished bool, err error) {
 	var pending bool
-	if pending, p.unfinished, err = purgePending(c, p.account); err != nil || !pending {
+	if pending, p.unfinished, err = purgePending(tx, p.account); err != nil || !pending {
 		return err == nil, err
 	}
-	if err := c.Require(capability.HostRemoval); err != nil { // or the stages would find no keys, and finish
+	if err := tx.Require(capability.HostRemoval); err != nil { // or the stages would find no keys, and finish
 		return false, err
 	}
-	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {
+	if p.purgeCursor, err = readPurgeCursor(tx, p.account); err != nil {
 		return false, err
 	}
-	p.txn = c
-	if !c.Room() {
+	p.txn = tx
+	if !tx.Room() {
 		p.limit = min(p.limit, lowSpaceBatch)
 	}
 	stage := purgeStages[p.Stage]
@@ -246,7 +246,7 @@ func (p *purger) runBatch(c *txn) (finished bool, err error) {
 	if p.Stage == len(purgeStages) {
 		return true, p.recordResult()
 	}
-	return false, storeio.SetStateJSON(c, purgeState+p.account, p.purgeCursor)
+	return false, storeio.SetStateJSON(tx, purgeState+p.account, p.purgeCursor)
 }
 
 // recordResult marks the purge as finished and logs it. It runs in the transaction that

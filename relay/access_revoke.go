@@ -12,9 +12,9 @@ import (
 // RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
 // none of them is enrolled, approved, revoked or forgotten.
-func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Action) (was bool, err error) {
-	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
-		_, was, err = c.revokeHost(key, entry)
+func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) (was bool, err error) {
+	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
+		_, was, err = tx.revokeHost(key, entry)
 		return was, err
 	})
 	return was && err == nil, err
@@ -26,18 +26,18 @@ var errMailNotHeld = &Error{Kind: Unavailable, Code: codeStoreFull, fault: store
 // RevokeStolen is like [Relay.RevokeHost], and in the same transaction holds every queued
 // item that the host has sent, even if it was already revoked. If the disk is too full for
 // that, it only revokes the host, and returns an error that says so.
-func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Action) (was bool, held int, err error) {
-	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
+func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (was bool, held int, err error) {
+	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
 		var keys []wire.PublicKey
-		if keys, was, err = c.revokeHost(key, entry); err != nil {
+		if keys, was, err = tx.revokeHost(key, entry); err != nil {
 			return false, err
 		}
-		held, err = c.holdSentMail(keys, d)
+		held, err = tx.holdSentMail(keys, act)
 		entry.Change = map[string]any{"stolen": true, "held": held}
 		return was || held > 0, err
 	})
-	if isStoreFull(err) && !d.Dry {
-		if was, err = r.RevokeHost(ctx, key, d); err == nil {
+	if isStoreFull(err) && !act.Dry {
+		if was, err = r.RevokeHost(ctx, key, act); err == nil {
 			return was, 0, errMailNotHeld
 		}
 	}
@@ -48,11 +48,11 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Action) 
 }
 
 // revokeHost resolves key in the transaction, so that no rotation can come in between.
-func (c *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.PublicKey, changed bool, err error) {
-	if keys, err = HostKeys(c, key); err != nil {
+func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.PublicKey, changed bool, err error) {
+	if keys, err = HostKeys(tx, key); err != nil {
 		return nil, false, err
 	}
-	name, err := c.hostName(keys)
+	name, err := tx.hostName(keys)
 	if err != nil {
 		return nil, false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
 	}
@@ -60,16 +60,16 @@ func (c *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.Pu
 	for _, k := range keys {
 		// Only an enrolment can be revoked. A key has none if it was forgotten, if a
 		// restore lost it, or if the relay knows it only from a published rotation.
-		_, err := c.Enrolment(k)
+		_, err := tx.Enrolment(k)
 		if errors.Is(err, store.ErrNotFound) {
-			err = c.PutEnrolment(store.Enrolment{Key: k, Name: name, EnrolledAt: entry.at})
+			err = tx.PutEnrolment(store.Enrolment{Key: k, Name: name, EnrolledAt: entry.at})
 		}
 		if err != nil {
 			return nil, false, err
 		}
-		wasLive, err := c.Revoke(k, entry.at)
+		wasLive, err := tx.Revoke(k, entry.at)
 		if err == nil && wasLive {
-			changed, err = true, c.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: k})
+			changed, err = true, tx.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: k})
 		}
 		if err != nil {
 			return nil, false, err
@@ -80,17 +80,17 @@ func (c *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.Pu
 
 // hostName returns the name in the first enrolment or approval of one of a host's keys, or ""
 // for a forgotten host. It returns store.ErrNotFound for any other host.
-func (c *txn) hostName(keys []wire.PublicKey) (string, error) {
+func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 	for _, key := range keys {
-		if e, err := c.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+		if e, err := tx.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
 			return e.Name, err
 		}
 	}
 	for _, key := range keys {
-		if a, err := readAdmission(c, key); err != nil || a.State == StateApproved { // a restore may have lost its enrolment
+		if a, err := readAdmission(tx, key); err != nil || a.State == StateApproved { // a restore may have lost its enrolment
 			return a.Name, err
 		}
-		if _, forgotten, err := accountOfKey(c, key); forgotten || err != nil {
+		if _, forgotten, err := accountOfKey(tx, key); forgotten || err != nil {
 			return "", err
 		}
 	}

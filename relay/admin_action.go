@@ -20,22 +20,22 @@ var ErrBadAction = errors.New("bad request")
 
 // runAdminAction runs fn in one transaction. fn fills in the log entry, which is written
 // if fn returns true.
-func (r *Relay) runAdminAction(ctx context.Context, op string, d Action, fn func(c *txn, entry *actionEntry) (done bool, err error)) error {
+func (r *Relay) runAdminAction(ctx context.Context, op string, act Action, fn func(tx *txn, entry *actionEntry) (done bool, err error)) error {
 	now := r.now()
 	var done bool
-	apply := func(c *txn) (err error) {
-		entry := newActionEntry(op, d.Actor, d.Reason, now)
-		if done, err = fn(c, &entry); err != nil || !done {
+	apply := func(tx *txn) (err error) {
+		entry := newActionEntry(op, act.Actor, act.Reason, now)
+		if done, err = fn(tx, &entry); err != nil || !done {
 			return err
 		}
-		return c.logAction(entry)
+		return tx.logAction(entry)
 	}
-	if d.Dry {
+	if act.Dry {
 		return r.dryRun(ctx, apply)
 	}
 	if err := r.update(ctx, apply); err != nil || !done {
 		return err
 	}
-	r.log.Info("admin action applied", "op", op, "actor", d.Actor, "reason", d.Reason)
+	r.log.Info("admin action applied", "op", op, "actor", act.Actor, "reason", act.Reason)
 	return nil
 }

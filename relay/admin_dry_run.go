@@ -13,9 +13,9 @@ import (
 var errDryRun = errors.New("dry run")
 
 // dryRun runs fn as update does, and rolls its transaction back.
-func (r *Relay) dryRun(ctx context.Context, fn func(c *txn) error) error {
-	err := r.update(ctx, func(c *txn) error {
-		if err := fn(c); err != nil {
+func (r *Relay) dryRun(ctx context.Context, fn func(tx *txn) error) error {
+	err := r.update(ctx, func(tx *txn) error {
+		if err := fn(tx); err != nil {
 			return err
 		}
 		return errDryRun
@@ -28,13 +28,13 @@ func (r *Relay) dryRun(ctx context.Context, fn func(c *txn) error) error {
 
 // PlanEpoch runs [Relay.RotateEpoch] and rolls it back. It returns the current epoch.
 func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	err = r.dryRun(ctx, func(c *txn) error {
-		in, err := c.Info()
+	err = r.dryRun(ctx, func(tx *txn) error {
+		in, err := tx.Info()
 		if err != nil {
 			return err
 		}
 		epoch = in.Epoch
-		_, err = c.rotateEpochNow(actor, reason)
+		_, err = tx.rotateEpochNow(actor, reason)
 		return err
 	})
 	if err != nil {

@@ -36,11 +36,11 @@ func newActionEntry(op, actor, reason string, at time.Time) actionEntry {
 	return actionEntry{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
 }
 
-func (c *txn) logAction(entry actionEntry) error {
+func (tx *txn) logAction(entry actionEntry) error {
 	if entry.op == "approve" || entry.op == "reject" {
-		return c.logDecision(entry)
+		return tx.logDecision(entry)
 	}
-	return storeio.AppendLog(c, entry.at, entry.op, entry)
+	return storeio.AppendLog(tx, entry.at, entry.op, entry)
 }
 
 type hostEntry struct {
@@ -75,16 +75,16 @@ type itemEntry struct {
 	NewSeq int64  `json:"new_seq,omitempty"`
 }
 
-func (l *actionEntry) addItem(it store.Item, o Outcome) {
-	l.Items++
+func (e *actionEntry) addItem(it store.Item, o Outcome) {
+	e.Items++
 	kind := itemKind{o.Target, it.Sender, it.Kind, o.Notice}
-	g, ok := l.groups[kind]
+	g, ok := e.groups[kind]
 	if !ok {
 		g = &itemGroup{itemKind: kind}
-		if l.groups == nil {
-			l.groups = map[itemKind]*itemGroup{}
+		if e.groups == nil {
+			e.groups = map[itemKind]*itemGroup{}
 		}
-		l.groups[kind], l.Groups = g, append(l.Groups, g)
+		e.groups[kind], e.Groups = g, append(e.Groups, g)
 	}
 	g.Bytes += it.Size
 	g.Items = append(g.Items, itemEntry{o.Seq, o.ID, o.NewSeq})

@@ -115,35 +115,35 @@ func (t AdminToken) Compare(u AdminToken) int {
 
 // CreateAdminToken stores the hash of secret, which must be random, under a name that no
 // active token has. If life is 0, the token never expires.
-func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, d Action) (created AdminToken, err error) {
+func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, act Action) (created AdminToken, err error) {
 	if !tokenName.MatchString(name) {
 		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadAction)
 	}
-	err = r.runAdminAction(ctx, "token-create", d, func(c *txn, entry *actionEntry) (bool, error) {
-		now, err := r.databaseTime(c)
+	err = r.runAdminAction(ctx, "token-create", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		now, err := r.databaseTime(tx)
 		if err != nil {
 			return false, err
 		}
-		if err := c.reserveTokenName(name); err != nil {
+		if err := tx.reserveTokenName(name); err != nil {
 			return false, err
 		}
-		g := TokenGrant{Name: name, ReadOnly: readOnly, CreatedAt: now, CreatedBy: d.Actor}
+		g := TokenGrant{Name: name, ReadOnly: readOnly, CreatedAt: now, CreatedBy: act.Actor}
 		if life != 0 {
 			g.ExpiresAt = now.Add(life)
 		}
 		entry.Change = g
-		if created, err = describeToken(c, subjectOfToken(secret), g, now); err != nil {
+		if created, err = describeToken(tx, subjectOfToken(secret), g, now); err != nil {
 			return false, err
 		}
-		return true, c.setPolicy(store.PolicyAdminToken, created.subject, g)
+		return true, tx.setPolicy(store.PolicyAdminToken, created.subject, g)
 	})
 	return created, err
 }
 
 // reserveTokenName fails if the name is taken or too many tokens are active. It removes the
 // oldest of the other tokens, but not their revocations.
-func (c *txn) reserveTokenName(name string) error {
-	list, err := c.r.AdminTokens(c)
+func (tx *txn) reserveTokenName(name string) error {
+	list, err := tx.r.AdminTokens(tx)
 	if err != nil {
 		return err
 	}
@@ -155,8 +155,8 @@ func (c *txn) reserveTokenName(name string) error {
 		case t.State == TokenActive:
 			active++
 		case i-active >= maxAdminTokens:
-			errPolicy := c.removePolicy(store.PolicyAdminToken, t.subject)
-			errLastUse := c.SetState(t.useState(), nil)
+			errPolicy := tx.removePolicy(store.PolicyAdminToken, t.subject)
+			errLastUse := tx.SetState(t.useState(), nil)
 			if err := errors.Join(errPolicy, errLastUse); err != nil {
 				return err
 			}
@@ -171,9 +171,9 @@ func (c *txn) reserveTokenName(name string) error {
 // RevokeAdminToken revokes every token that has the name, and returns one of them. A merge
 // can leave several, and an expired one would work again if the clock went back. It also
 // returns the names of the active tokens that were created with them.
-func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Action) (revoked AdminToken, created []string, changed bool, err error) {
-	err = r.runAdminAction(ctx, "token-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
-		list, err := r.AdminTokens(c)
+func (r *Relay) RevokeAdminToken(ctx context.Context, name string, act Action) (revoked AdminToken, created []string, changed bool, err error) {
+	err = r.runAdminAction(ctx, "token-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		list, err := r.AdminTokens(tx)
 		if err != nil {
 			return false, err
 		}
@@ -186,8 +186,8 @@ func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Action) (re
 				continue
 			}
 			if t.State != TokenRevoked {
-				t.State, t.RevokedAt, t.RevokedBy, changed = TokenRevoked, entry.at, d.Actor, true
-				if err := c.setPolicy(store.PolicyTokenRevoked, t.subject, store.TokenRevocation{Actor: d.Actor, At: entry.at}); err != nil {
+				t.State, t.RevokedAt, t.RevokedBy, changed = TokenRevoked, entry.at, act.Actor, true
+				if err := tx.setPolicy(store.PolicyTokenRevoked, t.subject, store.TokenRevocation{Actor: act.Actor, At: entry.at}); err != nil {
 					return false, err
 				}
 			}

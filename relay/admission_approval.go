@@ -167,32 +167,32 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 
 // enrolAdmitted enrols a host and counts the use of its invite, if it needs one. It reads
 // the authority again, because another replica may have changed it.
-func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
-	approval, err := c.r.needsApproval(c)
-	errKey := c.r.checkMayEnrol(c, key)
+func (tx *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
+	approval, err := tx.r.needsApproval(tx)
+	errKey := tx.r.checkMayEnrol(tx, key)
 	if err := cmp.Or(err, errKey); err != nil {
 		return err
 	}
 	if !approval {
-		return c.enrolHost(q, key, g)
+		return tx.enrolHost(q, key, g)
 	}
-	if g.By, err = admittedBy(c, key, q.Host); err != nil {
+	if g.By, err = admittedBy(tx, key, q.Host); err != nil {
 		return err
 	}
 	if g.By == "" {
-		id, invite, err := c.r.presentedInvite(c, key, q.Proof)
+		id, invite, err := tx.r.presentedInvite(tx, key, q.Proof)
 		if err != nil {
 			return err
 		}
-		if err := c.useInvite(id, invite, key, q.Host); err != nil {
+		if err := tx.useInvite(id, invite, key, q.Host); err != nil {
 			return err
 		}
-		if err := c.removePending(key); err != nil {
+		if err := tx.removePending(key); err != nil {
 			return err
 		}
 		g.By = admission{Invite: id}.authorizedBy()
 	}
-	return c.enrolHost(q, key, g)
+	return tx.enrolHost(q, key, g)
 }
 
 // approvalForRotation returns what authorised the old key of a rotation, if it was approved
@@ -230,11 +230,11 @@ func (r *Relay) Unreviewed(v store.Reader, after wire.PublicKey, each func(JoinR
 }
 
 // endReview reports whether a host was unreviewed.
-func (c *txn) endReview(key wire.PublicKey) (bool, error) {
-	if _, found, err := readPolicy[admission](c, policyReview, key.String()); !found {
+func (tx *txn) endReview(key wire.PublicKey) (bool, error) {
+	if _, found, err := readPolicy[admission](tx, policyReview, key.String()); !found {
 		return false, err
 	}
-	return true, c.removePolicy(policyReview, key.String())
+	return true, tx.removePolicy(policyReview, key.String())
 }
 
 // keyCursor returns the text of a key, or "" for the zero key.
@@ -287,23 +287,23 @@ type Decision struct {
 // Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
 // their rejection. If one of them is revoked, it changes nothing. An approval covers the
 // name in the pending list. A former key selects its host.
-func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Action) ([]Decision, error) {
-	return r.ApproveNamed(ctx, keys, nil, d)
+func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, act Action) ([]Decision, error) {
+	return r.ApproveNamed(ctx, keys, nil, act)
 }
 
 // ApproveNamed is like [Relay.Approve], but the approval of a key in names covers that
 // name, whatever the pending list has by now.
-func (r *Relay) ApproveNamed(ctx context.Context, keys []wire.PublicKey, names map[wire.PublicKey]string, d Action) ([]Decision, error) {
-	return r.decideHosts(ctx, "approve", StateApproved, keys, names, d)
+func (r *Relay) ApproveNamed(ctx context.Context, keys []wire.PublicKey, names map[wire.PublicKey]string, act Action) ([]Decision, error) {
+	return r.decideHosts(ctx, "approve", StateApproved, keys, names, act)
 }
 
 // Reject refuses up to MaxItems keys until they are approved. If one of them is enrolled
 // or revoked, it changes nothing.
-func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Action) ([]Decision, error) {
-	return r.decideHosts(ctx, "reject", StateRejected, keys, nil, d)
+func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, act Action) ([]Decision, error) {
+	return r.decideHosts(ctx, "reject", StateRejected, keys, nil, act)
 }
 
-func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, names map[wire.PublicKey]string, d Action) (list []Decision, err error) {
+func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, names map[wire.PublicKey]string, act Action) (list []Decision, err error) {
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadAction, MaxItems)
 	}
@@ -311,15 +311,15 @@ func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.P
 	if err != nil {
 		return nil, storeError(err)
 	}
-	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
+	err = r.runAdminAction(ctx, op, act, func(tx *txn, entry *actionEntry) (bool, error) {
 		list = nil
 		var changed hostsEntry
 		for _, key := range keys {
-			current, err := CurrentKey(c, key)
+			current, err := CurrentKey(tx, key)
 			if err != nil {
 				return false, err
 			}
-			one, err := c.decideHost(current, admission{State: state, Name: cmp.Or(names[key], waiting[key]), Actor: d.Actor, Reason: d.Reason, At: entry.at})
+			one, err := tx.decideHost(current, admission{State: state, Name: cmp.Or(names[key], waiting[key]), Actor: act.Actor, Reason: act.Reason, At: entry.at})
 			if err != nil {
 				return false, err
 			}
@@ -329,25 +329,25 @@ func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.P
 			}
 		}
 		entry.Change = changed
-		return len(changed.Hosts) > 0, c.removePending(keys...)
+		return len(changed.Hosts) > 0, tx.removePending(keys...)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if !d.Dry {
+	if !act.Dry {
 		r.pending.removeHosts(keys...)
 		r.pending.saveChanges(ctx)
 	}
 	return list, nil
 }
 
-func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
+func (tx *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	fp := key.Fingerprint()
-	was, err := readAdmission(c, key)
+	was, err := readAdmission(tx, key)
 	if err != nil {
 		return Decision{}, err
 	}
-	e, err := c.Enrolment(key)
+	e, err := tx.Enrolment(key)
 	enrolled := err == nil
 	switch {
 	case ignoreNotFound(err) != nil:
@@ -359,25 +359,25 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	case a.Name != "" && !strings.EqualFold(a.Name, was.Name) && !strings.EqualFold(a.Name, e.Name):
 		// The decision is about a name that the host does not have yet.
 	case enrolled:
-		reviewed, err := c.endReview(key)
-		if err == nil && was.State == "" && c.r.enrolmentMode() == EnrolByApproval { // approveEnrolled has not reached it
+		reviewed, err := tx.endReview(key)
+		if err == nil && was.State == "" && tx.r.enrolmentMode() == EnrolByApproval { // approveEnrolled has not reached it
 			a.Name = e.Name
-			reviewed, err = true, c.setPolicy(store.PolicyAdmission, key.String(), a)
+			reviewed, err = true, tx.setPolicy(store.PolicyAdmission, key.String(), a)
 		}
 		return Decision{JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}, reviewed}, err
 	case was.State == a.State:
 		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
 	a.Name = cmp.Or(a.Name, was.Name)
-	errReplace := c.replaceAdmission(key, a)
-	errIndex := c.setIndexed(key, !enrolled)
+	errReplace := tx.replaceAdmission(key, a)
+	errIndex := tx.setIndexed(key, !enrolled)
 	return Decision{a.joinRequest(key), true}, cmp.Or(errReplace, errIndex)
 }
 
 // replaceAdmission stores a decision about a key, and removes the previous one from the index.
-func (c *txn) replaceAdmission(key wire.PublicKey, a admission) error {
-	errIndex := c.setIndexed(key, false)
-	errPolicy := c.setPolicy(store.PolicyAdmission, key.String(), a)
+func (tx *txn) replaceAdmission(key wire.PublicKey, a admission) error {
+	errIndex := tx.setIndexed(key, false)
+	errPolicy := tx.setPolicy(store.PolicyAdmission, key.String(), a)
 	return cmp.Or(errIndex, errPolicy)
 }
 

@@ -90,16 +90,16 @@ func unapprovedHosts(v store.Reader, hosts []store.Enrolment) (list []store.Enro
 }
 
 func (r *Relay) markUnreviewed(ctx context.Context, hosts []store.Enrolment) error {
-	d := Action{Actor: ActorStart, Reason: "enrolled before approval was required"}
-	err := r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (bool, error) {
+	act := Action{Actor: ActorStart, Reason: "enrolled before approval was required"}
+	err := r.runAdminAction(ctx, "approve", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		var approved hostsEntry
-		missing, err := unapprovedHosts(c, hosts) // a host may have been approved, revoked or forgotten since
+		missing, err := unapprovedHosts(tx, hosts) // a host may have been approved, revoked or forgotten since
 		for _, e := range missing {
 			approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
-			approval := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}
-			review := admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}
-			errApproval := c.setPolicy(store.PolicyAdmission, e.Key.String(), approval)
-			errReview := c.setPolicy(policyReview, e.Key.String(), review)
+			approval := admission{State: StateApproved, Name: e.Name, Actor: act.Actor, Reason: act.Reason, At: entry.at}
+			review := admission{State: StateUnreviewed, Actor: act.Actor, Reason: act.Reason, At: entry.at}
+			errApproval := tx.setPolicy(store.PolicyAdmission, e.Key.String(), approval)
+			errReview := tx.setPolicy(policyReview, e.Key.String(), review)
 			err = cmp.Or(err, errApproval, errReview)
 		}
 		entry.Change = approved

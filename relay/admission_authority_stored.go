@@ -151,17 +151,17 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 }
 
 // storeAuthority stores next, logs a change, and alerts if a private authority is replaced.
-func (c *txn) storeAuthority(was, next StoredAuthority) error {
-	if err := c.setPolicy(store.PolicyAuthority, "", next); err != nil || !was.differsFrom(next) {
+func (tx *txn) storeAuthority(was, next StoredAuthority) error {
+	if err := tx.setPolicy(store.PolicyAuthority, "", next); err != nil || !was.differsFrom(next) {
 		return err
 	}
 	text := fmt.Sprintf("the authority changed from %s to %s", was, next)
 	entry := newActionEntry("authority", ActorStart, text, next.Since)
 	entry.Change = map[string]StoredAuthority{"from": was, "to": next}
-	if err := c.logAction(entry); err != nil || !was.Private() {
+	if err := tx.logAction(entry); err != nil || !was.Private() {
 		return err
 	}
-	return c.AddAlert(store.Alert{At: next.Since, Kind: "authority-changed", Text: text + "; if that is a mistake, correct MBX_RELAY_AUTHORITY and restart the relay"})
+	return tx.AddAlert(store.Alert{At: next.Since, Kind: "authority-changed", Text: text + "; if that is a mistake, correct MBX_RELAY_AUTHORITY and restart the relay"})
 }
 
 var errOtherAuthority = newError(Unavailable, "AUTHORITY", "this replica cannot enrol hosts, because its settings differ from the relay's; try again later")

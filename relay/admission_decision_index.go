@@ -47,15 +47,15 @@ func readDecisionIndex(v store.Reader) (decisionIndex, error) {
 }
 
 // logDecision logs an approval or a rejection without outdating the index.
-func (c *txn) logDecision(entry actionEntry) error {
-	index, errRead := readDecisionIndex(c)
-	errLog := storeio.AppendLog(c, entry.at, entry.op, entry)
+func (tx *txn) logDecision(entry actionEntry) error {
+	index, errRead := readDecisionIndex(tx)
+	errLog := storeio.AppendLog(tx, entry.at, entry.op, entry)
 	if err := cmp.Or(errRead, errLog); err != nil {
 		return err
 	}
-	next, errRead := readDecisionIndex(c)
+	next, errRead := readDecisionIndex(tx)
 	index.Version = next.Version
-	errSave := storeio.SetStateJSON(c, decisionIndexRow, index)
+	errSave := storeio.SetStateJSON(tx, decisionIndexRow, index)
 	return cmp.Or(errRead, errSave)
 }
 
@@ -64,8 +64,8 @@ func (j JoinRequest) searchTerms() []string {
 }
 
 // setIndexed adds a key's decision, if it has one, to the index or removes it.
-func (c *txn) setIndexed(key wire.PublicKey, indexed bool) error {
-	a, err := readAdmission(c, key)
+func (tx *txn) setIndexed(key wire.PublicKey, indexed bool) error {
+	a, err := readAdmission(tx, key)
 	if a.State == "" {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c *txn) setIndexed(key wire.PublicKey, indexed bool) error {
 		value = []byte("true")
 	}
 	for _, term := range a.joinRequest(key).searchTerms() {
-		errRow := c.SetState(decisionRows+term+"/"+key.String(), value)
+		errRow := tx.SetState(decisionRows+term+"/"+key.String(), value)
 		err = cmp.Or(err, errRow)
 	}
 	return err
@@ -175,24 +175,24 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 	if err != nil || !more {
 		return false, err
 	}
-	err = r.update(ctx, func(c *txn) error {
-		current, err := readDecisionIndex(c)
-		more = c.Room()
+	err = r.update(ctx, func(tx *txn) error {
+		current, err := readDecisionIndex(tx)
+		more = tx.Room()
 		if err != nil || !more || current != index { // another writer came first
 			return err
 		}
 		var errs []error
 		for _, name := range old {
-			errs = append(errs, c.SetState(name, nil))
+			errs = append(errs, tx.SetState(name, nil))
 		}
 		for _, key := range keys {
-			errs = append(errs, c.setIndexed(key, true))
+			errs = append(errs, tx.setIndexed(key, true))
 		}
 		if next.Complete {
 			more = false
 			next.After = wire.PublicKey{} // the key may be purged later
 		}
-		errs = append(errs, storeio.SetStateJSON(c, decisionIndexRow, next))
+		errs = append(errs, storeio.SetStateJSON(tx, decisionIndexRow, next))
 		return cmp.Or(errs...)
 	})
 	return more && err == nil, err

@@ -47,9 +47,9 @@ type inviteEntry struct {
 }
 
 // putInvite stores an invite and names it in the log entry.
-func (c *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
+func (tx *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
 	entry.Change = inviteEntry{id, i.Uses, i.MaxUses, i.ExpiresAt}
-	return c.setPolicy(store.PolicyInvite, id, i)
+	return tx.setPolicy(store.PolicyInvite, id, i)
 }
 
 // Invites lists the stored invites in the order of their IDs.
@@ -112,7 +112,7 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error)
 
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
 // retrieved later. A dry run returns neither a token nor an ID.
-func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, d Action) (created Invite, token string, err error) {
+func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, act Action) (created Invite, token string, err error) {
 	switch {
 	case uses < 1 || uses > MaxInviteUses:
 		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadAction, MaxInviteUses)
@@ -120,15 +120,15 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadAction)
 	}
 	secret := wire.NewInvite()
-	err = r.runAdminAction(ctx, "invite-create", d, func(c *txn, entry *actionEntry) (bool, error) {
-		if err := c.pruneInvites(); err != nil {
+	err = r.runAdminAction(ctx, "invite-create", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		if err := tx.pruneInvites(); err != nil {
 			return false, err
 		}
-		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: entry.at, ExpiresAt: entry.at.Add(life), Actor: d.Actor, Reason: d.Reason}
+		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: entry.at, ExpiresAt: entry.at.Add(life), Actor: act.Actor, Reason: act.Reason}
 		created = describeInvite(secret.ID(), i, entry.at)
-		return true, c.putInvite(secret.ID(), i, entry)
+		return true, tx.putInvite(secret.ID(), i, entry)
 	})
-	if err != nil || d.Dry {
+	if err != nil || act.Dry {
 		created.ID = ""
 		return created, "", err
 	}
@@ -136,12 +136,12 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 }
 
 // pruneInvites removes old invites, and fails if maxOpenInvites are already open.
-func (c *txn) pruneInvites() error {
-	now, err := c.r.databaseTime(c)
+func (tx *txn) pruneInvites() error {
+	now, err := tx.r.databaseTime(tx)
 	if err != nil {
 		return err
 	}
-	list, err := c.r.Invites(c)
+	list, err := tx.r.Invites(tx)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (c *txn) pruneInvites() error {
 		if i.State == store.InviteOpen {
 			open++
 		} else if now.Sub(i.ExpiresAt) > inviteHistory {
-			if err := c.removePolicy(store.PolicyInvite, i.ID); err != nil {
+			if err := tx.removePolicy(store.PolicyInvite, i.ID); err != nil {
 				return err
 			}
 		}
@@ -163,9 +163,9 @@ func (c *txn) pruneInvites() error {
 
 // RevokeInvite prevents further uses of an invite. Hosts that used it stay enrolled.
 // It returns store.ErrNotFound for an unknown ID.
-func (r *Relay) RevokeInvite(ctx context.Context, id string, d Action) (revoked Invite, changed bool, err error) {
-	err = r.runAdminAction(ctx, "invite-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
-		i, ok, err := readPolicy[store.Invite](c, store.PolicyInvite, id)
+func (r *Relay) RevokeInvite(ctx context.Context, id string, act Action) (revoked Invite, changed bool, err error) {
+	err = r.runAdminAction(ctx, "invite-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		i, ok, err := readPolicy[store.Invite](tx, store.PolicyInvite, id)
 		if err != nil {
 			return false, err
 		}
@@ -177,7 +177,7 @@ func (r *Relay) RevokeInvite(ctx context.Context, id string, d Action) (revoked 
 		if !changed {
 			return false, nil
 		}
-		return true, c.putInvite(id, i, entry)
+		return true, tx.putInvite(id, i, entry)
 	})
 	return revoked, changed && err == nil, err
 }
@@ -207,17 +207,17 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 }
 
 // useInvite counts one use and approves the key, so that a retry costs no second use.
-func (c *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
-	now := c.r.now()
+func (tx *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
+	now := tx.r.now()
 	entry := newActionEntry("invite-use", admission{Invite: id}.authorizedBy(), i.Reason, now)
 	entry.Host = &hostEntry{key, key.Fingerprint(), name}
 	i.Uses++
-	if err := c.putInvite(id, i, &entry); err != nil {
+	if err := tx.putInvite(id, i, &entry); err != nil {
 		return err
 	}
 	a := admission{State: StateApproved, Name: name, Invite: id, Actor: entry.Actor, Reason: i.Reason, At: now}
-	if err := c.replaceAdmission(key, a); err != nil {
+	if err := tx.replaceAdmission(key, a); err != nil {
 		return err
 	}
-	return c.logAction(entry)
+	return tx.logAction(entry)
 }

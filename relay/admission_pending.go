@@ -260,12 +260,12 @@ func (p *pendingList) mergeIntoStore(ctx context.Context) error {
 	if len(hosts) == 0 || !p.saves.Allow("", p.r.now()) {
 		return nil
 	}
-	err := p.r.update(ctx, func(c *txn) error {
-		now, err := p.r.databaseTime(c)
+	err := p.r.update(ctx, func(tx *txn) error {
+		now, err := p.r.databaseTime(tx)
 		if err != nil {
 			return err
 		}
-		return c.editPending(func(stored *pendingList) {
+		return tx.editPending(func(stored *pendingList) {
 			for _, h := range hosts {
 				stored.recordRequest(h, now)
 			}
@@ -283,22 +283,22 @@ func (p *pendingList) mergeIntoStore(ctx context.Context) error {
 }
 
 // removePending removes hosts from the pending list of a shared store.
-func (c *txn) removePending(keys ...wire.PublicKey) error {
-	if !c.r.Shared() {
+func (tx *txn) removePending(keys ...wire.PublicKey) error {
+	if !tx.r.Shared() {
 		return nil
 	}
-	return c.editPending(func(stored *pendingList) { stored.removeHosts(keys...) })
+	return tx.editPending(func(stored *pendingList) { stored.removeHosts(keys...) })
 }
 
 // editPending rewrites the stored pending list if edit leaves it dirty.
-func (c *txn) editPending(edit func(*pendingList)) (err error) {
+func (tx *txn) editPending(edit func(*pendingList)) (err error) {
 	var stored pendingList
-	if stored.hosts, err = readPending(c); err != nil {
+	if stored.hosts, err = readPending(tx); err != nil {
 		return err
 	}
 	edit(&stored)
 	if !stored.dirty {
 		return nil
 	}
-	return storeio.SetStateJSON(c, pendingStateRow, stored.hosts)
+	return storeio.SetStateJSON(tx, pendingStateRow, stored.hosts)
 }

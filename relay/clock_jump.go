@@ -66,14 +66,14 @@ type clockJump struct {
 	unreadable bool // the state row is malformed and must be replaced
 }
 
-func (s *clockJump) heldError() *HeldSweepError {
-	return &HeldSweepError{Until: s.HeldSince.Add(sweepHoldDuration), Expire: s.Expire, Of: s.Of, Why: s.Why}
+func (j *clockJump) heldError() *HeldSweepError {
+	return &HeldSweepError{Until: j.HeldSince.Add(sweepHoldDuration), Expire: j.Expire, Of: j.Of, Why: j.Why}
 }
 
-func (s *clockJump) clockStatus() *ClockStatus {
-	c := &ClockStatus{Why: s.Why, Since: s.Since, Expire: s.Expire, Of: s.Of}
-	if !s.HeldSince.IsZero() {
-		c.HeldUntil = s.HeldSince.Add(sweepHoldDuration)
+func (j *clockJump) clockStatus() *ClockStatus {
+	c := &ClockStatus{Why: j.Why, Since: j.Since, Expire: j.Expire, Of: j.Of}
+	if !j.HeldSince.IsZero() {
+		c.HeldUntil = j.HeldSince.Add(sweepHoldDuration)
 	}
 	return c
 }
@@ -87,18 +87,18 @@ type clockWatch struct {
 
 // currentJump returns the recorded clock jump, or nil if there is none.
 func (w *clockWatch) currentJump(v store.Reader) (*clockJump, error) {
-	if s := w.unsaved.Load(); s != nil {
-		return new(*s), nil
+	if jump := w.unsaved.Load(); jump != nil {
+		return new(*jump), nil
 	}
 	value, err := v.State(store.StateClockJump)
 	if err != nil {
 		return nil, ignoreNotFound(err)
 	}
-	var s clockJump
-	if err := json.Unmarshal(value, &s); err != nil {
+	var jump clockJump
+	if err := json.Unmarshal(value, &jump); err != nil {
 		return &clockJump{Why: "the stored clock-jump state is unreadable", Since: w.r.now(), unreadable: true}, nil
 	}
-	return &s, nil
+	return &jump, nil
 }
 
 // clockJumped reports whether the age of a heartbeat suggests that the store's clock is
@@ -119,13 +119,13 @@ func (w *clockWatch) clockJumped(age time.Duration) bool {
 
 // checkClock compares now with the time at which the store was last served. If the clock
 // may have jumped, it records that and returns the reason.
-func (c *txn) checkClock(in store.Info, now time.Time) (why string, err error) {
-	last, err := store.LastServed(c, in)
+func (tx *txn) checkClock(in store.Info, now time.Time) (why string, err error) {
+	last, err := store.LastServed(tx, in)
 	if err != nil {
 		return "", err
 	}
 	if !last.Equal(in.Heartbeat) {
-		if err := c.SetState(store.StateLastServed, nil); err != nil {
+		if err := tx.SetState(store.StateLastServed, nil); err != nil {
 			return "", err
 		}
 	}
@@ -134,14 +134,14 @@ func (c *txn) checkClock(in store.Info, now time.Time) (why string, err error) {
 		return "", nil
 	}
 	// Downtime does not count towards a hold, because no alert could reach the operator.
-	suspected, err := store.ClockSuspected(c)
+	suspected, err := store.ClockSuspected(tx)
 	if err != nil {
 		return "", err
 	}
-	if !suspected && !c.r.clockWatch.clockJumped(now.Sub(last)) {
+	if !suspected && !tx.r.clockWatch.clockJumped(now.Sub(last)) {
 		return "", nil
 	}
-	return why, c.putClockJump(&clockJump{Why: why, Since: now}, now, opClockJump, why)
+	return why, tx.putClockJump(&clockJump{Why: why, Since: now}, now, opClockJump, why)
 }
 
 // SuspectClock records a clock jump. For an hour, nothing is deleted because of its age.
@@ -156,14 +156,14 @@ func (r *Relay) SuspectClock(ctx context.Context, why string) error {
 	r.clockWatch.deciding.Lock()
 	defer r.clockWatch.deciding.Unlock()
 	r.clockWatch.logClockJump(why)
-	s := &clockJump{Why: why, Since: r.now()}
-	err := r.update(ctx, func(c *txn) (err error) {
-		if s.Since, err = r.databaseTime(c); err != nil {
+	jump := &clockJump{Why: why, Since: r.now()}
+	err := r.update(ctx, func(tx *txn) (err error) {
+		if jump.Since, err = r.databaseTime(tx); err != nil {
 			return err
 		}
-		return c.putClockJump(s, s.Since, opClockJump, why)
+		return tx.putClockJump(jump, jump.Since, opClockJump, why)
 	})
-	r.clockWatch.keepUnsaved(s, err)
+	r.clockWatch.keepUnsaved(jump, err)
 	if err != nil {
 		return fmt.Errorf("record a clock jump: %w", err)
 	}
@@ -175,61 +175,61 @@ func (w *clockWatch) logClockJump(why string) {
 }
 
 // putClockJump stores a clock jump, with a log entry unless op is "".
-func (c *txn) putClockJump(s *clockJump, now time.Time, op, reason string) error {
-	if err := storeio.SetStateJSON(c, store.StateClockJump, s); err != nil || op == "" {
+func (tx *txn) putClockJump(jump *clockJump, now time.Time, op, reason string) error {
+	if err := storeio.SetStateJSON(tx, store.StateClockJump, jump); err != nil || op == "" {
 		return err
 	}
-	return c.logClockEntry(now, op, s, reason)
+	return tx.logClockEntry(now, op, jump, reason)
 }
 
-// keepUnsaved keeps s in memory if storing it failed with err. A replica does not, because
+// keepUnsaved keeps jump in memory if storing it failed with err. A replica does not, because
 // no other replica could clear it, and expiry there uses the database's clock.
-func (w *clockWatch) keepUnsaved(s *clockJump, err error) {
+func (w *clockWatch) keepUnsaved(jump *clockJump, err error) {
 	switch {
 	case err == nil:
 		w.unsaved.Store(nil)
 	case w.r.Shared():
 		w.r.log.Error("cannot save the clock-jump state; check the clock before the next sweep", "err", err)
 	default:
-		w.unsaved.Store(new(*s))
+		w.unsaved.Store(new(*jump))
 		w.r.log.Error("cannot save the clock-jump state; it applies only until this process exits", "err", err)
 	}
 }
 
-// updateIfCurrent runs fn in a transaction, unless s was cleared or replaced in a shared
+// updateIfCurrent runs fn in a transaction, unless jump was cleared or replaced in a shared
 // store since it was read.
-func (w *clockWatch) updateIfCurrent(ctx context.Context, s *clockJump, fn func(*txn) error) error {
-	return w.r.update(ctx, func(c *txn) error {
-		if w.r.Shared() && !s.unreadable {
-			if stored, err := w.currentJump(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
+func (w *clockWatch) updateIfCurrent(ctx context.Context, jump *clockJump, fn func(*txn) error) error {
+	return w.r.update(ctx, func(tx *txn) error {
+		if w.r.Shared() && !jump.unreadable {
+			if stored, err := w.currentJump(tx); err != nil || stored == nil || !stored.Since.Equal(jump.Since) {
 				return err
 			}
 		}
-		return fn(c)
+		return fn(tx)
 	})
 }
 
 // clearJump clears a clock jump. A failed write is only logged, so that the sweep can still
 // free space on a full disk.
-func (w *clockWatch) clearJump(ctx context.Context, s *clockJump, now time.Time, op, reason string) {
+func (w *clockWatch) clearJump(ctx context.Context, jump *clockJump, now time.Time, op, reason string) {
 	w.unsaved.Store(nil)
-	err := w.updateIfCurrent(ctx, s, func(c *txn) error {
-		if err := c.SetState(store.StateClockJump, nil); err != nil {
+	err := w.updateIfCurrent(ctx, jump, func(tx *txn) error {
+		if err := tx.SetState(store.StateClockJump, nil); err != nil {
 			return err
 		}
-		return c.logClockEntry(now, op, s, reason)
+		return tx.logClockEntry(now, op, jump, reason)
 	})
 	if err != nil {
 		w.r.log.Error("cannot clear the stored clock-jump state; a later sweep may be held", "err", err)
 	}
-	w.r.log.Warn("clock jump cleared; sweeps run normally", "why", s.Why, "reason", reason)
+	w.r.log.Warn("clock jump cleared; sweeps run normally", "why", jump.Why, "reason", reason)
 }
 
-func (c *txn) logClockEntry(now time.Time, op string, s *clockJump, reason string) error {
-	return storeio.AppendLog(c, now, op, struct {
+func (tx *txn) logClockEntry(now time.Time, op string, jump *clockJump, reason string) error {
+	return storeio.AppendLog(tx, now, op, struct {
 		*clockJump
 		Reason string `json:"reason,omitempty"`
-	}{s, reason})
+	}{jump, reason})
 }
 
 // mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
@@ -240,10 +240,10 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted
 	}
 	w.deciding.Lock()
 	defer w.deciding.Unlock()
-	var s *clockJump
+	var jump *clockJump
 	var expire, of int64
 	err = w.r.store.View(ctx, func(v store.Reader) (err error) {
-		if s, err = w.currentJump(v); s == nil || err != nil {
+		if jump, err = w.currentJump(v); jump == nil || err != nil {
 			return err
 		}
 		expire, of, err = countExpiring(v, now)
@@ -252,39 +252,39 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted
 	if err != nil {
 		return false, fmt.Errorf("sweep: %w", storeError(err))
 	}
-	if s == nil {
+	if jump == nil {
 		return true, nil
 	}
-	if s.holdEnded(now) {
-		w.clearJump(ctx, s, now, opClockCleared, fmt.Sprintf("the hold on the sweep ended after %s", sweepHoldDuration))
+	if jump.holdEnded(now) {
+		w.clearJump(ctx, jump, now, opClockCleared, fmt.Sprintf("the hold on the sweep ended after %s", sweepHoldDuration))
 		return true, nil
 	}
-	before := *s
-	s.Expire, s.Of = expire, of
+	before := *jump
+	jump.Expire, jump.Of = expire, of
 	op := ""
 	switch {
 	case expire == 0:
-		s.HeldSince, s.Of = time.Time{}, 0
-	case s.HeldSince.IsZero() || s.HeldSince.After(now): // a time in the future is reset
-		s.HeldSince, op = now, opSweepHeld
+		jump.HeldSince, jump.Of = time.Time{}, 0
+	case jump.HeldSince.IsZero() || jump.HeldSince.After(now): // a time in the future is reset
+		jump.HeldSince, op = now, opSweepHeld
 	}
-	if *s != before || w.unsaved.Load() != nil || s.unreadable {
+	if *jump != before || w.unsaved.Load() != nil || jump.unreadable {
 		// The sweep is held even if this fails.
-		w.keepUnsaved(s, w.updateIfCurrent(ctx, s, func(c *txn) error { return c.putClockJump(s, now, op, "") }))
+		w.keepUnsaved(jump, w.updateIfCurrent(ctx, jump, func(tx *txn) error { return tx.putClockJump(jump, now, op, "") }))
 	}
 	if expire == 0 {
 		return false, nil
 	}
-	held := s.heldError()
-	w.r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
+	held := jump.heldError()
+	w.r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", jump.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
 	return false, held
 }
 
 // holdEnded reports whether the sweep was held for long enough.
-func (s *clockJump) holdEnded(now time.Time) bool {
+func (j *clockJump) holdEnded(now time.Time) bool {
 	// Since is in the future in a backup that was taken while the clock was ahead.
-	return now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= sweepHoldDuration && !s.HeldSince.After(now)
+	return now.Sub(cmp.Or(j.HeldSince, j.Since)).Abs() >= sweepHoldDuration && !j.HeldSince.After(now)
 }
 
 func countExpiring(v store.Reader, now time.Time) (expire, of int64, err error) {
@@ -305,9 +305,9 @@ func (w *clockWatch) confirmSweep(ctx context.Context, now time.Time) error {
 	}
 	w.deciding.Lock()
 	defer w.deciding.Unlock()
-	s, err := storeio.View(ctx, w.r.store, w.currentJump)
-	if err == nil && s != nil {
-		w.clearJump(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
+	jump, err := storeio.View(ctx, w.r.store, w.currentJump)
+	if err == nil && jump != nil {
+		w.clearJump(ctx, jump, now, opConfirmed, "the operator confirmed the sweep")
 	}
 	return err
 }

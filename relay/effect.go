@@ -56,20 +56,20 @@ type Observer interface {
 }
 
 // emitEffect reports an effect to the observers and to the long polls of other replicas.
-func (c *txn) emitEffect(e Effect) error {
+func (tx *txn) emitEffect(e Effect) error {
 	if e.At.IsZero() {
-		e.At = c.r.now()
+		e.At = tx.r.now()
 	}
 	e.Item.Wire = nil
-	c.effects = append(c.effects, e)
+	tx.effects = append(tx.effects, e)
 	if e.Kind == Held || e.Kind == Released || e.Kind == Discarded {
-		if err := c.recordWithheld(e); err != nil {
+		if err := tx.recordWithheld(e); err != nil {
 			return err
 		}
 	}
-	e.wakePolls(c)
-	for _, o := range c.r.observers {
-		if err := o.Observe(c.Backend(), e); err != nil {
+	e.wakePolls(tx)
+	for _, o := range tx.r.observers {
+		if err := o.Observe(tx.Backend(), e); err != nil {
 			return err
 		}
 	}

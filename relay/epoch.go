@@ -41,8 +41,8 @@ func epochChangedError(at *Position) *Error {
 // unconfirmed mail again, and receivers pull from the start. Call it after restoring a
 // store by any means other than this program's restore.
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	err = r.update(ctx, func(c *txn) (err error) {
-		epoch, err = c.rotateEpochNow(actor, reason)
+	err = r.update(ctx, func(tx *txn) (err error) {
+		epoch, err = tx.rotateEpochNow(actor, reason)
 		return err
 	})
 	if err != nil {
@@ -54,43 +54,43 @@ func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch st
 }
 
 // rotateEpochNow is rotateEpoch for a caller that has not checked the clock.
-func (c *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
-	now, err := c.r.databaseTime(c)
+func (tx *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
+	now, err := tx.r.databaseTime(tx)
 	if err != nil {
 		return "", err
 	}
-	if c.r.detached || c.r.Shared() { // otherwise the scheduler detects a jump
-		if err := store.AdvanceHeartbeat(c, now); err != nil {
+	if tx.r.detached || tx.r.Shared() { // otherwise the scheduler detects a jump
+		if err := store.AdvanceHeartbeat(tx, now); err != nil {
 			return "", err
 		}
 	}
-	return c.rotateEpoch(now, actor, reason)
+	return tx.rotateEpoch(now, actor, reason)
 }
 
 // rotateEpoch stores a new epoch with a heartbeat and a log entry.
-func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
-	in, err := c.Info()
+func (tx *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
+	in, err := tx.Info()
 	if err != nil {
 		return "", err
 	}
 	epoch = uuid.NewString()
-	if err := c.SetEpoch(epoch); err != nil {
+	if err := tx.SetEpoch(epoch); err != nil {
 		return "", err
 	}
-	if err := c.SetHeartbeat(now); err != nil {
+	if err := tx.SetHeartbeat(now); err != nil {
 		return "", err
 	}
-	rewoundWhileRunning := actor == actorDatabase && c.r.heartbeat.Load() != 0
-	if c.r.detached || rewoundWhileRunning { // in other cases, the start has checked the store
-		if err := SetAwaitingMerge(c, "its epoch was rotated by "+actor); err != nil {
+	rewoundWhileRunning := actor == actorDatabase && tx.r.heartbeat.Load() != 0
+	if tx.r.detached || rewoundWhileRunning { // in other cases, the start has checked the store
+		if err := SetAwaitingMerge(tx, "its epoch was rotated by "+actor); err != nil {
 			return "", err
 		}
 	}
 	entry := map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason}
-	if err := storeio.AppendLog(c, now, "rotate-epoch", entry); err != nil {
+	if err := storeio.AppendLog(tx, now, "rotate-epoch", entry); err != nil {
 		return "", err
 	}
-	return epoch, c.emitEffect(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
+	return epoch, tx.emitEffect(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
 }
 
 func (r *Relay) logEpochRotation(epoch, actor, reason string) {

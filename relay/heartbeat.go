@@ -32,34 +32,34 @@ type heartbeatResult struct {
 
 // writeHeartbeat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
 // is stale, and records a clock jump that the new heartbeat would hide.
-func (c *txn) writeHeartbeat(actor, reason string) (b heartbeatResult, err error) {
-	in, err := c.Info()
+func (tx *txn) writeHeartbeat(actor, reason string) (beat heartbeatResult, err error) {
+	in, err := tx.Info()
 	if err != nil {
-		return b, err
+		return beat, err
 	}
-	if b.at, err = c.r.databaseTime(c); err != nil {
-		return b, err
+	if beat.at, err = tx.r.databaseTime(tx); err != nil {
+		return beat, err
 	}
-	if b.clockJump, err = c.checkClock(in, b.at); err != nil {
-		return b, err
+	if beat.clockJump, err = tx.checkClock(in, beat.at); err != nil {
+		return beat, err
 	}
-	b.reason = cmp.Or(reason, staleReason(in.Heartbeat, b.at))
-	if b.reason == "" {
-		return b, c.SetHeartbeat(b.at)
+	beat.reason = cmp.Or(reason, staleReason(in.Heartbeat, beat.at))
+	if beat.reason == "" {
+		return beat, tx.SetHeartbeat(beat.at)
 	}
-	b.epoch, err = c.rotateEpoch(b.at, actor, b.reason)
-	return b, err
+	beat.epoch, err = tx.rotateEpoch(beat.at, actor, beat.reason)
+	return beat, err
 }
 
 // writeCheckedHeartbeat runs writeHeartbeat in its own transaction and returns the store's time.
 func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.Time, error) {
-	var b heartbeatResult
+	var beat heartbeatResult
 	var local time.Time
-	err := r.update(ctx, func(c *txn) (err error) {
+	err := r.update(ctx, func(tx *txn) (err error) {
 		local = r.now()
-		b, err = c.writeHeartbeat(actor, "")
-		if b.epoch == "" && b.clockJump == "" {
-			c.MarkRoutine()
+		beat, err = tx.writeHeartbeat(actor, "")
+		if beat.epoch == "" && beat.clockJump == "" {
+			tx.MarkRoutine()
 		}
 		return err
 	})
@@ -68,15 +68,15 @@ func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.T
 	}
 	r.heartbeat.Store(local.UnixMilli())
 	if r.Shared() {
-		r.skew.Store(int64(local.Sub(b.at)))
+		r.skew.Store(int64(local.Sub(beat.at)))
 	}
-	if b.clockJump != "" {
-		r.clockWatch.logClockJump(b.clockJump)
+	if beat.clockJump != "" {
+		r.clockWatch.logClockJump(beat.clockJump)
 	}
-	if b.epoch != "" {
-		r.logEpochRotation(b.epoch, actor, b.reason)
+	if beat.epoch != "" {
+		r.logEpochRotation(beat.epoch, actor, beat.reason)
 	}
-	return b.at, nil
+	return beat.at, nil
 }
 
 // WriteHeartbeat writes a heartbeat. If there is enough disk space, it also saves the last-seen
@@ -98,26 +98,26 @@ func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 	refusals, sightings := r.refusals.Snapshot(), r.lastSeen.Due()
 	var hasSpace bool
 	var jump *clockJump
-	err := r.update(ctx, func(c *txn) (err error) {
-		if jump, err = r.clockWatch.currentJump(c); err != nil {
+	err := r.update(ctx, func(tx *txn) (err error) {
+		if jump, err = r.clockWatch.currentJump(tx); err != nil {
 			return err
 		}
 		if unsaved := r.clockWatch.unsaved.Load(); unsaved != nil { // the new heartbeat would hide the jump from the next start
-			if err := c.putClockJump(unsaved, now, "", ""); err != nil {
+			if err := tx.putClockJump(unsaved, now, "", ""); err != nil {
 				return err
 			}
 		}
-		if err := c.SetHeartbeat(now); err != nil {
+		if err := tx.SetHeartbeat(now); err != nil {
 			return err
 		}
-		hasSpace = c.Room()
+		hasSpace = tx.Room()
 		if !hasSpace { // the last free space is reserved for heartbeats and acks
 			return nil
 		}
-		if err := refusals.Save(c); err != nil {
+		if err := refusals.Save(tx); err != nil {
 			return err
 		}
-		return sightings.Save(c)
+		return sightings.Save(tx)
 	})
 	if err != nil {
 		return fmt.Errorf("heartbeat: %w", err)

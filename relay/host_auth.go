@@ -184,11 +184,11 @@ func (r *Relay) recheckCaller(v store.Reader, key wire.PublicKey, now time.Time)
 }
 
 // updateAs is like update, but first checks in the transaction that the caller still has access.
-func (r *Relay) updateAs(ctx context.Context, caller Caller, fn func(c *txn) error) error {
-	return r.update(ctx, func(c *txn) error {
-		if err := r.recheckCaller(c, caller.Key, r.now()); err != nil {
+func (r *Relay) updateAs(ctx context.Context, caller Caller, fn func(tx *txn) error) error {
+	return r.update(ctx, func(tx *txn) error {
+		if err := r.recheckCaller(tx, caller.Key, r.now()); err != nil {
 			return err
 		}
-		return fn(c)
+		return fn(tx)
 	})
 }

@@ -19,8 +19,8 @@ func (r *Relay) PutEncAd(ctx context.Context, caller Caller, ad json.RawMessage,
 	if err != nil {
 		return newError(BadRequest, "BAD_AD", err.Error())
 	}
-	return r.updateAs(ctx, caller, func(c *txn) error {
-		return c.PutEncAd(caller.Key, store.EncAd{Record: a.Canonical, Sig: sig, At: r.now()})
+	return r.updateAs(ctx, caller, func(tx *txn) error {
+		return tx.PutEncAd(caller.Key, store.EncAd{Record: a.Canonical, Sig: sig, At: r.now()})
 	})
 }
 
@@ -37,8 +37,8 @@ func (r *Relay) PutEncKey(ctx context.Context, caller Caller, encPub, sig string
 	if !caller.Key.Verify(wire.EncKeyV1Payload(caller.Name, k), sig) {
 		return newError(Unauthorized, "BAD_SIGNATURE", "the key is not signed by the host it is for")
 	}
-	return r.updateAs(ctx, caller, func(c *txn) error {
-		return c.PutEncKey(caller.Key, caller.Name, store.EncKey{EncPub: encPub, Sig: sig, At: r.now()})
+	return r.updateAs(ctx, caller, func(tx *txn) error {
+		return tx.PutEncKey(caller.Key, caller.Name, store.EncKey{EncPub: encPub, Sig: sig, At: r.now()})
 	})
 }
 

@@ -96,13 +96,13 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 
 func (r *Relay) commitEnrolment(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant, challenge string) error {
 	check := func(v store.Reader) error { _, _, err := r.planEnrolment(v, q, key, g); return err }
-	return r.updateIf(ctx, check, func(c *txn) error {
+	return r.updateIf(ctx, check, func(tx *txn) error {
 		if r.Shared() {
-			if err := c.consumeSharedChallenge(key, challenge); err != nil {
+			if err := tx.consumeSharedChallenge(key, challenge); err != nil {
 				return err
 			}
 		}
-		return c.enrolAdmitted(q, key, g)
+		return tx.enrolAdmitted(q, key, g)
 	})
 }
 
@@ -175,28 +175,28 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 	return e, was, err
 }
 
-func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
-	e, was, err := c.r.planEnrolment(c, q, key, g)
+func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
+	e, was, err := tx.r.planEnrolment(tx, q, key, g)
 	if err != nil {
 		return err
 	}
-	if err := c.clearForgotten(key); err != nil || e == was {
+	if err := tx.clearForgotten(key); err != nil || e == was {
 		return err
 	}
-	if was.Key.IsZero() && !c.Room() {
+	if was.Key.IsZero() && !tx.Room() {
 		return store.ErrFull
 	}
-	errRename := c.recordRename(was, e.Name)
-	errIndex := c.setIndexed(key, false)
+	errRename := tx.recordRename(was, e.Name)
+	errIndex := tx.setIndexed(key, false)
 	if err := cmp.Or(errRename, errIndex); err != nil {
 		return err
 	}
-	if err := c.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {
+	if err := tx.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {
 		return newError(Conflict, "NAME_TAKEN", "another host of this account has that name")
 	} else if err != nil {
 		return err
 	}
-	return c.emitEffect(Effect{Kind: Enrolled, Host: key})
+	return tx.emitEffect(Effect{Kind: Enrolled, Host: key})
 }
 
 // preserveEnrolment copies into e what re-enrolling must not remove from the earlier

@@ -86,59 +86,59 @@ type challengeExpiry struct {
 	at  time.Time
 }
 
-func (c *challengeTable) setLimit(limit int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.limit = limit
+func (t *challengeTable) setLimit(limit int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.limit = limit
 }
 
 // issueFor opens a challenge for a key, replacing any earlier one. ok is false if the table
 // is full.
-func (c *challengeTable) issueFor(key wire.PublicKey, now time.Time) (text string, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.removeExpired(now)
-	if _, has := c.open[key]; !has && len(c.open) >= c.limit {
+func (t *challengeTable) issueFor(key wire.PublicKey, now time.Time) (text string, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeExpired(now)
+	if _, has := t.open[key]; !has && len(t.open) >= t.limit {
 		return "", false
 	}
 	text = newChallengeText()
-	ch := challenge{text: text, expiresAt: now.Add(c.lifetime)}
-	c.open[key] = ch
-	c.expiries = append(c.expiries, challengeExpiry{key, ch.expiresAt})
-	if len(c.expiries) > 2*c.limit+16 { // drop the entries of replaced and used challenges
-		c.expiries = slices.DeleteFunc(c.expiries, func(e challengeExpiry) bool { return !c.open[e.key].expiresAt.Equal(e.at) })
+	ch := challenge{text: text, expiresAt: now.Add(t.lifetime)}
+	t.open[key] = ch
+	t.expiries = append(t.expiries, challengeExpiry{key, ch.expiresAt})
+	if len(t.expiries) > 2*t.limit+16 { // drop the entries of replaced and used challenges
+		t.expiries = slices.DeleteFunc(t.expiries, func(e challengeExpiry) bool { return !t.open[e.key].expiresAt.Equal(e.at) })
 	}
 	return text, true
 }
 
 // removeExpired removes expired challenges. If the clock is set back, some may be kept a
 // little longer.
-func (c *challengeTable) removeExpired(now time.Time) {
-	for len(c.expiries) > 0 && !c.expiries[0].at.After(now) {
-		e := c.expiries[0]
-		c.expiries = c.expiries[1:]
-		if ch, has := c.open[e.key]; has && !ch.expiresAt.After(now) {
-			delete(c.open, e.key)
+func (t *challengeTable) removeExpired(now time.Time) {
+	for len(t.expiries) > 0 && !t.expiries[0].at.After(now) {
+		e := t.expiries[0]
+		t.expiries = t.expiries[1:]
+		if ch, has := t.open[e.key]; has && !ch.expiresAt.After(now) {
+			delete(t.open, e.key)
 		}
 	}
 }
 
-func (c *challengeTable) findOpen(key wire.PublicKey, now time.Time) (challenge, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.removeExpired(now)
-	ch, has := c.open[key]
+func (t *challengeTable) findOpen(key wire.PublicKey, now time.Time) (challenge, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeExpired(now)
+	ch, has := t.open[key]
 	return ch, has
 }
 
 // consume removes a challenge. It returns false if the challenge was already used or replaced.
-func (c *challengeTable) consume(key wire.PublicKey, text string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if ch, has := c.open[key]; !has || ch.text != text {
+func (t *challengeTable) consume(key wire.PublicKey, text string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ch, has := t.open[key]; !has || ch.text != text {
 		return false
 	}
-	delete(c.open, key)
+	delete(t.open, key)
 	return true
 }
 
@@ -210,7 +210,9 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 	if !ok {
 		return "", errChallengesFull
 	}
-	return text, r.update(ctx, func(c *txn) error { return c.putChallenge(key.String(), text, s.now, s.now.Add(r.challenges.lifetime)) })
+	return text, r.update(ctx, func(tx *txn) error {
+		return tx.putChallenge(key.String(), text, s.now, s.now.Add(r.challenges.lifetime))
+	})
 }
 
 // needsStoredChallenges reports whether a live replica cannot derive challenges. Package
@@ -243,26 +245,26 @@ func (r *Relay) findSharedChallenge(ctx context.Context, key wire.PublicKey, sig
 }
 
 // consumeSharedChallenge closes all challenges of a key, or fails if text is not one of them.
-func (c *txn) consumeSharedChallenge(key wire.PublicKey, text string) error {
-	s, err := c.r.readChallenges(c, key)
+func (tx *txn) consumeSharedChallenge(key wire.PublicKey, text string) error {
+	s, err := tx.r.readChallenges(tx, key)
 	if err != nil {
 		return err
 	}
 	if !slices.Contains(s.open, text) {
 		return errBadChallenge
 	}
-	expires := s.now.Add(c.r.challenges.lifetime)
+	expires := s.now.Add(tx.r.challenges.lifetime)
 	if s.used.Expires.After(expires) { // the database's clock was set back
 		expires = s.used.Expires
 	}
-	errStored := c.RemoveEntry(entryChallenge, key.String())
-	errUsed := c.putChallenge(usedPrefix+key.String(), text, s.now, expires)
+	errStored := tx.RemoveEntry(entryChallenge, key.String())
+	errUsed := tx.putChallenge(usedPrefix+key.String(), text, s.now, expires)
 	return cmp.Or(errStored, errUsed)
 }
 
-func (c *txn) putChallenge(name, text string, now, expires time.Time) error {
-	if _, err := c.PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
+func (tx *txn) putChallenge(name, text string, now, expires time.Time) error {
+	if _, err := tx.PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
 		return err
 	}
-	return c.PutEntry(store.Entry{Kind: entryChallenge, Key: name, Value: []byte(text), Expires: expires})
+	return tx.PutEntry(store.Entry{Kind: entryChallenge, Key: name, Value: []byte(text), Expires: expires})
 }

@@ -75,12 +75,12 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 }
 
 // rotatedKeys returns the current key of key's host, then its former keys.
-func (c *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	current, err := c.CurrentKey(key)
+func (tx *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
+	current, err := tx.CurrentKey(key)
 	if err != nil {
 		return nil, err
 	}
-	former, err := c.RotatedFrom(current, math.MaxInt)
+	former, err := tx.RotatedFrom(current, math.MaxInt)
 	return slices.Insert(former, 0, current), err
 }
 

@@ -66,40 +66,40 @@ func (r *Relay) viewLegacyState(ctx context.Context, key wire.PublicKey) (legacy
 
 // editLegacyState changes the state of a live host. It does nothing for any other key, so
 // the rows are bounded by the enrolments.
-func (c *txn) editLegacyState(key wire.PublicKey, edit func(*legacyState)) error {
-	if _, err := liveEnrolment(c, key, store.ErrNotFound); err != nil {
+func (tx *txn) editLegacyState(key wire.PublicKey, edit func(*legacyState)) error {
+	if _, err := liveEnrolment(tx, key, store.ErrNotFound); err != nil {
 		return ignoreNotFound(err)
 	}
-	s, err := readLegacyState(c, key)
+	s, err := readLegacyState(tx, key)
 	if err != nil {
 		return err
 	}
 	edit(&s)
-	return storeio.SetStateJSON(c, legacyStateRow+key.String(), s)
+	return storeio.SetStateJSON(tx, legacyStateRow+key.String(), s)
 }
 
-func (c *txn) removeLegacyState(key wire.PublicKey) error {
-	return c.SetState(legacyStateRow+key.String(), nil)
+func (tx *txn) removeLegacyState(key wire.PublicKey) error {
+	return tx.SetState(legacyStateRow+key.String(), nil)
 }
 
 // moveLegacyState gives a rotated host's state to its new key.
-func (c *txn) moveLegacyState(from, to wire.PublicKey) error {
-	value, err := storeio.State(c, legacyStateRow+from.String())
+func (tx *txn) moveLegacyState(from, to wire.PublicKey) error {
+	value, err := storeio.State(tx, legacyStateRow+from.String())
 	if value == nil {
 		return err
 	}
-	errCopy := c.SetState(legacyStateRow+to.String(), value)
-	errRemove := c.removeLegacyState(from)
+	errCopy := tx.SetState(legacyStateRow+to.String(), value)
+	errRemove := tx.removeLegacyState(from)
 	return cmp.Or(errCopy, errRemove)
 }
 
 // markListCurrent records that a host has published its sender list in this epoch.
-func (c *txn) markListCurrent(key wire.PublicKey) error {
-	in, err := c.Info()
+func (tx *txn) markListCurrent(key wire.PublicKey) error {
+	in, err := tx.Info()
 	if err != nil {
 		return err
 	}
-	return c.editLegacyState(key, func(s *legacyState) { s.ListEpoch = in.Epoch })
+	return tx.editLegacyState(key, func(s *legacyState) { s.ListEpoch = in.Epoch })
 }
 
 // LegacyInfo is [Relay.Info] for a caller that may be a 0.5.x host. It lowers Limits.MaxBatch
@@ -126,8 +126,8 @@ func (r *Relay) LegacyInfo(ctx context.Context, caller Caller) (Info, error) {
 	if err != nil || !ask {
 		return in, err
 	}
-	err = r.update(ctx, func(c *txn) error {
-		return c.editLegacyState(caller.Key, func(s *legacyState) {
+	err = r.update(ctx, func(tx *txn) error {
+		return tx.editLegacyState(caller.Key, func(s *legacyState) {
 			if s.AskedEpoch != in.Epoch {
 				s.Asks = 0
 			}
@@ -167,7 +167,7 @@ func (r *Relay) GrowBatch(ctx context.Context, caller Caller, pushed, batch int6
 }
 
 func (r *Relay) storeBatch(ctx context.Context, key wire.PublicKey, batch int64) error {
-	return r.update(ctx, func(c *txn) error {
-		return c.editLegacyState(key, func(s *legacyState) { s.Batch, s.BatchAt = batch, r.now() })
+	return r.update(ctx, func(tx *txn) error {
+		return tx.editLegacyState(key, func(s *legacyState) { s.Batch, s.BatchAt = batch, r.now() })
 	})
 }

@@ -73,57 +73,57 @@ func nameWasUsed(v store.Reader, name string) (used bool, err error) {
 }
 
 // recordRename keeps the name of an enrolment that is about to get newName.
-func (c *txn) recordRename(was store.Enrolment, newName string) error {
+func (tx *txn) recordRename(was store.Enrolment, newName string) error {
 	name := wire.FoldName(was.Name)
 	if name == "" || name == wire.FoldName(newName) {
 		return nil
 	}
-	names, err := FormerNames(c, was.Key)
+	names, err := FormerNames(tx, was.Key)
 	switch {
 	case err != nil || slices.Contains(names, name):
 		return err
 	case len(names) == maxFormerNames:
 		return newError(Forbidden, "DENIED", fmt.Sprintf("this key has reached the limit of %d renames: keep the name %s", maxFormerNames, was.Name))
-	case !c.Room():
+	case !tx.Room():
 		return store.ErrFull
 	}
-	if err := storeio.SetStateJSON(c, formerNamesRow+was.Key.String(), append(names, name)); err != nil {
+	if err := storeio.SetStateJSON(tx, formerNamesRow+was.Key.String(), append(names, name)); err != nil {
 		return err
 	}
-	return c.addKeyToRow(renamedKeysRow+name, was.Key)
+	return tx.addKeyToRow(renamedKeysRow+name, was.Key)
 }
 
 // addKeyToRow adds a key to a state row that lists the keys with some name.
-func (c *txn) addKeyToRow(row string, key wire.PublicKey) error {
-	keys, err := storeio.StateJSON[[]wire.PublicKey](c, row)
+func (tx *txn) addKeyToRow(row string, key wire.PublicKey) error {
+	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
 	if err != nil || slices.Contains(keys, key) || len(keys) == maxFormerNames { // then the name is ambiguous without this key too
 		return err
 	}
-	return storeio.SetStateJSON(c, row, append(keys, key))
+	return storeio.SetStateJSON(tx, row, append(keys, key))
 }
 
-func (c *txn) removeKeyFromRow(row string, key wire.PublicKey) error {
-	keys, err := storeio.StateJSON[[]wire.PublicKey](c, row)
+func (tx *txn) removeKeyFromRow(row string, key wire.PublicKey) error {
+	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
 	switch i := slices.Index(keys, key); {
 	case err != nil || i < 0:
 		return err
 	case len(keys) == 1:
-		return c.SetState(row, nil)
+		return tx.SetState(row, nil)
 	default:
-		return storeio.SetStateJSON(c, row, slices.Delete(keys, i, i+1))
+		return storeio.SetStateJSON(tx, row, slices.Delete(keys, i, i+1))
 	}
 }
 
 // removeFormerNames removes what recordRename has stored for a key.
-func (c *txn) removeFormerNames(key wire.PublicKey) error {
-	names, err := FormerNames(c, key)
+func (tx *txn) removeFormerNames(key wire.PublicKey) error {
+	names, err := FormerNames(tx, key)
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	for _, name := range names {
-		if err := c.removeKeyFromRow(renamedKeysRow+name, key); err != nil {
+		if err := tx.removeKeyFromRow(renamedKeysRow+name, key); err != nil {
 			return err
 		}
 	}
-	return c.SetState(formerNamesRow+key.String(), nil)
+	return tx.SetState(formerNamesRow+key.String(), nil)
 }

@@ -111,11 +111,11 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 	if !r.allowHost(caller) {
 		return errHostRate
 	}
-	return r.updateAs(ctx, caller, func(c *txn) error {
-		if err := apply(c); err != nil {
+	return r.updateAs(ctx, caller, func(tx *txn) error {
+		if err := apply(tx); err != nil {
 			return err
 		}
-		return c.saveSlots(name, slots)
+		return tx.saveSlots(name, slots)
 	})
 }
 
@@ -173,11 +173,11 @@ func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable [
 	return usable, nil
 }
 
-func (c *txn) saveSlots(name string, slots []wire.PairSlot) error {
+func (tx *txn) saveSlots(name string, slots []wire.PairSlot) error {
 	if len(slots) == 0 {
-		return c.SetState(name, nil)
+		return tx.SetState(name, nil)
 	}
-	return storeio.SetStateJSON(c, name, slots)
+	return storeio.SetStateJSON(tx, name, slots)
 }
 
 // pruneSlots removes the pairing slots that have ended, also those of hosts that never return.
@@ -193,9 +193,9 @@ func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 			return err
 		}
 		after = names[len(names)-1]
-		err = r.update(ctx, func(c *txn) error {
+		err = r.update(ctx, func(tx *txn) error {
 			for _, name := range names {
-				if err := c.pruneSlotRow(name, now); err != nil {
+				if err := tx.pruneSlotRow(name, now); err != nil {
 					return err
 				}
 			}
@@ -208,17 +208,17 @@ func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 }
 
 // pruneSlotRow removes the ended slots of one host, and its row if none remain.
-func (c *txn) pruneSlotRow(name string, now time.Time) error {
-	stored, err := storeio.StateJSON[[]wire.PairSlot](c, name)
+func (tx *txn) pruneSlotRow(name string, now time.Time) error {
+	stored, err := storeio.StateJSON[[]wire.PairSlot](tx, name)
 	if err != nil {
 		return err
 	}
-	slots, err := usableSlots(c, stored, now)
+	slots, err := usableSlots(tx, stored, now)
 	if err != nil {
 		return err
 	}
 	if len(slots) > 0 && slices.Equal(stored, slots) {
 		return nil
 	}
-	return c.saveSlots(name, slots)
+	return tx.saveSlots(name, slots)
 }

@@ -24,15 +24,15 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		return 0, newError(BadRequest, "BAD_ROTATION", fmt.Sprintf("the rotation has over %d bytes", maxPublishedRecord))
 	}
 	check := func(v store.Reader) error { _, err := r.planRotation(v, rot); return err }
-	err = r.updateIf(ctx, check, func(c *txn) error {
-		old, err := r.planRotation(c, rot)
+	err = r.updateIf(ctx, check, func(tx *txn) error {
+		old, err := r.planRotation(tx, rot)
 		if err == nil && old.Key.IsZero() { // enrol it, so that its approval passes to the new key and it is retired
-			err = c.enrolHost(EnrolRequest{Host: old.Name}, rot.OldPub, Grant{By: old.AuthorizedBy})
+			err = tx.enrolHost(EnrolRequest{Host: old.Name}, rot.OldPub, Grant{By: old.AuthorizedBy})
 		}
 		if err != nil {
 			return err
 		}
-		moved, err = r.applyRotation(c, rot, old.Name, rot.NewPub)
+		moved, err = r.applyRotation(tx, rot, old.Name, rot.NewPub)
 		return err
 	})
 	if err == nil {
@@ -48,30 +48,30 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 
 // applyRotation records rot and moves the host to current, which is rot's new key unless that
 // has been rotated already.
-func (r *Relay) applyRotation(c *txn, rot wire.Rotation, name string, current wire.PublicKey) (moved int64, err error) {
-	if err := c.clearForgotten(current); err != nil {
+func (r *Relay) applyRotation(tx *txn, rot wire.Rotation, name string, current wire.PublicKey) (moved int64, err error) {
+	if err := tx.clearForgotten(current); err != nil {
 		return 0, err
 	}
-	next, err := c.Enrolment(current) // if it is enrolled, it takes the old key's name
-	errRename := c.recordRename(next, name)
+	next, err := tx.Enrolment(current) // if it is enrolled, it takes the old key's name
+	errRename := tx.recordRename(next, name)
 	if err := cmp.Or(ignoreNotFound(err), errRename); err != nil {
 		return 0, err
 	}
-	moved, err = c.RotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
+	moved, err = tx.RotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
 	if errors.Is(err, store.ErrNameTaken) {
 		return 0, newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
 	}
 	if err != nil {
 		return 0, err
 	}
-	if err := c.moveLegacyState(rot.OldPub, current); err != nil {
+	if err := tx.moveLegacyState(rot.OldPub, current); err != nil {
 		return 0, err
 	}
 	if r.Shared() {
-		if err := r.rejections.MoveStored(c, rot.OldPub, current); err != nil {
+		if err := r.rejections.MoveStored(tx, rot.OldPub, current); err != nil {
 			return 0, err
 		}
-		if err := r.refusals.MoveStored(c, rot.OldPub, current); err != nil {
+		if err := r.refusals.MoveStored(tx, rot.OldPub, current); err != nil {
 			return 0, err
 		}
 	}
@@ -79,10 +79,10 @@ func (r *Relay) applyRotation(c *txn, rot wire.Rotation, name string, current wi
 	entry := newActionEntry("rotate", "host", "key rotation", r.now())
 	entry.Host = &hostEntry{current, current.Fingerprint(), name}
 	entry.Change = map[string]hostEntry{"from": {Key: rot.OldPub, Fingerprint: rot.OldPub.Fingerprint()}}
-	if err := c.logAction(entry); err != nil {
+	if err := tx.logAction(entry); err != nil {
 		return 0, err
 	}
-	return moved, c.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: current, Count: moved})
+	return moved, tx.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: current, Count: moved})
 }
 
 // planRotation returns the old key's enrolment, or the reason to refuse the rotation. For a

@@ -155,16 +155,16 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 	if err != nil {
 		return newError(BadRequest, "BAD_ROTATION", err.Error())
 	}
-	return r.updateAs(ctx, from, func(c *txn) error {
-		if supported, err := c.Supports(capability.RotationPublishing); !supported {
+	return r.updateAs(ctx, from, func(tx *txn) error {
+		if supported, err := tx.Supports(capability.RotationPublishing); !supported {
 			return cmp.Or[error](err, errNoChains)
 		}
-		if err := r.closeChainGaps(c, chain); err != nil {
+		if err := r.closeChainGaps(tx, chain); err != nil {
 			return err
 		}
 		var links []store.Rotation
 		for _, rot := range chain {
-			known, err := r.knowsKey(c, rot.OldPub)
+			known, err := r.knowsKey(tx, rot.OldPub)
 			if err != nil {
 				return err
 			}
@@ -175,7 +175,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if len(links) == 0 {
 			return nil
 		}
-		return c.PublishRotations(from.Key, links)
+		return tx.PublishRotations(from.Key, links)
 	})
 }
 
@@ -209,20 +209,20 @@ func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
 //
 // [Relay.Rotate] must refuse these rotations: anyone with a retired key could use it to attach
 // their own enrolment to the host. Here the host's current key has signed the request.
-func (r *Relay) closeChainGaps(c *txn, chain []wire.Rotation) error {
-	if supported, err := c.Supports(capability.LateRotation); !supported {
+func (r *Relay) closeChainGaps(tx *txn, chain []wire.Rotation) error {
+	if supported, err := tx.Supports(capability.LateRotation); !supported {
 		return err
 	}
 	var reached wire.PublicKey
 	for i, rot := range chain {
-		old, err := c.Enrolment(rot.OldPub)
+		old, err := tx.Enrolment(rot.OldPub)
 		if ignoreNotFound(err) != nil {
 			return err
 		}
 		if err != nil || !old.Live() || len(rot.Doc) > maxPublishedRecord {
 			continue
 		}
-		current, err := c.CurrentKey(rot.NewPub)
+		current, err := tx.CurrentKey(rot.NewPub)
 		if err != nil {
 			return err
 		}
@@ -233,14 +233,14 @@ func (r *Relay) closeChainGaps(c *txn, chain []wire.Rotation) error {
 		}
 		direct := rot
 		direct.NewPub = current
-		_, err = r.planRotation(c, direct)
+		_, err = r.planRotation(tx, direct)
 		if _, refused := errors.AsType[*Error](err); refused {
 			continue // the host reports its refused rotation, and publishes the chain again daily
 		}
 		if err != nil {
 			return err
 		}
-		if _, err := r.applyRotation(c, rot, old.Name, current); err != nil {
+		if _, err := r.applyRotation(tx, rot, old.Name, current); err != nil {
 			return err
 		}
 		reached = current

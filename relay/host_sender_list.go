@@ -37,8 +37,8 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 	case len(l.Canonical) > maxListBytes:
 		return errListSize
 	}
-	return r.updateAs(ctx, caller, func(c *txn) error {
-		was, err := c.SenderListTime(caller.Key)
+	return r.updateAs(ctx, caller, func(tx *txn) error {
+		was, err := tx.SenderListTime(caller.Key)
 		if ignoreNotFound(err) != nil {
 			return err
 		}
@@ -48,12 +48,12 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 			return newError(Conflict, "NOT_NEWER", "the stored list is as new or newer")
 		}
 		put := store.SenderList{Target: caller.Key, Senders: l.Senders, IAT: l.IAT, Record: l.Canonical, Sig: sig}
-		if err := c.PutSenderList(put); err != nil {
+		if err := tx.PutSenderList(put); err != nil {
 			return err
 		}
-		if err := c.markListCurrent(caller.Key); err != nil {
+		if err := tx.markListCurrent(caller.Key); err != nil {
 			return err
 		}
-		return c.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
+		return tx.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
 	})
 }

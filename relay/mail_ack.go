@@ -23,12 +23,12 @@ type AckResult struct {
 // was rolled back.
 func (r *Relay) Ack(ctx context.Context, caller Caller, epoch string, through float64) (a AckResult, err error) {
 	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(through) })
-	return r.ackQueue(ctx, caller, func(c *txn) (int64, int64, error) {
-		in, err := c.Info()
+	return r.ackQueue(ctx, caller, func(tx *txn) (int64, int64, error) {
+		in, err := tx.Info()
 		if err != nil {
 			return 0, 0, err
 		}
-		head, err := c.Head(caller.Key)
+		head, err := tx.Head(caller.Key)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -51,19 +51,19 @@ func (r *Relay) ackQueue(ctx context.Context, caller Caller, check func(*txn) (t
 	for full := false; ; {
 		var a AckResult
 		var partial bool
-		err := r.updateAs(ctx, caller, func(c *txn) error {
-			through, head, err := check(c)
+		err := r.updateAs(ctx, caller, func(tx *txn) error {
+			through, head, err := check(tx)
 			if err != nil {
 				return err
 			}
 			end := through
-			if full || !c.Room() {
-				if end, err = c.batchEnd(caller.Key, through); err != nil {
+			if full || !tx.Room() {
+				if end, err = tx.batchEnd(caller.Key, through); err != nil {
 					return err
 				}
 			}
 			partial = end < through
-			a, err = c.ackItems(caller.Key, end, head)
+			a, err = tx.ackItems(caller.Key, end, head)
 			return err
 		})
 		switch {
@@ -81,9 +81,9 @@ func (r *Relay) ackQueue(ctx context.Context, caller Caller, check func(*txn) (t
 }
 
 // batchEnd returns the seq of the queue's lowSpaceBatch-th item, or through if that is lower.
-func (c *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
+func (tx *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 	n := 0
-	err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
+	err := tx.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
 		if it.Target != target || it.Seq >= through {
 			return false
 		}
@@ -96,14 +96,14 @@ func (c *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 	return through, err
 }
 
-func (c *txn) ackItems(target wire.PublicKey, through, head int64) (AckResult, error) {
-	deleted, err := c.AckThrough(target, through)
+func (tx *txn) ackItems(target wire.PublicKey, through, head int64) (AckResult, error) {
+	deleted, err := tx.AckThrough(target, through)
 	if err != nil {
 		return AckResult{}, err
 	}
-	acked, err := c.Acked(target)
+	acked, err := tx.Acked(target)
 	if err != nil {
 		return AckResult{}, err
 	}
-	return AckResult{acked, deleted, head}, c.emitEffect(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
+	return AckResult{acked, deleted, head}, tx.emitEffect(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
 }

@@ -23,11 +23,11 @@ func (r *Relay) QuarantineDamaged(ctx context.Context) error {
 
 // quarantineItems quarantines items that a read found damaged, in one transaction.
 func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
-	err := r.update(ctx, func(c *txn) error {
+	err := r.update(ctx, func(tx *txn) error {
 		now := r.now()
 		entry := newActionEntry("hold", store.ActorIntegrity, "damaged on disk", now)
 		for _, it := range items {
-			damaged, err := c.quarantineIfDamaged(it, now)
+			damaged, err := tx.quarantineIfDamaged(it, now)
 			if err := ignoreNotFound(err); err != nil {
 				return err
 			}
@@ -36,7 +36,7 @@ func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
 			}
 			o := Outcome{ItemRef: ItemRef{it.Target, it.Seq, it.ID}}
 			if !it.Held { // a new copy of a held item would bypass the operator's hold
-				if o.Notice, err = c.returnToSender(it, now); err != nil {
+				if o.Notice, err = tx.returnToSender(it, now); err != nil {
 					return err
 				}
 			}
@@ -45,7 +45,7 @@ func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
 		if entry.Items == 0 {
 			return nil
 		}
-		return c.logAction(entry)
+		return tx.logAction(entry)
 	})
 	if err != nil {
 		return fmt.Errorf("quarantine damaged items: %w", err)
@@ -57,44 +57,44 @@ func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
 
 // quarantineIfDamaged checks the stored copy of an item and reports whether it has
 // just been quarantined as damaged.
-func (c *txn) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
-	if damaged, err := c.QuarantineDamaged(it, now); err != nil || !damaged {
+func (tx *txn) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
+	if damaged, err := tx.QuarantineDamaged(it, now); err != nil || !damaged {
 		return false, err
 	}
 	it.Held = true
-	return true, c.emitEffect(Effect{Kind: Damaged, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return true, tx.emitEffect(Effect{Kind: Damaged, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // returnToSender lets the sender push a damaged item again, and sends it the signed
 // expiry notice, because 0.5.x hosts never resend accepted mail on their own. It
 // returns one of the Notice constants, or "" if the notice has to wait until the item
 // is discarded or expires.
-func (c *txn) returnToSender(it store.Item, now time.Time) (string, error) {
-	if err := c.ForgetItem(it); err != nil || c.r.lacksKey() {
+func (tx *txn) returnToSender(it store.Item, now time.Time) (string, error) {
+	if err := tx.ForgetItem(it); err != nil || tx.r.lacksKey() {
 		return "", err
 	}
 	it.Held = true
-	notice, result, err := c.makeNotice(it, now, now, wire.MakeExpiryNotice)
+	notice, result, err := tx.makeNotice(it, now, now, wire.MakeExpiryNotice)
 	if err != nil || result == noticeOverQuota {
 		return "", err
 	}
 	if result == NoticeQueued {
-		err = c.queueNotice(notice)
+		err = tx.queueNotice(notice)
 	}
 	return result, err
 }
 
 // refuseDamaged sets o.Problem if a held item is damaged and so cannot be released. Because
 // the operator asked for its delivery, the sender may then push it again.
-func (c *txn) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
-	if _, err := c.quarantineIfDamaged(it, now); err != nil {
+func (tx *txn) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
+	if _, err := tx.quarantineIfDamaged(it, now); err != nil {
 		return err
 	}
-	held, err := c.HeldItem(it.Target, it.Seq)
+	held, err := tx.HeldItem(it.Target, it.Seq)
 	if err != nil || held.Actor != store.ActorIntegrity {
 		return err
 	}
 	o.Problem = ProblemDamaged
-	o.Notice, err = c.returnToSender(it, now)
+	o.Notice, err = tx.returnToSender(it, now)
 	return err
 }

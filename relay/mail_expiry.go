@@ -121,30 +121,30 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 	if total == (SweepResult{At: total.At}) {
 		return total, nil
 	}
-	return total, r.update(ctx, func(c *txn) error {
-		if err := storeio.AppendLog(c, now, "sweep", total); err != nil {
+	return total, r.update(ctx, func(tx *txn) error {
+		if err := storeio.AppendLog(tx, now, "sweep", total); err != nil {
 			return err
 		}
-		return c.emitEffect(Effect{Kind: Swept, At: now})
+		return tx.emitEffect(Effect{Kind: Swept, At: now})
 	})
 }
 
 // sweepBatch expires up to limit items in one transaction, and updates total after the commit.
 func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepResult) (found int, err error) {
 	var counts SweepResult
-	err = r.update(ctx, func(c *txn) error {
+	err = r.update(ctx, func(tx *txn) error {
 		counts = *total
-		in, err := c.Info()
+		in, err := tx.Info()
 		if err != nil {
 			return err
 		}
-		list, err := c.Expired(in.ExpiryFrom, now, limit)
+		list, err := tx.Expired(in.ExpiryFrom, now, limit)
 		if err != nil {
 			return err
 		}
 		found = len(list)
 		for _, it := range list {
-			if err := c.expireItem(it, now, &counts); err != nil {
+			if err := tx.expireItem(it, now, &counts); err != nil {
 				return err
 			}
 		}
@@ -159,14 +159,14 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 
 // expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
 // counts as a duplicate and is not delivered.
-func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepResult) error {
+func (tx *txn) expireItem(it store.Item, now time.Time, counts *SweepResult) error {
 	sign := wire.MakeExpiryNotice
-	if discarded, err := c.wasDiscarded(it); err != nil {
+	if discarded, err := tx.wasDiscarded(it); err != nil {
 		return err
 	} else if discarded {
 		sign = wire.MakeDiscardNotice
 	}
-	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt, sign)
+	notice, noticeResult, err := tx.makeNotice(it, now, it.ExpiresAt, sign)
 	if err != nil {
 		return err
 	}
@@ -188,10 +188,10 @@ func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepResult) erro
 	case noticeOverQuota:
 		counts.Skipped.OverCap++
 	}
-	if err := c.dropItem(it, store.CopyExpired, now, notice, noticeResult); err != nil {
+	if err := tx.dropItem(it, store.CopyExpired, now, notice, noticeResult); err != nil {
 		return err
 	}
-	return c.emitEffect(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return tx.emitEffect(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // DedupHorizon returns how long after acceptance the relay recognises a repeated item:
@@ -211,7 +211,7 @@ func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepResul
 	}
 	for batch := range slices.Chunk(keys, r.batchSize(sweepBatch)) {
 		var pruned int64
-		if err := r.update(ctx, func(c *txn) (err error) { pruned, err = c.Forget(batch, before); return err }); err != nil {
+		if err := r.update(ctx, func(tx *txn) (err error) { pruned, err = tx.Forget(batch, before); return err }); err != nil {
 			return err
 		}
 		total.Pruned += pruned

@@ -24,28 +24,28 @@ type noticeSigner func(relay wire.PrivateKey, itemID string, target wire.PublicK
 // makeNotice builds the signed notice for the sender of an envelope that is about to
 // be dropped. noticeResult is NoticeQueued if the caller should queue it, and otherwise the
 // reason not to. end is the expiry time that the notice states.
-func (c *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (n store.Item, noticeResult string, err error) {
+func (tx *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (n store.Item, noticeResult string, err error) {
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
-	key, err := c.CurrentKey(it.Sender)
+	key, err := tx.CurrentKey(it.Sender)
 	if err != nil {
 		return n, "", err
 	}
-	sender, err := liveEnrolment(c, key, store.ErrNotFound)
+	sender, err := liveEnrolment(tx, key, store.ErrNotFound)
 	if errors.Is(err, store.ErrNotFound) {
 		return n, NoticeNotEnrolled, nil
 	}
 	if err != nil {
 		return n, "", err
 	}
-	id, body := sign(c.r.key, it.ID, it.Target, it.AcceptedAt, end)
-	if _, err := c.Dedup(c.r.pub, id, key); err == nil {
+	id, body := sign(tx.r.key, it.ID, it.Target, it.AcceptedAt, end)
+	if _, err := tx.Dedup(tx.r.pub, id, key); err == nil {
 		return n, NoticeBefore, nil
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return n, "", err
 	}
-	full, err := c.exceedsQuota(sender, int64(len(body)), it)
+	full, err := tx.exceedsQuota(sender, int64(len(body)), it)
 	if err != nil {
 		return n, "", err
 	}
@@ -54,22 +54,22 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (
 		noticeResult = noticeOverQuota
 	}
 	return store.Item{
-		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub,
-		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retentionPeriod()), Wire: body,
+		Target: key, Kind: store.KindExpired, ID: id, Sender: tx.r.pub,
+		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(tx.r.retentionPeriod()), Wire: body,
 	}, noticeResult, nil
 }
 
 // dropItem removes an item as expired or discarded, and queues its notice if there is one.
-func (c *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) error {
-	if err := c.DropAs(it, state, now); err != nil || noticeResult != NoticeQueued {
+func (tx *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) error {
+	if err := tx.DropAs(it, state, now); err != nil || noticeResult != NoticeQueued {
 		return err
 	}
-	return c.queueNotice(notice)
+	return tx.queueNotice(notice)
 }
 
-func (c *txn) queueNotice(notice store.Item) (err error) {
-	if notice.Seq, err = c.Insert(notice); err != nil {
+func (tx *txn) queueNotice(notice store.Item) (err error) {
+	if notice.Seq, err = tx.Insert(notice); err != nil {
 		return err
 	}
-	return c.emitEffect(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
+	return tx.emitEffect(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
 }

@@ -22,8 +22,8 @@ type ItemRef struct {
 }
 
 // Compare orders items by target and then by seq.
-func (r ItemRef) Compare(other ItemRef) int {
-	return cmp.Or(bytes.Compare(r.Target[:], other.Target[:]), cmp.Compare(r.Seq, other.Seq))
+func (ref ItemRef) Compare(other ItemRef) int {
+	return cmp.Or(bytes.Compare(ref.Target[:], other.Target[:]), cmp.Compare(ref.Seq, other.Seq))
 }
 
 // Outcome is the result of an admin action for one item.
@@ -55,27 +55,27 @@ const MaxActionBytes = 8 << 20
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
 // keep their dedup rows and sequence numbers. They still count against quotas and still
 // expire.
-func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
-	return r.applyToItems(ctx, refs, d, itemAction{"hold", true, (*txn).findQueuedItem, d.holdItem})
+func (r *Relay) Hold(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
+	return r.applyToItems(ctx, refs, act, itemAction{"hold", true, (*txn).findQueuedItem, act.holdItem})
 }
 
-func (d Action) holdItem(c *txn, now time.Time, _ *Outcome, it store.Item) error {
-	if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
+func (act Action) holdItem(tx *txn, now time.Time, _ *Outcome, it store.Item) error {
+	if err := tx.Hold(it.Target, it.Seq, now, act.Actor, act.Reason); err != nil {
 		return err
 	}
 	it.Held = true
-	return c.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return tx.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // Release moves held items to the end of their queues. Each gets a new seq, because its
 // host may have acknowledged the old one. An item that has expired is removed by the
 // next sweep. A damaged item stays held.
-func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
-	return r.applyToItems(ctx, refs, d, itemAction{"release", true, (*txn).findHeldItem, (*txn).releaseItem})
+func (r *Relay) Release(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
+	return r.applyToItems(ctx, refs, act, itemAction{"release", true, (*txn).findHeldItem, (*txn).releaseItem})
 }
 
-func (c *txn) releaseItem(now time.Time, o *Outcome, it store.Item) error {
-	e, err := c.Enrolment(it.Target)
+func (tx *txn) releaseItem(now time.Time, o *Outcome, it store.Item) error {
+	e, err := tx.Enrolment(it.Target)
 	if err := ignoreNotFound(err); err != nil {
 		return err
 	}
@@ -83,31 +83,31 @@ func (c *txn) releaseItem(now time.Time, o *Outcome, it store.Item) error {
 		o.Problem = ProblemNoHost
 		return nil
 	}
-	if err := c.refuseDamaged(o, it, now); err != nil || o.Problem != "" {
+	if err := tx.refuseDamaged(o, it, now); err != nil || o.Problem != "" {
 		return err
 	}
-	if o.NewSeq, err = c.Release(it.Target, it.Seq); err != nil {
+	if o.NewSeq, err = tx.Release(it.Target, it.Seq); err != nil {
 		return err
 	}
 	it.Held, it.Seq = false, o.NewSeq
-	return c.emitEffect(Effect{Kind: Released, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return tx.emitEffect(Effect{Kind: Released, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // Discard removes held items and sends their senders a signed discard notice with the
 // current time as expired_at. An item stays held if its sender's queue is too full for
 // the notice. Dedup rows are kept, so a retry is a duplicate. Discard returns
 // [ErrDetached] if the relay has no key.
-func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Action) ([]Outcome, error) {
+func (r *Relay) Discard(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
 	if r.lacksKey() { // the notices must be signed
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
-	return r.applyToItems(ctx, refs, d, itemAction{"discard", false, (*txn).findHeldItem, discardItem(false)})
+	return r.applyToItems(ctx, refs, act, itemAction{"discard", false, (*txn).findHeldItem, discardItem(false)})
 }
 
 // discardItem returns the function that discards an item and notifies its sender.
 func discardItem(ignoreQuota bool) func(*txn, time.Time, *Outcome, store.Item) error {
-	return func(c *txn, now time.Time, o *Outcome, it store.Item) error {
-		notice, noticeResult, err := c.makeNotice(it, now, now, wire.MakeDiscardNotice)
+	return func(tx *txn, now time.Time, o *Outcome, it store.Item) error {
+		notice, noticeResult, err := tx.makeNotice(it, now, now, wire.MakeDiscardNotice)
 		if err != nil {
 			return err
 		}
@@ -119,10 +119,10 @@ func discardItem(ignoreQuota bool) func(*txn, time.Time, *Outcome, store.Item) e
 			noticeResult = NoticeQueued
 		}
 		o.Notice = noticeResult
-		if err := c.dropItem(it, store.CopyDiscarded, now, notice, noticeResult); err != nil {
+		if err := tx.dropItem(it, store.CopyDiscarded, now, notice, noticeResult); err != nil {
 			return err
 		}
-		return c.emitEffect(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+		return tx.emitEffect(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 	}
 }
 
@@ -131,20 +131,20 @@ func discardItem(ignoreQuota bool) func(*txn, time.Time, *Outcome, store.Item) e
 type itemAction struct {
 	op    string
 	moves bool // apply copies items between tables, so MaxActionBytes applies
-	find  func(c *txn, o *Outcome) (store.Item, error)
-	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
+	find  func(tx *txn, o *Outcome) (store.Item, error)
+	apply func(tx *txn, now time.Time, o *Outcome, it store.Item) error
 }
 
 // applyToItems applies an action to the items in one transaction. It works in order of
 // target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
 // in the order of refs.
-func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Action, action itemAction) ([]Outcome, error) {
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, act Action, action itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}
 	var list []Outcome
-	err := r.runAdminAction(ctx, action.op, d, func(c *txn, entry *actionEntry) (done bool, err error) {
-		list, err = c.applyItemAction(entry, refs, action)
+	err := r.runAdminAction(ctx, action.op, act, func(tx *txn, entry *actionEntry) (done bool, err error) {
+		list, err = tx.applyItemAction(entry, refs, action)
 		return entry.Items > 0, err
 	})
 	if err != nil {
@@ -154,14 +154,14 @@ func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Action, acti
 }
 
 // applyItemAction does the work of applyToItems, and adds the changed items to entry.
-func (c *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAction) ([]Outcome, error) {
+func (tx *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAction) ([]Outcome, error) {
 	list := make([]Outcome, len(refs))
 	moved := int64(0)
 	indexes := sortedIndexes(refs)
 	for n, i := range indexes {
 		o := &list[i]
 		o.ItemRef = refs[i]
-		it, err := action.find(c, o)
+		it, err := action.find(tx, o)
 		if err == nil && o.Problem == "" {
 			if action.moves && moved > 0 && moved+it.Size > MaxActionBytes {
 				for _, i := range indexes[n:] {
@@ -169,7 +169,7 @@ func (c *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAct
 				}
 				break
 			}
-			err = action.apply(c, entry.at, o, it)
+			err = action.apply(tx, entry.at, o, it)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
@@ -216,29 +216,29 @@ func checkRefs(refs []ItemRef) error {
 }
 
 // findQueuedItem returns the queued item that o identifies, or sets o.Problem.
-func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
-	it, err := c.Item(o.Target, o.Seq)
+func (tx *txn) findQueuedItem(o *Outcome) (store.Item, error) {
+	it, err := tx.Item(o.Target, o.Seq)
 	if err == nil && it.ID == o.ID {
 		return it, nil
 	}
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		var held store.HeldItem
-		held, err = c.HeldItem(o.Target, o.Seq)
+		held, err = tx.HeldItem(o.Target, o.Seq)
 		o.setMissing(held.ID, ProblemHeld)
 	}
 	return it, ignoreNotFound(err)
 }
 
 // findHeldItem returns the held item that o identifies, or sets o.Problem.
-func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
-	held, err := c.HeldItem(o.Target, o.Seq)
+func (tx *txn) findHeldItem(o *Outcome) (store.Item, error) {
+	held, err := tx.HeldItem(o.Target, o.Seq)
 	if err == nil && held.ID == o.ID {
 		held.Held = true
 		return held.Item, nil
 	}
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		var it store.Item
-		it, err = c.Item(o.Target, o.Seq)
+		it, err = tx.Item(o.Target, o.Seq)
 		o.setMissing(it.ID, ProblemNotHeld)
 	}
 	return held.Item, ignoreNotFound(err)

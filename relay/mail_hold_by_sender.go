@@ -47,8 +47,8 @@ const (
 //
 // Unlike [Relay.Discard], it queues notices beyond the sender's quota. A blocked sender cannot
 // pull them, so the quota would keep a large flood from being discarded.
-func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, d Action) (MailBatch, error) {
-	action, err := r.senderAction(op, d)
+func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, act Action) (MailBatch, error) {
+	action, err := r.senderAction(op, act)
 	if err != nil {
 		return MailBatch{}, err
 	}
@@ -61,7 +61,7 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	if err != nil || len(items) == 0 {
 		return b, err
 	}
-	if r.Shared() && !d.Dry && len(items) > sharedMailBatch {
+	if r.Shared() && !act.Dry && len(items) > sharedMailBatch {
 		items = items[:sharedMailBatch]
 		b.Next = ItemRef{Target: items[len(items)-1].Target, Seq: items[len(items)-1].Seq}
 	}
@@ -69,11 +69,11 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	for i, it := range items {
 		refs[i] = ItemRef{it.Target, it.Seq, it.ID}
 	}
-	if !d.Dry {
-		outcomes, err = r.applyToItems(ctx, refs, d, action)
+	if !act.Dry {
+		outcomes, err = r.applyToItems(ctx, refs, act, action)
 	}
 	if isStoreFull(err) && len(refs) > lowSpaceBatch {
-		outcomes, err = r.applyToItems(ctx, refs[:lowSpaceBatch], d, action)
+		outcomes, err = r.applyToItems(ctx, refs[:lowSpaceBatch], act, action)
 	}
 	if err != nil {
 		return MailBatch{}, err
@@ -93,11 +93,11 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	return b, nil
 }
 
-func (r *Relay) senderAction(op MailOp, d Action) (itemAction, error) {
+func (r *Relay) senderAction(op MailOp, act Action) (itemAction, error) {
 	discard := itemAction{"discard", false, (*txn).findHeldItem, discardItem(true)}
 	switch op {
 	case MailHold:
-		return itemAction{"hold", true, (*txn).findQueuedItem, d.holdItem}, nil
+		return itemAction{"hold", true, (*txn).findQueuedItem, act.holdItem}, nil
 	case MailRelease:
 		return itemAction{"release", true, (*txn).findHeldItem, (*txn).releaseUnlessDiscarded}, nil
 	case MailDiscard:
@@ -113,20 +113,20 @@ func (r *Relay) senderAction(op MailOp, d Action) (itemAction, error) {
 }
 
 // findItem returns the queued or held item that o identifies, or sets o.Problem.
-func (c *txn) findItem(o *Outcome) (store.Item, error) {
-	if it, err := c.findQueuedItem(o); err != nil || o.Problem != ProblemHeld {
+func (tx *txn) findItem(o *Outcome) (store.Item, error) {
+	if it, err := tx.findQueuedItem(o); err != nil || o.Problem != ProblemHeld {
 		return it, err
 	}
 	o.Problem = ""
-	return c.findHeldItem(o)
+	return tx.findHeldItem(o)
 }
 
-func (c *txn) releaseUnlessDiscarded(now time.Time, o *Outcome, it store.Item) error {
-	if discarded, err := c.wasDiscarded(it); err != nil || discarded {
+func (tx *txn) releaseUnlessDiscarded(now time.Time, o *Outcome, it store.Item) error {
+	if discarded, err := tx.wasDiscarded(it); err != nil || discarded {
 		o.Problem = problemDiscarded
 		return err
 	}
-	return c.releaseItem(now, o, it)
+	return tx.releaseItem(now, o, it)
 }
 
 // scanSenderMail returns up to MaxItems items that op selects, ordered by target and seq, and
@@ -179,17 +179,17 @@ func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (
 
 // holdSentMail holds the queued items of the senders. It logs them as [Relay.Hold] does,
 // but MaxActionBytes does not apply.
-func (c *txn) holdSentMail(senders []wire.PublicKey, d Action) (held int, err error) {
+func (tx *txn) holdSentMail(senders []wire.PublicKey, act Action) (held int, err error) {
 	targets := map[wire.PublicKey]bool{}
 	for _, sender := range senders {
-		err := c.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })
+		err := tx.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })
 		if err != nil {
 			return 0, err
 		}
 	}
 	var refs []ItemRef
 	for target := range targets {
-		err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
+		err := tx.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
 			if it.Target == target && slices.Contains(senders, it.Sender) {
 				refs = append(refs, ItemRef{target, it.Seq, it.ID})
 			}
@@ -200,11 +200,11 @@ func (c *txn) holdSentMail(senders []wire.PublicKey, d Action) (held int, err er
 		}
 	}
 	for batch := range slices.Chunk(refs, MaxItems) {
-		entry := newActionEntry("hold", d.Actor, d.Reason, c.r.now())
-		if _, err := c.applyItemAction(&entry, batch, itemAction{"hold", false, (*txn).findQueuedItem, d.holdItem}); err != nil {
+		entry := newActionEntry("hold", act.Actor, act.Reason, tx.r.now())
+		if _, err := tx.applyItemAction(&entry, batch, itemAction{"hold", false, (*txn).findQueuedItem, act.holdItem}); err != nil {
 			return 0, err
 		}
-		if err := c.logAction(entry); err != nil {
+		if err := tx.logAction(entry); err != nil {
 			return 0, err
 		}
 	}

@@ -15,30 +15,30 @@ import (
 
 // wasDiscarded reports whether an item is one that was discarded, and that a restore brought
 // back as held.
-func (c *txn) wasDiscarded(it store.Item) (bool, error) {
+func (tx *txn) wasDiscarded(it store.Item) (bool, error) {
 	if !it.Held {
 		return false, nil
 	}
-	w, err := c.findWithheld(it)
+	w, err := tx.findWithheld(it)
 	return w.discarded, err
 }
 
 // recordWithheld updates store.PolicyWithheld for a Held, Discarded or Released effect.
-func (c *txn) recordWithheld(e Effect) error {
-	if supported, err := c.Supports(capability.WithheldPruning); !supported { // the rows would never be removed
+func (tx *txn) recordWithheld(e Effect) error {
+	if supported, err := tx.Supports(capability.WithheldPruning); !supported { // the rows would never be removed
 		return err
 	}
-	if !c.prunedWithheld {
-		c.prunedWithheld = true
-		suspected, err := store.ClockSuspected(c)
+	if !tx.prunedWithheld {
+		tx.prunedWithheld = true
+		suspected, err := store.ClockSuspected(tx)
 		if err == nil && !suspected {
-			err = c.PruneWithheld(e.At.Add(-store.WithheldFor))
+			err = tx.PruneWithheld(e.At.Add(-store.WithheldFor))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	w, err := c.findWithheld(e.Item)
+	w, err := tx.findWithheld(e.Item)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (c *txn) recordWithheld(e Effect) error {
 		rows[0].add(e.Item, w.discarded || e.Kind == Discarded)
 	}
 	for _, row := range rows {
-		if err := c.saveWithheld(row.subject, row.others); err != nil {
+		if err := tx.saveWithheld(row.subject, row.others); err != nil {
 			return err
 		}
 	}
@@ -73,11 +73,11 @@ func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
 		return err
 	}
 	for batch := range slices.Chunk(actions, MaxItems) {
-		if err := r.update(ctx, func(c *txn) error { return c.recordLoggedActions(batch) }); err != nil {
+		if err := r.update(ctx, func(tx *txn) error { return tx.recordLoggedActions(batch) }); err != nil {
 			return err
 		}
 	}
-	return r.update(ctx, func(c *txn) error { return storeio.SetStateJSON(c, withheldState, true) })
+	return r.update(ctx, func(tx *txn) error { return storeio.SetStateJSON(tx, withheldState, true) })
 }
 
 // loggedEffects has the effect of each kind of log entry that package holdlog reads.
@@ -107,10 +107,10 @@ func replayHoldLog(v store.Reader, now time.Time) ([]holdlog.Action, error) {
 	return holdlog.Replay(entries, capability.ReaderOf(v).CurrentKey)
 }
 
-func (c *txn) recordLoggedActions(actions []holdlog.Action) error {
+func (tx *txn) recordLoggedActions(actions []holdlog.Action) error {
 	for _, a := range actions {
 		it := store.Item{ID: a.ItemID, Sender: a.Sender, Target: a.Target}
-		if err := c.recordWithheld(Effect{Kind: loggedEffects[a.Op], At: c.r.now(), Item: it}); err != nil {
+		if err := tx.recordWithheld(Effect{Kind: loggedEffects[a.Op], At: tx.r.now(), Item: it}); err != nil {
 			return err
 		}
 	}
@@ -125,13 +125,13 @@ func hasLostWithheld(v store.Reader, sender Caller) (bool, error) {
 }
 
 // holdIfWithheld holds an item that was just queued, if an operator had held or discarded it.
-func (c *txn) holdIfWithheld(it store.Item, now time.Time) error {
-	w, err := c.findWithheld(it)
+func (tx *txn) holdIfWithheld(it store.Item, now time.Time) error {
+	w, err := tx.findWithheld(it)
 	if err != nil || !w.found {
 		return err
 	}
 	restore := Action{Actor: store.ActorRestore, Reason: store.WithheldCopy{Discarded: w.discarded}.Reason()}
-	return restore.holdItem(c, now, nil, it)
+	return restore.holdItem(tx, now, nil, it)
 }
 
 // maxSharedCopies is how many withheld copies of an item share one row. Every further copy is
@@ -177,16 +177,16 @@ func (w withheldCopy) rowsToChange() []withheldRow {
 }
 
 // findWithheld searches for an item under every key that its sender and target have had.
-func (c *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
-	sender, err := c.CurrentKey(it.Sender)
+func (tx *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
+	sender, err := tx.CurrentKey(it.Sender)
 	if err != nil {
 		return w, err
 	}
-	targets, err := c.rotatedKeys(it.Target)
+	targets, err := tx.rotatedKeys(it.Target)
 	if err != nil {
 		return w, err
 	}
-	if w.rows, err = c.readWithheldRows(it.ID, targets); err != nil {
+	if w.rows, err = tx.readWithheldRows(it.ID, targets); err != nil {
 		return w, err
 	}
 	for i := range w.rows {
@@ -195,7 +195,7 @@ func (c *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
 		for _, listed := range row.others {
 			same := listed.ItemID == row.itemID && slices.Contains(targets, listed.Target)
 			if same && listed.Sender != sender {
-				current, err := c.CurrentKey(listed.Sender)
+				current, err := tx.CurrentKey(listed.Sender)
 				if err != nil {
 					return w, err
 				}
@@ -214,10 +214,10 @@ func (c *txn) findWithheld(it store.Item) (w withheldCopy, err error) {
 }
 
 // readWithheldRows returns an item's shared row, then its row for each of targets.
-func (c *txn) readWithheldRows(id string, targets []wire.PublicKey) ([]withheldRow, error) {
-	shared, err := c.readWithheld(sharedSubject(id))
+func (tx *txn) readWithheldRows(id string, targets []wire.PublicKey) ([]withheldRow, error) {
+	shared, err := tx.readWithheld(sharedSubject(id))
 	if err == nil && len(shared) > maxSharedCopies {
-		shared, err = c.splitSharedRow(id, shared)
+		shared, err = tx.splitSharedRow(id, shared)
 	}
 	if err != nil {
 		return nil, err
@@ -225,7 +225,7 @@ func (c *txn) readWithheldRows(id string, targets []wire.PublicKey) ([]withheldR
 	rows := []withheldRow{{subject: sharedSubject(id), others: shared}}
 	for _, target := range targets {
 		row := withheldRow{subject: targetSubject(id, target), itemID: id}
-		if row.others, err = c.readWithheld(row.subject); err != nil {
+		if row.others, err = tx.readWithheld(row.subject); err != nil {
 			return nil, err
 		}
 		rows = append(rows, row)
@@ -235,30 +235,30 @@ func (c *txn) readWithheldRows(id string, targets []wire.PublicKey) ([]withheldR
 
 // splitSharedRow moves the copies beyond maxSharedCopies to their targets' rows, and returns
 // those that stay.
-func (c *txn) splitSharedRow(id string, copies []store.WithheldCopy) ([]store.WithheldCopy, error) {
+func (tx *txn) splitSharedRow(id string, copies []store.WithheldCopy) ([]store.WithheldCopy, error) {
 	for _, moved := range copies[maxSharedCopies:] {
 		subject := targetSubject(id, moved.Target)
-		row, err := c.readWithheld(subject)
+		row, err := tx.readWithheld(subject)
 		if err != nil {
 			return nil, err
 		}
 		moved.ItemID = id
-		if err := c.saveWithheld(subject, append(row, moved)); err != nil {
+		if err := tx.saveWithheld(subject, append(row, moved)); err != nil {
 			return nil, err
 		}
 	}
 	kept := copies[:maxSharedCopies]
-	return kept, c.saveWithheld(sharedSubject(id), kept)
+	return kept, tx.saveWithheld(sharedSubject(id), kept)
 }
 
-func (c *txn) readWithheld(subject string) ([]store.WithheldCopy, error) {
-	copies, _, err := readPolicy[[]store.WithheldCopy](c, store.PolicyWithheld, subject)
+func (tx *txn) readWithheld(subject string) ([]store.WithheldCopy, error) {
+	copies, _, err := readPolicy[[]store.WithheldCopy](tx, store.PolicyWithheld, subject)
 	return copies, err
 }
 
-func (c *txn) saveWithheld(subject string, copies []store.WithheldCopy) error {
+func (tx *txn) saveWithheld(subject string, copies []store.WithheldCopy) error {
 	if len(copies) == 0 {
-		return c.removePolicy(store.PolicyWithheld, subject)
+		return tx.removePolicy(store.PolicyWithheld, subject)
 	}
-	return c.setPolicy(store.PolicyWithheld, subject, copies)
+	return tx.setPolicy(store.PolicyWithheld, subject, copies)
 }

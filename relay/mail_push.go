@@ -180,10 +180,10 @@ func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sen
 // pushAll stores items in one transaction. A v1 batch stops at its first rejected item.
 func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem) (outcomes []pushOutcome, err error) {
 	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
-	err = r.updateAs(ctx, from, func(c *txn) error {
+	err = r.updateAs(ctx, from, func(tx *txn) error {
 		outcomes = make([]pushOutcome, 0, len(items))
-		c.effects = slices.Grow(c.effects, len(items))
-		b, err := c.newBatch(from)
+		tx.effects = slices.Grow(tx.effects, len(items))
+		b, err := tx.newBatch(from)
 		if err != nil {
 			return err
 		}
@@ -221,21 +221,21 @@ type pushTarget struct {
 	limits      *targetLimits // nil until read
 }
 
-func (c *txn) newBatch(from Caller) (*pushBatch, error) {
-	in, err := c.Info()
+func (tx *txn) newBatch(from Caller) (*pushBatch, error) {
+	in, err := tx.Info()
 	if err != nil {
 		return nil, err
 	}
-	if err := checkNotInMaintenance(c); err != nil {
-		c.r.accepting.Store(false) // maintenance mode began after allowPush
+	if err := checkNotInMaintenance(tx); err != nil {
+		tx.r.accepting.Store(false) // maintenance mode began after allowPush
 		return nil, err
 	}
-	checkWithheld, err := hasLostWithheld(c, from)
+	checkWithheld, err := hasLostWithheld(tx, from)
 	if err != nil {
 		return nil, err
 	}
-	sender, err := c.Enrolment(from.Key)
-	return &pushBatch{txn: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*pushTarget{}, checkWithheld: checkWithheld}, err
+	sender, err := tx.Enrolment(from.Key)
+	return &pushBatch{txn: tx, from: sender, epoch: in.Epoch, now: tx.r.now(), targets: map[wire.PublicKey]*pushTarget{}, checkWithheld: checkWithheld}, err
 }
 
 // lookUpTarget returns a target's cached state. Its refusal is set if the sender may not

@@ -152,7 +152,7 @@ func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) { return r.refu
 
 // Dismiss removes the refusals with the given IDs, or all of them if ids is empty. It
 // returns the number removed.
-func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Action) (int, error) {
+func (r *Relay) Dismiss(ctx context.Context, ids []int64, act Action) (int, error) {
 	if err := checkIDs(ids); err != nil {
 		return 0, err
 	}
@@ -164,9 +164,9 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Action) (int, error)
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
-	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]Refusal, error)) error {
-		return r.runAdminAction(ctx, "dismiss-refused", d, func(c *txn, entry *actionEntry) (done bool, err error) {
-			entry.Refusals, err = remove(c)
+	return r.refusals.Remove(chosen, act.Dry, func(remove func(store.Tx) ([]Refusal, error)) error {
+		return r.runAdminAction(ctx, "dismiss-refused", act, func(tx *txn, entry *actionEntry) (done bool, err error) {
+			entry.Refusals, err = remove(tx)
 			return len(entry.Refusals) > 0, err
 		})
 	})
@@ -193,7 +193,7 @@ func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]b
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	_, err = r.refusals.Remove(func(x Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]Refusal, error)) error {
-		return r.update(ctx, func(c *txn) error { _, err := remove(c); return err })
+		return r.update(ctx, func(tx *txn) error { _, err := remove(tx); return err })
 	})
 	return err
 }

@@ -178,8 +178,8 @@ func (r *Relay) AckV1(ctx context.Context, caller Caller, cursor float64) error 
 		return newError(BadRequest, "BAD_ACK", "bad cursor")
 	}
 	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(cursor) })
-	_, err := r.ackQueue(ctx, caller, func(c *txn) (int64, int64, error) {
-		head, err := c.Head(caller.Key)
+	_, err := r.ackQueue(ctx, caller, func(tx *txn) (int64, int64, error) {
+		head, err := tx.Head(caller.Key)
 		return int64(min(cursor, float64(head))), head, err
 	})
 	return err

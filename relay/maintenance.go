@@ -51,9 +51,9 @@ func checkNotInMaintenance(v store.Reader) error {
 
 // SetMaintenance turns maintenance mode on or off. It returns the resulting state,
 // nil for off, and whether it changed. No push is accepted after it is turned on.
-func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Action) (m *Maintenance, changed bool, err error) {
-	err = r.runAdminAction(ctx, "maintenance", d, func(c *txn, entry *actionEntry) (bool, error) {
-		if m, err = ReadMaintenance(c); err != nil {
+func (r *Relay) SetMaintenance(ctx context.Context, on bool, act Action) (m *Maintenance, changed bool, err error) {
+	err = r.runAdminAction(ctx, "maintenance", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		if m, err = ReadMaintenance(tx); err != nil {
 			return false, err
 		}
 		changed = on != (m != nil)
@@ -65,10 +65,10 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Action) (m *Maint
 		}{on}
 		if !on {
 			m = nil
-			return true, c.removePolicy(policyMaintenance, "")
+			return true, tx.removePolicy(policyMaintenance, "")
 		}
-		m = &Maintenance{Since: entry.at, Actor: d.Actor, Reason: d.Reason}
-		return true, c.setPolicy(policyMaintenance, "", m)
+		m = &Maintenance{Since: entry.at, Actor: act.Actor, Reason: act.Reason}
+		return true, tx.setPolicy(policyMaintenance, "", m)
 	})
 	r.accepting.Store(false)
 	return m, changed, err

@@ -40,51 +40,51 @@ func decodePolicy[T any](p store.Policy) (value T, err error) {
 	return value, nil
 }
 
-func (c *txn) setPolicy(kind, subject string, value any) error {
+func (tx *txn) setPolicy(kind, subject string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return c.putPolicy(kind, subject, b)
+	return tx.putPolicy(kind, subject, b)
 }
 
-func (c *txn) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
+func (tx *txn) removePolicy(kind, subject string) error { return tx.putPolicy(kind, subject, nil) }
 
 // removePolicies removes every policy about a host key.
-func (c *txn) removePolicies(key wire.PublicKey) error {
-	list, errList := c.PoliciesOf(key.String())
-	errIndex := c.setIndexed(key, false)
+func (tx *txn) removePolicies(key wire.PublicKey) error {
+	list, errList := tx.PoliciesOf(key.String())
+	errIndex := tx.setIndexed(key, false)
 	if err := cmp.Or(errList, errIndex); err != nil {
 		return err
 	}
 	for _, p := range list {
-		if err := c.removePolicy(p.Kind, p.Subject); err != nil {
+		if err := tx.removePolicy(p.Kind, p.Subject); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *txn) putPolicy(kind, subject string, value []byte) error {
-	return c.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()})
+func (tx *txn) putPolicy(kind, subject string, value []byte) error {
+	return tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: tx.r.now()})
 }
 
 // movePolicies gives a rotated host's policies to its new key. A policy that the new
 // key already has is kept.
-func (c *txn) movePolicies(from, to wire.PublicKey) error {
-	list, err := c.PoliciesOf(from.String())
+func (tx *txn) movePolicies(from, to wire.PublicKey) error {
+	list, err := tx.PoliciesOf(from.String())
 	if err != nil {
 		return err
 	}
 	for _, p := range list {
-		_, err := c.Policy(p.Kind, to.String())
+		_, err := tx.Policy(p.Kind, to.String())
 		if errors.Is(err, store.ErrNotFound) {
-			err = c.putPolicy(p.Kind, to.String(), p.Value)
+			err = tx.putPolicy(p.Kind, to.String(), p.Value)
 		}
 		if err != nil {
 			return err
 		}
-		if err := c.removePolicy(p.Kind, p.Subject); err != nil {
+		if err := tx.removePolicy(p.Kind, p.Subject); err != nil {
 			return err
 		}
 	}

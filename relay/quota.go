@@ -210,8 +210,8 @@ func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
 
 // exceedsQuota reports whether adding an item of the given size, while removing leaving,
 // would exceed the quota of a host or its account.
-func (c *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
-	l, err := c.r.limitsOf(c, e)
+func (tx *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
+	l, err := tx.r.limitsOf(tx, e)
 	if err != nil {
 		return true, err
 	}
@@ -221,16 +221,16 @@ func (c *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (b
 		}
 		return addUsage(u, store.Usage{Items: 1, Bytes: size})
 	}
-	u, err := c.QueueUsage(e.Key)
+	u, err := tx.QueueUsage(e.Key)
 	if err != nil || !l.queue.allows(after(u, leaving.Target == e.Key)) {
 		return true, err
 	}
 	if e.Account == "" {
 		return false, nil
 	}
-	if u, err = c.AccountUsage(e.Account); err != nil {
+	if u, err = tx.AccountUsage(e.Account); err != nil {
 		return true, err
 	}
-	target, err := c.Enrolment(leaving.Target)
+	target, err := tx.Enrolment(leaving.Target)
 	return !l.account.allows(after(u, target.Account == e.Account)), ignoreNotFound(err)
 }

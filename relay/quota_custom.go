@@ -32,19 +32,19 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 // SetQuota sets the non-zero fields of q for a host or an account, and keeps the others.
 // It applies from the next push and drops nothing that is queued. It returns
 // store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
-func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Action) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, act Action) (u QuotaUsage, changed bool, err error) {
 	if q == (Quota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
 		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
 			ErrBadAction, display.Count(maxQuotaItems), maxQuotaBytes/gib)
 	}
-	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
+	return r.changeQuota(ctx, "set-quota", s, act, func(tx *txn, was QuotaUsage) (Quota, error) {
 		if !was.receivesMail() {
 			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, was.Name())
 		}
 		if was.Custom != (Quota{}) {
 			return q.withDefaults(was.Custom), nil
 		}
-		hosts, accounts, err := customQuotas(c)
+		hosts, accounts, err := customQuotas(tx)
 		sameKind := hosts
 		if s.Account != "" {
 			sameKind = accounts
@@ -57,35 +57,35 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Action)
 }
 
 // UnsetQuota returns a host or an account to the default limits.
-func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Action) (u QuotaUsage, changed bool, err error) {
-	return r.changeQuota(ctx, "unset-quota", s, d, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
+func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, act Action) (u QuotaUsage, changed bool, err error) {
+	return r.changeQuota(ctx, "unset-quota", s, act, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
 }
 
 // changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Action, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act Action, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
 	if err := s.Check(); err != nil {
 		return u, false, err
 	}
-	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (_ bool, err error) {
-		if u, err = r.QuotaUsage(c, s); err != nil {
+	err = r.runAdminAction(ctx, op, act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
+		if u, err = r.QuotaUsage(tx, s); err != nil {
 			return false, err
 		}
 		was := u
-		q, err := next(c, was)
+		q, err := next(tx, was)
 		changed = err == nil && q != was.Custom
 		if !changed {
 			return false, err
 		}
 		kind, subject := was.Subject().policyKey()
 		if q == (Quota{}) {
-			err = c.removePolicy(kind, subject)
+			err = tx.removePolicy(kind, subject)
 		} else {
-			err = c.setPolicy(kind, subject, q)
+			err = tx.setPolicy(kind, subject, q)
 		}
 		if err != nil {
 			return false, err
 		}
-		u, err = r.QuotaUsage(c, s)
+		u, err = r.QuotaUsage(tx, s)
 		entry.Change = struct {
 			Host    QuotaHost `json:"host,omitzero"`
 			Account string    `json:"account,omitempty"`
@@ -94,7 +94,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Ac
 		}{u.Host, s.Account, was.Limit, u.Limit}
 		return true, err
 	})
-	if changed && !d.Dry {
+	if changed && !act.Dry {
 		r.fullQueues.requestScan()
 	}
 	return u, changed, err

@@ -318,15 +318,15 @@ func (f *fullQueues) mergeIntoStore(ctx context.Context) error {
 	if !f.noted.Swap(false) {
 		return nil
 	}
-	err := f.r.update(ctx, func(c *txn) error {
-		if err := f.readHints(c); err != nil {
+	err := f.r.update(ctx, func(tx *txn) error {
+		if err := f.readHints(tx); err != nil {
 			return err
 		}
 		now := f.r.now()
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.listHints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= fullAfterRejection })
 		f.mu.Unlock()
-		return storeio.PutEntry(c, entryFullQueues, entryFullQueues, list, fullAfterRejection)
+		return storeio.PutEntry(tx, entryFullQueues, entryFullQueues, list, fullAfterRejection)
 	})
 	if err != nil {
 		f.noted.Store(true)

@@ -38,12 +38,12 @@ func PutKey(dir string, key wire.PrivateKey) error {
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	exists, err := ReadKey(path)
+	existing, err := ReadKey(path)
 	if err != nil {
 		return err
 	}
-	if exists.Public() != key.Public() {
-		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyConflict, exists.Public().Fingerprint(), key.Public().Fingerprint())
+	if existing.Public() != key.Public() {
+		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyConflict, existing.Public().Fingerprint(), key.Public().Fingerprint())
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func keepAs(path, name, suffix string, data []byte) (kept string, err error) {
 		}
 		err := safefile.Link(path, kept)
 		if errors.Is(err, fs.ErrExist) {
-			if exists, err := readSmallFile(kept, true); err == nil && bytes.Equal(exists, data) {
+			if existing, err := readSmallFile(kept, true); err == nil && bytes.Equal(existing, data) {
 				return kept, safefile.Sync(dir)
 			}
 			continue

@@ -37,9 +37,9 @@ func ReadMove(v store.Reader) (*Move, error) {
 //
 // Announcing the same URL again renews its time. A restore can bring back an announcement
 // that hosts refuse, because they have followed a newer one.
-func (r *Relay) SetMove(ctx context.Context, url string, d Action) (m *Move, changed bool, err error) {
-	err = r.runAdminAction(ctx, "move", d, func(c *txn, entry *actionEntry) (bool, error) {
-		m, err = ReadMove(c)
+func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, changed bool, err error) {
+	err = r.runAdminAction(ctx, "move", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		m, err = ReadMove(tx)
 		changed = m != nil || url != ""
 		if err != nil || !changed {
 			return false, err
@@ -47,10 +47,10 @@ func (r *Relay) SetMove(ctx context.Context, url string, d Action) (m *Move, cha
 		entry.Change = Move{URL: url}
 		if url == "" {
 			m = nil
-			return true, c.removePolicy(policyMove, "")
+			return true, tx.removePolicy(policyMove, "")
 		}
-		if err = c.setPolicy(policyMove, "", entry.Change); err == nil {
-			m, err = ReadMove(c)
+		if err = tx.setPolicy(policyMove, "", entry.Change); err == nil {
+			m, err = ReadMove(tx)
 		}
 		return true, err
 	})
@@ -83,8 +83,8 @@ func (r *Relay) RecordURL(ctx context.Context, caller Caller, m *SignedMove, use
 	}
 	s, err := r.viewLegacyState(ctx, caller.Key)
 	if err == nil && s.MovedTo != used {
-		err = r.update(ctx, func(c *txn) error {
-			return c.editLegacyState(caller.Key, func(s *legacyState) { s.MovedTo = used })
+		err = r.update(ctx, func(tx *txn) error {
+			return tx.editLegacyState(caller.Key, func(s *legacyState) { s.MovedTo = used })
 		})
 	}
 	if ctx.Err() == nil {

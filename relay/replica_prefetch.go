@@ -32,41 +32,41 @@ func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, 
 	})
 }
 
-func (v prefetcher) readForPush(items []preparedItem) {
-	_ = checkNotInMaintenance(v.Reader)
-	_, _ = hasLostWithheld(v.Reader, v.caller)
+func (p prefetcher) readForPush(items []preparedItem) {
+	_ = checkNotInMaintenance(p.Reader)
+	_, _ = hasLostWithheld(p.Reader, p.caller)
 	targets := map[wire.PublicKey]bool{}
-	for _, p := range items {
-		for _, t := range p.targets {
+	for _, it := range items {
+		for _, t := range it.targets {
 			if !t.keyOK {
 				continue
 			}
-			_, _ = v.Dedup(v.caller.Key, p.id, t.key)
+			_, _ = p.Dedup(p.caller.Key, it.id, t.key)
 			if !targets[t.key] {
 				targets[t.key] = true
-				v.readTarget(t.key)
+				p.readTarget(t.key)
 			}
 		}
 	}
 }
 
-func (v prefetcher) readTarget(target wire.PublicKey) {
-	e, _ := v.Enrolment(target)
-	_, _, _ = v.Accepts(target, v.caller.Key)
-	_, _ = v.r.limitsOf(v.Reader, store.Enrolment{Key: target, Account: e.Account})
-	_, _ = v.QueueUsage(target)
-	_, _ = v.ShareUsage(target, v.caller.Key)
-	_, _ = capability.ReaderOf(v.Reader).FormerShareUsage(target, v.caller.Key)
+func (p prefetcher) readTarget(target wire.PublicKey) {
+	e, _ := p.Enrolment(target)
+	_, _, _ = p.Accepts(target, p.caller.Key)
+	_, _ = p.r.limitsOf(p.Reader, store.Enrolment{Key: target, Account: e.Account})
+	_, _ = p.QueueUsage(target)
+	_, _ = p.ShareUsage(target, p.caller.Key)
+	_, _ = capability.ReaderOf(p.Reader).FormerShareUsage(target, p.caller.Key)
 	if e.Account != "" {
-		_, _ = v.AccountUsage(e.Account)
+		_, _ = p.AccountUsage(e.Account)
 	}
 }
 
-func (v prefetcher) readForAck(through float64) {
-	capability.ReaderOf(v.Reader).PrefetchAck(v.caller.Key, int64(through))
+func (p prefetcher) readForAck(through float64) {
+	capability.ReaderOf(p.Reader).PrefetchAck(p.caller.Key, int64(through))
 }
 
-func (v prefetcher) readForPull(after int64, limit int) {
-	_, _ = v.Head(v.caller.Key)
-	_ = v.Page(v.caller.Key, after, limit, func(store.Item) bool { return false })
+func (p prefetcher) readForPull(after int64, limit int) {
+	_, _ = p.Head(p.caller.Key)
+	_ = p.Page(p.caller.Key, after, limit, func(store.Item) bool { return false })
 }

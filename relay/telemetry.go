@@ -35,7 +35,7 @@ func (r *Relay) connectTelemetry() {
 	r.env = &telemetry.Env{
 		View: r.view, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: !r.detached && !r.Shared(),
 		Update: func(ctx context.Context, fn func(store.Tx) error) error {
-			return r.update(ctx, func(c *txn) error { return fn(c) })
+			return r.update(ctx, func(tx *txn) error { return fn(tx) })
 		},
 	}
 	r.refusals.Env, r.rejections.Env = r.env, r.env

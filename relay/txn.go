@@ -27,12 +27,12 @@ func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
 
 // update runs fn in a write transaction, and wakes the affected long polls after the
 // commit. fn may run more than once, with a new txn each time.
-func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
+func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 	var effects []Effect
 	err := r.store.Update(ctx, func(storeTx store.Tx) error {
-		c := r.newTxn(storeTx)
-		err := fn(c)
-		effects = c.effects
+		tx := r.newTxn(storeTx)
+		err := fn(tx)
+		effects = tx.effects
 		return err
 	})
 	if err == nil {
@@ -49,7 +49,7 @@ func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
 
 // updateIf is update for a request that anyone can send. On a shared store it first runs check
 // on a snapshot, so that a refused request does not take the write lock. fn must check again.
-func (r *Relay) updateIf(ctx context.Context, check func(store.Reader) error, fn func(c *txn) error) error {
+func (r *Relay) updateIf(ctx context.Context, check func(store.Reader) error, fn func(tx *txn) error) error {
 	if r.Shared() {
 		if err := r.view(ctx, check); err != nil {
 			return err

@@ -127,19 +127,19 @@ func (batch Sightings) Save(tx store.Tx) error {
 
 // save stores a last-seen time, unless the stored one is less than an hour older.
 // That one may be from before a restart, or from another replica.
-func (x *sighting) save(tx store.Tx) error {
-	if x.at.UnixMilli() == 0 { // evicted from memory
+func (s *sighting) save(tx store.Tx) error {
+	if s.at.UnixMilli() == 0 { // evicted from memory
 		return nil
 	}
-	e, err := tx.Enrolment(x.key)
+	e, err := tx.Enrolment(s.key)
 	if err != nil || e.Purged() { // removed since the batch was listed
 		return ignoreNotFound(err)
 	}
-	if x.stored, err = tx.Seen(x.key); err != nil || x.at.Sub(x.stored) < SeenEvery {
+	if s.stored, err = tx.Seen(s.key); err != nil || s.at.Sub(s.stored) < SeenEvery {
 		return err
 	}
-	x.stored = x.at
-	return ignoreNotFound(tx.SetSeen(x.key, x.at))
+	s.stored = s.at
+	return ignoreNotFound(tx.SetSeen(s.key, s.at))
 }
 
 // Merge saves the next batch in a shared store, perTx hosts at a time. It first reads

@@ -51,9 +51,9 @@ func readRefusals(v store.Reader) (refusalList, error) {
 
 // addOne makes n the newest refusal. It assigns the ID, and adds the count of an earlier
 // refusal with the same sender and reason.
-func (s *refusalList) addOne(n Refusal) {
+func (l *refusalList) addOne(n Refusal) {
 	n.ID = 0
-	list := s.List
+	list := l.List
 	first, ofSender := -1, 0 // index of the sender's oldest refusal, and how many it has
 	for i := range list {
 		if list[i].Sender != n.Sender {
@@ -70,33 +70,33 @@ func (s *refusalList) addOne(n Refusal) {
 		}
 	}
 	if n.ID == 0 {
-		s.LastID++
-		n.ID = s.LastID
+		l.LastID++
+		n.ID = l.LastID
 		if ofSender >= maxRefusalsPerSender {
 			list = slices.Delete(list, first, first+1)
 		} else if len(list) >= maxRefusals {
 			list = slices.Delete(list, 0, 1)
 		}
 	}
-	s.List = append(list, n)
+	l.List = append(list, n)
 }
 
-// mergeList adds refusals that may be older than those in s.
-func (s *refusalList) mergeList(list []Refusal) {
+// mergeList adds refusals that may be older than those in l.
+func (l *refusalList) mergeList(list []Refusal) {
 	for _, x := range list {
-		i := slices.IndexFunc(s.List, func(old Refusal) bool { return old.Sender == x.Sender && old.Reason == x.Reason })
-		if i >= 0 && s.List[i].At.After(x.At) {
-			s.List[i].Count += x.Count
+		i := slices.IndexFunc(l.List, func(old Refusal) bool { return old.Sender == x.Sender && old.Reason == x.Reason })
+		if i >= 0 && l.List[i].At.After(x.At) {
+			l.List[i].Count += x.Count
 		} else {
-			s.addOne(x)
+			l.addOne(x)
 		}
 	}
-	slices.SortStableFunc(s.List, func(a, b Refusal) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(l.List, func(a, b Refusal) int { return a.At.Compare(b.At) })
 }
 
-func (s *refusalList) moveSender(from, to wire.PublicKey) (moved bool) {
-	for i := range s.List {
-		if r := &s.List[i]; r.Sender == from {
+func (l *refusalList) moveSender(from, to wire.PublicKey) (moved bool) {
+	for i := range l.List {
+		if r := &l.List[i]; r.Sender == from {
 			r.Sender, moved = to, true
 		}
 	}

@@ -39,17 +39,17 @@ type Rejection struct {
 }
 
 // Kind returns the name of the class that covers the reason, such as "quota".
-func (x Rejection) Kind() string { return ClassNames[ParseClass(x.Reason)] }
+func (r Rejection) Kind() string { return ClassNames[ParseClass(r.Reason)] }
 
 type rejectionKey struct {
 	sender, target             wire.PublicKey
 	targetName, itemID, reason string
 }
 
-func (x Rejection) entryKey() rejectionKey {
-	k := rejectionKey{x.Sender, x.Target, x.TargetName, x.ItemID, ""}
-	if x.ItemID == "" {
-		k.reason = x.Reason
+func (r Rejection) entryKey() rejectionKey {
+	k := rejectionKey{r.Sender, r.Target, r.TargetName, r.ItemID, ""}
+	if r.ItemID == "" {
+		k.reason = r.Reason
 	}
 	return k
 }
