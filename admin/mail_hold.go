@@ -7,7 +7,7 @@ import (
 )
 
 // ItemAction holds, releases or discards up to [relay.MaxItems] items in one
-// transaction. A hold or release moves at most [relay.MaxDeedBytes] per call.
+// transaction. A hold or release moves at most [relay.MaxActionBytes] per call.
 type ItemAction struct {
 	Action
 	Items  []relay.ItemRef `json:"items"`
@@ -19,7 +19,7 @@ type ItemResult struct {
 	Outcomes []relay.Outcome `json:"outcomes"`
 	Done     int             `json:"done"`
 	Failed   int             `json:"failed"`
-	Later    int             `json:"later,omitempty"` // not attempted because of relay.MaxDeedBytes; call again for these
+	Later    int             `json:"later,omitempty"` // not attempted because of relay.MaxActionBytes; call again for these
 	DryRun   bool            `json:"dry_run,omitempty"`
 }
 

@@ -10,6 +10,19 @@
 // code is UNKNOWN_OUTCOME; the host then sends the request again, and the relay
 // recognises any duplicate.
 //
+// # Files
+//
+// The files are named by subject. The larger subjects share a prefix:
+//
+//	mail_       the life of an item: push, pull, ack, holds and expiry
+//	host_       who a host is: signed requests, enrolment, keys, names and pairing
+//	admission_  who may enrol: authorities, approvals and invites
+//	access_     taking access away, and keeping it away after a restore
+//	quota       limits on queued mail
+//	admin_      what all admin actions share, and admin tokens
+//	relay_      the relay's own key, URL and public description
+//	replica     sharing a store
+//
 // # Signed requests
 //
 // The transport calls [Relay.Candidates] with a request's headers, reads the body, and

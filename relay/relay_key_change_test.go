@@ -64,7 +64,7 @@ func TestFinishRekey(t *testing.T) {
 	testkit.Succeeds(t, "put", relay.PutKey(dir, old))
 	testkit.Succeeds(t, "put again", relay.PutKey(dir, old))
 	if err := relay.PutKey(dir, next); !errors.Is(err, relay.ErrKeyConflict) {
-		t.Errorf("another key: got %v; want ErrKeyThere", err)
+		t.Errorf("another key: got %v; want ErrKeyConflict", err)
 	}
 	load := func() wire.PublicKey {
 		key, _, err := relay.LoadKey(dir, "", true)

@@ -18,7 +18,7 @@ import (
 // restart of the relay would not repair.
 func (c *call) handleHealthz() error { return c.sendOK(nil) }
 
-// handleReadyz reports whether the store accepts writes; see [relay.Relay.Fresh]. A nearly full
+// handleReadyz reports whether the store accepts writes; see [relay.Relay.Writable]. A nearly full
 // disk is listed but leaves the relay ready, because pulls and acks free space.
 func (c *call) handleReadyz() error {
 	problems, ready := c.checkReadiness()
