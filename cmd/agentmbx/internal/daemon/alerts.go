@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -114,7 +113,7 @@ func (b *starter) reportKeyMismatch(ctx context.Context) {
 }
 
 func (b *starter) storeKeyMismatchAlert(ctx context.Context) error {
-	key, _, err := relay.LoadKey(b.s.StoreDir, b.s.Key, true)
+	key, _, err := storage.ReadKey(b.s, storage.KeyExisting)
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 		return nil, nil, err
 	}
 	// Only drills and discards sign anything, so a missing key is not an error.
-	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
+	key, _, err := storage.ReadKey(s, storage.KeyExisting)
 	if err != nil || key.Public() != in.RelayKey {
 		key = wire.PrivateKey{}
 	}

@@ -23,7 +23,11 @@ func Check(ctx context.Context, s config.Settings) error {
 	if err != nil {
 		return err
 	}
-	key, keyErr := peekKey(s, exists || s.RestoreFrom != "")
+	private, _, keyErr := ReadKey(s, KeyReadOnly)
+	key := private.Public()
+	if errors.Is(keyErr, relay.ErrKeyLost) && !exists && s.RestoreFrom == "" {
+		keyErr = nil // the start generates a key
+	}
 	switch migrated := checkMigrated(s.StoreDir); {
 	case exists:
 		var bound string
@@ -61,10 +65,11 @@ func peekFingerprint(ctx context.Context, dir string) (string, error) {
 func CheckDatabase(ctx context.Context, s config.Settings) error {
 	var key wire.PublicKey
 	if s.Key != "" { // Settings.CheckDatabase reports a missing key
-		var err error
-		if key, err = peekKey(s, true); err != nil {
+		private, _, err := ReadKey(s, KeyReadOnly)
+		if err != nil {
 			return err
 		}
+		key = private.Public()
 	}
 	in, err := InfoOf(ctx, s)
 	switch {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -16,35 +16,46 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// peekKey returns the relay's key, or zero if it has none yet.
-func peekKey(s config.Settings, required bool) (wire.PublicKey, error) {
-	key, err := relay.ReadKey(filepath.Join(s.StoreDir, relay.KeyFile))
-	if s.Key != "" {
-		key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
+// KeyAccess says what [ReadKey] may change in the store's folder.
+type KeyAccess int
+
+const (
+	// KeyReadOnly changes no file.
+	KeyReadOnly KeyAccess = iota
+	// KeyExisting makes relay.key private, and removes the partial key files of a crash.
+	KeyExisting
+	// keyOrNew is like KeyExisting, but generates relay.key if the relay has no key.
+	keyOrNew
+)
+
+// ReadKey returns the relay's key, from MBX_RELAY_KEY or else relay.key, and where it was
+// found. The error matches relay.ErrKeyLost if there is none, and relay.ErrKeyFile if it is
+// malformed.
+func ReadKey(s config.Settings, access KeyAccess) (key wire.PrivateKey, source string, err error) {
+	if s.Key != "" || access != KeyReadOnly {
+		return relay.LoadKey(s.StoreDir, s.Key, access != keyOrNew)
 	}
-	switch {
-	case !errors.Is(err, fs.ErrNotExist):
-		return key.Public(), err
-	case required:
-		return wire.PublicKey{}, fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
+	source = filepath.Join(s.StoreDir, relay.KeyFile)
+	key, err = relay.ReadKey(source)
+	if isMissing(err) {
+		err = fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", relay.ErrKeyLost, s.StoreDir)
 	}
-	return wire.PublicKey{}, nil
+	return key, source, err
 }
 
-// loadRestoreKey returns the relay's key. If the key is missing it returns zero, and the
-// current store must identify the relay.
-func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
-	key, _, err := relay.LoadKey(dir, secret, true)
+// OptionalKey calls [ReadKey] for a command that can do without the key. It returns zero if
+// there is none.
+func OptionalKey(s config.Settings) (wire.PrivateKey, error) {
+	key, _, err := ReadKey(s, KeyExisting)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return wire.PrivateKey{}, nil
 	}
-	return key, WithKeyExitCode(secret, errkind.FromStore(err))
+	return key, classifyKeyError(s, err)
 }
 
-// WithKeyExitCode makes err a usage error if secret, the key from the environment, is
-// malformed. The error does not quote the key.
-func WithKeyExitCode(secret string, err error) error {
-	if secret != "" && errors.Is(err, relay.ErrKeyFile) {
+// classifyKeyError makes an error of [ReadKey] a usage error if MBX_RELAY_KEY is malformed.
+func classifyKeyError(s config.Settings, err error) error {
+	if s.Key != "" && errors.Is(err, relay.ErrKeyFile) {
 		return errkind.Usage(err)
 	}
 	return err
@@ -64,6 +75,7 @@ func readKeyFlag(file string) (key wire.PrivateKey, err error) {
 	return key, err
 }
 
+// BoundTo returns the public key that an open store is bound to.
 func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err error) {
 	err = st.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
@@ -73,6 +85,33 @@ func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err err
 	return key, err
 }
 
+// FolderKey returns the public key that the store in dir is bound to. It asks the running
+// relay, or else reads the store's file.
+func FolderKey(ctx context.Context, dir string) (pub wire.PublicKey, err error) {
+	if c, err := api.Dial(ctx, dir); err == nil {
+		st, err := c.Status(ctx)
+		if err != nil {
+			return pub, fmt.Errorf("ask the relay for its key: %w", err)
+		}
+		return wire.ParsePublicKey(st.Key)
+	}
+	lock, err := sqlite.AcquireLock(ctx, dir, 0, nil)
+	var locked *sqlite.LockedError
+	switch {
+	case errors.As(err, &locked):
+		return pub, err
+	case err != nil: // in a read-only folder, only a cleanly closed database can be read
+		f, openErr := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName))
+		if openErr != nil {
+			return pub, errors.Join(err, openErr)
+		}
+		return f.Info().RelayKey, f.Close()
+	}
+	in, err := sqlite.InfoAtRest(dir)
+	return in.RelayKey, errors.Join(err, lock.Undo())
+}
+
+// checkKey refuses a key that is not the one that the store is bound to.
 func checkKey(bound, key wire.PublicKey) error {
 	if bound != key {
 		return fmt.Errorf("%w: it has %s, not %s: check MBX_RELAY_KEY and relay.key", sqlite.ErrOtherKey, bound.Fingerprint(), key.Fingerprint())

@@ -101,9 +101,9 @@ func (m *migration) run(ctx context.Context) error {
 	if relay.KeyStaged(m.s.StoreDir) {
 		return errkind.Refused(fmt.Errorf("a rekey in %s was interrupted: start and stop the relay without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
 	}
-	key, source, err := relay.LoadKey(m.s.StoreDir, m.s.Key, true)
+	key, source, err := ReadKey(m.s, KeyExisting)
 	if err != nil {
-		return WithKeyExitCode(m.s.Key, err)
+		return classifyKeyError(m.s, err)
 	}
 	m.key, m.result.Fingerprint, m.result.KeySource = key.Public(), key.Public().Fingerprint(), source
 	m.target = m.s

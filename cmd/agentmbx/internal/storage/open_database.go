@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -18,7 +17,7 @@ import (
 
 // openPostgres is Open for a replica. It takes no lock and never generates a key.
 func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
-	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil {
+	if key, source, err = ReadKey(s, KeyExisting); err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
 	create, err := prepareDatabase(ctx, e, s, key, reportProgress, log)

@@ -50,7 +50,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 		return nil, key, "", err
 	}
 	// A new key is made only once it is certain that the store is new.
-	key, _, err = relay.LoadKey(s.StoreDir, s.Key, true)
+	key, _, err = ReadKey(s, KeyExisting)
 	if lost := errors.Is(err, relay.ErrKeyLost); lost && exists {
 		return nil, key, "", errkind.FromStore(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
 	} else if err != nil && !lost {
@@ -63,7 +63,11 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 	if err != nil {
 		return nil, key, "", err
 	}
-	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, exists || restored); err != nil {
+	access := keyOrNew
+	if exists || restored {
+		access = KeyExisting
+	}
+	if key, source, err = ReadKey(s, access); err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
 	with := o

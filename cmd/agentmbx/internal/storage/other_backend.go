@@ -60,11 +60,13 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 	} else if err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
 		return err
 	}
-	key, err := peekKey(s, true)
+	key, _, err := ReadKey(s, KeyReadOnly)
 	if err != nil {
 		return errkind.FromStore(err)
 	}
-	return cmp.Or(checkFirstStart(s), checkLostStore(ctx, s, key))
+	firstStartErr := checkFirstStart(s)
+	lostStoreErr := checkLostStore(ctx, s, key.Public())
+	return cmp.Or(firstStartErr, lostStoreErr)
 }
 
 // checkOtherBackend refuses a backend without a store if the other one has the relay's

@@ -31,7 +31,7 @@ type RestoreOptions struct {
 func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
 	var key wire.PrivateKey
 	if !o.KeyLost {
-		if key, err = loadRestoreKey(s.StoreDir, s.Key); err != nil {
+		if key, err = OptionalKey(s); err != nil {
 			return err
 		}
 	}

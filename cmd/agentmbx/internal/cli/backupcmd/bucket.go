@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,8 +58,8 @@ type remoteBackup struct {
 }
 
 func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBackup, err error) {
-	if b.key, _, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil && !errors.Is(err, relay.ErrKeyLost) {
-		return b, storage.WithKeyExitCode(s.Key, err)
+	if b.key, err = storage.OptionalKey(s); err != nil {
+		return b, err
 	}
 	folder, name, err := storage.ResolveBackupURL(ctx, s, url, b.key.Public())
 	b.folder = folder
@@ -109,7 +108,7 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 // listWithoutStore lists the backups that are left when the store is gone: those in
 // the backup folder, and those of every relay in the bucket.
 func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, error) {
-	key, _, _ := relay.LoadKey(s.StoreDir, s.Key, true) // without a key, local backups are listed as foreign
+	key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
 	list, err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key.Public()}).List(ctx)
 	at, ok := s.Bucket()
 	if err != nil || !ok {

@@ -128,7 +128,7 @@ func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, 
 
 // drillWithoutStore drills a backup without the store. It requires only the relay's key.
 func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
-	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
+	key, _, err := storage.ReadKey(s, storage.KeyExisting)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
 	}

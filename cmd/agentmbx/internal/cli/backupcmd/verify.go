@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -204,49 +203,22 @@ func recordVerification(e cmdutil.Streams, s config.Settings, r backup.Report, v
 // expectedKey returns the public key of the configured relay, or zero if there is none. It
 // prints a warning if a store exists but its key cannot be read.
 func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub wire.PublicKey, err error) {
-	secret := s.Key
-	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || secret != "" {
-		key, _, err := relay.LoadKey(s.StoreDir, secret, true)
+	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || s.Key != "" {
+		key, err := storage.OptionalKey(s)
 		if err != nil {
-			return pub, storage.WithKeyExitCode(secret, fmt.Errorf("load the relay key: %w", err))
+			return pub, fmt.Errorf("load the relay key: %w", err)
 		}
 		return key.Public(), nil
 	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err == nil && exists {
-		pub, err = keyOfStore(ctx, s.StoreDir)
+		pub, err = storage.FolderKey(ctx, s.StoreDir)
 	}
 	if err != nil {
 		fmt.Fprintf(e.Err, "agentmbx: warning: cannot read the relay key of the store in %s: %s; set MBX_RELAY_KEY to check that the backup belongs to this relay\n",
 			cmdutil.Printable(s.StoreDir), cmdutil.Printable(err.Error()))
 	}
 	return pub, nil
-}
-
-// keyOfStore returns a store's public key without the key file. It asks the running relay,
-// or else reads the database.
-func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error) {
-	if c, err := api.Dial(ctx, dir); err == nil {
-		st, err := c.Status(ctx)
-		if err != nil {
-			return pub, fmt.Errorf("ask the relay for its key: %w", err)
-		}
-		return wire.ParsePublicKey(st.Key)
-	}
-	lock, err := sqlite.AcquireLock(ctx, dir, 0, nil)
-	var locked *sqlite.LockedError
-	switch {
-	case errors.As(err, &locked):
-		return pub, err
-	case err != nil: // in a read-only folder, only a cleanly closed database can be read
-		f, e := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName))
-		if e != nil {
-			return pub, errors.Join(err, e)
-		}
-		return f.Info().RelayKey, f.Close()
-	}
-	in, err := sqlite.InfoAtRest(dir)
-	return in.RelayKey, errors.Join(err, lock.Undo())
 }
 
 func printReport(e cmdutil.Streams, r backup.Report) error {

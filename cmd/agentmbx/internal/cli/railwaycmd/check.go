@@ -1,6 +1,7 @@
 package railwaycmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -11,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +35,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func newRailwayCheck(e cmdutil.Streams) *cobra.Command {
@@ -107,8 +106,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(), SMTPChannels: smtpChannels(s.Alerts),
 	}}
 	f.Platform, f.On = config.Platform()
-	secret := s.Key
-	f.Key = keyFacts(s, secret)
+	f.Key = keyFacts(s)
 	if !f.On {
 		return f
 	}
@@ -121,7 +119,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 		return f
 	}
 	f.Volume = railway.InspectFolder(f.Platform.Volume)
-	f.Store = storeFacts(s, f.Platform.Volume, secret)
+	f.Store = storeFacts(s, f.Platform.Volume)
 	f.Backup.Off, f.Drill.Off = s.BackupSchedule == "off", s.DrillSchedule == "off"
 	h, held, err := sqlite.ReadHolder(s.StoreDir)
 	if errors.Is(err, fs.ErrNotExist) { // no folder, so no lock
@@ -162,7 +160,7 @@ func lockFacts(h sqlite.Holder) railway.LockFacts {
 }
 
 // storeFacts inspects the store's files without opening the database.
-func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts) {
+func storeFacts(s config.Settings, volume string) (f railway.StoreFacts) {
 	f.Inside, f.InsideErr = railway.Inside(s.StoreDir, volume)
 	f.Backups, f.BackupsErr = railway.Inside(s.BackupDir, volume)
 	f.Folder = railway.InspectFolder(railway.NearestExisting(s.StoreDir))
@@ -172,35 +170,31 @@ func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts)
 	if uid == 0 && f.Folder.Owner > 0 { // railway ssh runs as root, but the relay does not
 		uid = int(f.Folder.Owner)
 	}
-	f.Closed = railway.FindInaccessibleFiles(uid, storage.Files(s.StoreDir, secret))
+	f.Closed = railway.FindInaccessibleFiles(uid, storage.Files(s.StoreDir, s.Key))
 	f.BackupsClosed = railway.FindInaccessibleFiles(uid, []railway.File{{Path: s.BackupDir, Write: true}})
 	return f
 }
 
-// keyFacts reads the relay key from secret or the key file. It returns only the fingerprint.
-func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
-	if secret != "" {
-		key, err := wire.ParseKeyFile([]byte(secret))
-		if err != nil {
-			k.EnvBad = true
-			return k
-		}
+// maxKeyFile is the size of the largest relay.key that a relay reads.
+const maxKeyFile = 4 << 10
+
+// keyFacts returns the fingerprint of the relay key, or why the key is unusable.
+func keyFacts(s config.Settings) (k railway.KeyFacts) {
+	key, source, err := storage.ReadKey(s, storage.KeyReadOnly)
+	switch {
+	case s.Key != "" && err != nil:
+		k.EnvBad = true
+	case s.Key != "":
 		k.Env = key.Public().Fingerprint()
-		return k
+	case err == nil:
+		k.File = key.Public().Fingerprint()
+	case errors.Is(err, relay.ErrKeyFile):
+		// A parse error may quote part of the key, so only a fault of the file itself is shown.
+		_, fileErr := safefile.Read(source, maxKeyFile)
+		k.FileBad = cmp.Or(fileErr, relay.ErrKeyFile)
+	case !errors.Is(err, relay.ErrKeyLost):
+		k.FileBad = err
 	}
-	b, err := safefile.Read(filepath.Join(s.StoreDir, relay.KeyFile), 4096)
-	if errors.Is(err, fs.ErrNotExist) {
-		return k
-	}
-	if err == nil {
-		var key wire.PrivateKey
-		if key, err = wire.ParseKeyFile([]byte(input.Value(b))); err == nil {
-			k.File = key.Public().Fingerprint()
-			return k
-		}
-		err = relay.ErrKeyFile // the parse error may quote part of the key
-	}
-	k.FileBad = err
 	return k
 }
 

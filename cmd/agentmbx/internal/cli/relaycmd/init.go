@@ -146,7 +146,7 @@ func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, er
 			r.Set(name, value, name)
 		}
 	}
-	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
+	key, _, err := storage.ReadKey(s, storage.KeyExisting)
 	if errors.Is(err, relay.ErrKeyLost) {
 		key, err = wire.GenerateKey()
 	}
