@@ -110,6 +110,9 @@ func (s Settings) Offsite(key wire.PublicKey) *offsite.Folder {
 	return offsite.NewClient(s.S3).Folder(at, key)
 }
 
+// RestoresAtStart reports whether a relay may restore a backup before it opens its store.
+func (s Settings) RestoresAtStart() bool { return s.RestoreFrom != "" || s.RestoreIfEmpty }
+
 // CheckBackups validates the backup settings that depend on each other. The AWS_
 // variables may be meant for another program, so they are checked only if they are used.
 func (s Settings) CheckBackups() error {

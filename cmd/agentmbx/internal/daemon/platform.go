@@ -41,7 +41,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	}
 	start := railway.Start{
 		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.WasInterrupted(s.StoreDir),
-		Init: s.Platform.Init, Restore: s.RestoreFrom != "" || s.RestoreIfEmpty, Files: storage.Files(s.StoreDir, s.Key),
+		Init: s.Platform.Init, Restore: s.RestoresAtStart(), Files: storage.Files(s.StoreDir, s.Key),
 	}
 	if err := p.CheckStart(start); err != nil {
 		return errkind.Refused(err)

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -124,7 +123,7 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
 			b.reportKeyMismatch(ctx)
 		}
-		if b.s.DatabaseURL != "" && errors.Is(err, store.ErrUnknownOutcome) { // the connection broke
+		if errors.Is(err, store.ErrUnknownOutcome) && storage.Locate(b.s).Shared() { // the connection broke
 			err = store.ErrUnavailable
 		}
 		why, retry := shouldRetryStart(err, onPlatform())
@@ -235,13 +234,14 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 
 // startOnce opens the store and builds the services that use it. It cleans up if it fails.
 func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
-	if b.s.DatabaseURL != "" && b.s.StoreDir != b.configured.StoreDir {
+	if b.s.StoreDir != b.configured.StoreDir { // see replicaFolder
 		if err := storage.CheckUnwritableFolder(ctx, b.configured.Current()); err != nil {
 			return nil, err
 		}
 	}
 	began := time.Now()
-	st, key, source, err := storage.Open(ctx, b.streams, b.s.Current(), b.reportProgress, b.hooks.commitHook(), log)
+	location := storage.Locate(b.s.Current())
+	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: b.streams, Progress: b.reportProgress, Committed: b.hooks.commitHook(), Log: log})
 	if err != nil {
 		return nil, err
 	}
@@ -250,9 +250,6 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 			err = errors.Join(err, st.Close())
 		}
 	}()
-	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
-		return nil, errkind.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
-	}
 	if err := b.mergeBucket(ctx, st, key, began, source, log); err != nil {
 		return nil, err
 	}
@@ -301,7 +298,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if err := b.adminServer.listen(local, x.relay); err != nil {
 		return nil, err
 	}
-	if b.s.DatabaseURL != "" {
+	if location.Shared() {
 		x.listenAsReplica(ctx)
 		return x, nil
 	}

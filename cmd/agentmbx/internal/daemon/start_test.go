@@ -122,7 +122,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 // Retries must not store the alert again, because that opens the store for writing.
 func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 	dir := t.TempDir()
-	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, func(string) {}, nil, slog.New(slog.DiscardHandler))
+	created, _, _, err := storage.Locate(config.Settings{StoreDir: dir}).Open(t.Context(), storage.OpenOptions{Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

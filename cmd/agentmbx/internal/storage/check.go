@@ -39,7 +39,7 @@ func Check(ctx context.Context, s config.Settings) error {
 		}
 	case migrated != nil:
 		err = migrated
-	case s.RestoreFrom == "" && !s.RestoreIfEmpty:
+	case !s.RestoresAtStart():
 		err = errors.Join(sqlite.CheckInterruptedImport(s.StoreDir), backup.CheckInterruptedRestore(s.StoreDir), checkLostStore(ctx, s, key))
 	}
 	return errors.Join(keyErr, err)

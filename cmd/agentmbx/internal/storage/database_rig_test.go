@@ -25,6 +25,8 @@ import (
 
 var silent = cmdutil.Streams{Out: io.Discard, Err: io.Discard}
 
+var silentStart = OpenOptions{Streams: silent, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
+
 // fixtureRelay is the store of release 74d8a63 in a folder, and an empty database.
 type fixtureRelay struct {
 	t   *testing.T
@@ -80,16 +82,14 @@ func (r *fixtureRelay) migrate(to string) MigrateResult {
 func (r *fixtureRelay) start(dir string) (create bool, err error) {
 	s := r.s
 	s.StoreDir = dir
-	return prepareDatabase(r.t.Context(), silent, s, r.key, func(string) {}, slog.New(slog.DiscardHandler))
+	return databaseLocation{s}.prepare(r.t.Context(), silentStart, r.key)
 }
 
 // startSQLite does what a relay without a database URL does before it opens the store.
 func (r *fixtureRelay) startSQLite() error {
-	exists, err := sqlite.Exists(r.s.StoreDir)
-	r.check(err)
 	s := config.Settings{StoreDir: r.s.StoreDir}
 	s.Platform.Init = true
-	_, err = startup{s: s, key: r.key}.prepareStore(r.t.Context(), exists)
+	_, err := folderLocation{s}.prepare(r.t.Context(), silentStart, nil)
 	return err
 }
 
@@ -105,7 +105,7 @@ func (r *fixtureRelay) editFile(fn func(store.Tx) error) {
 // editDatabase runs fn on the PostgreSQL store.
 func (r *fixtureRelay) editDatabase(fn func(store.Tx) error) {
 	r.t.Helper()
-	r.check(viewDatabase(r.t.Context(), r.s, func(st *postgres.Store) error { return st.Update(r.t.Context(), fn) }))
+	r.check(databaseLocation{r.s}.withStore(r.t.Context(), func(st *postgres.Store) error { return st.Update(r.t.Context(), fn) }))
 }
 
 func (r *fixtureRelay) info() (in store.Info) {

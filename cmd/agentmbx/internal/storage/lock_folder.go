@@ -17,9 +17,9 @@ import (
 
 // lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
 // interrupted import or restore left no store, it fails, because a new empty store would
-// replace the one that hosts know. An interrupted restore is tolerated if noRestorePending
-// is false, as the caller is about to restore again.
-func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ *sqlite.Lock, err error) {
+// replace the one that hosts know. With willRestore, it tolerates an interrupted
+// restore, because the caller is about to repeat it.
+func lockStore(ctx context.Context, o sqlite.Options, willRestore bool) (_ *sqlite.Lock, err error) {
 	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
 	if err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ 
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
 		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
 			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
-		} else if !noRestorePending && errors.Is(err, sqlite.ErrInterrupted) {
+		} else if willRestore && errors.Is(err, sqlite.ErrInterrupted) {
 			err = nil
 		}
 	}

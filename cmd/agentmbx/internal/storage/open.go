@@ -1,4 +1,3 @@
-// Package storage locks, recovers, restores, rekeys, imports and opens a store, in a folder or in PostgreSQL.
 package storage
 
 import (
@@ -16,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Store is an open store of either backend.
@@ -26,21 +24,23 @@ type Store interface {
 	admin.AccessStore
 }
 
-// Open restores a backup if the settings ask for it, and opens or creates the store with
-// the relay's key. It calls say with what the start is waiting for, and committed, unless
-// it is nil, after each commit.
-func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (st Store, key wire.PrivateKey, source string, err error) {
-	if s.DatabaseURL != "" {
-		return openPostgres(ctx, e, s, reportProgress, committed, log)
-	}
-	return openSQLite(ctx, e, s, reportProgress, committed, log)
+// OpenOptions configures [Location.Open].
+type OpenOptions struct {
+	Streams   cmdutil.Streams     // for a progress bar, and the log of a schema migration
+	Progress  func(reason string) // receives what the start is waiting for
+	Committed func(sqlite.Commit) // called after each commit; may be nil
+	Log       *slog.Logger
 }
 
-func migrationReporter(reportProgress func(string), log *slog.Logger) func(from, to int) {
-	return func(from, to int) {
-		reportProgress("the store is being migrated")
-		log.Info("migrating the store", "from_schema", from, "to_schema", to)
-	}
+// reportMigration announces a schema migration.
+func (o OpenOptions) reportMigration(from, to int) {
+	o.Progress("the store is being migrated")
+	o.Log.Info("migrating the store", "from_schema", from, "to_schema", to)
+}
+
+// upgradeLog returns the log for a schema migration, because o.Log is muted while a start is retried.
+func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
+	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
 
 // OpenForCommand opens the existing store of either backend, whatever its key. Replicas

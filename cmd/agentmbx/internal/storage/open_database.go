@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -15,55 +14,59 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// openPostgres is Open for a replica. It takes no lock and never generates a key.
-func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
-	if key, source, err = ReadKey(s, KeyExisting); err != nil {
+// Open takes no lock once the store exists, and never generates a key.
+func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key wire.PrivateKey, source string, err error) {
+	if key, source, err = ReadKey(l.s, KeyExisting); err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	create, err := prepareDatabase(ctx, e, s, key, reportProgress, log)
+	create, err := l.prepare(ctx, o, key)
 	if errors.Is(err, postgres.ErrRejected) {
 		return nil, key, "", databaseError(err)
 	} else if err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	if err := s.CheckEncryption(); err != nil {
+	if err := l.s.CheckEncryption(); err != nil {
 		return nil, key, "", err
 	}
-	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs, DirectURL: s.DatabaseDirectURL, Key: key.Public(), Create: create,
-		Migrating: migrationReporter(reportProgress, log), UpgradeLog: cmdutil.NewLog(s.LogFormat, e.Out, e.Err), Committed: committed, Log: log})
+	options := l.options()
+	options.DirectURL, options.Key, options.Create = l.s.DatabaseDirectURL, key.Public(), create
+	options.Migrating, options.UpgradeLog = o.reportMigration, o.upgradeLog(l.s)
+	options.Committed, options.Log = o.Committed, o.Log
+	st, err := postgres.Open(ctx, options)
 	if err != nil {
 		return nil, key, "", databaseError(err)
 	}
 	if create {
-		log.Warn("no store found in the database; created an empty one")
+		o.Log.Warn("no store found in the database; created an empty one")
 	}
 	return st, key, source, nil
 }
 
-// databaseError names the setting, because the store's errors never show the URL.
-func databaseError(err error) error {
-	return errkind.FromStore(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
+// options returns the options that open an existing store, whatever its key.
+func (l databaseLocation) options() postgres.Options {
+	return postgres.Options{URL: l.s.DatabaseURL, CurrentURLs: l.s.CurrentURLs}
 }
 
-// prepareDatabase does the restore that the settings ask for, or refuses to replace a
+// prepare does the restore that the settings ask for, or refuses to replace a
 // lost store with an empty one. Of several concurrent starts, only one restores. It
 // reports whether the caller may create a store.
-func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, reportProgress func(string), log *slog.Logger) (create bool, err error) {
+func (l databaseLocation) prepare(ctx context.Context, o OpenOptions, key wire.PrivateKey) (create bool, err error) {
 	// The lock below blocks all writes, so a start that has nothing to do must not take it.
-	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
+	if ready, err := l.isPrepared(ctx, o.Log); ready || err != nil {
 		return false, err
 	}
-	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
+	if err := sqlite.MakeFolder(l.s.StoreDir); err != nil {
 		return false, err
 	}
-	err = inDatabase(ctx, s, func(db *lockedDatabase) (err error) {
+	err = inDatabase(ctx, l.s, func(db *lockedDatabase) (err error) {
 		if !db.Exists() {
-			if err := checkEmptyDatabase(ctx, s, db); err != nil {
+			if err := checkEmptyDatabase(ctx, l.s, db); err != nil {
 				return err
 			}
 		}
-		_, err = startup{e: e, s: s, key: key, db: db, reportProgress: reportProgress, log: log}.prepareStore(ctx, db.Exists())
-		if create = !db.Exists(); create && err == nil {
+		_, err = startup{OpenOptions: o, s: l.s, key: key, db: db}.prepareStore(ctx, db.Exists())
+		create = !db.Exists()
+		if create && err == nil {
 			return db.CheckFinished(ctx)
 		}
 		return err
@@ -72,27 +75,35 @@ func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 		return create, err
 	}
 	// Another replica may have created or restored the store meanwhile.
-	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
+	if ready, err := l.isPrepared(ctx, o.Log); ready || err != nil {
 		return false, err
 	}
 	return false, fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", err)
 }
 
 // isPrepared reports whether the database has a store, and no restore is pending.
-func isPrepared(ctx context.Context, s config.Settings, log *slog.Logger) (bool, error) {
-	if exists, err := postgres.Exists(ctx, s.DatabaseURL); !exists || s.RestoreFrom == "" {
+func (l databaseLocation) isPrepared(ctx context.Context, log *slog.Logger) (bool, error) {
+	if exists, err := postgres.Exists(ctx, l.s.DatabaseURL); !exists || l.s.RestoreFrom == "" {
 		return exists, err
 	}
 	var done map[string]time.Time
-	err := viewDatabase(ctx, s, func(st *postgres.Store) (err error) { done, err = st.RestoredPaths(ctx); return err })
-	return err == nil && restoredBefore(done, s.RestoreFrom, log), err
+	err := l.withStore(ctx, func(st *postgres.Store) (err error) {
+		done, err = st.RestoredPaths(ctx)
+		return err
+	})
+	return err == nil && restoredBefore(done, l.s.RestoreFrom, log), err
 }
 
-// viewDatabase runs fn on the store in PostgreSQL, whatever its key.
-func viewDatabase(ctx context.Context, s config.Settings, fn func(*postgres.Store) error) error {
-	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs})
+// withStore runs fn on the store in PostgreSQL, whatever its key.
+func (l databaseLocation) withStore(ctx context.Context, fn func(*postgres.Store) error) error {
+	st, err := postgres.Open(ctx, l.options())
 	if err != nil {
 		return err
 	}
 	return errors.Join(fn(st), st.Close())
+}
+
+// databaseError names the setting, because the store's errors never show the URL.
+func databaseError(err error) error {
+	return errkind.FromStore(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
 }

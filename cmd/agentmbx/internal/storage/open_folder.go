@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -21,70 +21,87 @@ import (
 // still be running when its replacement starts.
 const lockWait = time.Minute
 
-// openSQLite takes the store's lock, and generates the key of a new relay that has none.
-func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
-	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
+// Open takes the store's lock, and generates the key of a new relay that has none.
+func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key wire.PrivateKey, source string, err error) {
+	dir := l.s.StoreDir
+	if err := sqlite.MakeFolder(dir); err != nil {
 		return nil, key, "", err
 	}
-	if problem, fix := safefile.ShareWarning(s.StoreDir, "MBX_RELAY_DIR"); problem != "" {
-		log.Warn("the store is not on a local disk", "problem", problem, "fix", fix)
+	if problem, fix := safefile.ShareWarning(dir, "MBX_RELAY_DIR"); problem != "" {
+		o.Log.Warn("the store is not on a local disk", "problem", problem, "fix", fix)
 	}
-	o := sqlite.Options{Dir: s.StoreDir, LockWait: lockWait, Log: log, Waiting: func(h sqlite.Holder) {
-		reportProgress("another process has the store locked; waiting for it to exit")
-		logLockWait(log, s.StoreDir, h)
+	options := sqlite.Options{Dir: dir, LockWait: lockWait, Log: o.Log, Waiting: func(h sqlite.Holder) {
+		o.Progress("another process has the store locked; waiting for it to exit")
+		logLockWait(o.Log, dir, h)
 	}}
-	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == "" && !s.RestoreIfEmpty); err != nil {
+	lock, err := lockStore(ctx, options, l.s.RestoresAtStart())
+	if err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
 	defer func() {
-		if o.Lock != nil {
-			err = errors.Join(err, releaseLock(o.Lock, err))
+		if lock != nil {
+			err = errors.Join(err, releaseLock(lock, err))
 		}
 	}()
-	reportProgress("the store is being opened")
-	if err := finishInterruptedRekey(s.StoreDir, log); err != nil {
+	o.Progress("the store is being opened")
+	exists, err := l.prepare(ctx, o, lock)
+	if err != nil {
 		return nil, key, "", err
 	}
-	exists, err := sqlite.Exists(s.StoreDir)
-	if err != nil {
+	if err := l.s.CheckEncryption(); err != nil {
 		return nil, key, "", err
 	}
 	// A new key is made only once it is certain that the store is new.
-	key, _, err = ReadKey(s, KeyExisting)
-	if lost := errors.Is(err, relay.ErrKeyLost); lost && exists {
-		return nil, key, "", errkind.FromStore(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
-	} else if err != nil && !lost {
-		return nil, key, "", errkind.FromStore(err)
-	}
-	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, reportProgress: reportProgress, log: log}.prepareStore(ctx, exists)
-	if err == nil {
-		err = s.CheckEncryption()
-	}
-	if err != nil {
-		return nil, key, "", err
-	}
 	access := keyOrNew
-	if exists || restored {
+	if exists {
 		access = KeyExisting
 	}
-	if key, source, err = ReadKey(s, access); err != nil {
+	if key, source, err = ReadKey(l.s, access); err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	with := o
-	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrationReporter(reportProgress, log)
-	if with.Upgrade, err = upgradeOptions(s); err != nil {
+	options.Key, options.Committed, options.Migrating = key.Public(), o.Committed, o.reportMigration
+	if options.Upgrade, err = upgradeOptions(l.s); err != nil {
 		return nil, key, "", err
 	}
-	with.Upgrade.Log = cmdutil.NewLog(s.LogFormat, e.Out, e.Err) // log is muted while a start is retried
-	o.Lock = nil                                                 // the store now owns the lock
-	st, err := sqlite.Open(ctx, with)
+	options.Upgrade.Log = o.upgradeLog(l.s)
+	options.Lock, lock = lock, nil // the store now owns the lock
+	st, err := sqlite.Open(ctx, options)
 	if err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	if !exists && !restored && !strings.HasSuffix(source, relay.NewKeySuffix) {
-		log.Warn("no store found for this key; created an empty one", "store", s.StoreDir)
+	if !exists && !strings.HasSuffix(source, relay.NewKeySuffix) {
+		o.Log.Warn("no store found for this key; created an empty one", "store", dir)
+	}
+	if _, err := api.Dial(ctx, dir); err == nil {
+		running := fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", dir)
+		return nil, key, "", errors.Join(errkind.Refused(running), st.Close())
 	}
 	return st, key, source, nil
+}
+
+// prepare finishes an interrupted rekey, and then does the restore that the settings ask for or
+// refuses to replace a lost store with an empty one. It reports whether there is now a store.
+func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite.Lock) (exists bool, err error) {
+	if err := finishInterruptedRekey(l.s.StoreDir, o.Log); err != nil {
+		return false, err
+	}
+	if exists, err = sqlite.Exists(l.s.StoreDir); err != nil {
+		return false, err
+	}
+	key, _, err := ReadKey(l.s, KeyExisting)
+	switch lost := errors.Is(err, relay.ErrKeyLost); {
+	case lost && exists:
+		return false, errkind.FromStore(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
+	case err != nil && !lost:
+		return false, errkind.FromStore(err)
+	}
+	if !exists {
+		if err := checkMigrated(l.s.StoreDir); err != nil {
+			return false, err
+		}
+	}
+	restored, err := startup{OpenOptions: o, s: l.s, key: key, lock: lock}.prepareStore(ctx, exists)
+	return exists || restored, err
 }
 
 // openExisting opens the store in a folder, whatever its key. It waits only briefly for the lock.
@@ -97,7 +114,7 @@ func openExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 	o := sqlite.Options{Dir: dir, LockWait: time.Second, Upgrade: upgrade}
 	exists, err := sqlite.Exists(dir)
 	if err == nil && exists { // otherwise Open reports the missing store without creating a lock file
-		o.Lock, err = lockStore(ctx, o, true)
+		o.Lock, err = lockStore(ctx, o, false)
 	}
 	if err != nil {
 		return nil, errkind.FromStore(err)

@@ -38,14 +38,14 @@ func checkMigrated(dir string) error {
 // checkEmptyDatabase refuses to create a store in PostgreSQL if the relay may have one
 // elsewhere.
 func checkEmptyDatabase(ctx context.Context, s config.Settings, db *lockedDatabase) error {
-	if err := checkOtherBackend(ctx, s, db); err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
+	if err := checkOtherBackend(ctx, s, db); err != nil || s.RestoresAtStart() {
 		return err
 	}
 	return checkFirstStart(s)
 }
 
 // CheckUnwritableFolder refuses to fill an empty database if the store's folder shows that
-// the relay has had a store. It is for a replica that passes another folder to [Open].
+// the relay has had a store. It is for a replica that passes another folder to [Location.Open].
 func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 	if info, err := os.Stat(s.StoreDir); err != nil || !info.IsDir() {
 		return nil
@@ -57,7 +57,7 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 	}
 	if err := checkNoStoreFile(s); errors.Is(err, fs.ErrPermission) {
 		return errkind.Refused(fmt.Errorf("the PostgreSQL database has no store, and %s may have one: %w: give this user access to the folder, or set MBX_RELAY_DIR to another", s.StoreDir, err))
-	} else if err != nil || s.RestoreIfEmpty || s.RestoreFrom != "" {
+	} else if err != nil || s.RestoresAtStart() {
 		return err
 	}
 	key, _, err := ReadKey(s, KeyReadOnly)

@@ -36,13 +36,11 @@ func (r RestoreError) Error() string { return r.Err.Error() }
 
 // startup decides what a relay starts on, while it holds the store's lock.
 type startup struct {
-	e              cmdutil.Streams
-	s              config.Settings
-	key            wire.PrivateKey // zero if there is none yet
-	lock           *sqlite.Lock    // for SQLite
-	db             *lockedDatabase // for PostgreSQL
-	reportProgress func(string)
-	log            *slog.Logger
+	OpenOptions
+	s    config.Settings
+	key  wire.PrivateKey // zero if there is none yet
+	lock *sqlite.Lock    // for SQLite
+	db   *lockedDatabase // for PostgreSQL
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
@@ -50,11 +48,6 @@ type startup struct {
 // prepareStore does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
 func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, err error) {
-	if !exists && u.db == nil {
-		if err := checkMigrated(u.s.StoreDir); err != nil {
-			return false, err
-		}
-	}
 	switch {
 	case u.s.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
@@ -63,7 +56,7 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked) || ctx.Err() != nil {
 				return restored, cmp.Or(err, ctx.Err())
 			} else if err != nil {
-				u.log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
+				u.Log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
 			}
 			u.ownStore = restored
 		}
@@ -75,7 +68,7 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 			return false, err
 		}
-		return false, checkBucket(ctx, u.s, u.key.Public(), u.log)
+		return false, checkBucket(ctx, u.s, u.key.Public(), u.Log)
 	}
 	if restored, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
@@ -90,16 +83,16 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 		return false, err
 	}
-	u.log.Warn("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
+	u.Log.Warn("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
 	return false, nil
 }
 
 // runRestore runs the restore that the named setting asks for, and logs the result.
 func (u startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
 	began := time.Now()
-	u.reportProgress("a backup is being restored")
-	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
-	show, finish := cmdutil.ProgressBar(u.e, "restore")
+	u.Progress("a backup is being restored")
+	r, identityErr := newRestorer(u.s, u.key, "", setting, u.Log)
+	show, finish := cmdutil.ProgressBar(u.Streams, "restore")
 	r.db, r.o.Progress = u.db, show
 	if u.db == nil {
 		r.o.Lock, r.o.HadLock = u.lock, !u.lock.CreatedFile() || u.ownStore
@@ -115,9 +108,9 @@ func (u startup) runRestore(ctx context.Context, setting string, do func(*restor
 		return false, nil
 	}
 	for _, warning := range receipt.Warnings {
-		u.log.Warn(warning)
+		u.Log.Warn(warning)
 	}
-	u.log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
+	u.Log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
 		"items", receipt.After.Items, "rollback", receipt.Rollback, "undo", receipt.Undo)
 	if r.configActive {
 		return true, ErrConfigRestored

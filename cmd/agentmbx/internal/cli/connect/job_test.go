@@ -34,7 +34,7 @@ func TestJobRequiresRunningRelay(t *testing.T) {
 			if backend == "postgres" {
 				s.DatabaseURL = pgtest.URL(t)
 			}
-			st, _, _, err := storage.Open(t.Context(), e, s, func(string) {}, nil, slog.New(slog.DiscardHandler))
+			st, _, _, err := storage.Locate(s).Open(t.Context(), storage.OpenOptions{Streams: e, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,7 +72,7 @@ func TestQueueJobWaitsForAnotherReplica(t *testing.T) {
 	check(err)
 	e, log := cmdutil.Streams{Out: io.Discard, Err: io.Discard}, slog.New(slog.DiscardHandler)
 	s := config.Settings{StoreDir: t.TempDir(), BackupDir: t.TempDir(), BackupKeep: 1, Key: key.Seed(), DatabaseURL: pgtest.URL(t)}
-	st, _, _, err := storage.Open(t.Context(), e, s, func(string) {}, nil, log)
+	st, _, _, err := storage.Locate(s).Open(t.Context(), storage.OpenOptions{Streams: e, Progress: func(string) {}, Log: log})
 	check(err)
 	defer st.Close()
 	busy, finish := context.WithCancel(t.Context())

@@ -1,0 +1,43 @@
+// Package storage locks, recovers, restores, rekeys, imports and opens a relay's store.
+//
+// The store is an SQLite file in a folder, or a PostgreSQL database. [Locate] chooses between
+// them, and its [Location] does everything that depends on the choice. Each file has one
+// subject, for both kinds of location unless its name ends in _folder or _database.
+package storage
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Location is the place of a relay's store, which need not exist yet.
+type Location interface {
+	// Shared reports whether several replicas may serve the store. Otherwise the process that
+	// has the store open holds its lock, and no other can open it.
+	Shared() bool
+
+	// Open restores a backup if the settings ask for it, and opens or creates the store with
+	// the relay's key. It also returns where the key was found.
+	Open(ctx context.Context, o OpenOptions) (st Store, key wire.PrivateKey, keySource string, err error)
+}
+
+// Locate returns the location that the settings select.
+func Locate(s config.Settings) Location {
+	if s.DatabaseURL != "" {
+		return databaseLocation{s}
+	}
+	return folderLocation{s}
+}
+
+// folderLocation is an SQLite file in the store's folder.
+type folderLocation struct{ s config.Settings }
+
+func (folderLocation) Shared() bool { return false }
+
+// databaseLocation is a PostgreSQL database. The store's folder then has only the admin socket,
+// temporary files and backups.
+type databaseLocation struct{ s config.Settings }
+
+func (databaseLocation) Shared() bool { return true }
