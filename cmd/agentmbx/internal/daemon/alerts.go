@@ -2,17 +2,14 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -105,51 +102,13 @@ func (b *starter) reportKeyMismatch(ctx context.Context) {
 	if exists, err := storage.Available(ctx, b.s); err == nil && !exists {
 		return // the mismatch is with a backup, not a store
 	}
-	if err := b.storeKeyMismatchAlert(ctx); err != nil {
+	key, _, err := storage.ReadKey(b.s, storage.KeyExisting)
+	if err == nil {
+		err = storage.Locate(b.s).RecordKeyMismatch(ctx, key.Public())
+	}
+	if err != nil {
 		b.log.Warn("cannot store a key-mismatch alert", "err", err)
 		return
 	}
 	b.log.Info("a key-mismatch alert will be sent when the relay starts with the correct key")
-}
-
-func (b *starter) storeKeyMismatchAlert(ctx context.Context) error {
-	key, _, err := storage.ReadKey(b.s, storage.KeyExisting)
-	if err != nil {
-		return err
-	}
-	if b.s.DatabaseURL != "" {
-		return b.alertReplicas(ctx, key.Public())
-	}
-	lock, err := sqlite.AcquireLock(ctx, b.s.StoreDir, 0, nil)
-	if err != nil {
-		return err
-	}
-	// Leave an older schema alone. Opening the store would migrate it, and its own relay may
-	// be an older version.
-	newest, err := sqlite.NewestSchema()
-	if err != nil {
-		return errors.Join(err, lock.Release())
-	}
-	in, err := sqlite.InfoAtRest(b.s.StoreDir)
-	if err != nil || in.Schema != newest || in.RelayKey == key.Public() {
-		return errors.Join(err, lock.Release())
-	}
-	st, err := sqlite.Open(ctx, sqlite.Options{Dir: b.s.StoreDir, Lock: lock})
-	if err != nil {
-		return err
-	}
-	return errors.Join(admin.RecordKeyMismatch(ctx, st, key.Public(), in.RelayKey, time.Now()), st.Close())
-}
-
-// alertReplicas stores the key-mismatch alert in the database.
-func (b *starter) alertReplicas(ctx context.Context, given wire.PublicKey) error {
-	in, err := storage.InfoOf(ctx, b.s)
-	if err != nil || in.RelayKey == given {
-		return err
-	}
-	st, err := storage.OpenForCommand(ctx, b.s)
-	if err != nil {
-		return err
-	}
-	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }

@@ -85,7 +85,8 @@ func hasReplica(ctx context.Context, local *admin.Local, id string) bool {
 
 // openLocal opens the store for a command. An SQLite store stays locked until close.
 func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *admin.Local, close func() error, err error) {
-	st, err := storage.OpenForCommand(ctx, s)
+	location := storage.Locate(s)
+	st, err := location.OpenExisting(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -120,7 +121,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	if err != nil {
 		return nil, nil, err
 	}
-	if s.DatabaseURL == "" { // Begin would remove the files of a replica's running backup
+	if !location.Shared() { // Begin would remove the files of a replica's running backup
 		local.Begin()
 	}
 	return local, func() error {

@@ -71,7 +71,7 @@ func CheckDatabase(ctx context.Context, s config.Settings) error {
 		}
 		key = private.Public()
 	}
-	in, err := InfoOf(ctx, s)
+	in, err := InfoOf(ctx, Locate(s))
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
 		return nil

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -132,4 +134,38 @@ func FormerKeys(ctx context.Context, s config.Settings, key wire.PublicKey) (lis
 	}
 	a, err := st.Access(ctx)
 	return a.FormerKeys, errors.Join(err, st.Close())
+}
+
+func (l folderLocation) RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error {
+	lock, err := sqlite.AcquireLock(ctx, l.s.StoreDir, 0, nil)
+	if err != nil {
+		return err
+	}
+	// Leave an older schema alone. Opening the store would migrate it, and its own relay may
+	// be an older version.
+	newest, err := sqlite.NewestSchema()
+	if err != nil {
+		return errors.Join(err, lock.Release())
+	}
+	in, err := sqlite.InfoAtRest(l.s.StoreDir)
+	if err != nil || in.Schema != newest || in.RelayKey == given {
+		return errors.Join(err, lock.Release())
+	}
+	st, err := sqlite.Open(ctx, sqlite.Options{Dir: l.s.StoreDir, Lock: lock})
+	if err != nil {
+		return err
+	}
+	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
+}
+
+func (l databaseLocation) RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error {
+	in, err := InfoOf(ctx, l)
+	if err != nil || in.RelayKey == given {
+		return err
+	}
+	st, err := l.OpenExisting(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }

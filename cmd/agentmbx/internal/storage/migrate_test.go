@@ -233,7 +233,7 @@ func TestMigrateDoesNotResumeWithAnOutdatedFile(t *testing.T) {
 func TestWriteDuringMigrateFails(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.migrate(ToPostgres)
-	st, err := OpenForCommand(t.Context(), r.s)
+	st, err := Locate(r.s).OpenExisting(t.Context())
 	r.check(err)
 	defer st.Close()
 	write := func() error {

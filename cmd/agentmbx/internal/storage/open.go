@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -43,26 +42,6 @@ func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
 	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
 
-// OpenForCommand opens the existing store of either backend, whatever its key. Replicas
-// may be serving a database meanwhile.
-func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
-	if s.DatabaseURL != "" {
-		st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs})
-		if errors.Is(err, sqlite.ErrNoStore) {
-			err = fmt.Errorf("%w; %s", err, storeLostHint)
-		}
-		if err != nil {
-			return nil, databaseError(err)
-		}
-		return st, nil
-	}
-	st, err := openExisting(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	return st, nil
-}
-
 const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
 
 // upgradeOptions applies the backup settings to the copy taken before a schema migration.
@@ -81,8 +60,8 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 }
 
 // InfoOf opens an existing store just to read its key, epoch and schema version.
-func InfoOf(ctx context.Context, s config.Settings) (in store.Info, err error) {
-	st, err := OpenForCommand(ctx, s)
+func InfoOf(ctx context.Context, l Location) (in store.Info, err error) {
+	st, err := l.OpenExisting(ctx)
 	if err != nil {
 		return in, err
 	}

@@ -42,6 +42,18 @@ func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key
 	return st, key, source, nil
 }
 
+// OpenExisting works while replicas serve the store.
+func (l databaseLocation) OpenExisting(ctx context.Context) (Store, error) {
+	st, err := postgres.Open(ctx, l.options())
+	if errors.Is(err, sqlite.ErrNoStore) {
+		err = fmt.Errorf("%w; %s", err, storeLostHint)
+	}
+	if err != nil {
+		return nil, databaseError(err)
+	}
+	return st, nil
+}
+
 // options returns the options that open an existing store, whatever its key.
 func (l databaseLocation) options() postgres.Options {
 	return postgres.Options{URL: l.s.DatabaseURL, CurrentURLs: l.s.CurrentURLs}

@@ -104,13 +104,22 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 	return exists || restored, err
 }
 
-// openExisting opens the store in a folder, whatever its key. It waits only briefly for the lock.
-func openExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error) {
-	upgrade, err := upgradeOptions(s)
+// OpenExisting waits only briefly for the lock.
+func (l folderLocation) OpenExisting(ctx context.Context) (Store, error) {
+	st, err := l.openFile(ctx)
+	if err != nil {
+		return nil, err // a nil *sqlite.Store would not be a nil Store
+	}
+	return st, nil
+}
+
+// openFile is OpenExisting with the concrete type.
+func (l folderLocation) openFile(ctx context.Context) (*sqlite.Store, error) {
+	upgrade, err := upgradeOptions(l.s)
 	if err != nil {
 		return nil, err
 	}
-	dir := s.StoreDir
+	dir := l.s.StoreDir
 	o := sqlite.Options{Dir: dir, LockWait: time.Second, Upgrade: upgrade}
 	exists, err := sqlite.Exists(dir)
 	if err == nil && exists { // otherwise Open reports the missing store without creating a lock file
@@ -121,7 +130,7 @@ func openExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
-		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, s.StartCommand())
+		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.StartCommand())
 	}
 	return st, errkind.FromStore(err)
 }

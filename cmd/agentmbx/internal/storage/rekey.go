@@ -54,7 +54,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
 		return f, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
 	}
-	st, err := openExisting(ctx, s)
+	st, err := folderLocation{s}.openFile(ctx)
 	if err != nil {
 		return f, err
 	}

@@ -53,10 +53,11 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
 	q := newQuestions(e, cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")
 	return q.reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		if err := refuseExisting(ctx, s); err != nil {
+		location := storage.Locate(s)
+		if err := refuseExisting(ctx, s, location); err != nil {
 			return nil, err
 		}
-		if s.DatabaseURL == "" {
+		if !location.Shared() {
 			cmdutil.WarnOfShare(e, s.StoreDir, "MBX_RELAY_DIR")
 		}
 		if err := q.askAll(ctx); err != nil {
@@ -66,10 +67,11 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
 	})
 }
 
-func refuseExisting(ctx context.Context, s config.Settings) error {
+// refuseExisting refuses to set up a relay that has a store, in its folder or in its database.
+func refuseExisting(ctx context.Context, s config.Settings, location storage.Location) error {
 	exists, err := sqlite.Exists(s.StoreDir)
-	if err == nil && !exists && s.DatabaseURL != "" {
-		if _, err = storage.InfoOf(ctx, s); errors.Is(err, sqlite.ErrNoStore) {
+	if err == nil && !exists && location.Shared() {
+		if _, err = storage.InfoOf(ctx, location); errors.Is(err, sqlite.ErrNoStore) {
 			return nil
 		}
 		exists = err == nil
