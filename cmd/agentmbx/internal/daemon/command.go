@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -19,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,30 +23,24 @@ import (
 // on the admin socket, or else the store itself. Replicas elsewhere may
 // be serving a database meanwhile.
 func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.Service) error) error {
-	c, err := dialSocket(ctx, s.StoreDir)
-	if s.DatabaseURL == "" { // a database needs no socket
-		if err != nil {
-			return err
-		}
-		if c != nil {
-			return fn(c)
-		}
+	location := storage.Locate(s)
+	running, err := location.FindRelay(ctx)
+	if err != nil {
+		return errkind.FromAdmin(err)
 	}
-	// The socket in a default folder may be that of another relay, or of a frozen process.
-	replica := storage.ReplicaOn(ctx, c)
-	if storage.UsesDatabase(replica, s) && !postgres.RejectsLogin(ctx, s.DatabaseURL) { // works even at the server's connection limit
-		return fn(c)
+	if running.ServesStore {
+		return fn(running.Client)
 	}
 	return WithStore(ctx, e, s, func(local *admin.Local) error {
-		if replica.ID != "" && hasReplica(ctx, local, replica.ID) {
-			return fn(c)
+		if running.IsReplicaOf(ctx, local) {
+			return fn(running.Client)
 		}
 		err := fn(local)
 		if !errors.Is(err, relay.ErrDetached) {
 			return err
 		}
 		err = fmt.Errorf("%w: start one with %s", err, s.StartCommand())
-		if s.DatabaseURL != "" {
+		if location.Shared() {
 			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
 		}
 		return err
@@ -64,23 +54,6 @@ func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn fun
 		return err
 	}
 	return errors.Join(fn(local), done())
-}
-
-// dialSocket returns the client of the relay that has the admin socket, or nil.
-func dialSocket(ctx context.Context, dir string) (*api.Client, error) {
-	c, err := api.Dial(ctx, dir)
-	if errors.Is(err, api.ErrNotRunning) {
-		return nil, nil
-	}
-	return c, errkind.FromAdmin(err)
-}
-
-// hasReplica reports whether a replica serves local's database, perhaps through another URL.
-func hasReplica(ctx context.Context, local *admin.Local, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	stored, _ := local.Replicas(ctx) // after an error, the command uses local and reports its own
-	return slices.ContainsFunc(stored, func(r admin.Replica) bool { return r.ID == id })
 }
 
 // openLocal opens the store for a command. An SQLite store stays locked until close.

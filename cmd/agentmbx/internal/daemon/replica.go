@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -96,7 +97,7 @@ func (s *sharedSocket) tryListen(ctx context.Context) error {
 		return err
 	}
 	// A relay on SQLite locks relay.lock instead.
-	if _, err := api.Dial(ctx, s.dir); err == nil {
+	if storage.IsListening(ctx, s.dir) {
 		return s.lock.Unlock()
 	}
 	l, err := api.Listen(s.dir)

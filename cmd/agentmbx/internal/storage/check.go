@@ -91,8 +91,7 @@ func Available(ctx context.Context, s config.Settings) (bool, error) {
 		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
 			return exists, err
 		}
-		_, err := api.Dial(ctx, s.StoreDir) // a replica's folder has no store
-		return err == nil, nil
+		return IsListening(ctx, s.StoreDir), nil // a replica's folder has no store
 	}
 	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
 	defer cancel()
@@ -100,6 +99,5 @@ func Available(ctx context.Context, s config.Settings) (bool, error) {
 	if err == nil {
 		return exists, nil
 	}
-	c, err := api.Dial(ctx, s.StoreDir) // the server may have no connection to spare
-	return err == nil && UsesDatabase(ReplicaOn(ctx, c), s), nil
+	return databaseLocation{s}.findReplica(ctx).ServesStore, nil // the server may have no connection to spare
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -90,7 +89,7 @@ func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err err
 // FolderKey returns the public key that the store in dir is bound to. It asks the running
 // relay, or else reads the store's file.
 func FolderKey(ctx context.Context, dir string) (pub wire.PublicKey, err error) {
-	if c, err := api.Dial(ctx, dir); err == nil {
+	if c, _ := Dial(ctx, dir); c != nil { // after an error, the file is read
 		st, err := c.Status(ctx)
 		if err != nil {
 			return pub, fmt.Errorf("ask the relay for its key: %w", err)

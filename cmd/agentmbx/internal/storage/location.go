@@ -28,6 +28,12 @@ type Location interface {
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.
 	RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error
+
+	// FindRelay returns the relay that runs on this machine, if any.
+	FindRelay(ctx context.Context) (RunningRelay, error)
+	// ExplainStopped returns the error that tells the operator why no relay serves the store,
+	// and how to start one. noStore says that OpenExisting found none.
+	ExplainStopped(ctx context.Context, noStore bool) error
 }
 
 // Locate returns the location that the settings select.

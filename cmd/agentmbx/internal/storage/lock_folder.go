@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -51,7 +50,7 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := api.Dial(ctx, dir); err == nil {
+	if IsListening(ctx, dir) {
 		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
 	}
 	return lock, nil

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -72,7 +71,7 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 	if !exists && !strings.HasSuffix(source, relay.NewKeySuffix) {
 		o.Log.Warn("no store found for this key; created an empty one", "store", dir)
 	}
-	if _, err := api.Dial(ctx, dir); err == nil {
+	if IsListening(ctx, dir) {
 		running := fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", dir)
 		return nil, key, "", errors.Join(errkind.Refused(running), st.Close())
 	}

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -51,7 +50,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if s.DatabaseURL != "" {
 		return rekeyDatabase(ctx, e, s, o)
 	}
-	if _, err := api.Dial(ctx, s.StoreDir); err == nil {
+	if IsListening(ctx, s.StoreDir) {
 		return f, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
 	}
 	st, err := folderLocation{s}.openFile(ctx)

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -79,7 +80,7 @@ func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Serv
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
 		name := s.StoreName()
-		if s.DatabaseURL != "" && d.cmd.Flag("yes") != nil { // the key tells databases apart
+		if storage.Locate(s).Shared() && d.cmd.Flag("yes") != nil { // the key tells databases apart
 			if st, err := svc.Status(ctx); err == nil { // otherwise fn reports the cause
 				name = st.Fingerprint + " on " + name
 			}
@@ -142,7 +143,7 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 	if err != nil {
 		return err
 	}
-	if s.DatabaseURL == "" {
+	if !storage.Locate(s).Shared() {
 		return fn(Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir})
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.Service) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -34,7 +35,7 @@ func (d *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFi
 	if err != nil {
 		return err
 	}
-	if s.DatabaseURL == "" {
+	if !storage.Locate(s).Shared() {
 		return pollLog(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
 	}
 	// The database outlives any replica.

@@ -20,7 +20,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -101,7 +100,7 @@ func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
 // that is retrying its start releases the lock between attempts.
 func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now time.Time) railway.Facts {
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
-		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: s.DatabaseURL != "", Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
+		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: storage.Locate(s).Shared(), Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(), SMTPChannels: smtpChannels(s.Alerts),
 	}}
@@ -111,7 +110,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 		return f
 	}
 	f.Ready = probeReadiness(ctx, s)
-	if s.DatabaseURL != "" {
+	if f.Settings.Database {
 		readDatabase(ctx, e, s, &f)
 		return f
 	}
@@ -129,10 +128,10 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	if held {
 		f.Lock = lockFacts(h)
 	}
-	switch c, err := api.Dial(ctx, s.StoreDir); {
-	case err == nil:
+	switch c, err := storage.Dial(ctx, s.StoreDir); {
+	case c != nil:
 		readRelayStatus(ctx, c, &f)
-	case held && !errors.Is(err, api.ErrNotRunning):
+	case held && err != nil:
 		f.Relay.Err = err
 	case f.Store.Exists && len(f.Store.Closed) == 0:
 		readStoppedStore(ctx, s, &f)

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -64,9 +64,9 @@ func applyRemembered(ctx context.Context, r *config.Reader, s *config.Settings) 
 // noteRunningRelay says that a running relay may have other settings. It does not look
 // for replicas, so that "config show" never waits for a database.
 func noteRunningRelay(ctx context.Context, e cmdutil.Streams, s config.Settings) {
-	if s.DatabaseURL != "" {
+	if storage.Locate(s).Shared() {
 		fmt.Fprintln(e.Err, "note: these are this shell's settings; any running replica may have been started with others")
-	} else if _, err := api.Dial(ctx, s.StoreDir); err == nil {
+	} else if storage.IsListening(ctx, s.StoreDir) {
 		fmt.Fprintln(e.Err, "note: these are this shell's settings; the running relay may have been started with others")
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -112,22 +113,24 @@ const socketTimeout = 10 * time.Second
 // readStatus leaves Running false, without an error, if no relay runs.
 func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusOutput, err error) {
 	f.Dir = s.StoreDir
-	c, dialErr := api.Dial(ctx, s.StoreDir)
-	fromSocket := s.DatabaseURL == ""
-	if !fromSocket {
+	c, dialErr := storage.Dial(ctx, s.StoreDir)
+	fromSocket := false
+	switch {
+	case storage.Locate(s).Shared():
 		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error {
 			fromSocket = connect.Running(svc)
 			return f.readFrom(ctx, svc)
 		})
-	} else if dialErr == nil {
+	case c != nil:
 		limited, cancel := context.WithTimeout(ctx, socketTimeout)
 		defer cancel()
-		err = f.readFrom(limited, c)
-	} else if !errors.Is(dialErr, api.ErrNotRunning) {
+		fromSocket, err = true, f.readFrom(limited, c)
+	default:
 		err = dialErr
 	}
 	// Neither an error nor the database may hide what the relay in this folder knows.
-	if dialErr == nil && (err != nil || !fromSocket) && ctx.Err() == nil {
+	hasOwnConditions := fromSocket && err == nil
+	if c != nil && !hasOwnConditions && ctx.Err() == nil {
 		own, ownErr := readOwnConditions(ctx, c, s)
 		if f.addOwnProblems(own) {
 			return f, nil
@@ -160,7 +163,7 @@ func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([
 		return []admin.Condition{admin.NotResponding()}, nil
 	case err != nil && !api.Unsent(err):
 		return nil, errkind.Unhealthy(fmt.Errorf("read the status of the relay on this machine: %w", err))
-	case s.DatabaseURL != "": // the others are the database's, or those of a relay on SQLite
+	case storage.Locate(s).Shared(): // the others are the database's, or those of a relay on SQLite
 		own = slices.DeleteFunc(own, func(c admin.Condition) bool { return c.Replica == "" })
 	}
 	return own, nil
@@ -193,25 +196,9 @@ func (f StatusOutput) problems() []string {
 
 // statusProblem returns why the relay is not healthy, or nil.
 func statusProblem(ctx context.Context, s config.Settings, f StatusOutput) error {
-	if !f.Running && s.DatabaseURL != "" {
-		if holder, _ := postgres.LockHolder(ctx, s.DatabaseURL); holder != "" { // otherwise the advice below applies
-			return errors.New("no replica is running on this database, and " + holder)
-		}
-	}
 	switch {
-	case f.noStore && s.DatabaseURL != "":
-		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
-			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run " + s.StartCommand())
-	case !f.Running && s.DatabaseURL != "":
-		return errors.New("no replica is running on this database; start one with: " + s.StartCommand())
 	case !f.Running:
-		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
-			return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
-		}
-		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
-			return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; otherwise start one with: %s", api.ErrNotRunning, s.StoreDir, config.ServiceHint(), s.StartCommand())
-		}
-		return fmt.Errorf("%w: %s; start one with: %s", api.ErrNotRunning, s.StoreDir, s.StartCommand())
+		return storage.Locate(s).ExplainStopped(ctx, f.noStore)
 	case !f.Healthy:
 		return errors.New(f.problems()[0])
 	}
