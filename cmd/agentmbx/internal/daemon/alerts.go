@@ -99,12 +99,13 @@ func (a startAlarm) raise(ctx context.Context, why string) {
 func (b *starter) reportKeyMismatch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if exists, err := storage.Available(ctx, b.s); err == nil && !exists {
+	location := storage.Locate(b.s)
+	if exists, err := location.Available(ctx); err == nil && !exists {
 		return // the mismatch is with a backup, not a store
 	}
 	key, _, err := storage.ReadKey(b.s, storage.KeyExisting)
 	if err == nil {
-		err = storage.Locate(b.s).RecordKeyMismatch(ctx, key.Public())
+		err = location.RecordKeyMismatch(ctx, key.Public())
 	}
 	if err != nil {
 		b.log.Warn("cannot store a key-mismatch alert", "err", err)

@@ -3,16 +3,13 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"path/filepath"
 
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -24,7 +21,7 @@ func readSettings(reader *config.Reader) (config.Settings, error) {
 		return s, err
 	}
 	if !reader.AuthorityIsSet() && s.Accounts.Issuer != "" {
-		if exists, _ := sqlite.Exists(s.StoreDir); exists || s.DatabaseURL != "" || s.RestoreIfEmpty || s.RestoreFrom != "" { // after an error, Check refuses
+		if storage.Locate(s).MayExist() || s.RestoresAtStart() {
 			s.Accounts.Authority = relay.AuthorityJWKS
 		}
 	}
@@ -77,26 +74,4 @@ func (x *liveRelay) agreedSettings() map[string]string {
 		delete(values, "MBX_RELAY_AUTHORITY")
 	}
 	return values
-}
-
-// PeekAuthority returns the private authority that an SQLite store remembers, or "". It only
-// reads. known is false for a database, and for a store that cannot be read that way.
-func PeekAuthority(ctx context.Context, s config.Settings) (name string, known bool) {
-	if exists, err := sqlite.Exists(s.StoreDir); !exists || s.DatabaseURL != "" {
-		return "", err == nil && s.DatabaseURL == ""
-	}
-	if c, err := api.Dial(ctx, s.StoreDir); err == nil {
-		status, err := c.Status(ctx)
-		return map[string]string{relay.EnrolByApproval: relay.AuthorityApproval, relay.EnrolByAccount: relay.AuthorityJWKS}[status.Enrolment], err == nil
-	}
-	f, err := sqlite.OpenFile(filepath.Join(s.StoreDir, sqlite.FileName))
-	if err != nil {
-		return "", false
-	}
-	var a relay.StoredAuthority
-	err = errors.Join(f.View(func(v store.Reader) (err error) { a, err = relay.ReadAuthority(v); return err }), f.Close())
-	if err != nil || !a.Private() {
-		return "", err == nil
-	}
-	return a.Name, true
 }

@@ -5,14 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net"
 	"os"
-	"slices"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -24,7 +20,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // Check validates the settings that depend on each other or on secret files. It
@@ -45,7 +40,8 @@ func CheckMigrated(reader *config.Reader, s config.Settings, v store.Reader) (wa
 	if err := errors.Join(errAuthority, err); err != nil {
 		return nil, err
 	}
-	if evidence.On && !s.Evidence.On && s.DatabaseURL != "" {
+	shared := storage.Locate(s).Shared()
+	if evidence.On && !s.Evidence.On && shared {
 		warnings = append(warnings, "the relay last ran with MBX_EVIDENCE on: with it, replicas start only if MBX_EVIDENCE_SINK is clickhouse")
 	}
 	switch {
@@ -56,12 +52,13 @@ func CheckMigrated(reader *config.Reader, s config.Settings, v store.Reader) (wa
 	case stored.Name == relay.AuthorityJWKS:
 		warnings = append(warnings, fmt.Sprintf("the store remembers %s: the relay starts only with that MBX_RELAY_ISSUER and any MBX_RELAY_DENY_URL", stored))
 	}
-	if p, on := config.Platform(); on && s.DatabaseURL == "" && err == nil {
+	if p, on := config.Platform(); on && !shared && err == nil {
 		if err := p.CheckStart(railway.Start{StoreDir: s.StoreDir, Exists: true}); err != nil {
 			return nil, errkind.Refused(err)
 		}
 	}
-	return warnings, cmp.Or(reader.AddSources(Check(s)), err)
+	settingsErr := reader.AddSources(Check(s))
+	return warnings, cmp.Or(settingsErr, err)
 }
 
 // CheckMachine reports the paths, keys and addresses that a relay could not use on
@@ -70,28 +67,20 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 	if s.StoreDir == "" {
 		return nil // package config reports the missing folder
 	}
-	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), s.CheckIdentity()}
+	location := storage.Locate(s)
+	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), location.Check(ctx)}
 	check := func(setting string, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", setting, err))
 		}
 	}
-	if s.DatabaseURL != "" {
-		errs = append(errs, storage.CheckDatabase(ctx, s))
-	} else {
-		errs = slices.Insert(errs, 1, storage.Check(ctx, s))
-		check("store_dir", checkWritable(s.StoreDir))
-		for _, file := range sqlite.Files(s.StoreDir) {
-			if err := unix.Access(file, unix.R_OK|unix.W_OK); errors.Is(err, fs.ErrPermission) {
-				check("store_dir", fmt.Errorf("cannot write to %s: %w", file, err))
-			}
-		}
-	}
 	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" && !offsite.IsURL(s.RestoreFrom) {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
-	if s.BackupSchedule != "off" && (s.DatabaseURL == "" || !needsTemporaryBackups(s)) {
-		check("backup.dir", checkBackupDir(s))
+	if s.BackupSchedule != "off" {
+		if replaced := location.Shared() && needsTemporaryBackups(s); !replaced { // see replicaFolder
+			check("backup.dir", checkBackupDir(s))
+		}
 	}
 	if s.AgeIdentityFile != "" {
 		_, err := backup.ReadIdentities(s.AgeIdentityFile)
@@ -110,7 +99,7 @@ func checkBackupDir(s config.Settings) error {
 		if target, err := os.Readlink(s.BackupDir); err == nil {
 			return nil, fmt.Errorf("%s is a symbolic link: use its target, %s", s.BackupDir, target)
 		}
-		if err := checkWritable(s.BackupDir); err != nil {
+		if err := storage.CheckWritable(s.BackupDir); err != nil {
 			return nil, err
 		}
 		return nil, (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Check()
@@ -119,15 +108,6 @@ func checkBackupDir(s config.Settings) error {
 		return fmt.Errorf("%s %w: check its disk or share", s.BackupDir, err)
 	}
 	return err
-}
-
-// checkWritable reports whether dir can be written to, or created.
-func checkWritable(dir string) error {
-	dir = railway.NearestExisting(dir)
-	if err := unix.Access(dir+"/.", unix.W_OK|unix.X_OK); err != nil {
-		return fmt.Errorf("cannot write to %s: %w", dir, err)
-	}
-	return nil
 }
 
 // checkLocalAddress reports whether host is an address of this machine.

@@ -56,7 +56,7 @@ func replicaName(address string) string {
 func replicaFolder(s config.Settings, log *slog.Logger) (_ config.Settings, remove func()) {
 	err := sqlite.MakeFolder(s.StoreDir)
 	if err == nil {
-		err = checkWritable(s.StoreDir)
+		err = storage.CheckWritable(s.StoreDir)
 	}
 	if err == nil {
 		return s, func() {}
@@ -76,7 +76,7 @@ func replicaFolder(s config.Settings, log *slog.Logger) (_ config.Settings, remo
 
 // needsTemporaryBackups reports whether the backup folder is the default one and unusable.
 func needsTemporaryBackups(s config.Settings) bool {
-	return s.BackupDir == filepath.Join(s.StoreDir, "backups") && checkWritable(s.BackupDir) != nil
+	return s.BackupDir == filepath.Join(s.StoreDir, "backups") && storage.CheckWritable(s.BackupDir) != nil
 }
 
 // sharedSocket is the admin socket of a folder that several replicas may use. The replica

@@ -96,7 +96,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	st := &starter{streams: e, s: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, output: output, spare: spare,
 		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output)}
 	var startWait <-chan struct{}
-	if s.DatabaseURL != "" {
+	if storage.Locate(s).Shared() {
 		var remove func()
 		st.s, remove = replicaFolder(s, log)
 		defer remove()
@@ -166,13 +166,9 @@ func listenEarly(s config.Settings) (net.Listener, error) {
 }
 
 // heldByPredecessor reports whether an address that is in use may belong to the relay
-// that still has the store's lock. A replica waits for no other process.
+// that still has the store's lock.
 func heldByPredecessor(s config.Settings, err error) bool {
-	if s.DatabaseURL != "" || !errors.Is(err, syscall.EADDRINUSE) {
-		return false
-	}
-	exists, err := sqlite.Exists(s.StoreDir)
-	return exists || err != nil
+	return errors.Is(err, syscall.EADDRINUSE) && storage.Locate(s).MayBeLocked()
 }
 
 // listen binds the relay's port. An IPv4 address uses "tcp4", because with "tcp" 0.0.0.0
@@ -197,7 +193,7 @@ func listen(s config.Settings) (net.Listener, error) {
 func (x *liveRelay) printStartup(addr net.Addr) {
 	s, in, log, source, adminURL := x.s, x.info, x.log, x.keySource, x.adminServer.addressText()
 	where := s.StoreName()
-	if s.DatabaseURL != "" {
+	if x.shared != nil {
 		where += ", replica " + replicaName(x.address)
 	}
 	if s.LogFormat == "json" {

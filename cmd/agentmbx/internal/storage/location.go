@@ -34,6 +34,19 @@ type Location interface {
 	// ExplainStopped returns the error that tells the operator why no relay serves the store,
 	// and how to start one. noStore says that OpenExisting found none.
 	ExplainStopped(ctx context.Context, noStore bool) error
+
+	// Check reports the keys, identities and files that a relay could not use with the store.
+	// It changes nothing.
+	Check(ctx context.Context) error
+	// Available reports whether there is a store for the backup commands to use.
+	Available(ctx context.Context) (bool, error)
+	// MayExist reports whether there may be a store, without connecting to a server.
+	MayExist() bool
+	// MayBeLocked reports whether a start may have to wait for the previous relay to exit.
+	MayBeLocked() bool
+	// PeekAuthority returns the private authority that the store remembers, or "". known is
+	// false if that cannot be read without a lock or a connection to a server.
+	PeekAuthority(ctx context.Context) (name string, known bool)
 }
 
 // Locate returns the location that the settings select.

@@ -40,7 +40,7 @@ func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return at.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		var list []backup.Entry
 		if !at.Remote() {
-			if exists, err := storage.Available(ctx, s); err == nil && !exists {
+			if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
 				if list, err = listWithoutStore(ctx, s); err != nil || len(list) > 0 || s.BackupURL != "" {
 					return backupListResult(list), errkind.FromAdmin(err)
 				}

@@ -97,7 +97,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 }
 
 func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
-	exists, err := storage.Available(ctx, s)
+	exists, err := storage.Locate(s).Available(ctx)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func applyRemembered(ctx context.Context, r *config.Reader, s *config.Settings) 
 	if r.AuthorityIsSet() {
 		return true
 	}
-	name, known := daemon.PeekAuthority(ctx, *s)
+	name, known := storage.Locate(*s).PeekAuthority(ctx)
 	if name != "" || !known {
 		r.UseStoredAuthority(s, name)
 	}
