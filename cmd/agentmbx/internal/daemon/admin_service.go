@@ -58,7 +58,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.Reload = func() ([]string, []string, error) { return x.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return x.reload(true) }
 		o.Diagnostics = x.diagnostics
-		o.StoreTraces, o.NewStore = storage.FindStoreTraces(x.configured, pub, log), s.Platform.Init
+		o.StoreTraces, o.NewStore = storage.Locate(x.configured).FindTraces(pub, log), s.Platform.Init
 		o.BackupSettings = func() map[string]string { return BackupSettings(x.currentSettings()) }
 	}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName

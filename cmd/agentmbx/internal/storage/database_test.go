@@ -145,7 +145,7 @@ func TestRekeyDatabase(t *testing.T) {
 	if in := r.info(); in.RelayKey != next.Public() || in.Epoch != result.Epoch || in.Epoch == before.Epoch || result.Confirm == "" {
 		t.Errorf("got %+v and %+v; want the new key and a new epoch", in, result)
 	}
-	if former, err := FormerKeys(t.Context(), r.s, next.Public()); !slices.Equal(former, []string{r.key.Public().Fingerprint()}) {
+	if former, err := Locate(r.s).FormerKeys(t.Context(), next.Public()); !slices.Equal(former, []string{r.key.Public().Fingerprint()}) {
 		t.Errorf("got former keys %v, %v", former, err)
 	}
 	if _, err := os.Stat(r.path(scratchFolder)); !isMissing(err) {

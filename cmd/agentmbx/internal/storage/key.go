@@ -120,14 +120,16 @@ func checkKey(bound, key wire.PublicKey) error {
 	return nil
 }
 
-// FormerKeys returns the fingerprints of the relay keys that the store had before key.
-func FormerKeys(ctx context.Context, s config.Settings, key wire.PublicKey) (list []string, err error) {
-	if s.DatabaseURL == "" {
-		return sqlite.FormerKeys(ctx, s.StoreDir, key)
-	}
+func (l folderLocation) FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error) {
+	return sqlite.FormerKeys(ctx, l.s.StoreDir, key)
+}
+
+func (l databaseLocation) FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
 	defer cancel()
-	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, CurrentURLs: s.CurrentURLs, Key: key})
+	options := l.options()
+	options.Key = key
+	st, err := postgres.Open(ctx, options)
 	if err != nil {
 		return nil, err
 	}

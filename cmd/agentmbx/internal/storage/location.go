@@ -7,8 +7,11 @@ package storage
 
 import (
 	"context"
+	"log/slog"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,6 +28,10 @@ type Location interface {
 	// sqlite.ErrNoStore if there is none.
 	OpenExisting(ctx context.Context) (Store, error)
 
+	// FormerKeys returns the fingerprints of the relay keys that the store had before key.
+	FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error)
+	// FindTraces returns what a replica's folders show of earlier stores with key.
+	FindTraces(key wire.PublicKey, log *slog.Logger) []admin.StoreTrace
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.
 	RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error
@@ -38,6 +45,9 @@ type Location interface {
 	// Check reports the keys, identities and files that a relay could not use with the store.
 	// It changes nothing.
 	Check(ctx context.Context) error
+	// CheckVolume refuses a start on Railway that would lose data, and warns of settings that
+	// risk a later loss. It creates no file.
+	CheckVolume(p railway.Platform, log *slog.Logger) error
 	// Available reports whether there is a store for the backup commands to use.
 	Available(ctx context.Context) (bool, error)
 	// MayExist reports whether there may be a store, without connecting to a server.
@@ -47,6 +57,9 @@ type Location interface {
 	// PeekAuthority returns the private authority that the store remembers, or "". known is
 	// false if that cannot be read without a lock or a connection to a server.
 	PeekAuthority(ctx context.Context) (name string, known bool)
+
+	// describe names the location in a sentence.
+	describe() string
 }
 
 // Locate returns the location that the settings select.
@@ -60,10 +73,12 @@ func Locate(s config.Settings) Location {
 // folderLocation is an SQLite file in the store's folder.
 type folderLocation struct{ s config.Settings }
 
-func (folderLocation) Shared() bool { return false }
+func (folderLocation) Shared() bool       { return false }
+func (l folderLocation) describe() string { return l.s.StoreDir }
 
 // databaseLocation is a PostgreSQL database. The store's folder then has only the admin socket,
 // temporary files and backups.
 type databaseLocation struct{ s config.Settings }
 
-func (databaseLocation) Shared() bool { return true }
+func (databaseLocation) Shared() bool     { return true }
+func (databaseLocation) describe() string { return "the PostgreSQL database" }

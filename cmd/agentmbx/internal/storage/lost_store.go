@@ -24,16 +24,8 @@ import (
 // lostStoreTimeout limits each search for the backups of a lost store.
 const lostStoreTimeout = 3 * time.Second
 
-// storeLocation names the place of the store in a message.
-func storeLocation(s config.Settings) string {
-	if s.DatabaseURL != "" {
-		return "the PostgreSQL database"
-	}
-	return s.StoreDir
-}
-
 func refuseEmpty(s config.Settings, why, next string) error {
-	return errkind.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", storeLocation(s), why, next, emptyStartWarning))
+	return errkind.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", Locate(s).describe(), why, next, emptyStartWarning))
 }
 
 const emptyStartWarning = "without the earlier revocations, approvals and queued mail"
@@ -112,14 +104,14 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 	return nil
 }
 
-// FindStoreTraces returns what a replica's folders show of stores with its key. Another replica
-// may have created the store, and so bypassed checkLostStore. It returns nil for SQLite.
-func FindStoreTraces(s config.Settings, key wire.PublicKey, log *slog.Logger) (traces []admin.StoreTrace) {
-	if s.DatabaseURL == "" {
-		return nil
-	}
-	ownBackups := filepath.Join(s.StoreDir, "backups")
-	for _, dir := range slices.Compact([]string{s.BackupDir, ownBackups, filepath.Join(s.StoreDir, "rollback"), s.StoreDir}) {
+// FindTraces returns nil, because checkLostStore has searched the only relay'l.s folders.
+func (folderLocation) FindTraces(wire.PublicKey, *slog.Logger) []admin.StoreTrace { return nil }
+
+// FindTraces is needed because another replica may have created the store without seeing this
+// one'l.s folders.
+func (l databaseLocation) FindTraces(key wire.PublicKey, log *slog.Logger) (traces []admin.StoreTrace) {
+	ownBackups := filepath.Join(l.s.StoreDir, "backups")
+	for _, dir := range slices.Compact([]string{l.s.BackupDir, ownBackups, filepath.Join(l.s.StoreDir, "rollback"), l.s.StoreDir}) {
 		found, err := safefile.Within(lostStoreTimeout, func() ([]admin.StoreTrace, error) { return readTraces(dir, key) })
 		if err != nil {
 			log.Warn("could not check a folder for backups of an earlier store", "dir", dir, "err", err)

@@ -78,7 +78,7 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
 		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
-			storeLocation(u.s), u.s.BackupURL))
+			Locate(u.s).describe(), u.s.BackupURL))
 	}
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 		return false, err

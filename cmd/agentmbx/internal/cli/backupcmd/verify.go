@@ -127,7 +127,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	if want.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
-	want.FormerKeys, _ = storage.FormerKeys(ctx, s, want.Key) // without them, only the current key is accepted
+	want.FormerKeys, _ = storage.Locate(s).FormerKeys(ctx, want.Key) // without them, only the current key is accepted
 	if want.Identities, err = s.Identities(identity); err != nil {
 		return err
 	}
