@@ -8,8 +8,10 @@ package storage
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -60,6 +62,8 @@ type Location interface {
 
 	// describe names the location in a sentence.
 	describe() string
+	// restore locks the store, runs c and finishes it.
+	restore(ctx context.Context, c *restoreCommand) error
 }
 
 // Locate returns the location that the settings select.
@@ -82,3 +86,26 @@ type databaseLocation struct{ s config.Settings }
 
 func (databaseLocation) Shared() bool     { return true }
 func (databaseLocation) describe() string { return "the PostgreSQL database" }
+
+// lockedStore is a Location while this process has exclusive access to it, as a restore requires.
+// It is a lockedFolder or a lockedDatabase.
+type lockedStore interface {
+	hasStore() (bool, error)
+	// checkOtherBackend refuses a location without a store if the relay's store is in the other
+	// kind of location.
+	checkOtherBackend(ctx context.Context) error
+	// restoredPaths returns when each MBX_RELAY_RESTORE_FROM was restored.
+	restoredPaths(ctx context.Context) (map[string]time.Time, error)
+	// readState returns a named value of an existing store, or store.ErrNotFound.
+	readState(ctx context.Context, name string) ([]byte, error)
+
+	// workFolder returns the folder for the temporary files of a restore.
+	workFolder() string
+	// prepareRestore makes o replace this store.
+	prepareRestore(ctx context.Context, o *backup.RestoreOptions) error
+	// rollbackWarning returns advice about the file that keeps the replaced store, or "".
+	rollbackWarning(path string) string
+	// ownsConfigFile reports whether the settings file in the store's folder configures every
+	// process that serves the store.
+	ownsConfigFile() bool
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -24,27 +25,40 @@ const scratchFolder = "transfer.partial"
 // export it to the scratch folder, work on that file, and load the result.
 type lockedDatabase struct {
 	*postgres.Transfer
+	s       config.Settings
 	scratch string
 	lock    *sqlite.Lock // of the scratch folder
 }
 
-// inDatabase runs fn in one transaction while no replica is live. The store's folder
-// must exist. The transaction's lock also guards the scratch folder.
-func inDatabase(ctx context.Context, s config.Settings, fn func(*lockedDatabase) error) error {
-	return transferDatabase(ctx, s, false, fn)
+// lockPurpose says whether the holder of a database'l.s lock may fill an empty database.
+type lockPurpose int
+
+const (
+	forChange lockPurpose = iota
+	// forLoad marks an empty database first. If the run is interrupted, the mark keeps replicas
+	// from creating an empty store there.
+	forLoad
+)
+
+// loadUnless returns forLoad, except for a dry run, which must leave no mark.
+func loadUnless(dryRun bool) lockPurpose {
+	if dryRun {
+		return forChange
+	}
+	return forLoad
 }
 
-// transferDatabase is inDatabase. If mayCreate is set, no replica creates an empty store after
-// an interrupted run.
-func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn func(*lockedDatabase) error) error {
+// withLock runs fn in one transaction while no replica is live. The store'l.s folder must exist.
+// The transaction'l.s lock also guards the scratch folder.
+func (l databaseLocation) withLock(ctx context.Context, purpose lockPurpose, fn func(*lockedDatabase) error) error {
 	exclusive := postgres.Exclusive
-	if mayCreate {
+	if purpose == forLoad {
 		exclusive = postgres.ExclusiveLoad
 	}
-	err := exclusive(ctx, s.DatabaseURL, func(t *postgres.Transfer) (err error) {
+	err := exclusive(ctx, l.s.DatabaseURL, func(t *postgres.Transfer) (err error) {
 		// A frozen run loses the lock and may resume later, so each run has its own subfolder.
-		parent := filepath.Join(s.StoreDir, scratchFolder)
-		db := &lockedDatabase{Transfer: t, scratch: filepath.Join(parent, rand.Text())}
+		parent := filepath.Join(l.s.StoreDir, scratchFolder)
+		db := &lockedDatabase{Transfer: t, s: l.s, scratch: filepath.Join(parent, rand.Text())}
 		if err := errors.Join(os.RemoveAll(parent), owner.Mkdir(parent, 0o700), owner.Mkdir(db.scratch, 0o700)); err != nil {
 			return err
 		}
@@ -70,7 +84,7 @@ func transferDatabase(ctx context.Context, s config.Settings, mayCreate bool, fn
 // copyPath is the path of the copy in the scratch folder.
 func (db *lockedDatabase) copyPath() string { return filepath.Join(db.scratch, sqlite.FileName) }
 
-// exportCopy writes the store to db.file.
+// exportCopy writes the store to copyPath.
 func (db *lockedDatabase) exportCopy(ctx context.Context, show progressFunc) error {
 	if err := os.Remove(db.copyPath()); err != nil && !isMissing(err) {
 		return err
@@ -99,7 +113,26 @@ func (db *lockedDatabase) replaceStore(ctx context.Context, path string, show pr
 	return db.Beat(ctx)
 }
 
-// prepareRestore makes o replace the store in the database.
+func (db *lockedDatabase) hasStore() (bool, error) { return db.Exists(), nil }
+func (db *lockedDatabase) workFolder() string      { return db.scratch }
+func (db *lockedDatabase) ownsConfigFile() bool    { return false }
+
+func (db *lockedDatabase) restoredPaths(ctx context.Context) (map[string]time.Time, error) {
+	if !db.Exists() {
+		return nil, nil
+	}
+	return db.RestoredPaths(ctx)
+}
+
+func (db *lockedDatabase) readState(ctx context.Context, name string) ([]byte, error) {
+	return db.State(ctx, name)
+}
+
+func (db *lockedDatabase) rollbackWarning(path string) string {
+	return "the replaced store is kept only on this machine's disk: if that is temporary, copy " + path + " elsewhere"
+}
+
+// prepareRestore exports the current store, so that the restore can merge from it.
 func (db *lockedDatabase) prepareRestore(ctx context.Context, o *backup.RestoreOptions) error {
 	if db.Exists() {
 		in, err := db.Info(ctx)

@@ -10,9 +10,49 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
+
+// lockedFolder is exclusive access to the store in a folder.
+type lockedFolder struct {
+	s    config.Settings
+	lock *sqlite.Lock
+}
+
+func (f lockedFolder) hasStore() (bool, error) { return sqlite.Exists(f.s.StoreDir) }
+func (f lockedFolder) workFolder() string      { return f.s.StoreDir }
+func (f lockedFolder) ownsConfigFile() bool    { return true }
+
+func (f lockedFolder) restoredPaths(context.Context) (map[string]time.Time, error) {
+	return sqlite.RestoredPaths(f.s.StoreDir)
+}
+
+func (f lockedFolder) readState(_ context.Context, name string) ([]byte, error) {
+	return sqlite.StateAtRest(f.s.StoreDir, name)
+}
+
+func (f lockedFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions) error {
+	o.Lock, o.HadLock = f.lock, !f.lock.CreatedFile()
+	return nil
+}
+
+func (f lockedFolder) rollbackWarning(path string) string {
+	if f.backupFits() {
+		return ""
+	}
+	return "there is not enough disk space for the next backup: move " + path + " to another disk, or delete it"
+}
+
+// backupFits reports whether the default backup folder has space for a copy of the store.
+func (f lockedFolder) backupFits() bool {
+	info, err := os.Stat(filepath.Join(f.s.StoreDir, sqlite.FileName))
+	free, disk, spaceErr := safefile.Space(f.s.StoreDir)
+	return err != nil || spaceErr != nil || filepath.Dir(f.s.BackupDir) != f.s.StoreDir || free >= info.Size()+store.LeastFree(disk)
+}
 
 // lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
 // interrupted import or restore left no store, it fails, because a new empty store would

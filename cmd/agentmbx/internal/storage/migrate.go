@@ -62,7 +62,8 @@ type MigrateResult struct {
 type migration struct {
 	MigrateOptions
 	s        config.Settings
-	target   config.Settings // for the relay after the migration
+	database databaseLocation // the source or the destination
+	target   config.Settings  // for the relay after the migration
 	key      wire.PublicKey
 	progress progressFunc
 	result   MigrateResult
@@ -71,7 +72,8 @@ type migration struct {
 // Migrate moves a stopped relay's store between SQLite and PostgreSQL, and sets the source
 // aside. At no point can both be served; see outgoingFile for the states in between.
 func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o MigrateOptions) (MigrateResult, error) {
-	if s.DatabaseURL == "" {
+	database, ok := Locate(s).(databaseLocation)
+	if !ok {
 		return MigrateResult{}, errkind.Usage(fmt.Errorf("a migration requires the PostgreSQL database: set %s", config.EnvDatabaseURL))
 	}
 	if o.Step == nil {
@@ -87,7 +89,7 @@ func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o Migrat
 	}
 	show, finish := cmdutil.ProgressBar(e, "migrate")
 	defer finish()
-	m := &migration{MigrateOptions: o, s: s, progress: show, result: MigrateResult{To: o.To, DryRun: o.DryRun, Dir: s.StoreDir}}
+	m := &migration{MigrateOptions: o, s: s, database: database, progress: show, result: MigrateResult{To: o.To, DryRun: o.DryRun, Dir: s.StoreDir}}
 	if err = m.run(ctx); err == nil && !o.DryRun {
 		return m.result, lock.Release()
 	}

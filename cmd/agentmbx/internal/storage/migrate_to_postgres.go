@@ -23,7 +23,7 @@ func (m *migration) toPostgres(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	if err := transferDatabase(ctx, m.s, !m.DryRun, func(db *lockedDatabase) error { return m.loadDatabase(ctx, db, source, began) }); err != nil {
+	if err := m.database.withLock(ctx, loadUnless(m.DryRun), func(db *lockedDatabase) error { return m.loadDatabase(ctx, db, source, began) }); err != nil {
 		return err
 	}
 	if m.hasFile(backup.ConfigFile) {

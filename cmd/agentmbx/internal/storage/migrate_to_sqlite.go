@@ -30,7 +30,7 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	if exists || mayExist(target+"-wal") || mayExist(target+"-journal") { // SQLite would apply those to the new file
 		return errkind.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
 	}
-	if err := inDatabase(ctx, m.s, func(db *lockedDatabase) error {
+	if err := m.database.withLock(ctx, forChange, func(db *lockedDatabase) error {
 		if db.Exists() {
 			return m.exportDatabase(ctx, db)
 		}

@@ -70,13 +70,13 @@ func (l databaseLocation) prepare(ctx context.Context, o OpenOptions, key wire.P
 	if err := sqlite.MakeFolder(l.s.StoreDir); err != nil {
 		return false, err
 	}
-	err = inDatabase(ctx, l.s, func(db *lockedDatabase) (err error) {
+	err = l.withLock(ctx, forChange, func(db *lockedDatabase) (err error) {
 		if !db.Exists() {
-			if err := checkEmptyDatabase(ctx, l.s, db); err != nil {
+			if err := db.checkEmpty(ctx); err != nil {
 				return err
 			}
 		}
-		_, err = startup{OpenOptions: o, s: l.s, key: key, db: db}.prepareStore(ctx, db.Exists())
+		_, err = startup{OpenOptions: o, s: l.s, key: key, target: db}.prepareStore(ctx, db.Exists())
 		create = !db.Exists()
 		if create && err == nil {
 			return db.CheckFinished(ctx)

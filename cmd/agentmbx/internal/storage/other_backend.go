@@ -35,13 +35,12 @@ func checkMigrated(dir string) error {
 	return checkInterrupted(dir, "")
 }
 
-// checkEmptyDatabase refuses to create a store in PostgreSQL if the relay may have one
-// elsewhere.
-func checkEmptyDatabase(ctx context.Context, s config.Settings, db *lockedDatabase) error {
-	if err := checkOtherBackend(ctx, s, db); err != nil || s.RestoresAtStart() {
+// checkEmpty refuses to create a store in an empty database if the relay may have one elsewhere.
+func (db *lockedDatabase) checkEmpty(ctx context.Context) error {
+	if err := db.checkOtherBackend(ctx); err != nil || db.s.RestoresAtStart() {
 		return err
 	}
-	return checkFirstStart(s)
+	return checkFirstStart(db.s)
 }
 
 // CheckUnwritableFolder refuses to fill an empty database if the store's folder shows that
@@ -69,19 +68,18 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 	return cmp.Or(firstStartErr, lostStoreErr)
 }
 
-// checkOtherBackend refuses a backend without a store if the other one has the relay's
-// store. db is nil for SQLite.
-func checkOtherBackend(ctx context.Context, s config.Settings, db *lockedDatabase) error {
-	if db == nil {
-		if exists, err := sqlite.Exists(s.StoreDir); exists || err != nil {
-			return nil // the caller reports a store that cannot be examined
-		}
-		return checkMigrated(s.StoreDir)
+func (f lockedFolder) checkOtherBackend(context.Context) error {
+	if exists, err := f.hasStore(); exists || err != nil {
+		return nil // the caller reports a store that cannot be examined
 	}
+	return checkMigrated(f.s.StoreDir)
+}
+
+func (db *lockedDatabase) checkOtherBackend(ctx context.Context) error {
 	if db.Exists() {
 		return nil
 	}
-	if err := checkNoStoreFile(s); err != nil {
+	if err := checkNoStoreFile(db.s); err != nil {
 		return err
 	}
 	schema, err := db.SetAsideSchema(ctx)

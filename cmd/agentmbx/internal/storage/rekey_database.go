@@ -24,7 +24,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 	if err != nil {
 		return f, err
 	}
-	err = inDatabase(ctx, s, func(db *lockedDatabase) error {
+	err = databaseLocation{s}.withLock(ctx, forChange, func(db *lockedDatabase) error {
 		if !db.Exists() {
 			return errEmptyDatabase
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,54 +39,79 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		return err
 	}
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
-	created, err := makeFolder(s.StoreDir)
+	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err
 	}
-	show, finish := cmdutil.ProgressBar(e, "restore")
-	defer finish()
+	show, hideProgress := cmdutil.ProgressBar(e, "restore")
+	defer hideProgress()
 	r.o.Progress = show
-	var receipt backup.RestoreReceipt
-	restore := func(db *lockedDatabase) (err error) {
-		r.db = db
-		if !o.Force {
-			if err := checkOtherBackend(ctx, s, db); errkind.Of(err) == errkind.KindRefused {
-				return fmt.Errorf("%w; --force restores here without that store's revocations", err)
-			} else if err != nil {
-				return err
-			}
-		}
-		receipt, err = r.restoreSource(ctx, source)
-		return err
+	return Locate(s).restore(ctx, &restoreCommand{
+		RestoreOptions: o, restorer: r, source: source, report: report, hideProgress: hideProgress, removeFolder: removeFolder,
+	})
+}
+
+func (l folderLocation) restore(ctx context.Context, c *restoreCommand) error {
+	lock, err := lockStoppedStore(ctx, l.s.StoreDir)
+	if err != nil {
+		return errors.Join(err, c.removeFolder())
 	}
-	var lock *sqlite.Lock
-	if s.DatabaseURL != "" {
-		err = transferDatabase(ctx, s, !o.DryRun, restore)
-	} else if lock, err = lockStoppedStore(ctx, s.StoreDir); err != nil {
-		return errors.Join(err, created())
-	} else {
-		r.o.Lock, r.o.HadLock = lock, !lock.CreatedFile()
-		err = restore(nil)
-	}
-	finish()
-	if err != nil || o.DryRun {
-		var unlockErr error
-		if lock != nil { // remove the lock file if this command created it
-			unlockErr = releaseLock(lock, err)
+	err = c.run(ctx, lockedFolder{l.s, lock})
+	return c.finish(err, func() error {
+		if err == nil && !c.DryRun {
+			return lock.Release()
 		}
-		if err = errors.Join(explainRestoreError(err, "--identity FILE"), unlockErr, created()); err != nil {
+		return releaseLock(lock, err)
+	})
+}
+
+func (l databaseLocation) restore(ctx context.Context, c *restoreCommand) error {
+	err := l.withLock(ctx, loadUnless(c.DryRun), func(db *lockedDatabase) error { return c.run(ctx, db) })
+	return c.finish(err, func() error { return nil }) // the lock ended with the transaction
+}
+
+// restoreCommand is one run of Restore.
+type restoreCommand struct {
+	RestoreOptions
+	restorer     *restorer
+	source       string
+	report       func(backup.RestoreReceipt) error
+	hideProgress func()
+	removeFolder func() error // undoes the creation of the store's folder
+
+	receipt backup.RestoreReceipt // set by run
+}
+
+// run restores the backup into target.
+func (c *restoreCommand) run(ctx context.Context, target lockedStore) (err error) {
+	if !c.Force {
+		if err := target.checkOtherBackend(ctx); errkind.Of(err) == errkind.KindRefused {
+			return fmt.Errorf("%w; --force restores here without that store's revocations", err)
+		} else if err != nil {
 			return err
 		}
-		return report(receipt)
+	}
+	c.restorer.target = target
+	c.receipt, err = c.restorer.restoreSource(ctx, c.source)
+	return err
+}
+
+// finish unlocks the store, and reports the result of a run that ended with err.
+func (c *restoreCommand) finish(err error, unlock func() error) error {
+	c.hideProgress()
+	if err != nil || c.DryRun {
+		unlockErr := unlock()
+		if err := errors.Join(explainRestoreError(err, "--identity FILE"), unlockErr, c.removeFolder()); err != nil {
+			return err
+		}
+		return c.report(c.receipt)
 	}
 	// A closed stdout must not kill the process before it reports the restore.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	if lock != nil {
-		err = lock.Release()
-	}
-	if err := errors.Join(err, report(receipt)); err != nil {
-		return restoredError(receipt, err)
+	unlockErr := unlock()
+	if err := errors.Join(unlockErr, c.report(c.receipt)); err != nil {
+		return restoredError(c.receipt, err)
 	}
 	return nil
 }

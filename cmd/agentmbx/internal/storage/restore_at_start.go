@@ -37,10 +37,9 @@ func (r RestoreError) Error() string { return r.Err.Error() }
 // startup decides what a relay starts on, while it holds the store's lock.
 type startup struct {
 	OpenOptions
-	s    config.Settings
-	key  wire.PrivateKey // zero if there is none yet
-	lock *sqlite.Lock    // for SQLite
-	db   *lockedDatabase // for PostgreSQL
+	s      config.Settings
+	key    wire.PrivateKey // zero if there is none yet
+	target lockedStore
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
@@ -93,10 +92,7 @@ func (u startup) runRestore(ctx context.Context, setting string, do func(*restor
 	u.Progress("a backup is being restored")
 	r, identityErr := newRestorer(u.s, u.key, "", setting, u.Log)
 	show, finish := cmdutil.ProgressBar(u.Streams, "restore")
-	r.db, r.o.Progress = u.db, show
-	if u.db == nil {
-		r.o.Lock, r.o.HadLock = u.lock, !u.lock.CreatedFile() || u.ownStore
-	}
+	r.target, r.ownStore, r.o.Progress = u.target, u.ownStore, show
 	receipt, restored, err := do(r, ctx)
 	finish()
 	switch {
@@ -138,12 +134,7 @@ func (r *restorer) withFallbackHint(err error) error {
 // restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service
 // that restarts with the setting still in place must not lose what came since.
 func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
-	var done map[string]time.Time
-	if r.db == nil {
-		done, err = sqlite.RestoredPaths(r.s.StoreDir)
-	} else if r.db.Exists() {
-		done, err = r.db.RestoredPaths(ctx)
-	}
+	done, err := r.target.restoredPaths(ctx)
 	if err == nil && restoredBefore(done, r.s.RestoreFrom, r.o.Log) {
 		return receipt, false, nil
 	}

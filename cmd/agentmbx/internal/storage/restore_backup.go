@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -25,12 +24,13 @@ import (
 const downloadFolder = "download.partial"
 
 // restorer restores a file or a backup in a bucket, together with the newest
-// revocations and the configuration file. The caller holds the store's lock.
+// revocations and the configuration file.
 type restorer struct {
-	s      config.Settings
-	o      backup.RestoreOptions
-	dryRun bool
-	db     *lockedDatabase // nil for SQLite
+	s        config.Settings
+	o        backup.RestoreOptions
+	dryRun   bool
+	target   lockedStore
+	ownStore bool // this process made the current store, so no other relay serves it
 
 	hadStore bool
 	folders  []*offsite.Folder // bucket folders that may have revocation records
@@ -53,9 +53,7 @@ func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor str
 
 // restoreSource restores source, an absolute path or an s3:// URL.
 func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
-	if r.db != nil {
-		r.hadStore = r.db.Exists()
-	} else if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
+	if r.hadStore, err = r.target.hasStore(); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
 	r.readLineage(ctx)
@@ -84,12 +82,11 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 // readLineage makes a restore in place use the replaced store's own backups and revocations
 // in the bucket, and not those of a copy that ran while it was stopped.
 func (r *restorer) readLineage(ctx context.Context) {
-	var err error
-	if r.hadStore && r.db != nil {
-		r.lineage, err = r.db.State(ctx, offsite.StateName)
-	} else if r.hadStore {
-		r.lineage, err = sqlite.StateAtRest(r.s.StoreDir, offsite.StateName)
+	if !r.hadStore {
+		return
 	}
+	var err error
+	r.lineage, err = r.target.readState(ctx, offsite.StateName)
 	if sqlite.Unwritable(err) { // warn now, as the restore may not hit this error
 		r.warnings = append(r.warnings, "the replaced store could not be read at first, so any bucket was read as after a lost volume: "+cmdutil.OneLine(err))
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
@@ -138,11 +135,10 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	if o.Consume {
 		o.Source = r.s.RestoreFrom // record the setting, not the backup that it resolved to
 	}
-	if r.db != nil {
-		if err := r.db.prepareRestore(ctx, &o); err != nil {
-			return backup.RestoreReceipt{}, err
-		}
+	if err := r.target.prepareRestore(ctx, &o); err != nil {
+		return backup.RestoreReceipt{}, err
 	}
+	o.HadLock = o.HadLock || r.ownStore
 	if r.dryRun {
 		return backup.Preview(ctx, o)
 	}
@@ -155,19 +151,12 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	if note != "" {
 		receipt.Warnings = append(receipt.Warnings, note)
 	}
-	if err == nil && receipt.Rollback != "" && r.db != nil {
-		receipt.Warnings = append(receipt.Warnings, "the replaced store is kept only on this machine's disk: if that is temporary, copy "+receipt.Rollback+" elsewhere")
-	} else if err == nil && receipt.Rollback != "" && !r.backupFits() {
-		receipt.Warnings = append(receipt.Warnings, "there is not enough disk space for the next backup: move "+receipt.Rollback+" to another disk, or delete it")
+	if err == nil && receipt.Rollback != "" {
+		if warning := r.target.rollbackWarning(receipt.Rollback); warning != "" {
+			receipt.Warnings = append(receipt.Warnings, warning)
+		}
 	}
 	return receipt, err
-}
-
-// backupFits reports whether the default backup folder has space for a copy of the store.
-func (r *restorer) backupFits() bool {
-	info, err := os.Stat(filepath.Join(r.s.StoreDir, sqlite.FileName))
-	free, disk, spaceErr := safefile.Space(r.s.StoreDir)
-	return err != nil || spaceErr != nil || filepath.Dir(r.s.BackupDir) != r.s.StoreDir || free >= info.Size()+store.LeastFree(disk)
 }
 
 // readRevocations reads the revocation records. They are required only if no store is being
@@ -218,7 +207,7 @@ func (r *restorer) writeConfig(file []byte) (note string, err error) {
 		return "", nil
 	}
 	path := filepath.Join(r.s.StoreDir, backup.ConfigFile)
-	r.configActive = r.db == nil && !r.hadStore && r.s.File == "" && !removed && config.FitsStore(file)
+	r.configActive = r.target.ownsConfigFile() && !r.hadStore && r.s.File == "" && !removed && config.FitsStore(file)
 	note = "the configuration file was restored to " + path
 	if !r.configActive {
 		path += ".restored"

@@ -190,10 +190,7 @@ func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (
 
 // restoreTemporary restores the file that write makes in a temporary folder.
 func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
-	dir := filepath.Join(r.s.StoreDir, downloadFolder)
-	if r.db != nil {
-		dir = filepath.Join(r.db.scratch, downloadFolder)
-	}
+	dir := filepath.Join(r.target.workFolder(), downloadFolder)
 	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
