@@ -33,17 +33,16 @@ type ImportResult struct {
 
 // Import creates a store from the database of a TypeScript relay.
 func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
-	if s.DatabaseURL != "" {
+	if Locate(s).Shared() {
 		return f, errkind.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
 	}
-	secret := s.Key
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {
 			return f, errkind.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
 		}
 		return f, err
 	}
-	key, source, err := importKey(s.StoreDir, secret, o)
+	key, source, err := importKey(s.StoreDir, s.Key, o)
 	if err != nil {
 		return f, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -64,6 +65,8 @@ type Location interface {
 	describe() string
 	// restore locks the store, runs c and finishes it.
 	restore(ctx context.Context, c *restoreCommand) error
+	// rekey implements [Rekey] for valid options.
+	rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (RekeyResult, error)
 }
 
 // Locate returns the location that the settings select.

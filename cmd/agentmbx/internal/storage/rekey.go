@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -47,80 +46,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if len(o.Reason) > 1000 {
 		return f, errkind.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
 	}
-	if s.DatabaseURL != "" {
-		return rekeyDatabase(ctx, e, s, o)
-	}
-	if IsListening(ctx, s.StoreDir) {
-		return f, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", s.StoreDir))
-	}
-	st, err := folderLocation{s}.openFile(ctx)
-	if err != nil {
-		return f, err
-	}
-	defer func() { err = errors.Join(err, st.Close()) }()
-	current, err := BoundTo(ctx, st)
-	if err != nil {
-		return f, err
-	}
-	if !o.DryRun {
-		if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, current); err != nil {
-			return f, err
-		}
-	}
-	if f.Recovered {
-		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", current.Fingerprint())
-	}
-	next, source, err := nextKey(s, o.KeyFile, current)
-	if err != nil {
-		return f, err
-	}
-	if err := o.Confirm(current.Fingerprint()); err != nil {
-		return f, err
-	}
-	have, err := st.Access(ctx)
-	if err != nil {
-		return f, unreadableStore(err)
-	}
-	f.KeySource = source
-	if o.DryRun {
-		f.Rekeyed, err = planRekey(ctx, st, current, next)
-		if s.Key == "" && o.KeyFile == "" { // the real run generates another key
-			f.To = ""
-		}
-		return f, err
-	}
-	inFile := source != "MBX_RELAY_KEY"
-	if inFile {
-		if err := relay.StageKey(s.StoreDir, next); err != nil {
-			return f, err
-		}
-		o.Step("staged")
-	}
-	if f.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); errors.Is(err, store.ErrUnknownOutcome) {
-		// The open store still shows the old key, but recovery may find the commit in the WAL.
-		return f, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
-	} else if err != nil {
-		return f, errors.Join(err, undoStagedKey(st, s.StoreDir))
-	}
-	o.Step("bound")
-	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
-		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run %s",
-			f.To, err, s.StartCommand())
-	}
-	o.Step("kept")
-	if inFile {
-		if _, _, err := relay.FinishRekey(s.StoreDir, next.Public()); err != nil {
-			return f, err
-		}
-		o.Step("finished")
-	} else if f.OldKey != "" {
-		// Remove the old key file, which would be used if MBX_RELAY_KEY were later unset.
-		if err := relay.DropKey(s.StoreDir); err != nil {
-			return f, err
-		}
-	}
-	f.Confirm, f.Warnings = confirmCommand(s, f.To), mergeOldRecord(ctx, s, current, st, have)
-	return f, nil
+	return Locate(s).rekey(ctx, e, o)
 }
 
 // confirmCommand returns the command that makes a host accept the new key.
@@ -140,17 +66,14 @@ func recordRekey(s config.Settings) func(store.Tx, sqlite.Rekeyed) error {
 
 // sameKeyError is the error for an MBX_RELAY_KEY that the store has. Either the operator has
 // not set the new key yet, or is repeating a rekey that succeeded.
-func sameKeyError(s config.Settings, key wire.PublicKey) error {
-	generate := ", or unset it to generate a new relay.key"
-	if s.DatabaseURL != "" {
-		generate = ""
-	}
+func sameKeyError(s config.Settings, key wire.PublicKey, otherRemedy string) error {
 	return errkind.Usage(fmt.Errorf("the store already has the key in MBX_RELAY_KEY, %s, so nothing was changed; if that is the new key, the rekey is done: start the relay, and on each host run %s; if not, set MBX_RELAY_KEY to a new key from agentmbx relay keygen%s",
-		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), generate))
+		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), otherRemedy))
 }
 
-// nextKey returns the new key and where the relay will load it from.
-func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.PrivateKey, source string, err error) {
+// nextKey returns the new key and where the relay will load it from. otherRemedy ends the
+// error for an MBX_RELAY_KEY that still has the current key.
+func nextKey(s config.Settings, file string, current wire.PublicKey, otherRemedy string) (key wire.PrivateKey, source string, err error) {
 	dir, secret := s.StoreDir, s.Key
 	var inEnv wire.PrivateKey
 	if secret != "" {
@@ -174,7 +97,7 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 	case secret != "":
 		key, source = inEnv, "MBX_RELAY_KEY"
 		if key.Public() == current {
-			return key, "", sameKeyError(s, current)
+			return key, "", sameKeyError(s, current, otherRemedy)
 		}
 	default:
 		if key, err = wire.GenerateKey(); err != nil {

@@ -14,17 +14,17 @@ import (
 
 var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
 
-// rekeyDatabase is Rekey for PostgreSQL. It never generates the key: this machine's disk
+// rekey never generates the key: this machine'l.s disk
 // may be temporary, and every replica needs the key.
-func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
-	if s.Key == "" && o.KeyFile == "" {
+func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (f RekeyResult, err error) {
+	if l.s.Key == "" && o.KeyFile == "" {
 		return f, errkind.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
 	}
-	removeFolder, err := makeFolder(s.StoreDir)
+	removeFolder, err := makeFolder(l.s.StoreDir)
 	if err != nil {
 		return f, err
 	}
-	err = databaseLocation{s}.withLock(ctx, forChange, func(db *lockedDatabase) error {
+	err = l.withLock(ctx, forChange, func(db *lockedDatabase) error {
 		if !db.Exists() {
 			return errEmptyDatabase
 		}
@@ -32,12 +32,12 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		if err != nil {
 			return err
 		}
-		next, source, err := nextKey(s, o.KeyFile, in.RelayKey)
+		next, source, err := nextKey(l.s, o.KeyFile, in.RelayKey, "")
 		if err != nil {
 			return err
 		}
 		f.KeySource = source
-		if s.Key == "" {
+		if l.s.Key == "" {
 			f.KeySource = o.KeyFile
 		}
 		if err := o.Confirm(in.RelayKey.Fingerprint()); err != nil {
@@ -55,8 +55,8 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 			if err != nil {
 				return unreadableStore(err)
 			}
-			if f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); err == nil {
-				f.Warnings = mergeOldRecord(ctx, s, in.RelayKey, st, have)
+			if f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
+				f.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
 			}
 			return err
 		}); err != nil || o.DryRun {
@@ -65,7 +65,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		return db.replaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
-		f.Confirm = confirmCommand(s, f.To)
+		f.Confirm = confirmCommand(l.s, f.To)
 	}
 	return f, errors.Join(errkind.FromStore(err), removeFolder())
 }
