@@ -122,7 +122,7 @@ const maxListedText = 200
 // deliverySummary returns d for a list, with only the start of its first line.
 func deliverySummary(d store.Delivery) Delivery {
 	line, _, _ := strings.Cut(d.Text, "\n")
-	d.Text = wire.Cut(line, maxListedText)
+	d.Text = wire.TruncateUTF16(line, maxListedText)
 	return deliveryView(d)
 }
 

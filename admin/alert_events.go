@@ -36,7 +36,7 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	switch e.Kind {
 	case relay.EpochRotated:
 		if e.Actor != relay.ActorStart { // a start cannot distinguish a copied store from a long downtime
-			if err := delivery.Copied(tx, e.At); err != nil {
+			if err := delivery.MarkStoreReplaced(tx, e.At); err != nil {
 				return err
 			}
 		}

@@ -18,7 +18,7 @@ import (
 )
 
 // idleDispatcher is a dispatcher that never has work.
-type idleDispatcher struct{ *delivery.Courier }
+type idleDispatcher struct{ *delivery.Dispatcher }
 
 func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false, nil }
 func (idleDispatcher) Pass(context.Context) (string, error)      { return "", nil }

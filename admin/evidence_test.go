@@ -23,7 +23,7 @@ func (r *rig) events() (list []string) {
 	if err := r.store.View(r.t.Context(), func(v store.Reader) error {
 		due, err := v.DueEvidence(r.clock(), 1000)
 		for _, e := range due {
-			if why := evidence.Projectable(embedded.RowOf(e).Event); why != nil {
+			if why := evidence.CheckProjectable(embedded.RowOf(e).Event); why != nil {
 				r.t.Errorf("%s: %v; want an event that can be projected", e.Type, why)
 			}
 			list = append(list, e.Type+" "+e.Payload)

@@ -65,7 +65,7 @@ func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind 
 }
 
 func deniedError(kind Kind, reason string) *Error {
-	return newError(kind, "DENIED", cmp.Or(wire.Cut(reason, 200), "denied"))
+	return newError(kind, "DENIED", cmp.Or(wire.TruncateUTF16(reason, 200), "denied"))
 }
 
 // DenialSpec describes a denial of the hosts that match both HostFP and ClientID.
@@ -315,7 +315,7 @@ func (tx *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntr
 	entry := newActionEntry("deny", source, "deny list "+quoteForLog(list.ID), tx.r.now())
 	for _, e := range entries {
 		d := store.Denial{
-			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
+			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.TruncateUTF16(e.Reason, 200), "denied by the accounts issuer"),
 			Source: source, AddedAt: entry.at, Until: storeio.Time(e.Until),
 		}
 		n, err := tx.addIssuerDenial(d, &entry)

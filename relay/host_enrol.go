@@ -75,7 +75,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	}
 	if why, ok := errors.AsType[*Error](err); ok { // an expected failure, which the authority's own state shows
 		r.log.Warn("enrolment authority failed", "host", q.Host, "key", key.Fingerprint(), "err", err)
-		return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.Cut(why.Text, 200), Reason: why.Reason}
+		return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.TruncateUTF16(why.Text, 200), Reason: why.Reason}
 	}
 	if err != nil {
 		if !fault.Report(r.log, fault.TokenCheck, "", err) {

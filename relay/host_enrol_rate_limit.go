@@ -46,7 +46,7 @@ func (r *Relay) AllowApplicant(ctx context.Context, addr, key string) error {
 	switch {
 	case admitted: // counted apart from its earlier retries, so that an approval works at once
 		return rateError(r.enrolRate.Allow(addr+" admitted "+key, now))
-	case retrying, err == nil && r.refusedKeys.Spent(k.String(), now):
+	case retrying, err == nil && r.refusedKeys.Exhausted(k.String(), now):
 		return rateError(r.enrolRate.Allow(addr+" retrying "+key, now) && r.retryRate.Allow(addr, now))
 	}
 	errRate := r.AllowAddress(addr)

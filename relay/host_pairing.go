@@ -158,7 +158,7 @@ func mayPair(v store.Reader, key wire.PublicKey, now time.Time) (current wire.Pu
 // of hosts that may no longer pair.
 func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable []wire.PairSlot, err error) {
 	for _, s := range slots {
-		if now.Add(-wire.PairSlotKept).UnixMilli() >= s.Expires {
+		if now.Add(-wire.PairSlotRetention).UnixMilli() >= s.Expires {
 			continue
 		}
 		if !s.Request.IsZero() {

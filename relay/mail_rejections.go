@@ -96,7 +96,7 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 			continue
 		}
 		now := r.now()
-		x := Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
+		x := Rejection{Sender: from.Key, Reason: wire.TruncateUTF16(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
 		id, targets := items[i].id, items[i].targets
 		if !wire.ValidItemID(id) || len(id) > wire.MaxItemID { // no envelope or receipt has an ID of more bytes
 			id = ""
