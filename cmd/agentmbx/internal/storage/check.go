@@ -48,7 +48,7 @@ func (l folderLocation) checkStore(ctx context.Context) error {
 		if relay.KeyStaged(l.s.StoreDir) {
 			keyErr = nil // the start finishes an interrupted rekey
 		} else if !key.IsZero() && bound != "" && key.Fingerprint() != bound {
-			keyErr = fmt.Errorf("the store belongs to the relay key %l.s, not %s: check MBX_RELAY_KEY and relay.key", bound, key.Fingerprint())
+			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key.Fingerprint())
 		}
 	case migrated != nil:
 		err = migrated
@@ -77,7 +77,7 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 	case errors.Is(err, sqlite.ErrNoStore):
 		return nil
 	case err == nil && !key.IsZero() && in.RelayKey != key:
-		return fmt.Errorf("the database belongs to the relay key %l.s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
+		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
 	}
 	return err
 }

@@ -30,7 +30,7 @@ type lockedDatabase struct {
 	lock    *sqlite.Lock // of the scratch folder
 }
 
-// lockPurpose says whether the holder of a database'l.s lock may fill an empty database.
+// lockPurpose says whether the holder of a database's lock may fill an empty database.
 type lockPurpose int
 
 const (
@@ -48,8 +48,8 @@ func loadUnless(dryRun bool) lockPurpose {
 	return forLoad
 }
 
-// withLock runs fn in one transaction while no replica is live. The store'l.s folder must exist.
-// The transaction'l.s lock also guards the scratch folder.
+// withLock runs fn in one transaction while no replica is live. The store's folder must exist.
+// The transaction's lock also guards the scratch folder.
 func (l databaseLocation) withLock(ctx context.Context, purpose lockPurpose, fn func(*lockedDatabase) error) error {
 	exclusive := postgres.Exclusive
 	if purpose == forLoad {

@@ -104,11 +104,11 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 	return nil
 }
 
-// FindTraces returns nil, because checkLostStore has searched the only relay'l.s folders.
+// FindTraces returns nil, because checkLostStore has searched the only relay's folders.
 func (folderLocation) FindTraces(wire.PublicKey, *slog.Logger) []admin.StoreTrace { return nil }
 
 // FindTraces is needed because another replica may have created the store without seeing this
-// one'l.s folders.
+// one's folders.
 func (l databaseLocation) FindTraces(key wire.PublicKey, log *slog.Logger) (traces []admin.StoreTrace) {
 	ownBackups := filepath.Join(l.s.StoreDir, "backups")
 	for _, dir := range slices.Compact([]string{l.s.BackupDir, ownBackups, filepath.Join(l.s.StoreDir, "rollback"), l.s.StoreDir}) {

@@ -14,7 +14,7 @@ import (
 
 var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
 
-// rekey never generates the key: this machine'l.s disk
+// rekey never generates the key: this machine's disk
 // may be temporary, and every replica needs the key.
 func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (f RekeyResult, err error) {
 	if l.s.Key == "" && o.KeyFile == "" {

@@ -36,7 +36,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 		}
 	}
 	if f.Recovered {
-		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store'l.s key is %s\n", current.Fingerprint())
+		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", current.Fingerprint())
 	}
 	next, source, err := nextKey(l.s, o.KeyFile, current, ", or unset it to generate a new relay.key")
 	if err != nil {
@@ -72,7 +72,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	}
 	o.Step("bound")
 	if f.OldKey, err = relay.KeepOldKey(l.s.StoreDir, next.Public()); err != nil {
-		return f, fmt.Errorf("the store now has the key %l.s, but the old key file could not be saved: %w; fix that, then run %s",
+		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run %s",
 			f.To, err, l.s.StartCommand())
 	}
 	o.Step("kept")
