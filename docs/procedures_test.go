@@ -12,6 +12,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestMain doubles as an SQL tool for scenes, which run the test binary as
@@ -19,9 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	if os.Getenv("DOCS_SQL") != os.Args[0] || len(os.Args) != 3 {
 		code := m.Run()
-		if build.path != "" {
-			_ = os.RemoveAll(filepath.Dir(build.path)) // best effort
-		}
+		testkit.RemoveProgram()
 		os.Exit(code)
 	}
 	db, err := sql.Open("sqlite", "file:"+os.Args[1]+"?mode=rw")

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestProxies moves mail and receipts between two hosts through real proxies,
@@ -39,7 +41,7 @@ func TestProxies(t *testing.T) {
 				t.Skip("a variant of the documented configuration: see make test-full")
 			}
 			program := findProxy(t, tc.program)
-			r := proxyRig{t, t.TempDir(), binary(t)}
+			r := proxyRig{t, t.TempDir(), testkit.Program(t)}
 			port := freePorts(t, 2)
 			url := "http://127.0.0.1:" + port[1] + tc.prefix
 			r.start("http://127.0.0.1:"+port[0]+"/readyz", r.bin, "relay", "serve", "--store-dir", "store",
@@ -112,28 +114,22 @@ func (r proxyRig) command(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// start runs a server until stop is called or the test ends. It returns once
-// readyURL responds with 200.
-func (r proxyRig) start(readyURL, program string, args ...string) (stop func()) {
+// start runs a server, and returns once readyURL responds with 200.
+func (r proxyRig) start(readyURL, program string, args ...string) *testkit.Process {
 	r.Helper()
 	cmd := r.command(program, args...)
 	cmd.Stderr = r.Output()
-	if err := cmd.Start(); err != nil {
-		r.Fatal(err)
-	}
-	stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
-	r.Cleanup(stop)
-	client := http.Client{Timeout: 5 * time.Second}
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if res, err := client.Get(readyURL); err == nil {
-			res.Body.Close()
-			if res.StatusCode == http.StatusOK {
-				return stop
-			}
+	p := testkit.Start(r.T, cmd)
+	client := http.Client{Timeout: time.Minute}
+	p.WaitUntil(readyURL+" is ready", func() bool {
+		res, err := client.Get(readyURL)
+		if err != nil {
+			return false
 		}
-	}
-	r.Fatalf("%s is not ready", readyURL)
-	return nil
+		res.Body.Close()
+		return res.StatusCode == http.StatusOK
+	})
+	return p
 }
 
 // host runs a host command and returns its output.
@@ -159,10 +155,10 @@ func (r proxyRig) pairHosts(relayURL string) {
 		r.host(name, "relay", "set", relayURL)
 	}
 	port := freePorts(r.T, 2)
-	stop := r.start("http://127.0.0.1:"+port[0]+"/v1/status", r.bin, "daemon", "--home", "aa", "--lan-bind", "127.0.0.1", "--lan-port", port[0])
+	daemon := r.start("http://127.0.0.1:"+port[0]+"/v1/status", r.bin, "daemon", "--home", "aa", "--lan-bind", "127.0.0.1", "--lan-port", port[0])
 	token := jsonStrings(r.host("aa", "pair", "--json"), "token")[0]
 	r.host("bb", "join", "127.0.0.1:"+port[0], token, "--addr", "127.0.0.1:"+port[1])
-	stop()
+	daemon.Kill()
 	r.sync("aa", "bb")
 }
 

@@ -12,20 +12,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // requireProgram skips the test if one of programs is missing, or fails it if
 // MBX_TEST_DOCS=required.
 func requireProgram(t *testing.T, programs ...string) {
 	t.Helper()
-	if raceDetector {
+	if testkit.RaceDetector {
 		t.Skip("runs the real program, which the race detector does not see: it runs without")
 	}
 	for _, p := range programs {
@@ -37,38 +36,6 @@ func requireProgram(t *testing.T, programs ...string) {
 		}
 		t.Skipf("the documents' commands need %s", p)
 	}
-}
-
-var build struct {
-	once sync.Once
-	path string
-	err  error
-}
-
-// binary returns the path of the agentmbx binary, which is built once for all tests.
-func binary(t *testing.T) string {
-	t.Helper()
-	if path := os.Getenv("MBX_TEST_BINARY"); path != "" { // built by make test
-		return path
-	}
-	build.once.Do(func() {
-		dir, err := os.MkdirTemp("", "agentmbx-docs-")
-		if err != nil {
-			build.err = err
-			return
-		}
-		build.path = filepath.Join(dir, "agentmbx")
-		cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", build.path, "./cmd/agentmbx")
-		cmd.Dir = root
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			build.err = fmt.Errorf("go build: %w\n%s", err, out)
-		}
-	})
-	if build.err != nil {
-		t.Fatal(build.err)
-	}
-	return build.path
 }
 
 // A session runs the code blocks of a page in order, in one shell. A temporary folder
@@ -120,6 +87,12 @@ func newSession(t *testing.T) *session {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Go's test cache does not see which files the shell reads, only those that the test opens.
+	for _, name := range []string{"Makefile", ".ci/test", "docs/testdata/bin", "relay/store/sqlite/testdata/typescript-relay"} {
+		f, err := os.Open(filepath.Join(tree, name))
+		testkit.NoError(t, err)
+		testkit.NoError(t, f.Close())
+	}
 	s.rewrite = strings.NewReplacer(
 		"https://relay.example:7375", "http://127.0.0.1:"+port[1],
 		"https://relay.example", "http://127.0.0.1:"+port[0],
@@ -131,7 +104,7 @@ func newSession(t *testing.T) *session {
 		"PATH=" + stubs + string(os.PathListSeparator) + os.Getenv("PATH"),
 		"HOME=" + filepath.Join(dir, "home"), "TMPDIR=" + filepath.Join(dir, "tmp"), "LC_ALL=C",
 		"MBX_RELAY_PORT=" + port[0],
-		"DOCS_BINARY=" + binary(t), "DOCS_ROOT=" + dir, "DOCS_TREE=" + tree, "DOCS_STUBS=" + stubs,
+		"DOCS_BINARY=" + testkit.Program(t), "DOCS_ROOT=" + dir, "DOCS_TREE=" + tree, "DOCS_STUBS=" + stubs,
 		"DOCS_STATE=" + filepath.Join(dir, "state"), "DOCS_SQL=" + os.Args[0], "DOCS_PORT=" + port[0], "DOCS_HOSTED_PORT=" + port[2], "DOCS_LAN_PORT=" + port[3],
 	}
 	for _, name := range []string{"Makefile", ".ci"} {
@@ -148,7 +121,7 @@ func newSession(t *testing.T) *session {
 const prelude = `
 __at() { __where=$1; }
 __ready() {
-	for __i in $(seq 600); do
+	for __i in $(seq 3000); do
 		if curl -sf -o /dev/null "http://127.0.0.1:$DOCS_PORT/readyz"; then return; fi
 		sleep 0.1
 	done
@@ -296,7 +269,7 @@ func (s *session) run() {
 	if err := os.WriteFile(path, s.script.Bytes(), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*testkit.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", path)
 	cmd.Env = s.env

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // moveMachine moves the relay to a new machine, with a copy of its volume or by a recovery. The
@@ -46,7 +47,7 @@ func (s *scenario) bootRetired() bool {
 	}
 	s.logf("retired machine %d boots", slices.Index(s.retired, retired))
 	if !retired.serve() {
-		s.t.Fatalf("the retired machine does not start: %v\n%s", retired.err, retired.stderr)
+		s.t.Fatalf("the retired machine does not start: %v\n%s", retired.Err, retired.Output)
 	}
 	s.bucketInDoubt, s.retiredBooted = true, true
 	retired.awaitIdle()
@@ -55,9 +56,9 @@ func (s *scenario) bootRetired() bool {
 	}
 	retired.client.Close()
 	if s.chance(50) {
-		retired.kill()
+		retired.Kill()
 	} else {
-		retired.stop(s.t)
+		retired.Stop()
 	}
 	return true
 }
@@ -70,7 +71,7 @@ func (s *scenario) checkRetired(retired *modelRelay) {
 	inBucket := accessModel{history: s.model.history, store: s.model.bucket}
 	for _, k := range s.senderKeys() {
 		if inBucket.refusal(k) == isRevoked && s.isServed(k) && !retired.hasCondition(bucketConflict) {
-			s.t.Fatalf("the retired machine serves %s and reports no other relay, although its host is revoked\n%s", k, retired.stderr)
+			s.t.Fatalf("the retired machine serves %s and reports no other relay, although its host is revoked\n%s", k, retired.Output)
 		}
 	}
 }
@@ -180,7 +181,7 @@ func (s *scenario) decide(lost []*fact) {
 		s.act(true, "conditions", "acknowledge", recoveryDegraded)
 	}
 	s.takeOver()
-	d.await("the operator's decision ends the conditions", func() bool { return !d.awaitsDecision() })
+	testkit.WaitUntil(d.t, "the operator's decision ends the conditions", func() bool { return !d.awaitsDecision() })
 	s.retiredBooted, s.recordsLost = false, false
 }
 

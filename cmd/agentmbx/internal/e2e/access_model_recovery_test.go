@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,7 +50,7 @@ func (s *scenario) start(settings startSettings) {
 	}
 	if !settings.bucket {
 		if len(s.model.known(factUsedBucket)) > 0 {
-			s.wantReport("its bucket is not set", d.stderr.String(), "MBX_BACKUP_URL")
+			s.wantReport("its bucket is not set", d.Output.String(), "MBX_BACKUP_URL")
 		}
 		return
 	}
@@ -74,9 +75,9 @@ func (s *scenario) launch(settings startSettings) {
 		mayNeedIssuer = s.private == accountAuthority
 	}
 	if settings.authority != "" || !mayNeedIssuer {
-		s.t.Fatalf("the relay does not start: %v", d.err)
+		s.t.Fatalf("the relay does not start: %v", d.Err)
 	}
-	s.wantReport("it cannot check tokens without its settings", d.stderr.String(), "MBX_RELAY_AUTHORITY")
+	s.wantReport("it cannot check tokens without its settings", d.Output.String(), "MBX_RELAY_AUTHORITY")
 	s.logf("the relay refuses to start without its issuer")
 	settings.authority = s.authority
 	s.launch(settings)
@@ -110,7 +111,7 @@ func (s *scenario) stop() {
 	d.setBucketDown(false)
 	d.awaitIdle()
 	d.client.Close()
-	d.stop(s.t)
+	d.Stop()
 	if d.settings.bucket {
 		maps.Copy(s.model.bucket, s.model.store)
 	}
@@ -121,9 +122,9 @@ func (s *scenario) stop() {
 func (s *scenario) loseStore() {
 	if d := s.relay; d.bucketDown {
 		if s.model.unsaved(factRevoked) {
-			d.await("the relay reports that it cannot upload a revocation", func() bool { return d.hasCondition("bucket-failing") })
+			testkit.WaitUntil(d.t, "the relay reports that it cannot upload a revocation", func() bool { return d.hasCondition("bucket-failing") })
 		}
-		d.kill()
+		d.Kill()
 		d.setBucketDown(false)
 	} else {
 		s.stop()
@@ -175,7 +176,7 @@ func (s *scenario) failBucket() {
 func (s *scenario) awaitUploads() {
 	d := s.relay
 	d.awaitIdle()
-	d.await("the bucket has every change", func() bool { return d.status().Offsite.Lag == 0 })
+	testkit.WaitUntil(d.t, "the bucket has every change", func() bool { return d.status().Offsite.Lag == 0 })
 	maps.Copy(s.model.bucket, s.model.store)
 }
 
@@ -289,7 +290,7 @@ func (s *scenario) recoverStore() {
 		s.startedEmpty = true
 		s.startRecovered()
 		if !d.settings.bucket {
-			s.wantReport("it starts empty", d.stderr.String(), "created an empty")
+			s.wantReport("it starts empty", d.Output.String(), "created an empty")
 		}
 		return
 	}

@@ -1,5 +1,7 @@
 package e2e
 
+import "github.com/agentmbx/agentmbx/relay/testkit"
+
 // newReplica returns a replica with the relay's settings and an empty folder. It is not started.
 func (d *modelRelay) newReplica() *modelRelay {
 	replica := *d
@@ -24,9 +26,9 @@ func (s *scenario) addReplica() bool {
 		s.relay = second
 		s.checkTokens()
 		second.client.Close()
-		second.stop(s.t)
+		second.Stop()
 	} else if s.model.authority() != accountAuthority {
-		s.t.Fatalf("the replica does not start: %v", second.err)
+		s.t.Fatalf("the replica does not start: %v", second.Err)
 	}
 	s.relay = first
 	return true
@@ -62,14 +64,14 @@ func (s *scenario) emptyDatabase() bool {
 	if !holderServes && s.chance(50) {
 		s.logf("the replica that has a backup starts first")
 		if holderServes = holder.serve(); !holderServes {
-			s.wantReport("it has backups of a lost store", holder.stderr.String(), "an empty relay would admit revoked hosts")
+			s.wantReport("it has backups of a lost store", holder.Output.String(), "an empty relay would admit revoked hosts")
 		}
 	}
 	if !other.serve() {
-		s.t.Fatalf("the replica without backups does not start: %v\n%s", other.err, other.stderr)
+		s.t.Fatalf("the replica without backups does not start: %v\n%s", other.Err, other.Output)
 	}
 	if !holderServes && !holder.serve() {
-		s.t.Fatalf("the replica that has a backup does not start: %v", holder.err)
+		s.t.Fatalf("the replica that has a backup does not start: %v", holder.Err)
 	}
 	replaced := !holder.settings.bucket || holder.hasCondition(storeReplaced)
 	if replaced {
@@ -80,7 +82,7 @@ func (s *scenario) emptyDatabase() bool {
 		s.checkRevoked()
 	}
 	other.client.Close()
-	other.stop(s.t)
+	other.Stop()
 
 	s.startedEmpty = true
 	if replaced && s.chance(25) {
@@ -90,7 +92,7 @@ func (s *scenario) emptyDatabase() bool {
 	}
 	if replaced { // it takes no backups, so it does not become idle
 		holder.client.Close()
-		holder.stop(s.t)
+		holder.Stop()
 	} else {
 		s.stop()
 	}
@@ -101,7 +103,7 @@ func (s *scenario) emptyDatabase() bool {
 
 // checkReplacedStore requires a replica to be unhealthy and to refuse every enrolment.
 func (s *scenario) checkReplacedStore(replica *modelRelay) {
-	replica.await("each replica reports that the database was emptied", func() bool {
+	testkit.WaitUntil(replica.t, "each replica reports that the database was emptied", func() bool {
 		return replica.hasCondition(storeReplaced) && !replica.status().Ready
 	})
 	caller := s.stranger.current().caller()
@@ -115,5 +117,5 @@ func (s *scenario) checkReplacedStore(replica *modelRelay) {
 func (s *scenario) acceptEmptyStore() {
 	s.logf("accept the new store")
 	s.act(true, "conditions", "acknowledge", storeReplaced)
-	s.relay.await("the relay serves hosts again", func() bool { return s.relay.status().Ready })
+	testkit.WaitUntil(s.relay.t, "the relay serves hosts again", func() bool { return s.relay.status().Ready })
 }

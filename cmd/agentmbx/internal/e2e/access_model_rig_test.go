@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,32 +97,21 @@ func (d *modelRelay) env() []string {
 // serve starts the relay. It returns false if the relay exits instead of serving.
 func (d *modelRelay) serve() bool {
 	d.started = time.Now().Truncate(time.Millisecond)
-	p := &process{t: d.t, cmd: program(d.t, "", "relay", "serve"), stderr: &lockedBuffer{}, done: make(chan struct{})}
-	p.cmd.Env = append(p.cmd.Env, d.env()...)
-	p.cmd.Stdout, p.cmd.Stderr = p.stderr, p.stderr
-	if err := p.cmd.Start(); err != nil {
-		d.t.Fatal(err)
-	}
-	go func() {
-		p.err = p.cmd.Wait()
-		close(p.done)
-	}()
-	d.t.Cleanup(p.kill)
+	cmd := program(d.t, "relay", "serve")
+	cmd.Env = append(cmd.Env, d.env()...)
+	p := launch(d.t, cmd)
 	d.process = p
-	var lines []string
-	d.await("the relay serves or exits", func() bool {
-		select {
-		case <-p.done:
+	serving := false
+	p.WaitUntil("the relay serves or exits", func() bool {
+		if p.Exited() {
 			return true
-		default:
-			lines = startupLines.FindStringSubmatch(p.stderr.String())
-			return lines != nil
 		}
+		serving = p.isServing()
+		return serving
 	})
-	if lines == nil {
+	if !serving {
 		return false
 	}
-	p.url = lines[1]
 	var err error
 	if d.client, err = relayclient.New(p.url, relayclient.Options{Timeout: time.Minute}); err != nil {
 		d.t.Fatal(err)
@@ -130,21 +120,9 @@ func (d *modelRelay) serve() bool {
 	return true
 }
 
-// await is like the function await, but polls less often, because many relays run at once.
-func (d *modelRelay) await(what string, ok func() bool) {
-	d.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for pause := 20 * time.Millisecond; !ok(); pause = min(2*pause, 300*time.Millisecond) {
-		if time.Now().After(deadline) {
-			d.t.Fatalf("still not: %s", what)
-		}
-		<-time.After(pause)
-	}
-}
-
 // awaitIdle waits for the first upload of a start, and for the backup that follows a restore.
 func (d *modelRelay) awaitIdle() {
-	d.await("the relay has finished its uploads and backups", func() bool {
+	testkit.WaitUntil(d.t, "the relay has finished its uploads and backups", func() bool {
 		status := d.status()
 		job := status.Job(admin.JobBackup)
 		postponed := time.Until(job.Next) > 10*time.Second // a refused backup stays wanted

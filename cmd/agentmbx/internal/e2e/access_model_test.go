@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // quickSeeds need no PostgreSQL.
@@ -85,7 +86,7 @@ func seedsFromEnvironment(t *testing.T) (seeds []int) {
 
 // runSeeds runs each seed as a subtest and returns the situations that they reached.
 func runSeeds(t *testing.T, seeds []int) (reached []string) {
-	binary(t) // if the test is skipped, start no server
+	testkit.Program(t) // if the test is skipped, start no server
 	var mu sync.Mutex
 	var group errgroup.Group
 	group.SetLimit(10) // more than the processors, because a replica waits for a second when it stops
@@ -200,7 +201,7 @@ func (s *scenario) reach(situation string) {
 func (s *scenario) printSteps() {
 	s.t.Logf("seed %d:\n%s", s.seed, strings.Join(s.events, "\n"))
 	if s.t.Failed() && s.relay != nil && s.relay.process != nil {
-		s.t.Logf("the log of the last relay:\n%s", s.relay.stderr)
+		s.t.Logf("the log of the last relay:\n%s", s.relay.Output)
 	}
 	s.t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^TestAccessModel$' ./cmd/agentmbx/internal/e2e", s.seed)
 }

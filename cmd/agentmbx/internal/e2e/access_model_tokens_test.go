@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // modelToken is a named admin token.
@@ -65,8 +66,8 @@ var adminAddress = regexp.MustCompile(`(http://\S+) \(named tokens`)
 
 func (s *scenario) adminURL() string {
 	var address []string
-	s.relay.await("the relay prints its admin address", func() bool {
-		address = adminAddress.FindStringSubmatch(s.relay.stderr.String())
+	testkit.WaitUntil(s.relay.t, "the relay prints its admin address", func() bool {
+		address = adminAddress.FindStringSubmatch(s.relay.Output.String())
 		return address != nil
 	})
 	return address[1]

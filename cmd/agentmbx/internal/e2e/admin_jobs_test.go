@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"bytes"
 	"encoding/json"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -11,24 +9,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
-
-// runOnStore runs a command on the store in dir and returns its output and exit code.
-func runOnStore(t *testing.T, dir string, args ...string) (stdout, stderr string, code int) {
-	t.Helper()
-	var out, errw bytes.Buffer
-	cmd := exec.Command(binary(t), append(args, "--store-dir", dir)...)
-	cmd.Stdout, cmd.Stderr = &out, &errw
-	_ = cmd.Run() // the exit code is returned instead
-	return out.String(), errw.String(), cmd.ProcessState.ExitCode()
-}
 
 // awaitSweep waits until a sweep that began after since has finished. A relay sweeps
 // once when it starts.
 func awaitSweep(t *testing.T, dir string, since time.Time) {
 	t.Helper()
-	await(t, "the first sweep", func() bool {
-		out, errw, _ := runOnStore(t, dir, "relay", "admin", "jobs", "--json")
+	testkit.WaitUntil(t, "the first sweep", func() bool {
+		_, out, errw := runOnStore(t, dir, "relay", "admin", "jobs", "--json")
 		var states []jobs.State
 		if err := json.Unmarshal([]byte(out), &states); err != nil {
 			t.Fatalf("list jobs: %v: %s", err, errw)
@@ -45,7 +34,7 @@ func TestAdminJobs(t *testing.T) {
 	p := serve(t, dir)
 	list := func(running bool) map[string]jobs.State {
 		t.Helper()
-		out, errw, code := runOnStore(t, dir, "relay", "admin", "jobs", "--json")
+		code, out, errw := runOnStore(t, dir, "relay", "admin", "jobs", "--json")
 		var states []jobs.State
 		if err := json.Unmarshal([]byte(out), &states); err != nil || code != 0 {
 			t.Fatalf("jobs: got code %d, %v, %q, %q; want 0 and JSON", code, err, out, errw)
@@ -66,11 +55,11 @@ func TestAdminJobs(t *testing.T) {
 	}
 	list(true)
 	awaitSweep(t, dir, time.Time{})
-	out, errw, code := runOnStore(t, dir, "relay", "admin", "jobs", "run", "sweep", "--confirm")
+	code, out, errw := runOnStore(t, dir, "relay", "admin", "jobs", "run", "sweep", "--confirm")
 	if code != 0 || !strings.HasPrefix(out, "sweep: run ") || errw != "" {
 		t.Errorf("run sweep: got code %d, %q, %q; want 0 and how it went", code, out, errw)
 	}
-	out, errw, code = runOnStore(t, dir, "relay", "admin", "jobs", "run", "backup", "--json")
+	code, out, errw = runOnStore(t, dir, "relay", "admin", "jobs", "run", "backup", "--json")
 	var run jobs.Run
 	if err := json.Unmarshal([]byte(out), &run); err != nil || code != 0 || run.Outcome != "ok" || !strings.HasPrefix(run.AskedBy, "cli:") || len(run.Result) == 0 {
 		t.Errorf("run backup: got code %d, %v, %+v, %q; want an ok run with its receipt", code, err, run, errw)
@@ -78,30 +67,30 @@ func TestAdminJobs(t *testing.T) {
 	if last := list(true)[admin.JobBackup].LastOK; last == nil || last.ID != run.ID {
 		t.Errorf("the last backup that went well: got %+v; want run %d", last, run.ID)
 	}
-	out, _, code = runOnStore(t, dir, "relay", "admin", "jobs")
+	code, out, _ = runOnStore(t, dir, "relay", "admin", "jobs")
 	for _, want := range []string{"JOB", "17 3 * * *", "every 30s", "backup", " ok "} {
 		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("jobs: got code %d, %q; want %q in it", code, out, want)
 		}
 	}
-	_, errw, code = runOnStore(t, dir, "relay", "admin", "jobs", "run", "no-such")
+	code, _, errw = runOnStore(t, dir, "relay", "admin", "jobs", "run", "no-such")
 	if code != 4 || !strings.Contains(errw, "no such job") || strings.Count(errw, "\n") != 1 {
 		t.Errorf("an unknown job: got code %d, %q; want 4 and one line", code, errw)
 	}
-	p.kill()
+	p.Kill()
 
 	list(false)
-	out, errw, code = runOnStore(t, dir, "relay", "admin", "jobs", "run", "checkpoint")
+	code, out, errw = runOnStore(t, dir, "relay", "admin", "jobs", "run", "checkpoint")
 	if code != 0 || !strings.HasPrefix(out, "checkpoint: run ") {
 		t.Errorf("run checkpoint without a relay: got code %d, %q, %q; want 0", code, out, errw)
 	}
 	for _, job := range []string{"sweep", "heartbeat"} { // these need a running relay
-		_, errw, code = runOnStore(t, dir, "relay", "admin", "jobs", "run", job)
+		code, _, errw = runOnStore(t, dir, "relay", "admin", "jobs", "run", job)
 		if code != 3 || !strings.Contains(errw, "agentmbx relay serve") || strings.Count(errw, "\n") != 1 {
 			t.Errorf("run %s without a relay: got code %d, %q; want 3 and one line that says what to do", job, code, errw)
 		}
 	}
-	if out, _, _ = runOnStore(t, dir, "relay", "admin", "jobs"); !strings.Contains(out, "relay not running") {
+	if _, out, _ = runOnStore(t, dir, "relay", "admin", "jobs"); !strings.Contains(out, "relay not running") {
 		t.Errorf("jobs without a relay: got %q; want it to say that none runs by itself", out)
 	}
 }

@@ -79,9 +79,9 @@ func TestRemoteAdminAPI(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir, "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+fullHash, "MBX_ADMIN_READONLY_TOKEN_SHA256="+readingHash,
 		"MBX_ADMIN_TLS_CERT="+cert, "MBX_ADMIN_TLS_KEY="+key)
-	m := adminAddressLine.FindStringSubmatch(p.stdout)
-	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only tokens" || strings.Contains(p.stdout, fullHash) {
-		t.Fatalf("got %q; want where the desk is, and no hash", p.stdout)
+	m := adminAddressLine.FindStringSubmatch(p.stdout.String())
+	if m == nil || !strings.HasPrefix(m[1], "https://127.0.0.1:") || m[2] != "full and read-only tokens" || strings.Contains(p.stdout.String(), fullHash) {
+		t.Fatalf("got %q; want where the desk is, and no hash", p.stdout.String())
 	}
 	awaitSweep(t, dir, time.Time{})
 	url := m[1]
@@ -134,9 +134,9 @@ func TestRemoteAdminAPI(t *testing.T) {
 			}
 		})
 	}
-	p.kill()
-	if strings.Contains(p.stderr.String(), secret) || strings.Contains(p.stderr.String(), fullHash) {
-		t.Errorf("the log holds a token or its hash:\n%s", p.stderr)
+	p.Kill()
+	if strings.Contains(p.Output.String(), secret) || strings.Contains(p.Output.String(), fullHash) {
+		t.Errorf("the log holds a token or its hash:\n%s", p.Output)
 	}
 	code, _, errw := command(t, []string{trust}, "relay", "admin", "jobs", "--url", url, "--token-file", full)
 	if code != 1 || !strings.Contains(errw, "cannot reach the relay at "+url) {
@@ -198,14 +198,14 @@ func TestAdminSettingsWithoutAdminAddress(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			p := serve(t, t.TempDir(), tt.env...)
-			p.kill()
+			p.Kill()
 			var lines []string
-			for line := range strings.Lines(p.stderr.String()) {
+			for line := range strings.Lines(p.Output.String()) {
 				if strings.Contains(line, "MBX_ADMIN_") {
 					lines = append(lines, line)
 				}
 			}
-			if len(lines) != min(len(tt.says), 1) || strings.Contains(p.stderr.String(), hash) {
+			if len(lines) != min(len(tt.says), 1) || strings.Contains(p.Output.String(), hash) {
 				t.Fatalf("got %q; want one line for %q, without a hash", lines, tt.says)
 			}
 			for _, name := range append(tt.says, "MBX_ADMIN_LISTEN", "WARN") {
@@ -265,7 +265,7 @@ func TestUnusableAdminAddressStopsStart(t *testing.T) {
 	// With an existing store, the previous relay may still hold the port, so the relay binds
 	// it only after locking the store.
 	dir := t.TempDir()
-	serve(t, dir).kill()
+	serve(t, dir).Kill()
 	code, _, errw := command(t, []string{"MBX_ADMIN_LISTEN=127.0.0.1:" + taken, "MBX_ADMIN_TOKEN_SHA256=" + strings.Repeat("0a", 32)},
 		"relay", "serve", "--store-dir", dir, "--port", "0")
 	if code != 1 || !strings.Contains(errw, "stop the process that is using it, or choose another MBX_ADMIN_LISTEN") {

@@ -14,7 +14,7 @@ func TestAdminOnce(t *testing.T) {
 	p := serve(t, dir)
 	once := func(what string) {
 		t.Helper()
-		out, errw, code := runOnStore(t, dir, "relay", "admin", "--once", "--read-only")
+		code, out, errw := runOnStore(t, dir, "relay", "admin", "--once", "--read-only")
 		if head, _, _ := strings.Cut(out, "\n"); !strings.HasPrefix(head, "agentmbx relay ") || !strings.Contains(head, dir) || !strings.HasSuffix(head, "Z") || strings.Contains(out, "\n▸") {
 			t.Errorf("%s: got %q; want where and when it was taken at its head, and nothing selected", what, out)
 		}
@@ -28,13 +28,13 @@ func TestAdminOnce(t *testing.T) {
 		}
 	}
 	once("with a relay")
-	p.kill()
+	p.Kill()
 	once("without a relay")
-	if _, errw, code := runOnStore(t, dir+"/none", "relay", "admin", "--once"); code == 0 || strings.Count(errw, "\n") != 1 {
+	if code, _, errw := runOnStore(t, dir+"/none", "relay", "admin", "--once"); code == 0 || strings.Count(errw, "\n") != 1 {
 		t.Errorf("no store: got code %d, %q; want an error in one line", code, errw)
 	}
 	for _, bad := range []string{"0", "1ms", "-1s", "2h", "soon"} {
-		if _, errw, code := runOnStore(t, dir, "relay", "admin", "--refresh="+bad); code != cmdutil.CodeUsage || strings.Count(errw, "\n") != 1 {
+		if code, _, errw := runOnStore(t, dir, "relay", "admin", "--refresh="+bad); code != cmdutil.CodeUsage || strings.Count(errw, "\n") != 1 {
 			t.Errorf("--refresh %s: got code %d, %q; want %d and one line", bad, code, errw, cmdutil.CodeUsage)
 		}
 	}

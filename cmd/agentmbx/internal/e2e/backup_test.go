@@ -24,7 +24,7 @@ func TestBackupBesideAnEncryptingRelay(t *testing.T) {
 	}
 	p := serve(t, dir, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
 	take(0, "encrypted     yes") // taken by the running relay
-	p.stop(t)
+	p.Stop()
 	take(3, filepath.Join(dir, "agentmbx.yaml"))
 	take(3, "--plain", filepath.Join(t.TempDir(), "mine.db"))
 	take(0, filepath.Join(dir, "backups"), "--plain")

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // betterAuth is the example server in .ci/services/better-auth, and a browser in which
@@ -62,7 +64,7 @@ func startBetterAuth(t *testing.T, env ...string) *betterAuth {
 	h.issuer, _ = spawn(t, cmd, regexp.MustCompile(`listening on port`))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("Better Auth:\n%s", h.issuer.stderr)
+			t.Logf("Better Auth:\n%s", h.issuer.Output)
 		}
 	})
 
@@ -112,13 +114,13 @@ func (a *betterAuth) login(home *homeDir, choice string) (int, string) {
 	p, code := spawn(a.t, home.command("login", "--base-url", a.base), regexp.MustCompile(`(?m)^code +(\S+)\n`))
 	a.browse("GET", "/device?user_code="+code[1], "", &struct{}{})
 	a.browse("POST", "/device/"+choice, fmt.Sprintf(`{"userCode":%q}`, code[1]), &struct{}{})
-	exit := p.wait()
+	exit := p.Wait()
 	var sessions []struct{ ID string }
 	a.browse("GET", "/list-sessions", "", &sessions)
-	if len(sessions) != 1 || strings.Contains(p.stderr.String(), "WARN") {
-		a.t.Errorf("after login: got %d sessions; want only the browser's, and no warning\n%s", len(sessions), p.stderr)
+	if len(sessions) != 1 || strings.Contains(p.Output.String(), "WARN") {
+		a.t.Errorf("after login: got %d sessions; want only the browser's, and no warning\n%s", len(sessions), p.Output)
 	}
-	return exit, p.stderr.String()
+	return exit, p.Output.String()
 }
 
 // join signs a home in, and returns its client ID.
@@ -151,7 +153,7 @@ func TestBetterAuthLoginToFirstMessage(t *testing.T) {
 				if _, err := from.send(to, subject); err != nil {
 					t.Fatal(err)
 				}
-				await(t, subject+" has arrived", func() bool {
+				testkit.WaitUntil(t, subject+" has arrived", func() bool {
 					return slices.Contains(column[string](to, "SELECT subject FROM messages"), subject)
 				})
 			}
@@ -161,7 +163,7 @@ func TestBetterAuthLoginToFirstMessage(t *testing.T) {
 			}
 
 			first := a.sessionExpiry("home")
-			await(t, "home has renewed its token", func() bool { return a.sessionExpiry("home").After(first) })
+			testkit.WaitUntil(t, "home has renewed its token", func() bool { return a.sessionExpiry("home").After(first) })
 			deliver(work, home, "a message after the renewal")
 		})
 	}
@@ -196,7 +198,7 @@ func TestBetterAuthRefusals(t *testing.T) {
 	}
 	home.run("relay", "set")
 	home.start("--no-lan")
-	await(t, "doctor shows the issuer's reason", func() bool {
+	testkit.WaitUntil(t, "doctor shows the issuer's reason", func() bool {
 		out, _ := home.command("doctor").CombinedOutput()
 		return strings.Contains(string(out), "invalid_client: client is disabled")
 	})

@@ -104,7 +104,7 @@ func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 		wg.Go(func() {
 			for c.pushSome(p, s, r, &accepted) {
 				if accepted.Load() >= int64(accepts) {
-					once.Do(func() { _ = p.cmd.Process.Kill() })
+					once.Do(func() { _ = p.Cmd.Process.Kill() })
 				}
 			}
 		})
@@ -116,7 +116,7 @@ func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 		})
 	}
 	wg.Wait()
-	p.kill()
+	p.Kill()
 }
 
 // pushSome pushes a batch of new items and records the results. It returns false once the

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // mountSecret returns a secret file, and a function that replaces it as Kubernetes does.
@@ -66,13 +67,13 @@ func TestRotatedDatabasePassword(t *testing.T) {
 	r.launch()
 	rotate("rotated-while-waiting")
 	server.Exec(t, server.AdminDSN(name), "ALTER ROLE "+name+" CONNECTION LIMIT -1")
-	r.awaitUp()
+	r.awaitServing()
 	rotate("rotated-while-serving")
-	await(t, "a host enrols", func() bool { return r.alpha.enrolAt(r.url) == nil })
+	testkit.WaitUntil(t, "a host enrols", func() bool { return r.alpha.enrolAt(r.url) == nil })
 	r.awaitHealthy()
 	r.run("backup").want(t, 0, "")
 	r.wantReloadWithoutRestart()
-	if all := r.stderr.String() + r.run("config", "show").out; strings.Contains(all, "rotated-while") {
+	if all := r.Output.String() + r.run("config", "show").out; strings.Contains(all, "rotated-while") {
 		t.Errorf("a password was printed:\n%s", all)
 	}
 }
@@ -103,7 +104,7 @@ func testMissingBucketCredential(t *testing.T, r *bucketRelay) {
 	r.runWith([]string{"MBX_BACKUP_KEEP=many"}, "status").want(t, 2, "MBX_BACKUP_KEEP")
 	r.run("verify", bucketURL+"-other").want(t, 2, variable)
 	r.run("config", "check").want(t, 2, variable)
-	r.kill()
+	r.Kill()
 	for _, command := range []string{"backup", "serve"} {
 		r.run(command).want(t, 2, variable)
 	}

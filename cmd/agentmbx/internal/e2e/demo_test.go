@@ -7,25 +7,25 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // demoRun is a running demo. Its environment names the user's own host and relay, which the
 // demo must ignore.
 type demoRun struct {
-	cmd          *exec.Cmd
-	out          io.Reader
-	errw         *lockedBuffer
+	*process
+	out          *os.File // its standard output; Output has only its standard error
 	tmp, userDir string
 }
 
@@ -38,36 +38,30 @@ func startDemo(t *testing.T, args ...string) *demoRun {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
-	d := &demoRun{cmd: exec.Command(binary(t), append([]string{"demo"}, args...)...), errw: &lockedBuffer{}, tmp: tmp, userDir: t.TempDir()}
-	d.cmd.Env = append(os.Environ(),
-		"TMPDIR="+d.tmp, "HOME="+d.userDir, "MBX_HOME="+filepath.Join(d.userDir, "other"), "MBX_RELAY_URL=http://127.0.0.1:1",
-		"MBX_RELAY_DIR="+filepath.Join(d.userDir, "store"), "MBX_RELAY_KEY=not a key", "MBX_RELAY_PORT=1", "MBX_RELAY_NO_SUCH=1", "MBX_LOG_FORMAT=json")
-	d.cmd.Stderr = d.errw
-	out, err := d.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.out = out
-	if err := d.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = d.cmd.Process.Kill()
-		_ = d.cmd.Wait()
-	})
+	d := &demoRun{tmp: tmp, userDir: t.TempDir()}
+	env := []string{"TMPDIR=" + d.tmp, "HOME=" + d.userDir, "MBX_HOME=" + filepath.Join(d.userDir, "other"), "MBX_RELAY_URL=http://127.0.0.1:1",
+		"MBX_RELAY_DIR=" + filepath.Join(d.userDir, "store"), "MBX_RELAY_KEY=not a key", "MBX_RELAY_PORT=1", "MBX_RELAY_NO_SUCH=1", "MBX_LOG_FORMAT=json"}
+	cmd := plainProgram(t, env, append([]string{"demo"}, args...)...)
+	reader, writer, err := os.Pipe()
+	testkit.NoError(t, err)
+	t.Cleanup(func() { reader.Close() })
+	defer writer.Close() // only the demo keeps it open
+	cmd.Stdout = writer
+	d.process, d.out = launch(t, cmd), reader
 	return d
 }
 
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	const n = 24
+	began := time.Now()
 	d := startDemo(t, "--messages", "24", "--json")
 	out, err := io.ReadAll(d.out)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.cmd.Wait(); err != nil {
-		t.Fatalf("got %v; want exit 0\n%s%s", err, out, d.errw)
+	if d.Wait() != 0 {
+		t.Fatalf("got %v; want exit 0\n%s%s", d.Err, out, d.Output)
 	}
 	var got demo.Result
 	dec := json.NewDecoder(bytes.NewReader(out))
@@ -79,11 +73,11 @@ func TestDemo(t *testing.T) {
 	if got != want {
 		t.Errorf("got %+v; want %+v", got, want)
 	}
-	if got.Seconds <= 0 || got.Seconds > 60 {
-		t.Errorf("got %.1f seconds; want under a minute", got.Seconds)
+	if got.Seconds <= 0 || got.Seconds > time.Since(began).Seconds()+1 {
+		t.Errorf("got %.1f seconds; want the time that the demo took", got.Seconds)
 	}
-	if dec.More() || d.errw.String() != "" {
-		t.Errorf("got stdout %q, stderr %q; want one value and silence", out, d.errw)
+	if dec.More() || d.Output.String() != "" {
+		t.Errorf("got stdout %q, stderr %q; want one value and silence", out, d.Output)
 	}
 	clitest.WantEmptyDir(t, d.tmp)
 	clitest.WantEmptyDir(t, d.userDir)
@@ -116,22 +110,20 @@ func TestDemoEndsItsChildren(t *testing.T) {
 					relay = m[1]
 				}
 				if strings.HasPrefix(sc.Text(), "4. ") { // both daemons are running by step 4
-					if err := d.cmd.Process.Signal(tt.signal); err != nil {
-						t.Fatal(err)
-					}
+					d.Signal(tt.signal)
 				}
 			}
-			err := d.cmd.Wait()
+			code := d.Wait()
 			if !strings.Contains(story, "\n4. ") || relay == "" {
-				t.Fatalf("got %v\n%s%s; want step 4 with a relay", err, story, d.errw)
+				t.Fatalf("got %v\n%s%s; want step 4 with a relay", d.Err, story, d.Output)
 			}
 			if tt.clean {
-				if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "interrupted") {
-					t.Errorf("got code %d, stderr %q; want 1 and that it was interrupted", code, d.errw)
+				if code != 1 || !strings.Contains(d.Output.String(), "interrupted") {
+					t.Errorf("got code %d, stderr %q; want 1 and that it was interrupted", code, d.Output)
 				}
 				clitest.WantEmptyDir(t, d.tmp)
 			}
-			await(t, "the relay is gone", func() bool {
+			testkit.WaitUntil(t, "the relay is gone", func() bool {
 				c, err := net.Dial("tcp", relay)
 				if err == nil {
 					c.Close()
@@ -154,8 +146,8 @@ func TestDemoKillsInFlight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.cmd.Wait(); err != nil {
-		t.Fatalf("got %v; want exit 0\n%s%s", err, out, d.errw)
+	if d.Wait() != 0 {
+		t.Fatalf("got %v; want exit 0\n%s%s", d.Err, out, d.Output)
 	}
 	kills := regexp.MustCompile(`kill -9 of .*; in flight: (\d+)`).FindAllStringSubmatch(string(out), -1)
 	if len(kills) != 3 {
@@ -166,8 +158,8 @@ func TestDemoKillsInFlight(t *testing.T) {
 			t.Errorf("got %q; want mail on its way", k[0])
 		}
 	}
-	if bytes.ContainsRune(out, '\r') || d.errw.String() != "" {
-		t.Errorf("got stdout %q, stderr %q; want lines and silence", out, d.errw)
+	if bytes.ContainsRune(out, '\r') || d.Output.String() != "" {
+		t.Errorf("got stdout %q, stderr %q; want lines and silence", out, d.Output)
 	}
 }
 
@@ -178,12 +170,11 @@ func TestDemoWithoutAReader(t *testing.T) {
 	if _, err := bufio.NewReader(d.out).ReadString('\n'); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.out.(io.Closer).Close(); err != nil {
+	if err := d.out.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_ = d.cmd.Wait()
-	if code := d.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(d.errw.String(), "print the demo's output") {
-		t.Errorf("got %s, stderr %q; want code 1 and why", d.cmd.ProcessState, d.errw)
+	if code := d.Wait(); code != 1 || !strings.Contains(d.Output.String(), "print the demo's output") {
+		t.Errorf("got %s, stderr %q; want code 1 and why", d.Cmd.ProcessState, d.Output)
 	}
 	clitest.WantEmptyDir(t, d.tmp)
 }

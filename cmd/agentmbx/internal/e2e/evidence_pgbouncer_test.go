@@ -4,14 +4,13 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Every evidence command works through PgBouncer in transaction mode, and an application
@@ -30,8 +29,8 @@ func TestEvidenceThroughPgBouncer(t *testing.T) {
 			pg.Exec(t, admin, "CREATE TABLE orders (id int); ALTER TABLE orders OWNER TO "+login)
 			run := func(stdin, args string) string {
 				t.Helper()
-				cmd := exec.Command(binary(t), strings.Fields("evidence "+args)...)
-				cmd.Env, cmd.Stdin = append(append(os.Environ(), env...), "IBEX_RELAY_LISTEN=off"), strings.NewReader(stdin)
+				cmd := plainProgram(t, env, strings.Fields("evidence "+args)...)
+				cmd.Env, cmd.Stdin = append(cmd.Env, "IBEX_RELAY_LISTEN=off"), strings.NewReader(stdin)
 				out, err := cmd.CombinedOutput()
 				if err != nil && args != "status" { // status exits 5 while events are poison
 					t.Fatalf("%s: %v\n%s", args, err, out)
@@ -49,7 +48,7 @@ func TestEvidenceThroughPgBouncer(t *testing.T) {
 			}
 			awaitStatus := func(delivered, poison int) {
 				t.Helper()
-				await(t, "the relay has finished", func() bool {
+				testkit.WaitUntil(t, "the relay has finished", func() bool {
 					status := run("", "status")
 					return strings.Contains(status, fmt.Sprint("delivered ", delivered)) && strings.Contains(status, fmt.Sprint("poison ", poison))
 				})
@@ -77,7 +76,7 @@ func TestEvidenceThroughPgBouncer(t *testing.T) {
 			run("", "poison discard --all --yes")
 			want("", "replay --yes", "2 events")
 			awaitStatus(2, 0)
-			relay.stop()
+			relay.Stop()
 			want("", "query", "2 events")
 		})
 	}

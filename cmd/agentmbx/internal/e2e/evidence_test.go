@@ -1,21 +1,15 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -25,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 var evidenceOrg = uuid.MustParse("0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001")
@@ -41,42 +36,15 @@ func evidenceEvents(session string, from, n int) []evidence.Event {
 	return events
 }
 
-// evidenceRelay is a running `evidence relay`.
-type evidenceRelay struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	output *lockedBuffer
-	url    string
-}
+var evidenceRelayReady = regexp.MustCompile(`listening on (http://\S+)`)
 
-func startEvidenceRelay(t *testing.T, env ...string) *evidenceRelay {
+// startEvidenceRelay starts `evidence relay` and waits until it serves.
+func startEvidenceRelay(t *testing.T, env ...string) *process {
 	t.Helper()
-	r := &evidenceRelay{t: t, cmd: exec.Command(binary(t), "evidence", "relay"), output: &lockedBuffer{}}
-	r.cmd.Env = append(append(os.Environ(), "IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_LISTEN=127.0.0.1:0", "IBEX_RELAY_POLL_INTERVAL=500ms", "IBEX_RELAY_RECOVER_AFTER=1s"), env...)
-	r.cmd.Stdout, r.cmd.Stderr = r.output, r.output
-	if err := r.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = r.cmd.Process.Kill(); _ = r.cmd.Wait() })
-	await(t, "the relay serves", func() bool {
-		m := regexp.MustCompile(`listening on (http://\S+)`).FindStringSubmatch(r.output.String())
-		if m != nil {
-			r.url = m[1]
-		}
-		return m != nil
-	})
-	return r
-}
-
-// stop sends SIGTERM and requires exit code 0.
-func (r *evidenceRelay) stop() {
-	r.t.Helper()
-	if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := r.cmd.Wait(); err != nil {
-		r.t.Errorf("got %v; want exit code 0\n%s", err, r.output)
-	}
+	defaults := []string{"IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_LISTEN=127.0.0.1:0", "IBEX_RELAY_POLL_INTERVAL=500ms", "IBEX_RELAY_RECOVER_AFTER=1s"}
+	p, m := spawn(t, plainProgram(t, append(defaults, env...), "evidence", "relay"), evidenceRelayReady)
+	p.url = m[1]
+	return p
 }
 
 // Although the evidence relay is killed repeatedly, every event must appear in the sink
@@ -113,24 +81,23 @@ func TestCrashEvidenceRelay(t *testing.T) {
 		}
 		n += each
 		some := before + 1 + int64(rand.IntN(each/2))
-		await(t, "it has delivered some", func() bool { return counts()[evidence.Delivered] >= some })
+		testkit.WaitUntil(t, "it has delivered some", func() bool { return counts()[evidence.Delivered] >= some })
 	}
 	for range envInt(t, "MBX_TORTURE_ROUNDS", 3) {
 		r := startEvidenceRelay(t, env...)
 		work()
-		_ = r.cmd.Process.Kill()
-		_ = r.cmd.Wait()
+		r.Kill()
 	}
 	r := startEvidenceRelay(t, env...)
-	await(t, "it has done what the others left", func() bool { return counts()[evidence.Delivered] == int64(n) })
+	testkit.WaitUntil(t, "it has done what the others left", func() bool { return counts()[evidence.Delivered] == int64(n) })
 	work()
-	r.stop()
+	r.Stop()
 	if c := counts(); c[evidence.InFlight] > 0 {
 		t.Errorf("got %v after a stop; want nothing in flight", c)
 	}
 	last := startEvidenceRelay(t, env...)
-	await(t, "all are delivered", func() bool { return counts()[evidence.Delivered] == int64(n) })
-	last.stop()
+	testkit.WaitUntil(t, "all are delivered", func() bool { return counts()[evidence.Delivered] == int64(n) })
+	last.Stop()
 	s, err := sink.ReadSQLite(ctx, path)
 	if err != nil {
 		t.Fatal(err)
@@ -146,13 +113,13 @@ func TestCrashEvidenceRelay(t *testing.T) {
 // commands alone. The application and the relay use separate roles.
 func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 	t.Parallel()
-	binary(t)
+	testkit.Program(t)
 	pg, ch := postgrestest.Shared(t), clickhousetest.Start(t)
 	database, admin := pg.Database(t)
 	run := func(want int, env map[string]string, in string, args ...string) string {
 		t.Helper()
-		cmd := exec.Command(binary(t), append([]string{"evidence"}, args...)...)
-		cmd.Env, cmd.Stdin = os.Environ(), strings.NewReader(in)
+		cmd := plainProgram(t, nil, append([]string{"evidence"}, args...)...)
+		cmd.Stdin = strings.NewReader(in)
 		for name, value := range env {
 			cmd.Env = append(cmd.Env, name+"="+value)
 		}
@@ -187,7 +154,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 		t.Errorf("got a secret: %s", got)
 	}
 	r := startEvidenceRelay(t, "IBEX_RELAY_POSTGRES_DSN="+relayDSN, "IBEX_RELAY_CLICKHOUSE_DSN="+ch.DSN("default"), "IBEX_RELAY_BATCH_SIZE=128")
-	await(t, "the last batch has ended", func() bool {
+	testkit.WaitUntil(t, "the last batch has ended", func() bool {
 		page := scrape(t, r.url+"/metrics")
 		return strings.Contains(page, "ibex_relay_delivered_total 1000\n") && strings.Contains(page, "ibex_relay_dead_letter_total 3\n")
 	})
@@ -207,13 +174,13 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 		t.Errorf("got %s; want it ready", got)
 	}
 	ch.Stop()
-	await(t, "it is not ready without ClickHouse", func() bool {
+	testkit.WaitUntil(t, "it is not ready without ClickHouse", func() bool {
 		return scrape(t, r.url+"/ready") == `{"ok":false,"problems":["the sink: no response from ClickHouse: connection refused"]}`
 	})
-	r.stop()
+	r.Stop()
 	for _, secret := range []string{"secret-of", clickhousetest.Password, "postgres://"} {
-		if strings.Contains(r.output.String(), secret) {
-			t.Errorf("the relay told %s:\n%s", secret, r.output)
+		if strings.Contains(r.Output.String(), secret) {
+			t.Errorf("the relay told %s:\n%s", secret, r.Output)
 		}
 	}
 }
@@ -245,38 +212,16 @@ func TestEvidenceRelayWithAFailingSink(t *testing.T) {
 		"IBEX_RELAY_CLICKHOUSE_DSN=http://secret:secret@"+strings.TrimPrefix(ch.URL, "http://"))
 	const problem = "the sink: the last batch failed; see the relay's log"
 	put(1)
-	await(t, "it is not ready", func() bool { return scrape(t, r.url+"/ready") == `{"ok":false,"problems":["`+problem+`"]}` })
-	status := exec.Command(binary(t), "evidence", "status", "--file", path)
-	status.Env = append(os.Environ(), "IBEX_RELAY_LISTEN="+strings.TrimPrefix(r.url, "http://"))
+	testkit.WaitUntil(t, "it is not ready", func() bool { return scrape(t, r.url+"/ready") == `{"ok":false,"problems":["`+problem+`"]}` })
+	status := plainProgram(t, []string{"IBEX_RELAY_LISTEN=" + strings.TrimPrefix(r.url, "http://")}, "evidence", "status", "--file", path)
 	if out, _ := status.CombinedOutput(); status.ProcessState.ExitCode() != 5 || !strings.Contains(string(out), "the relay reports: "+problem) {
 		t.Errorf("status: got code %d; want 5, and what the relay says\n%s", status.ProcessState.ExitCode(), out)
 	}
 	takes.Store(true)
 	put(2)
-	await(t, "it is ready again", func() bool { return scrape(t, r.url+"/ready") == `{"ok":true,"problems":[]}` })
-	r.stop()
-	if strings.Contains(r.output.String(), "secret") {
-		t.Errorf("the relay told a secret:\n%s", r.output)
+	testkit.WaitUntil(t, "it is ready again", func() bool { return scrape(t, r.url+"/ready") == `{"ok":true,"problems":[]}` })
+	r.Stop()
+	if strings.Contains(r.Output.String(), "secret") {
+		t.Errorf("the relay told a secret:\n%s", r.Output)
 	}
-}
-
-// scrape returns the response body of a GET, regardless of its status.
-func scrape(t testing.TB, url string) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
 }

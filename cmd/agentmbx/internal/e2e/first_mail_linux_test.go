@@ -23,7 +23,7 @@ type machine struct {
 }
 
 func (m machine) command(args ...string) *exec.Cmd {
-	cmd := program(m.t, m.netns, args...)
+	cmd := programIn(m.t, m.netns, args...)
 	cmd.Dir, cmd.Env = m.home, []string{"HOME=" + m.home, "PATH=" + os.Getenv("PATH")}
 	return cmd
 }
@@ -32,13 +32,11 @@ func (m machine) run(args ...string) string { return m.output(m.command(args...)
 
 func (m machine) output(cmd *exec.Cmd) string {
 	m.t.Helper()
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		m.t.Fatalf("%q: %v\n%s", cmd.Args, err, &stderr)
+	r := runToEnd(m.t, cmd)
+	if r.code != 0 {
+		m.t.Fatalf("%q: got exit code %d\n%s", cmd.Args, r.code, r.errw)
 	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(r.out)
 }
 
 // TestFromNothingToMail runs the five commands that set up a private relay and pair two hosts

@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // healthFault is a fault that a real relay must notice, report and recover from.
@@ -44,27 +45,27 @@ var healthFaults = []healthFault{
 		r.serveHosts()
 		clitest.FillVolume(r.t, filepath.Join(volume, "stuffing"))
 		r.wantPushToFail()
-		return func() { mustWork(r.t, os.Remove(filepath.Join(volume, "stuffing"))) }
+		return func() { testkit.NoError(r.t, os.Remove(filepath.Join(volume, "stuffing"))) }
 	}},
 	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.run("backup").want(r.t, 0, "")
-		mustWork(r.t, os.Remove(filepath.Join(r.dir, "relay.db")))
+		testkit.NoError(r.t, os.Remove(filepath.Join(r.dir, "relay.db")))
 		return func() {
-			r.kill()
+			r.Kill()
 			backups, err := filepath.Glob(filepath.Join(r.dir, "backups", "*.db"))
-			mustWork(r.t, err)
+			testkit.NoError(r.t, err)
 			r.run("restore", backups[0], "--force").want(r.t, 0, "")
 			r.serve()
 		}
 	}},
 	{name: "no file descriptors", condition: "no-file-descriptors", cause: "too many open files", inject: func(r *watchedRelay) func() {
 		r.serveHosts()
-		pid := r.cmd.Process.Pid
+		pid := r.Cmd.Process.Pid
 		var usual unix.Rlimit
-		mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &usual))
-		mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 24, Max: usual.Max}, nil)) // fewer than it has open
-		return func() { mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &usual, nil)) }
+		testkit.NoError(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &usual))
+		testkit.NoError(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 24, Max: usual.Max}, nil)) // fewer than it has open
+		return func() { testkit.NoError(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &usual, nil)) }
 	}},
 	{name: "blocked log", condition: "log-blocked", cause: "stopped reading", inject: blockLog},
 	{name: "hung listener", condition: "listener-failing", cause: "timed out", inject: func(r *watchedRelay) func() {
@@ -85,7 +86,7 @@ var healthFaults = []healthFault{
 		r.run("rotate-epoch").want(r.t, 0, "") // any alert
 		return func() {
 			l, err := net.Listen("tcp", address)
-			mustWork(r.t, err)
+			testkit.NoError(r.t, err)
 			r.t.Cleanup(func() { l.Close() })
 			go func() { _ = http.Serve(l, &webhook{status: http.StatusOK}) }() // ends when l is closed
 			r.run("admin", "deliveries", "test", "dead").want(r.t, 0, "")
@@ -119,14 +120,14 @@ var healthFaults = []healthFault{
 		r.serveHosts()
 		peer := r.peer()
 		peer.serve("MBX_RELAY_RETENTION_DAYS=3")
-		return func() { stopReplica(r.t, peer.process); peer.serve() }
+		return func() { peer.Stop(); peer.serve() }
 	}},
 	{name: "replicas without a bucket", condition: "replicas-without-bucket", cause: "no bucket", inject: func(r *watchedRelay) func() {
 		r.useDatabase()
 		r.serveHosts()
 		peer := r.peer()
 		peer.serve()
-		return func() { stopReplica(r.t, peer.process) }
+		return func() { peer.Stop() }
 	}},
 	{name: "unknown error on a peer", condition: "request-failing", cause: "POST /v2/relay/items.*ZZ999", inject: failPushesOnPeer("ZZ999")},
 	{name: "I/O error in one table", condition: "request-failing", cause: "POST /v2/relay/items.*unavailable", inject: failPushesOnPeer("58030")},
@@ -146,7 +147,7 @@ func failPushesOnPeer(code string) func(*watchedRelay) (repair func()) {
 		peer.wantPushToFail()
 		return func() {
 			server.Exec(r.t, server.AdminDSN(name), "DROP FUNCTION gremlin CASCADE")
-			mustWork(r.t, peer.push())
+			testkit.NoError(r.t, peer.push())
 		}
 	}
 }
@@ -155,19 +156,18 @@ func failPushesOnPeer(code string) func(*watchedRelay) (repair func()) {
 // revocations must finish anyway.
 func blockLog(r *watchedRelay) (repair func()) {
 	reader, writer, err := os.Pipe()
-	mustWork(r.t, err)
+	testkit.NoError(r.t, err)
 	r.t.Cleanup(func() { reader.Close(); writer.Close() })
-	mustWork(r.t, writer.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
+	testkit.NoError(r.t, writer.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
 	if _, err := writer.Write(make([]byte, 2<<20)); !os.IsTimeout(err) {
 		r.t.Fatalf("fill the pipe: got %v; want a timeout", err)
 	}
-	mustWork(r.t, syscall.SetNonblock(int(writer.Fd()), false))
+	testkit.NoError(r.t, syscall.SetNonblock(int(writer.Fd()), false))
 	cmd := r.serveCommand()
 	cmd.Stdout, cmd.Stderr = writer, writer
-	mustWork(r.t, cmd.Start())
-	r.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	r.process = &process{url: "http://127.0.0.1:" + r.port}
-	await(r.t, "it serves", func() bool { return r.alpha.enrolAt(r.url) == nil })
+	r.process = launch(r.t, cmd)
+	r.url = "http://127.0.0.1:" + r.port
+	testkit.WaitUntil(r.t, "it serves", func() bool { return r.alpha.enrolAt(r.url) == nil })
 	r.run("backup").want(r.t, 0, "")
 	r.run("admin", "enrolments", "revoke", "alpha", "--reason", "stolen", "--yes").want(r.t, 0, "")
 	return func() {
@@ -181,7 +181,7 @@ func TestHealthMeansWorking(t *testing.T) {
 		t.Skip("takes a minute and a half")
 	}
 	t.Parallel()
-	binary(t)
+	testkit.Program(t)
 	var cases sync.WaitGroup
 	defer cases.Wait()
 	for _, fault := range healthFaults {
@@ -224,7 +224,7 @@ func testNoFalseAlarms(t *testing.T, replicas bool) {
 	}
 	r.run("backup").want(t, 0, "")
 	for _, n := range nodes {
-		stopReplica(t, n.process)
+		n.Stop()
 		n.serve("MBX_RELAY_RETENTION_DAYS=20")
 	}
 	began := time.Now()
@@ -241,7 +241,7 @@ func testNoFalseAlarms(t *testing.T, replicas bool) {
 	})
 	for _, n := range nodes {
 		n.run("status").want(t, 0, "")
-		if log := n.stderr.String(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "WARN msg=\"condition") {
+		if log := n.Output.String(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "WARN msg=\"condition") {
 			t.Error("the log has an error or a condition")
 		}
 	}
@@ -259,9 +259,9 @@ func sendMalformedRequests(t *testing.T, r *watchedRelay) {
 	}
 	for _, text := range []string{"\x16\x03\x01", "GET /v2/relay/items?after=%zz HTTP/1.1\r\nHost: x\r\n\r\n", "POST /v1/relay/enrol HTTP/1.1\r\nHost: x\r\nContent-Length: 99\r\n\r\n{"} {
 		c, err := net.Dial("tcp", "127.0.0.1:"+r.port)
-		mustWork(t, err)
+		testkit.NoError(t, err)
 		_, err = io.WriteString(c, text)
-		mustWork(t, err)
-		mustWork(t, c.Close())
+		testkit.NoError(t, err)
+		testkit.NoError(t, c.Close())
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,7 +43,7 @@ type watchedRelay struct {
 
 func newWatchedRelay(t *testing.T) *watchedRelay {
 	key, err := wire.GenerateKey()
-	mustWork(t, err)
+	testkit.NoError(t, err)
 	r := &watchedRelay{t: t, dir: filepath.Join(t.TempDir(), "store"), port: quietPort(t), key: key.Public(),
 		alerts: &webhook{status: http.StatusOK}, heartbeats: new(atomic.Int64), alpha: newClient("alpha"), beta: newClient("beta")}
 	mux := http.NewServeMux()
@@ -53,13 +54,6 @@ func newWatchedRelay(t *testing.T) *watchedRelay {
 	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"%s/alerts"}`, server.URL)
 	r.env = []string{"MBX_RELAY_KEY=" + key.Seed(), "MBX_HEARTBEAT_URL=" + server.URL + "/secret-ping"}
 	return r
-}
-
-func mustWork(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // peer returns another replica with the same settings.
@@ -73,7 +67,7 @@ func (r *watchedRelay) peer() *watchedRelay {
 func (r *watchedRelay) useDatabase() (server *postgrestest.Server, name string) {
 	server = postgrestest.Shared(r.t)
 	name, url, err := server.OwnedDatabase(r.t.Context())
-	mustWork(r.t, err)
+	testkit.NoError(r.t, err)
 	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+url)
 	return server, name
 }
@@ -85,7 +79,7 @@ func (r *watchedRelay) useBucket() *s3test.Server {
 }
 
 func (r *watchedRelay) serveCommand(env ...string) *exec.Cmd {
-	cmd := program(r.t, "", "relay", "serve", "--store-dir", r.dir, "--port", r.port)
+	cmd := program(r.t, "relay", "serve", "--store-dir", r.dir, "--port", r.port)
 	cmd.Env = slices.Concat(cmd.Env, r.env, []string{`MBX_ALERTS={"channels":{` + r.channels + `}}`}, env)
 	return cmd
 }
@@ -95,7 +89,7 @@ func (r *watchedRelay) serve(env ...string) {
 	p, _ := spawn(r.t, r.serveCommand(env...), startupLines)
 	p.url, r.process = "http://127.0.0.1:"+r.port, p
 	r.t.Cleanup(func() {
-		if log := p.stderr.String(); strings.Contains(log, "secret-ping") {
+		if log := p.Output.String(); strings.Contains(log, "secret-ping") {
 			r.t.Errorf("the log shows the heartbeat URL:\n%s", log)
 		} else if r.t.Failed() {
 			r.t.Logf("output of %s:\n%s", p.url, log)
@@ -167,11 +161,11 @@ func (r *watchedRelay) failCalls(file, calls, errno string) (stop func()) {
 	if _, err := exec.LookPath("strace"); (err != nil || os.Geteuid() != 0) && os.Getenv("MBX_TEST_STRACE") != "required" {
 		r.t.Skip("requires strace and root")
 	}
-	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(r.cmd.Process.Pid), "-P", file, "-e", "trace="+calls, "-e", "inject="+calls+":error="+errno)
+	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(r.Cmd.Process.Pid), "-P", file, "-e", "trace="+calls, "-e", "inject="+calls+":error="+errno)
 	p, _ := spawn(r.t, strace, regexp.MustCompile("attached"))
 	return func() {
-		mustWork(r.t, p.cmd.Process.Signal(syscall.SIGTERM))
-		p.wait()
+		p.Signal(syscall.SIGTERM)
+		p.Wait()
 	}
 }
 
@@ -180,8 +174,8 @@ func (r *watchedRelay) dropConnections() (stop func()) {
 	if os.Geteuid() != 0 {
 		r.t.Skip("only root can borrow another process's socket")
 	}
-	process, err := unix.PidfdOpen(r.cmd.Process.Pid, 0)
-	mustWork(r.t, err)
+	process, err := unix.PidfdOpen(r.Cmd.Process.Pid, 0)
+	testkit.NoError(r.t, err)
 	defer unix.Close(process)
 	for n := range 100 {
 		fd, err := unix.PidfdGetfd(process, n, 0)
@@ -193,8 +187,8 @@ func (r *watchedRelay) dropConnections() (stop func()) {
 		listens, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ACCEPTCONN)
 		if _, isTCP := address.(*unix.SockaddrInet4); isTCP && listens == 1 {
 			dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-			mustWork(r.t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll))
-			return func() { mustWork(r.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) }
+			testkit.NoError(r.t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll))
+			return func() { testkit.NoError(r.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) }
 		}
 	}
 	r.t.Fatal("cannot find the socket of the mail port")

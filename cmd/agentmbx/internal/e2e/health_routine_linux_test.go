@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestRoutineWorkRaisesNoProblem runs random jobs, admin actions and restarts that overlap, while
@@ -29,7 +30,7 @@ import (
 func TestRoutineWorkRaisesNoProblem(t *testing.T) {
 	t.Parallel()
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("MBX_ROUTINE_SEEDS"), "1"))
-	mustWork(t, err)
+	testkit.NoError(t, err)
 	for seed := 1; seed <= seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
@@ -72,7 +73,7 @@ func runRoutine(t *testing.T, seed int) {
 	for range 14 {
 		n, step := nodes[random.IntN(len(nodes))], routineSteps[random.IntN(len(routineSteps))]
 		t.Log(time.Now().UTC().Format(time.StampMilli), n.port, step.name)
-		mustWork(t, step.do(n))
+		testkit.NoError(t, step.do(n))
 		if random.IntN(2) == 0 {
 			n.awaitJobs()
 		}
@@ -107,7 +108,7 @@ var routineSteps = []struct {
 	{"reload", func(n *routineNode) error { n.run("config", "reload").want(n.t, 0, ""); return nil }},
 	{"restart", func(n *routineNode) error {
 		n.stopWatching()
-		stopReplica(n.t, n.process)
+		n.Stop()
 		n.start()
 		return nil
 	}},
@@ -124,9 +125,9 @@ func (n *routineNode) startJob(name string) error {
 }
 
 func (n *routineNode) awaitJobs() {
-	await(n.t, "the jobs have ended", func() bool {
+	testkit.WaitUntil(n.t, "the jobs have ended", func() bool {
 		states, err := n.client.Jobs(n.t.Context())
-		mustWork(n.t, err)
+		testkit.NoError(n.t, err)
 		return !slices.ContainsFunc(states, func(s jobs.State) bool { return s.Running != nil })
 	})
 }
@@ -155,14 +156,13 @@ func (n *routineNode) statusProblems() ([]string, error) {
 }
 
 func (n *routineNode) readyProblems() ([]string, error) {
-	response, err := http.Get(n.url + "/readyz")
+	status, body, err := tryGet(n.url + "/readyz")
 	if err != nil {
 		return nil, err
 	}
-	defer response.Body.Close()
 	var ready struct{ Problems []string }
-	if err := json.NewDecoder(response.Body).Decode(&ready); err != nil || response.StatusCode != http.StatusOK {
-		return ready.Problems, errors.Join(err, errors.New(response.Status))
+	if err := json.Unmarshal([]byte(body), &ready); err != nil || status != http.StatusOK {
+		return ready.Problems, errors.Join(err, fmt.Errorf("status %d", status))
 	}
 	return ready.Problems, nil
 }

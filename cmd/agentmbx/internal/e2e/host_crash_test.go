@@ -7,18 +7,17 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	_ "modernc.org/sqlite" // to read host.db directly
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestCrashOfHostsAndRelay has two hosts exchange and acknowledge mail through a relay
@@ -61,16 +60,16 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 		t.Logf("round %d: kill the %s", round, []string{"relay", "daemon of home", "daemon of work"}[victim])
 		switch victim {
 		case 0:
-			relay.kill()
+			relay.Kill()
 			relay = serveAt(t, relayDir, relayAt)
 			if relay.epoch != epoch {
 				t.Errorf("round %d: got epoch %s; want %s as before the crash", round, relay.epoch, epoch)
 			}
 		case 1:
-			home.daemon.kill()
+			home.daemon.Kill()
 			home.start("--no-lan")
 		case 2:
-			work.daemon.kill()
+			work.daemon.Kill()
 			work.start("--no-lan")
 		}
 	}
@@ -82,7 +81,7 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 		if len(h.sent) == 0 {
 			t.Errorf("%s has sent nothing", h.name)
 		}
-		h.stopDaemon()
+		h.daemon.Stop()
 	}
 }
 
@@ -115,7 +114,7 @@ func newHome(t *testing.T, name string) *homeDir {
 // command returns an agentmbx command that uses this home and its network namespace.
 func (h *homeDir) command(args ...string) *exec.Cmd {
 	h.t.Helper()
-	return program(h.t, h.netns, append(args, "--home", h.dir)...)
+	return programIn(h.t, h.netns, append(args, "--home", h.dir)...)
 }
 
 // run runs a command that must succeed and returns what it prints.
@@ -151,17 +150,6 @@ func (h *homeDir) start(args ...string) string {
 	p, ready := spawn(h.t, h.command(append([]string{"daemon"}, args...)...), daemonReady)
 	h.daemon = p
 	return ready[0]
-}
-
-// stopDaemon sends SIGTERM to the daemon and requires exit code 0.
-func (h *homeDir) stopDaemon() {
-	h.t.Helper()
-	if err := h.daemon.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		h.t.Error(err)
-	}
-	if code := h.daemon.wait(); code != 0 {
-		h.t.Errorf("the daemon of %s: got exit code %d; want 0\n%s", h.name, code, h.daemon.stderr)
-	}
 }
 
 // send sends a message to another host's owner mailbox and returns its ID.
@@ -250,7 +238,6 @@ func (h *homeDir) pendingWork() string {
 // other's messages exactly once and has receipts for its own.
 func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
 	left := func() string {
 		for _, side := range [][2]*homeDir{{a, b}, {b, a}} {
 			if what := side[0].pendingWork(); what != "" {
@@ -264,12 +251,16 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 		}
 		return ""
 	}
-	for what := left(); what != ""; what = left() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s %s\nhome's daemon:\n%s\nwork's daemon:\n%s", limit, what, a.daemon.stderr, b.daemon.stderr)
+	var pending string
+	defer func() {
+		if pending != "" {
+			t.Logf("%s\n%s's daemon:\n%s\n%s's daemon:\n%s", pending, a.name, a.daemon.Output, b.name, b.daemon.Output)
 		}
-		<-time.After(20 * time.Millisecond)
-	}
+	}()
+	testkit.WaitWithin(t, limit, "the hosts have no pending work", func() bool {
+		pending = left()
+		return pending == ""
+	})
 	for _, side := range [][2]*homeDir{{a, b}, {b, a}} {
 		from, to := side[0], side[1]
 		there := map[string]int{}
@@ -309,7 +300,7 @@ func pairHomes(t *testing.T, printed, joins *homeDir) {
 		t.Fatalf("got %q; want the LAN address in it", ready)
 	}
 	joinHomes(t, printed, joins, addr[1], "127.0.0.1:1")
-	printed.stopDaemon()
+	printed.daemon.Stop()
 }
 
 // joinHomes pairs joins with printed, whose daemon listens at addr. The joining host
@@ -325,84 +316,4 @@ func joinHomes(t *testing.T, printed, joins *homeDir, addr, own string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("join: %v\n%s", err, out)
 	}
-}
-
-// program returns a command that runs the agentmbx binary, in netns if that is not empty.
-func program(t testing.TB, netns string, args ...string) *exec.Cmd {
-	t.Helper()
-	argv := append([]string{binary(t)}, args...)
-	if netns != "" {
-		argv = append([]string{"ip", "netns", "exec", netns}, argv...)
-	}
-	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Env = append(os.Environ(), highRateLimits...)
-	return cmd
-}
-
-// spawn starts cmd, waits until its output matches ready and returns the submatches. The
-// process is killed when the test ends.
-func spawn(t testing.TB, cmd *exec.Cmd, ready *regexp.Regexp) (*process, []string) {
-	t.Helper()
-	p := &process{t: t, cmd: cmd, stderr: &lockedBuffer{}, done: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = p.stderr, p.stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.kill)
-	go func() {
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
-	deadline := time.After(90 * time.Second)
-	for {
-		if m := ready.FindStringSubmatch(p.stderr.String()); m != nil {
-			return p, m
-		}
-		select {
-		case <-p.done:
-			t.Fatalf("%q ended: %v\n%s", cmd.Args, p.err, p.stderr)
-		case <-deadline:
-			t.Fatalf("%q is not ready\n%s", cmd.Args, p.stderr)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-}
-
-// serveAt starts a relay at a fixed address, so that hosts find it again after a restart.
-func serveAt(t *testing.T, dir, addr string) *process {
-	t.Helper()
-	return serveIn(t, "", dir, addr)
-}
-
-func serveIn(t *testing.T, netns, dir, addr string) *process {
-	t.Helper()
-	ip, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p, m := spawn(t, program(t, netns, "relay", "serve", "--store-dir", dir, "--bind", ip, "--port", port), startupLines)
-	p.url, p.epoch = m[1], m[2]
-	return p
-}
-
-// quietPorts holds the ports given to tests, which may not be listening on them yet.
-var quietPorts sync.Map
-
-// quietPort returns a free port below the ephemeral range, so that no outgoing connection
-// takes it while a process restarts.
-func quietPort(t testing.TB) string {
-	t.Helper()
-	for range 100 {
-		port := strconv.Itoa(20000 + rand.IntN(10000))
-		if _, taken := quietPorts.LoadOrStore(port, true); taken {
-			continue
-		}
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
-		if err == nil {
-			l.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return ""
 }

@@ -13,7 +13,7 @@ import (
 // runAs runs a host command as a user, or as root if who is nil, and requires exit code 0.
 func runAs(t *testing.T, who *syscall.Credential, home, args string) {
 	t.Helper()
-	cmd := program(t, "", append(strings.Fields(args), "--home", home)...)
+	cmd := program(t, append(strings.Fields(args), "--home", home)...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: who}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s as %+v: %v\n%s", args, who, err, out)
@@ -48,16 +48,10 @@ func TestRootLeavesTheHomeToItsOwner(t *testing.T) {
 	}
 
 	// A killed daemon leaves the WAL behind, and doctor then opens it read-only.
-	daemon := program(t, "", "daemon", "--no-lan", "--home", home)
-	stderr, err := daemon.StderrPipe()
-	if err := errors.Join(err, daemon.Start()); err != nil {
-		t.Fatal(err)
-	}
-	_, err = stderr.Read(make([]byte, 1)) // the ready line
-	err = errors.Join(err, daemon.Process.Kill())
-	_ = daemon.Wait()
+	daemon, _ := spawn(t, program(t, "daemon", "--no-lan", "--home", home), daemonReady)
+	daemon.Kill()
 	wantOwned("a killed daemon")
-	if err := errors.Join(err, os.Remove(filepath.Join(home, "host.db-shm"))); err != nil {
+	if err := os.Remove(filepath.Join(home, "host.db-shm")); err != nil {
 		t.Fatal(err)
 	}
 	runAs(t, nil, home, "doctor")

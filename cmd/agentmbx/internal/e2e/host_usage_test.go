@@ -178,12 +178,3 @@ func TestHostVariables(t *testing.T) {
 		})
 	}
 }
-
-func readFile(t testing.TB, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}

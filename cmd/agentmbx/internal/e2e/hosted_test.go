@@ -8,9 +8,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // hosted is a relay that requires account tokens, and its issuer. Both keep their addresses
@@ -38,7 +39,7 @@ func newHosted(t *testing.T) *hosted {
 var issuerReadyLine = regexp.MustCompile(`(?m)listening on (http://\S+)`)
 
 func (h *hosted) startIssuer() {
-	h.issuer, _ = spawn(h.t, program(h.t, "", "accounts", "dev", "--dir", h.accounts, "--relay", h.relayURL,
+	h.issuer, _ = spawn(h.t, program(h.t, "accounts", "dev", "--dir", h.accounts, "--relay", h.relayURL,
 		"--listen", "127.0.0.1:"+h.basePort, "--ttl", sessionLife.String(), "--auto-approve", "--strict"), issuerReadyLine)
 }
 
@@ -47,7 +48,7 @@ func (h *hosted) startRelay(more ...string) {
 }
 
 func (h *hosted) serve(more ...string) *exec.Cmd {
-	cmd := program(h.t, "", "relay", "serve", "--store-dir", h.dir, "--port", h.relayPort)
+	cmd := program(h.t, "relay", "serve", "--store-dir", h.dir, "--port", h.relayPort)
 	cmd.Env = append(cmd.Env, "MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL="+h.relayURL, "MBX_RELAY_ISSUER="+h.base)
 	cmd.Env = append(cmd.Env, more...)
 	return cmd
@@ -62,7 +63,7 @@ func (h *hosted) join(home *homeDir) {
 
 func (h *hosted) account(args ...string) string {
 	h.t.Helper()
-	out, err := program(h.t, "", append(append([]string{"accounts"}, args...), "--dir", h.accounts)...).CombinedOutput()
+	out, err := program(h.t, append(append([]string{"accounts"}, args...), "--dir", h.accounts)...).CombinedOutput()
 	if err != nil {
 		h.t.Fatalf("accounts %q: %v\n%s", args, err, out)
 	}
@@ -131,7 +132,7 @@ func TestHostedRelay(t *testing.T) {
 
 	// Mail goes both ways over two sessions.
 	first := time.Time{}
-	await(t, "home has a session", func() bool { first = h.sessionExpiry("home"); return !first.IsZero() })
+	testkit.WaitUntil(t, "home has a session", func() bool { first = h.sessionExpiry("home"); return !first.IsZero() })
 	n := 0
 	both := func() {
 		n++
@@ -144,12 +145,12 @@ func TestHostedRelay(t *testing.T) {
 	for until := first.Add(sessionLife / 2); time.Now().Before(until); {
 		both()
 	}
-	await(t, "home has enrolled again", func() bool { return h.sessionExpiry("home").After(first) })
+	testkit.WaitUntil(t, "home has enrolled again", func() bool { return h.sessionExpiry("home").After(first) })
 	both()
 
 	// The issuer is down for longer than a session. Mail is delayed but not lost.
-	h.issuer.kill()
-	await(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionExpiry("home").Add(time.Second)) })
+	h.issuer.Kill()
+	testkit.WaitUntil(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionExpiry("home").Add(time.Second)) })
 	both()
 	if out, _ := home.try("doctor"); !strings.Contains(out, "session") {
 		t.Errorf("doctor without an issuer: got %q; want what became of the session", out)
@@ -165,14 +166,14 @@ func TestHostedRelay(t *testing.T) {
 	}
 
 	// The issuer revokes one host while its daemon waits in a long poll.
-	await(t, "both wait in long polls", func() bool { return h.openPolls() == 2 })
+	testkit.WaitUntil(t, "both wait in long polls", func() bool { return h.openPolls() == 2 })
 	began := time.Now()
 	h.account("revoke", "work", "--reason", "it was stolen")
-	await(t, "its long poll has ended", func() bool { return h.openPolls() == 1 })
+	testkit.WaitWithin(t, 20*time.Second, "its long poll ends, before its own timeout", func() bool { return h.openPolls() == 1 })
 	t.Logf("its long poll ended within %s of the command's start", time.Since(began).Round(time.Millisecond))
 	refused := func() {
 		t.Helper()
-		await(t, "its doctor says that it is denied", func() bool {
+		testkit.WaitUntil(t, "its doctor says that it is denied", func() bool {
 			out, _ := work.command("doctor").CombinedOutput()
 			return strings.Contains(string(out), "it was stolen")
 		})
@@ -180,12 +181,7 @@ func TestHostedRelay(t *testing.T) {
 	refused()
 
 	// Restoring a backup from before the revocation must not readmit the host.
-	if err := h.relay.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := h.relay.wait(); code != 0 {
-		t.Fatalf("serve: got exit code %d\n%s", code, h.relay.stderr)
-	}
+	h.relay.Stop()
 	if code, _, errw := command(t, nil, "relay", "restore", backup, "--store-dir", h.dir); code != 0 {
 		t.Fatalf("restore: %s", errw)
 	}
@@ -194,12 +190,12 @@ func TestHostedRelay(t *testing.T) {
 		t.Errorf("after the restore: got %q; want the denial", out)
 	}
 	refused()
-	await(t, "the other host is served", func() bool { return h.openPolls() == 1 })
+	testkit.WaitUntil(t, "the other host is served", func() bool { return h.openPolls() == 1 })
 	if resp, err := http.Get(h.relayURL + "/readyz"); err != nil || resp.StatusCode != 200 {
 		t.Errorf("readyz: got %v, %v; want 200", resp, err)
 	} else {
 		resp.Body.Close()
 	}
-	home.stopDaemon()
-	work.stopDaemon()
+	home.daemon.Stop()
+	work.daemon.Stop()
 }

@@ -138,14 +138,8 @@ func TestImportServed(t *testing.T) {
 	if _, code, err := gone.pull(p.url, 0, ""); err != nil || code < 400 {
 		t.Errorf("the revoked key pulls: got status %d, %v; want it refused", code, err)
 	}
-	var ch struct{ Challenge string }
-	if _, err := gone.call(p.url, "POST", "/v1/relay/challenge", map[string]any{"host": "home", "pubkey": gone.Pub()}, &ch); err != nil {
-		t.Fatal(err)
-	}
-	sig := gone.Key.Sign(wire.EnrolPayload(ch.Challenge, "home", gone.Pub(), ""))
-	in := map[string]any{"host": "home", "pubkey": gone.Pub(), "owner_fp": "", "sig": sig}
-	if code, err := gone.call(p.url, "POST", "/v1/relay/enrol", in, nil); err != nil || code < 400 {
-		t.Errorf("the revoked key enrols: got status %d, %v; want it refused", code, err)
+	if status, err := gone.tryEnrol(p.url, nil); err != nil || status.enrol < 400 {
+		t.Errorf("the revoked key enrols: got %+v, %v; want it refused", status, err)
 	}
 
 	retry := pushItem{"envelope", want.Items[1].ID, []pushTarget{{want.Items[1].Target, wires[want.Items[1].ID]}}}
@@ -171,7 +165,7 @@ func TestImportServed(t *testing.T) {
 	if results, err = work.push(p.url, key, fresh); err != nil || results[0].Status != "accepted" || results[0].Targets[0].Seq <= want.Home {
 		t.Errorf("new mail: got %+v, %v; want a seq above %d", results, err, want.Home)
 	}
-	p.kill()
+	p.Kill()
 	// The imported store can be backed up, and the backup passes a drill.
 	runProgram(t, nil, "relay", "backup", "--store-dir", dir).want(t, 0, "")
 	runProgram(t, nil, "relay", "drill", "--store-dir", dir).want(t, 0, "")

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestRelayInitAsks(t *testing.T) {
@@ -16,7 +17,7 @@ func TestRelayInitAsks(t *testing.T) {
 	_, hookURL := startWebhook(t)
 	for last, code := range map[string]int{hookURL + "\n": 0, "\x03": 3} {
 		o := newOperator(t)
-		cmd, terminal, out, done := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "init", "--store-dir", o.dir)
+		p, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "init", "--store-dir", o.dir)
 		conn, err := terminal.SyscallConn()
 		if err != nil {
 			t.Fatal(err)
@@ -35,17 +36,17 @@ func TestRelayInitAsks(t *testing.T) {
 			{"ID (not shown): ", s3test.AccessKeyID + "\n"}, {"key (not shown): ", s3test.SecretAccessKey + "\n"},
 			{"(empty for none): ", "webhook\n"}, {"channel (not shown): ", last},
 		} {
-			await(t, "the question "+step[0], func() bool {
-				return strings.HasSuffix(out.String()[seen:], step[0]) && echoes() != strings.Contains(step[0], "not shown")
+			testkit.WaitUntil(t, "the question "+step[0], func() bool {
+				return strings.HasSuffix(p.Output.String()[seen:], step[0]) && echoes() != strings.Contains(step[0], "not shown")
 			})
-			seen = len(out.String())
+			seen = len(p.Output.String())
 			if _, err := terminal.WriteString(step[1]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		<-done
-		text := out.String()
-		if got := cmd.ProcessState.ExitCode(); got != code || !echoes() || strings.Contains(text, "s3cret") || strings.Contains(text, s3test.SecretAccessKey) {
+		got := p.Wait()
+		text := p.Output.String()
+		if got != code || !echoes() || strings.Contains(text, "s3cret") || strings.Contains(text, s3test.SecretAccessKey) {
 			t.Fatalf("got exit code %d, echo %v; want %d, the echo on and no secret:\n%s", got, echoes(), code, text)
 		}
 		if code != 0 {

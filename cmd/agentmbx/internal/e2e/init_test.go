@@ -36,7 +36,7 @@ func (o operator) run(env []string, args ...string) commandResult {
 
 func (o operator) serve() *process {
 	o.t.Helper()
-	cmd := program(o.t, "", "relay", "serve")
+	cmd := program(o.t, "relay", "serve")
 	cmd.Env = append(cmd.Env, "HOME="+o.home)
 	p, m := spawn(o.t, cmd, startupLines)
 	if m[1] != o.url {
@@ -114,7 +114,7 @@ func TestRelayInit(t *testing.T) {
 	if readFile(t, envFile) != saved {
 		t.Error("a repeated run changed agentmbx.env")
 	}
-	p.kill()
+	p.Kill()
 
 	// After the folder is lost, init points to the backups, and the saved file restores the rest.
 	if err := os.RemoveAll(o.dir); err != nil {
@@ -126,7 +126,7 @@ func TestRelayInit(t *testing.T) {
 		t.Fatal(err)
 	}
 	writeFile(t, envFile, saved)
-	wantSubstrings(t, o.serve().stderr.String(), "restored MBX_RELAY_RESTORE_IF_EMPTY", key)
+	wantSubstrings(t, o.serve().Output.String(), "restored MBX_RELAY_RESTORE_IF_EMPTY", key)
 	o.run(nil, "config", "check", "--probe").want(t, 0, "alert channel ops: ok")
 }
 

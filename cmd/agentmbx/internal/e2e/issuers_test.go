@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,12 +35,7 @@ func startWithTokens(h *hosted, host *homeDir, source string) {
 
 func awaitSession(h *hosted, host *homeDir) {
 	h.t.Helper()
-	await(h.t, host.name+" has a session", func() bool { return !h.sessionExpiry(host.name).IsZero() })
-}
-
-func awaitLog(t *testing.T, p *process, text string) {
-	t.Helper()
-	await(t, "the log contains "+text, func() bool { return strings.Contains(p.stderr.String(), text) })
+	testkit.WaitUntil(h.t, host.name+" has a session", func() bool { return !h.sessionExpiry(host.name).IsZero() })
 }
 
 // tokenFile gives a host a cloud key and a token bound to it, and returns the variable
@@ -102,9 +98,9 @@ func TestIssuerTokenShapes(t *testing.T) {
 
 			h.startRelay()
 			startWithTokens(h, host, source)
-			awaitLog(t, h.relay, "add it to MBX_RELAY_EXTRA_AUDIENCES")
-			host.stopDaemon()
-			h.relay.kill()
+			h.relay.WaitForText("add it to MBX_RELAY_EXTRA_AUDIENCES", 1)
+			host.daemon.Stop()
+			h.relay.Kill()
 
 			// The issuer is down, so the restarted relay must use the RSA key that it saved.
 			issuer.Close()
@@ -121,7 +117,7 @@ func TestIssuerTokenShapes(t *testing.T) {
 			if res.StatusCode != http.StatusOK {
 				t.Fatalf("push a denial: got status %d; want 200", res.StatusCode)
 			}
-			await(t, "the denial of its azp reaches the host", func() bool {
+			testkit.WaitUntil(t, "the denial of its azp reaches the host", func() bool {
 				out, _ := host.command("doctor").CombinedOutput()
 				return bytes.Contains(out, []byte("it was stolen"))
 			})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // smallIssuer starts a fake issuer that approves each sign-in at the second poll and names
@@ -121,5 +122,5 @@ func TestLoginAtAStrictIssuer(t *testing.T) {
 	}
 	home.run("relay", "set")
 	home.start("--no-lan")
-	await(t, "home has a session", func() bool { return !h.sessionExpiry("home").IsZero() })
+	testkit.WaitUntil(t, "home has a session", func() bool { return !h.sessionExpiry("home").IsZero() })
 }

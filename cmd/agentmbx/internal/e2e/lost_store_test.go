@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLostStoreIsNotReplacedByAnEmptyOne(t *testing.T) {
@@ -42,7 +43,7 @@ func TestLostStoreIsNotReplacedByAnEmptyOne(t *testing.T) {
 			if c.elsewhere {
 				env = append(env, "MBX_BACKUP_DIR="+filepath.Join(t.TempDir(), "backups"))
 			}
-			serve(t, dir, env...).stop(t)
+			serve(t, dir, env...).Stop()
 			c.lose(t, dir, decode[backup.Manifest](t, runProgram(t, env, "relay", "backup", "--json")).File)
 			if !c.starts {
 				for _, command := range []string{"relay serve", "relay serve", "relay config check"} {
@@ -54,7 +55,7 @@ func TestLostStoreIsNotReplacedByAnEmptyOne(t *testing.T) {
 				}
 				env = append(env, "MBX_RELAY_INIT=true")
 			}
-			serve(t, dir, env...).stop(t)
+			serve(t, dir, env...).Stop()
 		})
 	}
 }
@@ -64,7 +65,7 @@ func TestNewRelayMayShareABackupFolder(t *testing.T) {
 	shared := "MBX_BACKUP_DIR=" + filepath.Join(t.TempDir(), "backups")
 	for range 2 {
 		dir := t.TempDir()
-		serve(t, dir, shared).stop(t)
+		serve(t, dir, shared).Stop()
 		runProgram(t, []string{shared}, "relay", "backup", "--store-dir", dir).want(t, 0, "")
 	}
 }
@@ -74,7 +75,7 @@ func TestEncryptedBackupRestoresTheConfiguration(t *testing.T) {
 	id, kept, dir := newIdentity(t), t.TempDir(), t.TempDir()
 	config := "# a secret\nbackup:\n  age_recipient: " + id.Recipient().String() + "\n"
 	writeFile(t, filepath.Join(dir, backup.ConfigFile), config)
-	serve(t, dir).stop(t)
+	serve(t, dir).Stop()
 	env := []string{"MBX_BACKUP_AGE_IDENTITY=" + id.String(), "MBX_RELAY_KEY=" + readFile(t, filepath.Join(dir, "relay.key"))}
 	relay := func(dir string, args ...string) commandResult {
 		return runProgram(t, env, append(append([]string{"relay"}, args...), "--store-dir", dir)...)
@@ -105,11 +106,11 @@ func TestEncryptedBackupRestoresTheConfiguration(t *testing.T) {
 	env = env[1:] // the identity would supply it
 	p := serve(t, restored, env...)
 	relay(restored, "status").want(t, 5, "requires encrypted backups")
-	await(t, "the backup after the restore fails", func() bool { return strings.Contains(relay(restored, "status").out, "the last backup failed") })
+	testkit.WaitUntil(t, "the backup after the restore fails", func() bool { return strings.Contains(relay(restored, "status").out, "the last backup failed") })
 	if files, _ := filepath.Glob(restored + "/backups/*.db"); len(files) > 0 {
 		t.Errorf("got unencrypted backups %q", files)
 	}
-	p.stop(t)
-	serve(t, restored, append(env, "MBX_BACKUP_ALLOW_UNENCRYPTED=true")...).stop(t)
+	p.Stop()
+	serve(t, restored, append(env, "MBX_BACKUP_ALLOW_UNENCRYPTED=true")...).Stop()
 	relay(restored, "backup").want(t, 0, "")
 }

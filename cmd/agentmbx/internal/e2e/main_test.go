@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -26,11 +26,8 @@ func TestMain(m *testing.M) {
 type suite struct{ *testing.M }
 
 func (s suite) Run() int {
-	code := s.M.Run()
-	if build.path != "" {
-		_ = os.RemoveAll(filepath.Dir(build.path))
-	}
-	return code
+	defer testkit.RemoveProgram()
+	return s.M.Run()
 }
 
 // TestScripts runs the scripts in testdata/script against the real Main, in separate
@@ -44,13 +41,14 @@ func TestScripts(t *testing.T) {
 			if cond != "race" {
 				return false, fmt.Errorf("unknown condition %s", cond)
 			}
-			return raceDetector, nil
+			return testkit.RaceDetector, nil
 		},
 		// Pass on the Go runtime's settings, which a script's environment would otherwise lack.
 		Setup: func(env *testscript.Env) error {
 			for _, name := range []string{"GORACE", "GOGC", "GOMAXPROCS"} {
 				env.Setenv(name, os.Getenv(name))
 			}
+			env.Values[testKey{}] = env.T()
 			env.Setenv("port", quietPort(t)) // for a process that restarts
 			return nil
 		},
@@ -62,6 +60,11 @@ func TestScripts(t *testing.T) {
 		},
 	})
 }
+
+type testKey struct{}
+
+// testOf returns the subtest that runs a script.
+func testOf(ts *testscript.TestScript) testing.TB { return ts.Value(testKey{}).(testing.TB) }
 
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {

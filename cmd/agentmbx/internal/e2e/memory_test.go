@@ -23,7 +23,7 @@ func TestMemorySettingReachesStatusAndReloads(t *testing.T) {
 
 	c.reload("memory: 512MiB\nlimits: {polls: 100000}", "limits.polls", "")
 	want("these limits need", "status")
-	c.awaitLogged("the relay may exceed its memory", 1)
+	c.WaitForText("the relay may exceed its memory", 1)
 
 	c = configured{dir: t.TempDir()}
 	c.process = serve(t, c.dir, "GOMEMLIMIT=987654321")

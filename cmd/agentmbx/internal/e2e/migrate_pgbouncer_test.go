@@ -30,7 +30,7 @@ func TestMigrateThroughPgBouncer(t *testing.T) {
 	from.enrol(t, p.url)
 	to.enrol(t, p.url)
 	push(p)
-	stopReplica(t, p)
+	p.Stop()
 	d.run(dir, "relay", "migrate", "--to", "postgres").want(t, 0, "identical")
 
 	p = d.serve(dir)
@@ -39,7 +39,7 @@ func TestMigrateThroughPgBouncer(t *testing.T) {
 	d.run(dir, "relay", "verify", file).want(t, 0, "")
 	push(p)
 	d.run(dir, "relay", "restore", file).want(t, 3, "RELAY_RUNNING")
-	stopReplica(t, p)
+	p.Stop()
 	d.run(dir, "relay", "restore", file).want(t, 0, "")
 	d.run(dir, "relay", "migrate", "--to", "sqlite").want(t, 0, "identical")
 

@@ -29,7 +29,7 @@ func TestMigrateAndLoseTheDatabase(t *testing.T) {
 	useNewDatabase()
 	r.run("migrate").want(t, cmdutil.CodeUsage, "--to")
 	r.run("migrate", "--to", "postgres").want(t, cmdutil.CodeRefused, "RELAY_RUNNING")
-	r.stop(t)
+	r.Stop()
 	got := r.run("migrate", "--to", "PostgreSQL")
 	got.want(t, 0, "identical")
 	if strings.Contains(got.out+got.errw, "postgres://") {
@@ -55,7 +55,7 @@ func TestMigrateAndLoseTheDatabase(t *testing.T) {
 		t.Error("the restore kept the epoch")
 	}
 	epoch = r.epoch
-	r.stop(t)
+	r.Stop()
 
 	if result := decode[storage.MigrateResult](t, r.run("migrate", "--to", "sqlite", "--json")); result.Rows["items"] != 2 {
 		t.Errorf("got %+v; want 2 items compared", result)
@@ -77,14 +77,11 @@ func TestPostgresConcurrentStartsRestoreFromTheBucketOnce(t *testing.T) {
 	d := databaseRelay{t: t, url: pgtest.URL(t)}
 	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+d.url)
 	var replicas []*process
-	var waits []func()
 	for _, dir := range []string{r.dir, r.dir, t.TempDir()} {
-		p, wait := d.start(dir, append(r.env, "MBX_RELAY_DIR="+dir)...)
-		replicas, waits = append(replicas, p), append(waits, wait)
+		replicas = append(replicas, d.start(dir, append(r.env, "MBX_RELAY_DIR="+dir)...))
 	}
-	for i, wait := range waits {
-		wait()
-		r.process = replicas[i]
+	for _, p := range replicas {
+		r.process = p.awaitServing()
 		if r.epoch != replicas[0].epoch {
 			t.Errorf("got epochs %s and %s; want one", replicas[0].epoch, r.epoch)
 		}
@@ -110,7 +107,7 @@ func TestPostgresNewerSchemaIsRefused(t *testing.T) {
 func TestMigrateChecksThatTheRelayCanStart(t *testing.T) {
 	t.Parallel()
 	dir, database := t.TempDir(), "MBX_RELAY_DATABASE_URL="+pgtest.URL(t)
-	stopReplica(t, serve(t, dir, "MBX_EVIDENCE=on"))
+	serve(t, dir, "MBX_EVIDENCE=on").Stop()
 	migrate := func(env string, args ...string) commandResult {
 		return runProgram(t, append(strings.Fields(env), database), append([]string{"relay", "migrate", "--store-dir", dir, "--to"}, args...)...)
 	}

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The hosts home and work each have their own network, linked only to the relay's, so they
@@ -48,7 +50,7 @@ func TestTwoNetworks(t *testing.T) {
 	n.ip("-n", n.relay, "address", "add", homeAddr+"/32", "dev", "lo")
 	home.start("--lan-bind", homeAddr, "--lan-port", lanPort)
 	joinHomes(t, home, work, homeAddr+":"+lanPort, workAddr+":"+lanPort)
-	home.stopDaemon()
+	home.daemon.Stop()
 	n.ip("-n", n.relay, "address", "del", homeAddr+"/32", "dev", "lo")
 
 	n.connect()
@@ -121,7 +123,7 @@ func TestTwoNetworks(t *testing.T) {
 		})
 	}
 	<-half
-	relay.kill()
+	relay.Kill()
 	<-half
 	wg.Wait() // the rest is sent while the relay is down
 	waiting := column[int64](home, "SELECT count(*) FROM outbox")[0] + column[int64](work, "SELECT count(*) FROM outbox")[0]
@@ -158,20 +160,23 @@ func TestTwoNetworks(t *testing.T) {
 		if n := column[int64](h, "SELECT lan_failures FROM peers")[0]; n < 2 {
 			t.Errorf("%s: got %d attempts over the LAN that reached nobody; want 2 or more", h.name, n)
 		}
-		h.stopDaemon()
+		h.daemon.Stop()
 	}
 }
 
 // awaitDelivery waits until a message is in the mailbox of the other host.
 func awaitDelivery(t *testing.T, from, to *homeDir, id string) {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for len(column[string](to, "SELECT msg FROM deliveries WHERE msg = ?", id)) == 0 {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s does not arrive at %s\n%s\n%s", id, to.name, from.daemon.stderr, to.daemon.stderr)
+	arrived := false
+	defer func() {
+		if !arrived {
+			t.Logf("the daemons' output:\n%s\n%s", from.daemon.Output, to.daemon.Output)
 		}
-		<-time.After(2 * time.Millisecond)
-	}
+	}()
+	testkit.WaitWithin(t, time.Minute, id+" arrives at "+to.name, func() bool {
+		arrived = len(column[string](to, "SELECT msg FROM deliveries WHERE msg = ?", id)) > 0
+		return arrived
+	})
 }
 
 func median(d []time.Duration) time.Duration {

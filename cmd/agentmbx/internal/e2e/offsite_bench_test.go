@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,7 +42,7 @@ func BenchmarkOffsite(b *testing.B) {
 		"MBX_BACKUP_URL="+bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_BACKUP_SCHEDULE=off", "MBX_BACKUP_KEEP=1", "MBX_DRILL_SCHEDULE=off",
 		"MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY="+id.String())
 	relay := func(args ...string) *exec.Cmd {
-		cmd := program(b, "", append([]string{"relay"}, args...)...)
+		cmd := program(b, append([]string{"relay"}, args...)...)
 		cmd.Env = append(cmd.Env, env...)
 		return cmd
 	}
@@ -65,25 +66,22 @@ func BenchmarkOffsite(b *testing.B) {
 		b.ReportMetric(p99(during), "p99-during-ms")
 		b.ReportMetric(p99(during)/p99(alone), "p99-ratio")
 
-		p.kill()
+		p.Kill()
 		if err := os.RemoveAll(dir); err != nil {
 			b.Fatal(err)
 		}
 		began := time.Now()
-		p, _ = spawn(b, relay("serve"), regexp.MustCompile(""))
-		for !startupLines.MatchString(p.stderr.String()) { // may exceed spawn's timeout
-			select {
-			case <-p.done:
-				b.Fatalf("the relay ended:\n%s", p.stderr)
-			case <-time.After(10 * time.Millisecond):
-			}
+		p = launch(b, relay("serve"))
+		testkit.WaitWithin(b, time.Hour, "the relay serves or exits", func() bool { return p.isServing() || p.Exited() })
+		if p.Exited() {
+			b.Fatalf("the relay ended:\n%s", p.Output)
 		}
-		if !strings.Contains(p.stderr.String(), "store restored") {
-			b.Fatalf("the relay did not restore:\n%s", p.stderr)
+		if !strings.Contains(p.Output.String(), "store restored") {
+			b.Fatalf("the relay did not restore:\n%s", p.Output)
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "down-s")
 		b.ReportMetric(peakMiB(b, p), "down-peak-MiB")
-		p.kill()
+		p.Kill()
 	}
 }
 
@@ -152,7 +150,7 @@ func p99(took []time.Duration) (ms float64) {
 }
 
 func peakMiB(b *testing.B, p *process) float64 {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
 	m := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
 	if m == nil {
 		b.Skip("the peak memory of a process is read from /proc")

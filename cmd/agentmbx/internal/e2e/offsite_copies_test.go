@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // staging returns a relay with r's variables, but its own folder and port.
@@ -32,7 +33,7 @@ func (r *bucketRelay) copyVolumeTo(c *bucketRelay) {
 
 func (r *bucketRelay) awaitProblem(text string) {
 	r.t.Helper()
-	await(r.t, "status reports "+text, func() bool { return strings.Contains(strings.Join(r.status().Problems, "\n"), text) })
+	testkit.WaitUntil(r.t, "status reports "+text, func() bool { return strings.Contains(strings.Join(r.status().Problems, "\n"), text) })
 }
 
 func (r *bucketRelay) awaitHealthy() {
@@ -40,7 +41,7 @@ func (r *bucketRelay) awaitHealthy() {
 	r.awaitRecord()
 	r.awaitBackup()
 	r.run("status").want(r.t, 0, "")
-	if log := r.stderr.String(); strings.Contains(log, "two relays use") {
+	if log := r.Output.String(); strings.Contains(log, "two relays use") {
 		r.t.Errorf("got a false alarm:\n%s", log)
 	}
 }
@@ -77,12 +78,12 @@ func TestStagingCopyBesideProduction(t *testing.T) {
 	theirs, theirKey := c.backup()
 	r.awaitProblem("a copy of this one")
 	c.awaitProblem("this relay is a copy")
-	await(t, "both have sent an alert", func() bool {
+	testkit.WaitUntil(t, "both have sent an alert", func() bool {
 		return strings.Contains(hook.received(), "a copy of this one") && strings.Contains(hook.received(), "this relay is a copy")
 	})
 	for _, relay := range []*bucketRelay{r, c} {
 		relay.run("status").want(t, 5, "MBX_BACKUP_READ_ONLY")
-		relay.awaitLogged("two relays use the bucket", 1)
+		relay.WaitForText("two relays use the bucket", 1)
 	}
 	r.run("backups", "prune").want(t, 0, "")
 	r.wantObjects(key, theirKey)
@@ -94,10 +95,10 @@ func TestStagingCopyBesideProduction(t *testing.T) {
 	r.revoke("alpha")
 	r.awaitRecord()
 	c.backup()
-	c.kill()
+	c.Kill()
 	r.loseVolume()
 	r.serve()
-	wantSubstrings(t, r.stderr.String(), "two relays wrote to the bucket")
+	wantSubstrings(t, r.Output.String(), "two relays wrote to the bucket")
 	r.wantKeptOut(r.alpha)
 	r.wantKeptOut(gamma)
 	wantPull(t, r.beta, r.process, 1)
@@ -115,7 +116,7 @@ func TestCopyOfAStoppedRelay(t *testing.T) {
 			r := newBucketRelay(t, "MBX_BACKUP_KEEP=1")
 			r.serveHosts()
 			own, key := r.backup()
-			r.stop(t)
+			r.Stop()
 			c := r.staging()
 			copyStore(r, c)
 			c.revoke("beta")
@@ -127,7 +128,7 @@ func TestCopyOfAStoppedRelay(t *testing.T) {
 			r.serve()
 			r.beta.enrol(t, r.url)
 			r.awaitProblem("a copy of this one")
-			r.stop(t)
+			r.Stop()
 
 			// The operator decides that the copy is the real relay.
 			c.serve()
@@ -151,7 +152,7 @@ func TestOneRelayIsNeverMistakenForTwo(t *testing.T) {
 	r.serveHosts()
 	r.backup()
 	for _, change := range [][]string{nil, {"rotate-epoch", "--reason", "a test"}, {"backup"}, {"restore", bucketURL}} {
-		r.stop(t)
+		r.Stop()
 		if change != nil {
 			r.run(change...).want(t, 0, "")
 		}
@@ -162,7 +163,7 @@ func TestOneRelayIsNeverMistakenForTwo(t *testing.T) {
 			t.Errorf("after %q: got %q; want the older backups pruned", change, got)
 		}
 	}
-	r.stop(t)
+	r.Stop()
 	moved := r.staging()
 	if err := os.Rename(r.dir, moved.dir); err != nil {
 		t.Fatal(err)
@@ -181,7 +182,7 @@ func TestPostgresReplicasAreOneRelayAndACopyIsAnother(t *testing.T) {
 	}
 	r.serveHosts()
 	r.backup()
-	r.stop(t)
+	r.Stop()
 	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+url)
 	r.run("migrate", "--to", "postgres").want(t, 0, "identical")
 	follower := r.staging()
@@ -191,10 +192,10 @@ func TestPostgresReplicasAreOneRelayAndACopyIsAnother(t *testing.T) {
 	r.backup()
 	follower.backup()
 	r.awaitHealthy()
-	stopReplica(t, r.process)
+	r.Stop()
 	follower.revoke("alpha")
 	follower.awaitHealthy()
-	stopReplica(t, follower.process)
+	follower.Stop()
 	r.run("restore", bucketURL).want(t, 0, "")
 	own, key := r.backup()
 	if got := r.verified(); len(got) != 2 {
@@ -223,7 +224,7 @@ func TestReadOnlyBucket(t *testing.T) {
 	r.push()
 	m, key := r.backup()
 	r.revoke("alpha")
-	r.stop(t)
+	r.Stop()
 	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
 		if q.Method != http.MethodGet {
 			t.Errorf("got %s %s; want no write", q.Method, q.URL)
@@ -242,5 +243,5 @@ func TestReadOnlyBucket(t *testing.T) {
 	c.run("status").want(t, 0, "read-only")
 	r.flipBit(key)
 	c.run("verify", m.Offsite).want(t, 5, "MBX_BACKUP_READ_ONLY forbids")
-	c.stop(t)
+	c.Stop()
 }

@@ -75,19 +75,17 @@ func TestCrashDuringUpload(t *testing.T) {
 	leftParts := false
 	for n, finished := int64(1), false; !finished; n++ {
 		reached := r.stallAt(n, func(q *http.Request) bool { return strings.Contains(q.URL.Path, ".db.age") })
-		cmd := program(t, "", "relay", "backup", "--store-dir", r.dir)
-		ended := make(chan error, 1)
-		go func() { ended <- cmd.Run() }()
+		backup := launch(t, program(t, "relay", "backup", "--store-dir", r.dir))
 		select {
 		case <-reached:
-			r.kill()
-			<-ended
-		case err := <-ended:
+			r.Kill()
+			backup.Wait()
+		case <-backup.Done:
 			finished = true
-			if err != nil {
-				t.Fatalf("request %d: backup: %v", n, err)
+			if backup.Err != nil {
+				t.Fatalf("request %d: backup: %v\n%s", n, backup.Err, backup.Output)
 			}
-			r.stop(t)
+			r.Stop()
 		}
 		r.bucket.SetFault(nil)
 		leftParts = leftParts || len(r.bucket.Uploads()) > 0
@@ -123,15 +121,14 @@ func TestCrashDuringDownload(t *testing.T) {
 	r.loseVolume()
 	for n := int64(1); ; n++ {
 		reached := r.stallAt(n, func(*http.Request) bool { return true })
-		p, stdout := start(t, r.dir, r.env...)
-		go p.drain(stdout)
+		p := start(t, r.dir, r.env...)
 		select {
 		case <-reached:
-		case <-p.done:
-			t.Fatalf("request %d: the relay ended:\n%s", n, p.stderr)
+		case <-p.Done:
+			t.Fatalf("request %d: the relay ended:\n%s", n, p.Output)
 		}
-		p.kill()
-		if strings.Contains(p.stderr.String(), "store restored") {
+		p.Kill()
+		if strings.Contains(p.Output.String(), "store restored") {
 			break
 		}
 		r.wantNoStore()

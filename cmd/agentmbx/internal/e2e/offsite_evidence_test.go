@@ -13,7 +13,7 @@ func TestLostVolumeKeepsEvidenceSetting(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()
 	r.backup()
-	r.kill()
+	r.Kill()
 	r.serve("MBX_EVIDENCE=on")
 	r.awaitRecord()
 	wantPending := func(after string, want int64) {

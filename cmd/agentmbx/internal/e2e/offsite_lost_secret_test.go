@@ -121,7 +121,7 @@ func TestRekeyMergesMissingRevocations(t *testing.T) {
 		wantSubstrings(t, got.out, "agentmbx relay restore "+folder)
 		r.serve()
 		r.wantKeptOut(r.alpha)
-		r.stop(t)
+		r.Stop()
 		r.run("restore", folder).want(t, 0, "")
 		r.serve()
 		r.wantKeptOut(r.alpha)

@@ -12,6 +12,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,22 +22,15 @@ const publishedBucket = "my-bucket"
 // usePublishedPolicy gives the relay credentials with the nth policy in the manual.
 func (r *bucketRelay) usePublishedPolicy(n int) {
 	manual, err := os.ReadFile("../../../../docs/offsite.md")
-	r.check(err)
+	testkit.NoError(r.t, err)
 	policy := regexp.MustCompile("(?s)```json\n(.*?)```").FindAllSubmatch(manual, -1)[n][1]
 	role, err := credentials.NewSTSAssumeRole(r.bucket.URL, credentials.STSAssumeRoleOptions{
 		AccessKey: s3test.AccessKeyID, SecretKey: s3test.SecretAccessKey, Location: s3test.Region, Policy: string(policy)})
-	r.check(err)
+	testkit.NoError(r.t, err)
 	v, err := role.GetWithContext(nil)
-	r.check(err)
+	testkit.NoError(r.t, err)
 	r.env = append(r.env, "MBX_BACKUP_URL=s3://"+publishedBucket+"/relay",
 		"AWS_ACCESS_KEY_ID="+v.AccessKeyID, "AWS_SECRET_ACCESS_KEY="+v.SecretAccessKey, "AWS_SESSION_TOKEN="+v.SessionToken)
-}
-
-func (r *bucketRelay) check(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
 }
 
 func TestPublishedBucketPolicies(t *testing.T) {
@@ -57,11 +51,11 @@ func TestPublishedBucketPolicies(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newBucketRelay(t, "MBX_BACKUP_KEEP=1")
 			s3, ctx := r.bucket.S3, t.Context()
-			r.check(s3.MakeBucket(ctx, publishedBucket, minio.MakeBucketOptions{Region: s3test.Region, ObjectLocking: c.locked}))
+			testkit.NoError(r.t, s3.MakeBucket(ctx, publishedBucket, minio.MakeBucketOptions{Region: s3test.Region, ObjectLocking: c.locked}))
 			if c.locked {
-				r.check(s3.SetObjectLockConfig(ctx, publishedBucket, new(minio.Compliance), new(uint(1)), new(minio.Days)))
+				testkit.NoError(r.t, s3.SetObjectLockConfig(ctx, publishedBucket, new(minio.Compliance), new(uint(1)), new(minio.Days)))
 			} else if c.versioned {
-				r.check(s3.EnableVersioning(ctx, publishedBucket))
+				testkit.NoError(r.t, s3.EnableVersioning(ctx, publishedBucket))
 			}
 			r.usePublishedPolicy(c.policy)
 			r.run("config", "check", "--probe").want(t, 0, "bucket: ok")
@@ -71,7 +65,7 @@ func TestPublishedBucketPolicies(t *testing.T) {
 			r.serveHosts()
 			r.push()
 			r.backup()
-			r.stop(t)
+			r.Stop()
 			fillStore(t, r.dir, r.key, 18)
 			r.serve()
 			if m, _ := r.backup(); m.Bytes <= 16<<20 {
@@ -79,7 +73,7 @@ func TestPublishedBucketPolicies(t *testing.T) {
 			}
 			stored := 0
 			for o := range s3.ListObjectsIter(ctx, publishedBucket, minio.ListObjectsOptions{Recursive: true, WithVersions: true}) {
-				r.check(o.Err)
+				testkit.NoError(r.t, o.Err)
 				if strings.HasSuffix(o.Key, ".db.age") && !o.IsDeleteMarker {
 					stored++
 				}
@@ -120,15 +114,15 @@ func TestAppendOnlyBucket(t *testing.T) {
 			replica := r.staging()
 			replica.serve()
 			replica.backup()
-			stopReplica(t, replica.process)
+			replica.Stop()
 		}
 		r.backup()
 		r.run("backups", "prune").want(t, 0, "never pruned")
 		r.run("drill").want(t, 0, "drill passed")
 		r.run("status").want(t, 0, "append-only")
-		stopReplica(t, r.process)
+		r.Stop()
 		key, err := wire.GenerateKey()
-		r.check(err)
+		testkit.NoError(r.t, err)
 		r.env = append(r.env, "MBX_RELAY_KEY="+key.Seed())
 		r.run("rekey", "--confirm", r.key.Fingerprint()).want(t, 0, "")
 		r.revoke("alpha")

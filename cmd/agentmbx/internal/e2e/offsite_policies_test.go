@@ -1,13 +1,10 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
-
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // change runs an admin command that must succeed.
@@ -16,20 +13,6 @@ func (r *bucketRelay) change(args ...string) commandResult {
 	got := r.run(append(append([]string{"admin"}, args...), "--reason", "a test", "--yes")...)
 	got.want(r.t, 0, "")
 	return got
-}
-
-// enrolInvited returns the HTTP status of an enrolment with an invite.
-func (c *client) enrolInvited(t *testing.T, base, token string) int {
-	t.Helper()
-	var ch struct{ Challenge string }
-	in := map[string]any{"host": c.Name, "pubkey": c.Pub(), "owner_fp": ""}
-	_, challengeErr := c.call(base, "POST", "/v1/relay/challenge", in, &ch)
-	in["sig"], in["proof"] = c.Key.Sign(wire.EnrolPayload(ch.Challenge, c.Name, c.Pub(), "")), wire.InviteProof{Token: token}
-	code, err := c.call(base, "POST", "/v1/relay/enrol", in, nil)
-	if err := errors.Join(challengeErr, err); err != nil {
-		t.Fatal(err)
-	}
-	return code
 }
 
 func TestLostVolumeKeepsPolicies(t *testing.T) {

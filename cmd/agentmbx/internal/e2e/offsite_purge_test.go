@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLostVolumeKeepsPurgeAndForget(t *testing.T) {
@@ -15,7 +16,7 @@ func TestLostVolumeKeepsPurgeAndForget(t *testing.T) {
 	r.serveHosts()
 	r.push()
 	newClient("idle").enrol(t, r.url)
-	r.stop(t)
+	r.Stop()
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key})
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +37,7 @@ func TestLostVolumeKeepsPurgeAndForget(t *testing.T) {
 			t.Errorf("got %s%s; want it to list %s", purged.out, purged.errw, path)
 		}
 	}
-	r.stop(t) // uploads what is pending
+	r.Stop() // uploads what is pending
 
 	r.loseVolume()
 	r.serve()
@@ -44,7 +45,7 @@ func TestLostVolumeKeepsPurgeAndForget(t *testing.T) {
 	if got := r.status().Totals; got != (store.Totals{Enrolments: 1}) {
 		t.Errorf("got %+v; want only beta, without mail", got)
 	}
-	await(t, "the relay has repeated the purge", func() bool {
+	testkit.WaitUntil(t, "the relay has repeated the purge", func() bool {
 		return decode[admin.Account](t, r.run("admin", "accounts", "show", "acme", "--json")).State == admin.AccountPurged
 	})
 }

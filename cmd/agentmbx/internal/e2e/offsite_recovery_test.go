@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,8 +29,8 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 		h.run("relay", "set", r.url, "--key", r.key.Fingerprint())
 	}
 	stolen.start("--no-lan")
-	await(t, "the host has enrolled", func() bool { return r.status().Totals.Enrolments == 1 })
-	stolen.stopDaemon()
+	testkit.WaitUntil(t, "the host has enrolled", func() bool { return r.status().Totals.Enrolments == 1 })
+	stolen.daemon.Stop()
 	home.start("--no-lan")
 	send := func(from, to *homeDir, n int) {
 		for range n {
@@ -37,19 +38,19 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		await(t, "the relay has accepted the mail", func() bool { return column[int](from, "SELECT count(*) FROM outbox")[0] == 0 })
+		testkit.WaitUntil(t, "the relay has accepted the mail", func() bool { return column[int](from, "SELECT count(*) FROM outbox")[0] == 0 })
 	}
 	work.start("--no-lan")
 	send(home, work, 2) // delivered before the backup
 	send(work, home, 2)
 	converge(t, time.Minute, home, work)
-	work.stopDaemon()
+	work.daemon.Stop()
 	send(home, work, 3) // queued in the backup
 	r.backup()
 	r.revoke("stolen")
 	send(home, work, 3) // only in the lost store
 	r.awaitRecord()
-	home.stopDaemon()
+	home.daemon.Stop()
 	epoch := r.epoch
 
 	r.loseVolume()
@@ -61,7 +62,7 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 	work.start("--no-lan")
 	converge(t, 2*time.Minute, home, work)
 	stolen.start("--no-lan")
-	await(t, "the revoked host is refused", func() bool {
+	testkit.WaitUntil(t, "the revoked host is refused", func() bool {
 		return strings.Contains(runProgram(t, nil, "doctor", "--home", stolen.dir).out, "revoked")
 	})
 	if got := r.status().Totals.Enrolments; got != 2 {
@@ -89,7 +90,7 @@ func TestLostVolumeKeepsBlocksAndConfiguration(t *testing.T) {
 	writeFile(t, config, recipient+"limits.retention_days: 5\n")
 	r.run("config", "reload").want(t, 0, "")
 	r.revoke("alpha")
-	r.stop(t) // uploads what is pending
+	r.Stop() // uploads what is pending
 
 	r.loseVolume()
 	r.serve()
@@ -102,13 +103,13 @@ func TestLostVolumeKeepsBlocksAndConfiguration(t *testing.T) {
 func TestLostVolumeBeforeTheFirstBackup(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()
-	r.stop(t)
+	r.Stop()
 	r.revoke("alpha") // with the relay stopped
 	r.loseVolume()
 	r.serve()
 	r.wantKeptOut(r.alpha)
 	r.beta.enrol(t, r.url)
-	wantSubstrings(t, r.stderr.String(), "revocations but no backup")
+	wantSubstrings(t, r.Output.String(), "revocations but no backup")
 }
 
 func TestRestoreFallsBackPastDamagedBackups(t *testing.T) {
@@ -131,8 +132,8 @@ func TestRestoreFallsBackPastDamagedBackups(t *testing.T) {
 	r.flipBit(keys[0])
 	r.serve()
 	wantPull(t, r.beta, r.process, 1)
-	if got := strings.Count(r.stderr.String(), "ERROR msg=\"skipping a damaged backup"); got != 3 {
-		t.Errorf("got %d errors about skipped backups; want 3:\n%s", got, r.stderr)
+	if got := strings.Count(r.Output.String(), "ERROR msg=\"skipping a damaged backup"); got != 3 {
+		t.Errorf("got %d errors about skipped backups; want 3:\n%s", got, r.Output)
 	}
 	r.run("log", "--op", "restore", "--json").want(t, 0, filepath.Base(keys[3])+" is damaged")
 }
@@ -176,7 +177,7 @@ func TestRelayNeverStartsEmptyBesideItsBucket(t *testing.T) {
 	}
 	r.wantNoStore()
 	r.bucket.SetFault(nil)
-	r.awaitUp()
+	r.awaitServing()
 	wantPull(t, r.beta, r.process, 1)
 }
 
@@ -194,11 +195,11 @@ func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r.bucket.SetFault(reject)
 	r.serve()
 	r.run("backup").want(t, 1, "but not off-site") // the scheduler retries it
-	r.stop(t)
+	r.Stop()
 	r.bucket.SetFault(nil)
 	r.serve()
-	await(t, "status reports the earlier store", func() bool { return strings.Contains(r.run("status").out, "backups of an earlier one") })
-	await(t, "a scheduled backup is refused", func() bool { return strings.Contains(r.run("status").out, "the last backup failed: refused") })
+	testkit.WaitUntil(t, "status reports the earlier store", func() bool { return strings.Contains(r.run("status").out, "backups of an earlier one") })
+	testkit.WaitUntil(t, "a scheduled backup is refused", func() bool { return strings.Contains(r.run("status").out, "the last backup failed: refused") })
 	r.backup()
 	r.backup()
 	r.awaitRecord()
@@ -215,12 +216,12 @@ func TestRestoreFromABucketHappensOnce(t *testing.T) {
 	r.serveHosts()
 	r.backup()
 	r.push()
-	r.stop(t)
+	r.Stop()
 	r.serve("MBX_RELAY_RESTORE_FROM=" + bucketURL + "/")
 	wantPull(t, r.beta, r.process, 0)
 	r.awaitBackup()
 	r.push()
-	r.stop(t)
+	r.Stop()
 	r.bucket.SetFault(reject)
 	r.serve("MBX_RELAY_RESTORE_FROM=" + bucketURL)
 	wantPull(t, r.beta, r.process, 1)
@@ -250,7 +251,7 @@ func TestLostVolumeRightAfterARekey(t *testing.T) {
 	r.serveHosts()
 	r.push()
 	r.backup()
-	r.stop(t)
+	r.Stop()
 	key, err := wire.GenerateKey()
 	if err != nil {
 		t.Fatal(err)
@@ -272,7 +273,7 @@ func TestNewerLocalBackupIsPreferred(t *testing.T) {
 	r.push()
 	r.revoke("alpha")
 	r.run("backup").want(t, 1, "but not off-site")
-	r.stop(t)
+	r.Stop()
 	writeFile(t, filepath.Join(r.dir, "relay.db"), "")
 	r.bucket.SetFault(nil)
 	r.serve()
@@ -300,7 +301,7 @@ func TestRecordsAloneDoNotOverrideLocalBackups(t *testing.T) {
 	r.serveHosts()
 	r.awaitRecord()
 	m, key := r.backup()
-	r.stop(t)
+	r.Stop()
 	r.bucket.Delete(key + ".json")
 	writeFile(t, filepath.Join(r.dir, "relay.db"), "")
 	r.run("serve").want(t, 3, m.File)
@@ -312,7 +313,7 @@ func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "copy.db.age")
 	r.run("backup", file).want(t, 0, "")
 	r.revoke("alpha")
-	r.stop(t)
+	r.Stop()
 	r.bucket.SetFault(reject)
 	r.run("restore", file).want(t, 0, "were not merged") // allowed, because the replaced store has the revocations
 	r.loseVolume()
@@ -348,7 +349,7 @@ func TestDegradedRecoveryNeedsAcknowledgement(t *testing.T) {
 	r.run("admin", "conditions", "acknowledge", "store-full", "--yes").want(t, 3, "cannot be acknowledged")
 	r.run(acknowledge...).want(t, 0, "acknowledged that "+problem)
 	r.run(acknowledge...).want(t, 4, "no degraded recovery")
-	r.stop(t)
+	r.Stop()
 	r.serve()
 	r.awaitHealthy()
 }

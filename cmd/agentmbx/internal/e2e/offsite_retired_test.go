@@ -24,13 +24,13 @@ func (r *bucketRelay) acknowledgeRecovery() {
 func (r *bucketRelay) moveAndBootAgain() *bucketRelay {
 	r.serveHosts()
 	r.backup()
-	r.stop(r.t)
+	r.Stop()
 	moved := r.staging()
 	r.copyVolumeTo(moved)
 	moved.backup()
 	r.serve()
 	r.awaitProblem(`in the folder "staging"`)
-	r.stop(r.t)
+	r.Stop()
 	return moved
 }
 
@@ -58,7 +58,7 @@ func TestRecoveryAfterARetiredMachineBooted(t *testing.T) {
 			again.run("status").want(t, 5, "revoked: alpha")
 			again.awaitBackup()
 			again.run("backup").want(t, 0, "")
-			again.kill()
+			again.Kill()
 
 			second := r.staging()
 			second.serve()
@@ -82,7 +82,7 @@ func TestRecoveryReportsTheRevocationsThatItCannotMerge(t *testing.T) {
 
 	r.serve()
 	r.awaitBackup()
-	r.stop(t)
+	r.Stop()
 	r.serve()
 	r.run("status").want(t, 5, "revoked: alpha")
 	r.alpha.enrol(t, r.url)
@@ -159,7 +159,7 @@ func TestBackupAfterMergingARevokedHostsRotation(t *testing.T) {
 		t.Fatalf("rotate: got %d, %v; want 200", code, err)
 	}
 	moved.revoke("alpha")
-	moved.stop(t)
+	moved.Stop()
 
 	again := r.staging()
 	again.serve()
@@ -171,7 +171,7 @@ func TestBackupAfterMergingARevokedHostsRotation(t *testing.T) {
 func TestSnapshotFromBeforeAMoveReportsWhatItPassesOver(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()
-	r.stop(t)
+	r.Stop()
 	snapshot := r.staging()
 	r.copyVolumeTo(snapshot)
 	r.moveAndBootAgain().revoke("alpha")

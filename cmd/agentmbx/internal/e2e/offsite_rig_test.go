@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -35,7 +35,7 @@ type bucketRelay struct {
 // newBucketRelay prepares the variables and the bucket, but does not start the relay.
 func newBucketRelay(t *testing.T, env ...string) *bucketRelay {
 	t.Parallel()
-	binary(t) // if the test is skipped, start no server
+	testkit.Program(t) // if the test is skipped, start no server
 	key, err := wire.GenerateKey()
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func newIdentity(t testing.TB) *age.X25519Identity {
 // launch starts the relay and waits until it serves or reports that it is waiting.
 func (r *bucketRelay) launch(env ...string) {
 	r.t.Helper()
-	cmd := program(r.t, "", "relay", "serve")
+	cmd := program(r.t, "relay", "serve")
 	cmd.Env = slices.Concat(cmd.Env, r.env, env)
 	r.process, _ = spawn(r.t, cmd, servesOrHolds)
 }
@@ -69,14 +69,7 @@ func (r *bucketRelay) launch(env ...string) {
 func (r *bucketRelay) serve(env ...string) {
 	r.t.Helper()
 	r.launch(env...)
-	r.awaitUp()
-}
-
-func (r *bucketRelay) awaitUp() {
-	r.t.Helper()
-	r.awaitLogged("\nrelay key ", 1)
-	m := startupLines.FindStringSubmatch(r.stderr.String())
-	r.url, r.epoch = m[1], m[2]
+	r.awaitServing()
 }
 
 // serveHosts starts the relay and enrols alpha and beta.
@@ -90,7 +83,7 @@ func (r *bucketRelay) serveHosts(env ...string) {
 // loseVolume kills the relay and deletes its folder.
 func (r *bucketRelay) loseVolume() {
 	r.t.Helper()
-	r.kill()
+	r.Kill()
 	if err := os.RemoveAll(r.dir); err != nil {
 		r.t.Fatal(err)
 	}
@@ -108,14 +101,6 @@ func (r *bucketRelay) runWith(env []string, args ...string) commandResult {
 		r.t.Errorf("%q printed a secret:\n%s", args, all)
 	}
 	return got
-}
-
-func decode[T any](t testing.TB, got commandResult) (v T) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(got.out), &v); err != nil {
-		t.Fatalf("exit code %d: %v\n%s%s", got.code, err, got.out, got.errw)
-	}
-	return v
 }
 
 func (r *bucketRelay) status() *admin.Status {
@@ -141,7 +126,7 @@ func (r *bucketRelay) backup() (m backup.Manifest, key string) {
 // awaitBackup waits for the backup that the relay schedules after a restore or a failed upload.
 func (r *bucketRelay) awaitBackup() {
 	r.t.Helper()
-	await(r.t, "the backup has finished", func() bool {
+	testkit.WaitUntil(r.t, "the backup has finished", func() bool {
 		j := r.status().Job(admin.JobBackup)
 		return j.Wanted == "" && j.Running == nil
 	})
@@ -154,7 +139,7 @@ func (r *bucketRelay) revoke(name string) {
 
 func (r *bucketRelay) awaitRecord() {
 	r.t.Helper()
-	await(r.t, "revocations are in the bucket", func() bool {
+	testkit.WaitUntil(r.t, "revocations are in the bucket", func() bool {
 		o := r.status().Offsite
 		return o.Lag == 0 && !o.RevocationsAt.IsZero() && o.Error == ""
 	})

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // snapshot copies the stopped relay's store, and returns a function that puts the copy back.
@@ -46,7 +48,7 @@ func TestRolledBackStoreIsMerged(t *testing.T) {
 	r.serveHosts()
 	seqs := r.pushItems(r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta))
 	epoch := r.epoch
-	r.stop(t)
+	r.Stop()
 	rollBack := r.snapshot()
 	r.serve()
 	for _, seq := range seqs[:3] {
@@ -55,7 +57,7 @@ func TestRolledBackStoreIsMerged(t *testing.T) {
 	r.change("quarantine", "discard", "beta", seqs[0])
 	r.change("quarantine", "release", "beta", seqs[1])
 	r.revoke("alpha")
-	r.stop(t)
+	r.Stop()
 
 	rollBack()
 	r.serve("MBX_BACKUP_AGE_IDENTITY=", "MBX_RELAY_RESTORE_IF_EMPTY=false")
@@ -90,14 +92,14 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	r := newBucketRelay(t, "MBX_RELAY_RESTORE_IF_EMPTY=false")
 	r.serveHosts()
 	r.awaitRecord()
-	r.stop(t)
+	r.Stop()
 	rollBack := r.snapshot()
 	r.revoke("alpha")
 
 	r.bucket.SetFault(reject)
 	r.serve()
 	r.wantPullStatus(r.beta, http.StatusOK)
-	r.stop(t)
+	r.Stop()
 
 	rollBack()
 	r.run("rotate-epoch").want(t, 0, "")
@@ -105,7 +107,7 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 		r.serve()
 		r.wantPullStatus(r.alpha, http.StatusServiceUnavailable)
 		r.awaitProblem("hosts are refused until the bucket's revocations are merged")
-		r.stop(t)
+		r.Stop()
 	}
 	r.loseVolume()
 	r.serve()
@@ -113,7 +115,7 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 		t.Errorf("enrolment in an empty store: got %v; want 503", err)
 	}
 	r.bucket.SetFault(nil)
-	await(t, "hosts are served", func() bool { return r.beta.enrolAt(r.url) == nil })
+	testkit.WaitUntil(t, "hosts are served", func() bool { return r.beta.enrolAt(r.url) == nil })
 	r.wantKeptOut(r.alpha)
 }
 
@@ -137,14 +139,12 @@ func TestStopDuringPruningIsNoProblem(t *testing.T) {
 		}
 		return uploaded.Load() && q.Method == http.MethodPut && strings.Contains(q.URL.Path, "/writer-")
 	})
-	backup := program(t, "", "relay", "backup")
-	backup.Env = append(backup.Env, r.env...)
-	if err := backup.Start(); err != nil {
-		t.Fatal(err)
-	}
+	cmd := program(t, "relay", "backup")
+	cmd.Env = append(cmd.Env, r.env...)
+	backup := launch(t, cmd)
 	<-pruning
-	r.stop(t)
-	_ = backup.Wait() // it may lose its connection
+	r.Stop()
+	backup.Wait() // it may lose its connection
 	r.bucket.SetFault(nil)
 	r.serve()
 	r.awaitHealthy()
@@ -159,7 +159,7 @@ func TestStopDuringUploadIsNoProblem(t *testing.T) {
 	uploading := r.stallAt(1, func(q *http.Request) bool { return q.Method == http.MethodPut && strings.HasSuffix(q.URL.Path, ".age") })
 	r.serve()
 	<-uploading
-	r.stop(t)
+	r.Stop()
 	r.bucket.SetFault(nil)
 	r.serve()
 	r.awaitHealthy()

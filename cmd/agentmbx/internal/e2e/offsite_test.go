@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // verified returns the URLs of the verified backups in the bucket.
@@ -78,7 +79,7 @@ func TestBucketCommands(t *testing.T) {
 func TestDrillWithoutTheIdentity(t *testing.T) {
 	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY=")
 	r.serveHosts()
-	wantSubstrings(t, r.stderr.String(), "cannot decrypt backups until MBX_BACKUP_AGE_IDENTITY is set")
+	wantSubstrings(t, r.Output.String(), "cannot decrypt backups until MBX_BACKUP_AGE_IDENTITY is set")
 	_, key := r.backup()
 	r.run("drill").want(t, 0, "checked only the hash")
 	r.run("status").want(t, 0, "checked only the hash")
@@ -100,7 +101,7 @@ func TestWarningAboutSettingsOnTheVolume(t *testing.T) {
 	}
 	writeFile(t, filepath.Join(r.dir, backup.ConfigFile), "backup.url: "+bucketURL+"\n")
 	r.serve()
-	wantSubstrings(t, r.stderr.String(), "set them in the environment: backup.url")
+	wantSubstrings(t, r.Output.String(), "set them in the environment: backup.url")
 }
 
 func TestUnencryptedBucketOnRequest(t *testing.T) {
@@ -150,7 +151,7 @@ func TestFailingBucket(t *testing.T) {
 	close(release)
 	r.run("backup").want(t, 1, "but not off-site")
 	r.run("backups").want(t, 1, "the list is incomplete")
-	await(t, "an alert is sent", func() bool { return strings.Contains(hook.received(), "the bucket cannot be updated") })
+	testkit.WaitUntil(t, "an alert is sent", func() bool { return strings.Contains(hook.received(), "the bucket cannot be updated") })
 	r.run("status").want(t, 5, "AccessDenied")
 	wantResponse(t, r.url+"/metrics", "", http.StatusOK, "agentmbx_offsite_failing 1")
 	if status, problems := readiness(t, r.url); status != http.StatusOK || len(problems) == 0 {
@@ -159,11 +160,11 @@ func TestFailingBucket(t *testing.T) {
 
 	r.bucket.SetFault(nil)
 	r.awaitRecord()
-	await(t, "the relay is healthy", func() bool { return r.run("status").code == 0 })
+	testkit.WaitUntil(t, "the relay is healthy", func() bool { return r.run("status").code == 0 })
 	if list := decode[[]backup.Entry](t, r.run("backups", "--json")); len(list) != 2 || list[0].Receipt.SHA256 != list[1].Receipt.SHA256 {
 		t.Errorf("got %+v; want the one local backup, uploaded by the retry", list)
 	}
-	if log := r.stderr.String() + hook.received(); strings.Contains(log, s3test.SecretAccessKey) || strings.Contains(log, r.identity.String()) {
+	if log := r.Output.String() + hook.received(); strings.Contains(log, s3test.SecretAccessKey) || strings.Contains(log, r.identity.String()) {
 		t.Errorf("a secret was logged:\n%s", log)
 	}
 }
@@ -171,9 +172,9 @@ func TestFailingBucket(t *testing.T) {
 func TestStoreInUseGetsItsFirstOffsiteBackupAtOnce(t *testing.T) {
 	r := newBucketRelay(t, "MBX_BACKUP_SCHEDULE=0 0 29 2 *")
 	r.serveHosts("MBX_BACKUP_URL=", "MBX_RELAY_RESTORE_IF_EMPTY=false")
-	r.stop(t)
+	r.Stop()
 	r.serve()
-	await(t, "a backup is uploaded", func() bool { return r.status().Offsite.Backups == 1 })
+	testkit.WaitUntil(t, "a backup is uploaded", func() bool { return r.status().Offsite.Backups == 1 })
 }
 
 func TestDownloadBackup(t *testing.T) {
@@ -219,7 +220,7 @@ func TestBucketOnATightVolume(t *testing.T) {
 	if d := decode[drill.Receipt](t, r.run("drill", "--json")); !d.Passed || d.Source != drill.FromOffsiteTwin || d.Items != items {
 		t.Errorf("got drill %+v; want the identical local backup restored", d)
 	}
-	r.stop(t)
+	r.Stop()
 	r.run("restore", bucketURL).want(t, 0, "not enough disk space for the next backup")
 	r.serve()
 	if got := r.status().Totals.Items; got != items {

@@ -19,9 +19,9 @@ func TestStartReportsAMissingBucketSetting(t *testing.T) {
 		if start.env == nil {
 			r.backup()
 		}
-		r.stop(t)
-		if got := strings.Contains(r.stderr.String(), warning); got != start.warn {
-			t.Errorf("start %d: got a warning: %t; want %t\n%s", i+1, got, start.warn, r.stderr)
+		r.Stop()
+		if got := strings.Contains(r.Output.String(), warning); got != start.warn {
+			t.Errorf("start %d: got a warning: %t; want %t\n%s", i+1, got, start.warn, r.Output)
 		}
 	}
 }
@@ -31,9 +31,9 @@ func TestPostgresStartReportsAnEmptyDatabase(t *testing.T) {
 	d := newDatabaseRelay(t, pgtest.URL(t))
 	for _, want := range []bool{true, false} {
 		p := d.serve(t.TempDir())
-		p.awaitLogged("set MBX_BACKUP_URL", 1) // logged later in the start
-		if got := strings.Contains(p.stderr.String(), "created an empty one"); got != want {
-			t.Errorf("got a warning: %t; want %t\n%s", got, want, p.stderr)
+		p.WaitForText("set MBX_BACKUP_URL", 1) // logged later in the start
+		if got := strings.Contains(p.Output.String(), "created an empty one"); got != want {
+			t.Errorf("got a warning: %t; want %t\n%s", got, want, p.Output)
 		}
 	}
 }

@@ -63,7 +63,7 @@ func TestOIDCProvider(t *testing.T) {
 
 			unbound := newHome(t, "unbound")
 			startWithTokens(h, unbound, oidcTokenCommand(h, "home", ""))
-			awaitLog(t, h.relay, "no cnf.jkt claim")
+			h.relay.WaitForText("no cnf.jkt claim", 1)
 			if !h.sessionExpiry(unbound.name).IsZero() {
 				t.Error("a token without key binding started a session")
 			}

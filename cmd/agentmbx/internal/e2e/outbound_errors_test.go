@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // errorProxy returns the URL of a proxy that responds to every request with an error page.
@@ -53,12 +55,12 @@ func TestPlainHTTPErrorsNameTheProxy(t *testing.T) {
 	env := []string{"HTTP_PROXY=" + errorProxy(t, http.StatusUnauthorized), "NO_PROXY=none.invalid", "MBX_RELAY_DIR=" + t.TempDir(),
 		`MBX_ALERTS={"channels":{"ops":{"type":"ntfy","url":"http://ntfy.mbx.invalid/ops","insecure":true}}}`,
 		"MBX_EVIDENCE=on", "MBX_EVIDENCE_SINK=clickhouse", "MBX_EVIDENCE_CLICKHOUSE_DSN=http://clickhouse.mbx.invalid/db"}
-	cmd := program(t, "", "relay", "serve", "--port", "0")
+	cmd := program(t, "relay", "serve", "--port", "0")
 	cmd.Env = append(cmd.Env, env...)
 	spawn(t, cmd, startupLines)
 	wantOutput(t, env, "relay-", "relay", "backup") // produces an evidence event
 	wantOutput(t, env, want, "relay", "admin", "deliveries", "test", "ops")
-	await(t, "a ClickHouse error that names the proxy", func() bool {
+	testkit.WaitUntil(t, "a ClickHouse error that names the proxy", func() bool {
 		_, out, _ := command(t, env, "relay", "status")
 		return strings.Contains(out, "ClickHouse returned HTTP 401") && strings.Contains(out, want)
 	})

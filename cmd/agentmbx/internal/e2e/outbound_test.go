@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/outbound/proxytest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // outside imitates every remote service. Its names end in .mbx.invalid, so only a test
@@ -106,7 +107,7 @@ func callOutside(t *testing.T, o *outside, proxyURL string, check func(t *testin
 			env := slices.Concat(proxyEnv, tt.env, []string{"MBX_RELAY_DIR=" + t.TempDir()})
 			var started []*process
 			start := func(ready *regexp.Regexp, args ...string) {
-				cmd := program(t, "", args...)
+				cmd := program(t, args...)
 				cmd.Env = append(cmd.Env, env...)
 				p, _ := spawn(t, cmd, ready)
 				started = append(started, p)
@@ -119,7 +120,7 @@ func callOutside(t *testing.T, o *outside, proxyURL string, check func(t *testin
 			}
 			output := func() (all string) {
 				for _, p := range started {
-					all += p.stderr.String()
+					all += p.Output.String()
 				}
 				return all
 			}
@@ -133,7 +134,7 @@ func callOutside(t *testing.T, o *outside, proxyURL string, check func(t *testin
 func wantCallsPassProxy(t *testing.T, proxyURL string) {
 	o := newOutside(t)
 	callOutside(t, o, proxyURL, func(t *testing.T, name string, _ func() string) {
-		await(t, "a call through the proxy", func() bool { return o.reached(name) })
+		testkit.WaitUntil(t, "a call through the proxy", func() bool { return o.reached(name) })
 	})
 }
 
@@ -141,7 +142,7 @@ func wantCallsPassProxy(t *testing.T, proxyURL string) {
 func wantRefusalsNameProxy(t *testing.T, proxyURL, password string) {
 	o := newOutside(t)
 	callOutside(t, o, proxyURL, func(t *testing.T, name string, output func() string) {
-		await(t, "an error that names the proxy", func() bool { return strings.Contains(output(), "password in the proxy variable") })
+		testkit.WaitUntil(t, "an error that names the proxy", func() bool { return strings.Contains(output(), "password in the proxy variable") })
 		if strings.Contains(output(), password) || o.reached(name) {
 			t.Error("the password was shown, or the call bypassed the proxy")
 		}

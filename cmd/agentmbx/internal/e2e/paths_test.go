@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // serveInNamespace serves dir in a mount namespace of its own, after running the shell
@@ -26,19 +27,9 @@ func serveInNamespace(t *testing.T, mounts, dir string, env ...string) *process 
 	if out, err := exec.Command("unshare", flags, "true").CombinedOutput(); err != nil {
 		t.Skipf("no mount namespace: %v: %s", err, out)
 	}
-	p := &process{t: t, stderr: &lockedBuffer{}, done: make(chan struct{})}
-	p.cmd = exec.Command("unshare", flags, "sh", "-ec", mounts+`; exec "$@"`, "sh", binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
-	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), p.stderr
-	stdout, err := p.cmd.StdoutPipe()
-	if err == nil {
-		err = p.cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.kill)
-	p.awaitServing(stdout)
-	return p
+	cmd := exec.Command("unshare", flags, "sh", "-ec", mounts+`; exec "$@"`, "sh", testkit.Program(t), "relay", "serve", "--store-dir", dir, "--port", "0")
+	cmd.Env = append(os.Environ(), env...)
+	return startRelay(t, cmd).awaitServing()
 }
 
 func TestPathsAreTheCallers(t *testing.T) {
@@ -106,7 +97,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 			relay("admin", "backups", "verify", own.File, "--identity", identity).want(t, 0, ": a good backup")
 			log := relay("log", "--json")
 			log.want(t, 0, "relay-run-job")
-			if output := log.out + p.stderr.String(); strings.Contains(output, id.String()) || strings.Contains(output, `"secret"`) {
+			if output := log.out + p.Output.String(); strings.Contains(output, id.String()) || strings.Contains(output, `"secret"`) {
 				t.Errorf("the identity is in a log:\n%s", output)
 			}
 		})

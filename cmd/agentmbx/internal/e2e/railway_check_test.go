@@ -57,10 +57,8 @@ func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			p := serve(t, dir)
-			if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil { // a clean stop leaves no WAL
-				t.Fatal(err)
-			}
-			p.wait()
+			p.Signal(syscall.SIGTERM) // a clean stop leaves no WAL
+			p.Wait()
 			tt.spoil(t, dir)
 			check := func(port string, want ...string) {
 				t.Helper()
@@ -70,8 +68,7 @@ func TestCheckOfAStoreThatCannotStart(t *testing.T) {
 				}
 			}
 			check(quietPort(t))
-			held, stdout := start(t, dir, onVolume(dir, "0")...)
-			go held.drain(stdout)
+			held := start(t, dir, onVolume(dir, "0")...)
 			check(startPortPattern.FindStringSubmatch(held.awaitHold())[1], "fail  ready ", "/readyz returns 503")
 		})
 	}
@@ -104,7 +101,7 @@ func TestCheckOfAVolumeOfRoot(t *testing.T) {
 	if err := os.Chown(dir, 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	cmd := program(t, "", "railway", "check")
+	cmd := program(t, "railway", "check")
 	cmd.Env = append(cmd.Env, onVolume(dir, quietPort(t))...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: relayUser}

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -56,7 +54,7 @@ type deployment struct {
 func (s *railwayService) container(id string, vars ...string) (*exec.Cmd, []string, string) {
 	port := quietPort(s.t)
 	env := append(append([]string{"PORT=" + port, "RAILWAY_DEPLOYMENT_ID=" + id}, s.vars...), vars...)
-	cmd := program(s.t, "", "relay", "serve")
+	cmd := program(s.t, "relay", "serve")
 	cmd.Env = append(cmd.Env, env...)
 	return cmd, env, "http://127.0.0.1:" + port
 }
@@ -73,8 +71,8 @@ func (s *railwayService) deploy(id, line string, vars ...string) *deployment {
 // remove ends a deployment as Railway does with no draining time, by SIGTERM and an
 // immediate SIGKILL.
 func (d *deployment) remove() {
-	_ = d.cmd.Process.Signal(syscall.SIGTERM)
-	d.kill()
+	_ = d.Cmd.Process.Signal(syscall.SIGTERM)
+	d.Kill()
 }
 
 // ssh runs a command in the deployment.
@@ -85,20 +83,6 @@ func (d *deployment) ssh(want int, args ...string) string {
 		d.t.Fatalf("%q: got code %d, %s%s; want %d", args, code, out, errw, want)
 	}
 	return out + errw
-}
-
-func ready(t *testing.T, url string) (int, string) {
-	t.Helper()
-	resp, err := http.Get(url + "/readyz")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, string(b)
 }
 
 // TestHostedRestoreDrill follows the runbook's restore drill on a simulated Railway: first
@@ -162,10 +146,10 @@ func TestHostedRestoreDrill(t *testing.T) {
 	// The next deployment starts while the old container still holds the volume.
 	restoring := []string{"MBX_RELAY_INIT=1", "MBX_RELAY_RESTORE_FROM=" + receipt.File}
 	second := s.deploy("dep-2", `another process has the store`, restoring...)
-	if output := second.stderr.String(); !strings.Contains(output, `"deployment":"dep-1"`) {
+	if output := second.Output.String(); !strings.Contains(output, `"deployment":"dep-1"`) {
 		t.Errorf("got %s; want the deployment that has the store", output)
 	}
-	if code, body := ready(t, second.url); code != http.StatusServiceUnavailable || !strings.Contains(body, "another process has the store") {
+	if code, body := get(t, second.url+"/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "another process has the store") {
 		t.Errorf("readyz of the waiting one: got %d, %s; want 503 and why", code, body)
 	}
 	if output := second.ssh(cmdutil.CodeUnhealthy, "railway", "check"); !strings.Contains(output, "another deployment holds the store's lock") || !strings.Contains(output, "deployment dep-1") {
@@ -259,12 +243,5 @@ func compareOtherKey(t *testing.T, url, snapshot string) {
 	var c railway.Comparison
 	if err := json.Unmarshal([]byte(out), &c); err != nil || code != cmdutil.CodeUnhealthy || c.Verdict != railway.OtherKey || c.Tries != 1 {
 		t.Errorf("another key: got code %d, %s%s after %s; want 5 at the first try", code, out, errw, time.Since(began))
-	}
-}
-
-func writeFile(t testing.TB, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(fmt.Errorf("write: %w", err))
 	}
 }

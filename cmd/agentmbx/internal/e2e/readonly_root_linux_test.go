@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"database/sql"
 	"debug/elf"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // readOnlyRoot runs the program in a root folder in which only /data/store is writable.
@@ -28,7 +28,7 @@ func newReadOnlyRoot(t *testing.T) readOnlyRoot {
 		t.Skip("chroot requires root")
 	}
 	r := readOnlyRoot{newBucketRelay(t, "MBX_RELAY_DIR=/data/store"), t.TempDir()}
-	f, err := elf.Open(binary(t))
+	f, err := elf.Open(testkit.Program(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func newReadOnlyRoot(t *testing.T) readOnlyRoot {
 		t.Skip("the program is dynamically linked: set CGO_ENABLED=0")
 	}
 	r.dir = r.root + "/data/store"
-	program, err := os.ReadFile(binary(t))
+	program, err := os.ReadFile(testkit.Program(t))
 	syscall.ForkLock.RLock() // a child that inherits the descriptor would keep the file busy
 	err = errors.Join(err, os.WriteFile(r.root+"/agentmbx", program, 0o755))
 	syscall.ForkLock.RUnlock()
@@ -61,18 +61,11 @@ func (r readOnlyRoot) command(args ...string) *exec.Cmd {
 
 func (r readOnlyRoot) serve() {
 	r.process, _ = spawn(r.t, r.command("serve"), servesOrHolds)
-	r.awaitUp()
+	r.awaitServing()
 }
 
 func (r readOnlyRoot) run(args ...string) commandResult {
-	var out, errw bytes.Buffer
-	cmd := r.command(args...)
-	cmd.Stdout, cmd.Stderr = &out, &errw
-	err := cmd.Run()
-	if cmd.ProcessState == nil {
-		r.t.Fatal(err)
-	}
-	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
+	return runToEnd(r.t, r.command(args...))
 }
 
 // deliver adds the rows of 40,000 delivered messages, too many to sort in SQLite's cache.
@@ -92,7 +85,7 @@ func (r readOnlyRoot) deliver() {
 func TestOnlyTheVolumeIsWritable(t *testing.T) {
 	r := newReadOnlyRoot(t)
 	r.serve()
-	r.kill()
+	r.Kill()
 	r.deliver()
 	r.serve()
 	taken := r.run("backup", "--json")
@@ -102,7 +95,7 @@ func TestOnlyTheVolumeIsWritable(t *testing.T) {
 	r.run("verify", m.File).want(t, 0, "a good backup")
 	r.run("verify", m.Offsite).want(t, 0, "a good backup")
 	r.run("backup", "/data/store/plain.db", "--plain").want(t, 0, "")
-	r.kill()
+	r.Kill()
 	r.run("restore", m.File).want(t, 0, "")
 
 	// With no writable folder at all, the backup cannot be checked.
@@ -118,8 +111,8 @@ func TestOnlyTheVolumeIsWritable(t *testing.T) {
 	r.newVolume()
 	r.run("verify", m.Offsite).want(t, 0, "a good backup")
 	r.serve()
-	r.awaitLogged("restored MBX_RELAY_RESTORE_IF_EMPTY", 1)
-	r.kill()
+	r.WaitForText("restored MBX_RELAY_RESTORE_IF_EMPTY", 1)
+	r.Kill()
 	r.env = slices.DeleteFunc(r.env, func(v string) bool { return strings.HasPrefix(v, "MBX_RELAY_KEY=") })
 	r.run("rekey", "--confirm", r.key.Fingerprint()).want(t, 0, "")
 }

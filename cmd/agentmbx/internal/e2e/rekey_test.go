@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,36 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// commandResult is what a command printed, and its exit code.
-type commandResult struct {
-	out, errw string
-	code      int
-}
-
-// runProgram runs agentmbx and waits for it to exit.
-func runProgram(t testing.TB, env []string, args ...string) commandResult {
-	t.Helper()
-	cmd := program(t, "", args...)
-	cmd.Env = append(cmd.Env, env...)
-	var out, errw bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errw
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
-	}
-	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
-}
-
-func (r commandResult) want(t testing.TB, code int, wantText string) {
-	t.Helper()
-	if r.code != code || !strings.Contains(r.out+r.errw, wantText) {
-		t.Fatalf("got exit code %d and\n%s%s\nwant %d and %q", r.code, r.out, r.errw, code, wantText)
-	}
-}
 
 // TestRekeyEndToEnd loses the relay's key while mail is queued. After a rekey, hosts stop
 // until their owners confirm the new key, and then every message arrives once.
@@ -71,7 +43,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 
 	rekey := []string{"relay", "rekey", "--store-dir", dir, "--json", "--reason", "lost"}
 	runProgram(t, nil, append(rekey, "--confirm", old)...).want(t, 3, "stop it first")
-	p.kill()
+	p.Kill()
 	if err := os.Remove(filepath.Join(dir, relay.KeyFile)); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +78,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 	}
 	converge(t, time.Minute, home, work)
 	for _, h := range []*homeDir{home, work} {
-		h.stopDaemon()
+		h.daemon.Stop()
 	}
 }
 
@@ -165,7 +137,7 @@ func oldKeys(t *testing.T, dir string) (list []string) {
 
 // TestRekeyKeys covers every way to supply the new key.
 func TestRekeyKeys(t *testing.T) {
-	binary(t)
+	testkit.Program(t)
 	t.Parallel()
 	next, err := wire.GenerateKey()
 	if err != nil {
@@ -255,8 +227,7 @@ func TestRekeyChild(t *testing.T) {
 	e := cmdutil.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}
 	_, err := storage.Rekey(context.Background(), e, config.Settings{StoreDir: f[0]}, storage.RekeyOptions{Confirm: func(string) error { return nil }, Step: func(name string) {
 		if name == f[1] {
-			fmt.Println("at the step")
-			time.Sleep(time.Hour) // select {} would abort as a deadlock
+			testkit.WaitForKill("at the step")
 		}
 	}})
 	fmt.Println("ended:", err)
@@ -273,24 +244,11 @@ func TestCrashRekey(t *testing.T) {
 		for _, step := range []string{"staged", "bound", "kept", "finished"} {
 			for _, next := range []string{"serve", "rekey"} {
 				dir, old := keyedStore(t)
-				cmd := exec.Command(os.Args[0], "-test.run", "^TestRekeyChild$")
-				cmd.Env = append(os.Environ(), rekeyChild+"="+dir+"|"+step)
-				out, err := cmd.StdoutPipe()
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := cmd.Start(); err != nil {
-					t.Fatal(err)
-				}
-				var output [11]byte
-				_, err = io.ReadFull(out, output[:])
-				_ = cmd.Process.Kill()
-				_ = cmd.Wait()
-				if err != nil || string(output[:]) != "at the step" {
-					t.Fatalf("%s: the child said %q, %v", step, output, err)
-				}
+				cmd := testkit.Command(rekeyChild + "=" + dir + "|" + step)
+				cmd.Args = append(cmd.Args, "-test.run", "^TestRekeyChild$")
+				testkit.StartChild(t, cmd).KillAt("at the step")
 				if next == "serve" {
-					serve(t, dir).kill()
+					serve(t, dir).Kill()
 				} else { // use a wrong fingerprint, since the store may have either key by now
 					runProgram(t, nil, "relay", "rekey", "--store-dir", dir, "--confirm", "0000-0000-0000-0000").want(t, 3, "nothing was changed")
 				}

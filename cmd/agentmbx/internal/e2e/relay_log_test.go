@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Without an alert channel, the relay log still has every start, stop, crash and condition.
@@ -20,7 +22,7 @@ func TestRelayLogRecordsItsLife(t *testing.T) {
 	lifeOps := regexp.MustCompile(`"op":"(start|stop|crash|condition-begin|condition-end)"`)
 	awaitOps := func(want ...string) {
 		t.Helper()
-		await(t, "the log has "+strings.Join(want, ", "), func() bool {
+		testkit.WaitUntil(t, "the log has "+strings.Join(want, ", "), func() bool {
 			var got []string
 			for line := range strings.Lines(run("admin", "log", "--all", "--json-lines").out) {
 				if m := lifeOps.FindStringSubmatch(line); m != nil && !strings.Contains(line, "disk-low") {
@@ -30,7 +32,7 @@ func TestRelayLogRecordsItsLife(t *testing.T) {
 			return slices.Equal(got, want)
 		})
 	}
-	serve(t, dir).kill()
+	serve(t, dir).Kill()
 	p := serve(t, dir, "MBX_LOG_LEVEL=warn")
 	run("backup").want(t, 0, "")
 	run("backup").want(t, 0, "")
@@ -46,9 +48,9 @@ func TestRelayLogRecordsItsLife(t *testing.T) {
 	run("backup").want(t, 0, "")
 	run("status").want(t, 0, "")
 	awaitOps("start", "crash", "start", "condition-begin", "condition-end")
-	stopReplica(t, p)
+	p.Stop()
 	awaitOps("start", "crash", "start", "condition-begin", "condition-end", "stop")
-	if log := p.stderr.String(); strings.Contains(log, "level=INFO") || strings.Count(log, "condition=backup-missing") != 1 {
+	if log := p.Output.String(); strings.Contains(log, "level=INFO") || strings.Count(log, "condition=backup-missing") != 1 {
 		t.Errorf("got this log; want the condition once, and no line below the level:\n%s", log)
 	}
 }

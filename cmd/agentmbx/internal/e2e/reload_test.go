@@ -14,14 +14,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // configured is a relay with a settings file in its store directory.
@@ -50,8 +49,7 @@ func (c configured) write(name, text string) (path string) {
 // command runs agentmbx relay, checks its exit code and returns its output.
 func (c configured) command(code int, args ...string) string {
 	c.t.Helper()
-	cmd := exec.Command(binary(c.t), append([]string{"relay"}, args...)...)
-	cmd.Env = append(os.Environ(), "MBX_RELAY_DIR="+c.dir)
+	cmd := plainProgram(c.t, []string{"MBX_RELAY_DIR=" + c.dir}, append([]string{"relay"}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState.ExitCode() != code {
 		c.t.Fatalf("%s: got %v; want exit code %d\n%s", args, err, code, out)
@@ -72,29 +70,6 @@ func (c configured) reload(yaml, applied, needRestart string) {
 	}
 }
 
-// awaitLogged waits until the process has logged text n times.
-func (p *process) awaitLogged(text string, n int) {
-	p.t.Helper()
-	late := time.After(time.Minute)
-	for tick := time.Tick(2 * time.Millisecond); strings.Count(p.stderr.String(), text) < n; {
-		select {
-		case <-tick:
-		case <-late:
-			p.t.Fatalf("%q was not logged %d times:\n%s", text, n, p.stderr)
-		}
-	}
-}
-
-// hangUp sends SIGHUP and waits until the process logs text once more.
-func (p *process) hangUp(text string) {
-	p.t.Helper()
-	n := strings.Count(p.stderr.String(), text)
-	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		p.t.Fatal(err)
-	}
-	p.awaitLogged(text, n+1)
-}
-
 func wantResponse(t *testing.T, url, token string, status int, text string) {
 	t.Helper()
 	req, err := http.NewRequest("GET", url, nil)
@@ -112,15 +87,6 @@ func wantResponse(t *testing.T, url, token string, status int, text string) {
 	}
 }
 
-func wantSubstrings(t *testing.T, got string, want ...string) {
-	t.Helper()
-	for _, text := range want {
-		if !strings.Contains(got, text) {
-			t.Errorf("got %s; want %q in it", got, text)
-		}
-	}
-}
-
 func TestReloadSettings(t *testing.T) {
 	t.Parallel()
 	c := serveConfigured(t, "")
@@ -131,7 +97,7 @@ func TestReloadSettings(t *testing.T) {
 	for i, bad := range []string{"{", "backup: {keep: many}", "alerts: {channels: {ops: {type: pigeon}}}", "admin: {listen: '0.0.0.0:0'}"} {
 		c.write("agentmbx.yaml", "limits: {retention_days: 2}\n"+bad)
 		wantSubstrings(t, c.command(2, "config", "reload"), "configuration not reloaded")
-		c.awaitLogged("configuration not reloaded", 2*i+1)
+		c.WaitForText("configuration not reloaded", 2*i+1)
 		c.hangUp("configuration not reloaded")
 	}
 	wantResponse(t, c.url+"/v2/relay/info", "", 200, `"retention_days":1,`)
@@ -140,7 +106,7 @@ func TestReloadSettings(t *testing.T) {
 	c.reload(changed, "", "")
 	wantSubstrings(t, c.command(0, "admin", "jobs"), "@yearly", "@monthly")
 	wantSubstrings(t, c.command(0, "log", "--op", "config-reload", "--json"), "cli:", "signal:SIGHUP", "backup.keep")
-	c.kill()
+	c.Kill()
 	wantSubstrings(t, c.command(4, "config", "reload"), "no relay is running")
 }
 
@@ -154,7 +120,7 @@ func TestReloadTokens(t *testing.T) {
 	const old, next = "the-old-token-for-", "the-new-token-for-"
 	const keys = "admin.readonly_token_sha256 admin.token_sha256 metrics.token_sha256"
 	c := serveConfigured(t, settings(old))
-	url := regexp.MustCompile(`(http://\S+) \(full`).FindStringSubmatch(c.stdout)[1]
+	url := regexp.MustCompile(`(http://\S+) \(full`).FindStringSubmatch(c.stdout.String())[1]
 	wantStatus := func(prefix string, status int) {
 		t.Helper()
 		wantResponse(t, url+"/v1/status", prefix+"full", status, "")
@@ -175,7 +141,7 @@ func TestReloadTokens(t *testing.T) {
 	c.reload("", "", "admin.listen")
 	wantResponse(t, c.url+"/metrics", "", 200, "")
 
-	logs := c.command(0, "log", "--json") + c.stderr.String()
+	logs := c.command(0, "log", "--json") + c.Output.String()
 	if !strings.Contains(logs, "tcp:127.0.0.1 cli:") || strings.Contains(logs, hash(next+"full")) {
 		t.Errorf("got %s; want the remote caller and no hash", logs)
 	}
@@ -183,7 +149,7 @@ func TestReloadTokens(t *testing.T) {
 
 func TestReloadAlertChannels(t *testing.T) {
 	t.Parallel()
-	var paths lockedBuffer
+	var paths testkit.Buffer
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { fmt.Fprint(&paths, r.URL.Path) }))
 	defer hook.Close()
 	c := serveConfigured(t, "")
@@ -196,7 +162,7 @@ func TestReloadAlertChannels(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = svc.StartJob(t.Context(), jobs.Request{Job: admin.JobAlerts, By: "test"}) // avoids waiting for the scheduler
-		c.awaitLogged("alert delivered", i+1)
+		c.WaitForText("alert delivered", i+1)
 	}
 	c.reload("", "alerts", "")
 	if _, err := svc.TestChannel(t.Context(), test); !errors.Is(err, admin.ErrNotFound) || paths.String() != "/0/1" {
@@ -232,12 +198,12 @@ func TestReloadUnderLoad(t *testing.T) {
 func TestHangupWhileWaitingForStore(t *testing.T) {
 	t.Parallel()
 	first := serveConfigured(t, "")
-	second, stdout := start(t, first.dir)
-	second.awaitLogged("wait", 1)
+	second := start(t, first.dir)
+	second.WaitForText("wait", 1)
 	first.write("agentmbx.yaml", "limits: {max_batch: 7}")
 	second.hangUp("reload deferred")
-	first.kill()
-	second.awaitServing(stdout)
+	first.Kill()
+	second.awaitServing()
 	wantResponse(t, second.url+"/v2/relay/info", "", 200, `"max_batch":7,`)
 }
 
@@ -245,7 +211,7 @@ func TestHangupDoesNotStopOtherServers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	command := func(line string) *exec.Cmd {
-		cmd := exec.Command(binary(t), strings.Fields(line)...)
+		cmd := plainProgram(t, nil, strings.Fields(line)...)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "MBX_HOME="+filepath.Join(dir, "home"), "IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_LISTEN=127.0.0.1:0",
 			"IBEX_RELAY_SOURCE=sqlite", "IBEX_RELAY_SINK=sqlite", "IBEX_RELAY_SQLITE_PATH=evidence.db")
@@ -255,17 +221,9 @@ func TestHangupDoesNotStopOtherServers(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for line, ready := range map[string]string{"daemon --no-lan": "ready", "evidence relay": "127.0.0.1"} {
-		p := &process{t: t, cmd: command(line), stderr: &lockedBuffer{}, done: make(chan struct{})}
-		p.cmd.Stdout, p.cmd.Stderr = p.stderr, p.stderr
-		if err := p.cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		go p.drain(http.NoBody)
-		t.Cleanup(p.kill)
-		p.awaitLogged(ready, 1)
+		p := launch(t, command(line))
+		p.WaitForText(ready, 1)
 		p.hangUp("SIGHUP ignored")
-		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil || p.wait() != 0 {
-			t.Errorf("%s: got %v; want exit code 0 after SIGTERM\n%s", line, err, p.stderr)
-		}
+		p.Stop()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // robbedRelay is a relay on PostgreSQL that has revoked a host.
@@ -39,7 +40,7 @@ func (d databaseRelay) emptyDatabase() {
 		d.t.Fatal(err)
 	}
 	defer conn.Close(d.t.Context())
-	await(d.t, "the schema is dropped", func() bool { // it may deadlock with a replica
+	testkit.WaitUntil(d.t, "the schema is dropped", func() bool { // it may deadlock with a replica
 		_, err := conn.Exec(d.t.Context(), "DROP SCHEMA agentmbx_relay CASCADE")
 		return err == nil
 	})
@@ -49,13 +50,9 @@ func (d databaseRelay) emptyDatabase() {
 func (r *robbedRelay) awaitSuspended(evidence string, replicas ...*process) {
 	r.t.Helper()
 	for _, p := range replicas {
-		await(r.t, "the replica reports the new store", func() bool {
-			res, err := http.Get(p.url + "/readyz")
-			if err != nil {
-				r.t.Fatal(err)
-			}
-			res.Body.Close()
-			return res.StatusCode == http.StatusServiceUnavailable && strings.Contains(r.run(r.dir, "relay", "status").out, evidence)
+		testkit.WaitUntil(r.t, "the replica reports the new store", func() bool {
+			status, _ := get(r.t, p.url+"/readyz")
+			return status == http.StatusServiceUnavailable && strings.Contains(r.run(r.dir, "relay", "status").out, evidence)
 		})
 		if code := r.thief.enrolInvited(r.t, p.url, ""); code != http.StatusServiceUnavailable {
 			r.t.Errorf("enrol the revoked host: got %d; want 503", code)
@@ -68,7 +65,7 @@ func TestPostgresEmptiedDatabaseIsRestored(t *testing.T) {
 	t.Parallel()
 	r := newRobbedRelay(t)
 	file := r.takeBackup()
-	stopReplica(t, r.first)
+	r.first.Stop()
 	r.emptyDatabase()
 	blank := r.serve(t.TempDir())
 	r.thief.enrol(t, blank.url) // nothing shows this replica that the database had a store
@@ -78,12 +75,12 @@ func TestPostgresEmptiedDatabaseIsRestored(t *testing.T) {
 		t.Errorf("pull as the revoked host: got %d; want 503", code)
 	}
 	r.run(r.dir, "relay", "backup").want(t, 3, "")
-	stopReplica(t, holder)
-	stopReplica(t, blank)
+	holder.Stop()
+	blank.Stop()
 
 	blank = r.serve(t.TempDir())
 	r.awaitSuspended(filepath.Base(file), blank)
-	stopReplica(t, blank)
+	blank.Stop()
 
 	r.run(r.dir, "relay", "restore", file).want(t, 0, "")
 	holder = r.serve(r.dir)
@@ -105,7 +102,7 @@ func TestPostgresDatabaseEmptiedUnderAReplicaIsAccepted(t *testing.T) {
 	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 0, "acknowledged")
 	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 4, "")
 	newClient("laptop").enrol(t, r.first.url)
-	await(t, "the other replica serves hosts", func() bool { return newClient("desktop").enrolInvited(t, blank.url, "") == http.StatusOK })
+	testkit.WaitUntil(t, "the other replica serves hosts", func() bool { return newClient("desktop").enrolInvited(t, blank.url, "") == http.StatusOK })
 	r.takeBackup()
 }
 
@@ -113,9 +110,9 @@ func TestPostgresDeliberateFreshStart(t *testing.T) {
 	t.Parallel()
 	r := newRobbedRelay(t)
 	r.takeBackup()
-	stopReplica(t, r.first)
+	r.first.Stop()
 	r.emptyDatabase()
-	stopReplica(t, r.serve(t.TempDir(), "MBX_RELAY_INIT=true"))
+	r.serve(t.TempDir(), "MBX_RELAY_INIT=true").Stop()
 	newClient("laptop").enrol(t, r.serve(r.dir).url)
 	r.run(r.dir, "relay", "status").want(t, 0, "")
 }
@@ -123,7 +120,7 @@ func TestPostgresDeliberateFreshStart(t *testing.T) {
 func TestPostgresStoreCreatedBeforeAMigration(t *testing.T) {
 	t.Parallel()
 	r := &robbedRelay{databaseRelay: newDatabaseRelay(t, pgtest.URL(t)), dir: t.TempDir(), thief: newClient("thief")}
-	stopCleanly(t, serve(t, r.dir, "MBX_RELAY_KEY="+r.key))
+	serve(t, r.dir, "MBX_RELAY_KEY="+r.key).Stop()
 	blank := r.serve(t.TempDir())
 	r.awaitSuspended("relay.db", r.serve(r.dir), blank)
 }

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// This test measures time, so it does not run in parallel with the others.
+// This test has a time limit, so it does not run in parallel with the others.
 func TestClusterRevocationReachesOtherReplicas(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
@@ -41,7 +43,7 @@ func TestClusterRevocationReachesOtherReplicas(t *testing.T) {
 				if _, err := sender.push(near.url, c.key.Public(), sender.item(host)); err != nil {
 					t.Fatal(err)
 				}
-				mail := wantWithinASecond(t, poll, time.Now(), http.StatusOK)
+				mail := wantWoken(t, poll, time.Now(), http.StatusOK)
 				if len(mail.Items) != 1 {
 					t.Fatalf("the long poll returned %d items; want 1", len(mail.Items))
 				}
@@ -52,7 +54,7 @@ func TestClusterRevocationReachesOtherReplicas(t *testing.T) {
 				if _, code, err := host.pull(far.url, 0, ""); code != http.StatusUnauthorized {
 					t.Errorf("the next request: got %d, %v; want 401", code, err)
 				}
-				wantWithinASecond(t, poll, revoked, http.StatusUnauthorized)
+				wantWoken(t, poll, revoked, http.StatusUnauthorized)
 			}
 		})
 	}
@@ -74,15 +76,19 @@ func (c *testCluster) longPoll(n *clusterNode, host *client, after int64) <-chan
 		p, code, err := host.pull(n.url, after, "&wait=25")
 		result <- pollResult{p, code, err, time.Now()}
 	}()
-	c.await("the long poll waits", func() bool { return strings.Contains(scrape(c.t, n.url+"/metrics"), "\nagentmbx_long_polls 1\n") })
+	testkit.WaitUntil(c.t, "the long poll waits", func() bool { return strings.Contains(scrape(c.t, n.url+"/metrics"), "\nagentmbx_long_polls 1\n") })
 	return result
 }
 
-func wantWithinASecond(t *testing.T, poll <-chan pollResult, since time.Time, code int) page {
+// wakeLimit is far longer than a replica needs to wake a long poll, and far shorter than the
+// 25 seconds after which a poll that nothing woke would end.
+const wakeLimit = 10 * time.Second
+
+func wantWoken(t *testing.T, poll <-chan pollResult, since time.Time, code int) page {
 	t.Helper()
 	got := <-poll
-	if took := got.ended.Sub(since); got.code != code || took > time.Second {
-		t.Errorf("the long poll ended after %v with %d, %v; want %d within 1s", took, got.code, got.err, code)
+	if took := got.ended.Sub(since); got.code != code || took > wakeLimit {
+		t.Errorf("the long poll ended after %v with %d, %v; want %d within %v", took, got.code, got.err, code, wakeLimit)
 	}
 	return got.page
 }

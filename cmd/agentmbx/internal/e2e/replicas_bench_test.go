@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // BenchmarkClusterIdle measures the database traffic of three replicas without online hosts.
@@ -19,7 +20,7 @@ func BenchmarkClusterIdle(b *testing.B) {
 		b.Run(connection, func(b *testing.B) {
 			c := newTestCluster(b, 3, "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000", "MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off")
 			_, otherDatabase, err := c.db.OwnedDatabase(b.Context())
-			mustWork(b, err)
+			testkit.NoError(b, err)
 			proxies := map[*clusterNode]*postgrestest.Forwarder{}
 			for _, n := range c.nodes {
 				proxy := c.db.Forward(b)
@@ -60,7 +61,7 @@ func BenchmarkClusterIdle(b *testing.B) {
 				b.Error("the leader changed during the measurement")
 			}
 			for _, n := range c.nodes {
-				if got, want := strings.Contains(n.stderr.String(), "cannot LISTEN"), connection == "polling"; got != want {
+				if got, want := strings.Contains(n.Output.String(), "cannot LISTEN"), connection == "polling"; got != want {
 					b.Errorf("%s polls: got %v; want %v", n.url, got, want)
 				}
 			}
@@ -93,12 +94,12 @@ func BenchmarkClusterFailover(b *testing.B) {
 				taken := fmt.Sprint("SELECT count(*) FROM writer WHERE lease_holder <> '' AND lease_term > ", term)
 				const expiry = "SELECT lease_expires FROM writer"
 				before := c.count(expiry)
-				c.await("the lease is renewed", func() bool { return c.count(expiry) > before })
+				testkit.WaitUntil(c.t, "the lease is renewed", func() bool { return c.count(expiry) > before })
 				start := time.Now()
-				leader.signal(signal)
-				c.await("the lease has a new holder", func() bool { return c.count(taken) == 1 })
+				leader.Signal(signal)
+				testkit.WaitUntil(c.t, "the lease has a new holder", func() bool { return c.count(taken) == 1 })
 				seconds = append(seconds, time.Since(start).Seconds())
-				leader.wait()
+				leader.Wait()
 				c.start(leader)
 			}
 			b.ReportMetric(slices.Min(seconds), "min-s")

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestClusterSurvivesKillsFreezesAndADatabaseRestart(t *testing.T) {
@@ -35,11 +37,11 @@ func TestClusterSurvivesKillsFreezesAndADatabaseRestart(t *testing.T) {
 	awaitCrashAlert := func() {
 		t.Helper()
 		crashes++
-		c.await("the lost replica raises an alert", func() bool { return c.count(crashAlerts) >= crashes })
+		testkit.WaitUntil(c.t, "the lost replica raises an alert", func() bool { return c.count(crashAlerts) >= crashes })
 	}
 
 	kill := func(n *clusterNode) {
-		n.kill()
+		n.Kill()
 		c.awaitTraffic()
 		c.start(n)
 		awaitCrashAlert()
@@ -48,10 +50,10 @@ func TestClusterSurvivesKillsFreezesAndADatabaseRestart(t *testing.T) {
 	freeze := func(n *clusterNode) {
 		others := slices.DeleteFunc(slices.Clone(c.nodes), func(other *clusterNode) bool { return other == n })
 		c.freezeInWrite(n)
-		c.await("another replica writes", func() bool { return newClient("probe").enrolAt(others[0].url) == nil })
+		testkit.WaitUntil(c.t, "another replica writes", func() bool { return newClient("probe").enrolAt(others[0].url) == nil })
 		awaitCrashAlert()
 		c.awaitLeader(others...)
-		n.signal(syscall.SIGCONT)
+		n.Signal(syscall.SIGCONT)
 	}
 	kill(followers[0])
 	recovered("killing a follower")
@@ -59,7 +61,7 @@ func TestClusterSurvivesKillsFreezesAndADatabaseRestart(t *testing.T) {
 	recovered("freezing a follower")
 
 	// The next leader must not repeat this backup.
-	c.await("a scheduled backup succeeds", func() bool {
+	testkit.WaitUntil(c.t, "a scheduled backup succeeds", func() bool {
 		return c.count("SELECT count(*) FROM job_runs WHERE job = 'backup' AND outcome = 'ok'") > 0
 	})
 	kill(leader)
@@ -70,7 +72,7 @@ func TestClusterSurvivesKillsFreezesAndADatabaseRestart(t *testing.T) {
 	c.db.Restart(t)
 	recovered("a database restart")
 	c.db.Kill(t)
-	c.await("the database is back", func() bool { return c.db.Wait(t.Context()) == nil })
+	testkit.WaitUntil(c.t, "the database is back", func() bool { return c.db.Wait(t.Context()) == nil })
 	recovered("a database crash")
 
 	if report := finish(); report.Totals.Retries == 0 {
@@ -107,13 +109,13 @@ func (c *testCluster) freezeInWrite(n *clusterNode) {
 	c.t.Helper()
 	const stuck = `SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND backend_xid IS NOT NULL
 		AND state_change < clock_timestamp() - interval '%d ms'`
-	c.await("a replica freezes with the write lock", func() bool {
+	testkit.WaitUntil(c.t, "a replica freezes with the write lock", func() bool {
 		for range 20 {
-			n.signal(syscall.SIGSTOP)
+			n.Signal(syscall.SIGSTOP)
 			if c.count(fmt.Sprintf(stuck, 0)) > 0 && c.count("SELECT 1 FROM pg_sleep(0.3)")*c.count(fmt.Sprintf(stuck, 300)) > 0 {
 				return true
 			}
-			n.signal(syscall.SIGCONT)
+			n.Signal(syscall.SIGCONT)
 			c.count("SELECT 1 FROM pg_sleep(0.01)")
 		}
 		return false
@@ -126,8 +128,8 @@ func TestClusterRollingRestartFailsNoRequest(t *testing.T) {
 	c.start(c.nodes...)
 	finish := c.bench(c.balancer(), 200)
 	for _, n := range c.nodes {
-		n.signal(syscall.SIGTERM)
-		if code := n.wait(); code != 0 {
+		n.Signal(syscall.SIGTERM)
+		if code := n.Wait(); code != 0 {
 			t.Errorf("%s exited with %d", n.url, code)
 		}
 		c.awaitTraffic()
@@ -165,7 +167,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	}
 	awaitAccepted := func() {
 		t.Helper()
-		c.await("the relay has accepted the mail", func() bool { return column[int](home, "SELECT count(*) FROM outbox")[0] == 0 })
+		testkit.WaitUntil(c.t, "the relay has accepted the mail", func() bool { return column[int](home, "SELECT count(*) FROM outbox")[0] == 0 })
 	}
 	send(home, work, "replicated")
 	send(work, home, "replicated")
@@ -173,14 +175,14 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 
 	// The lagging standby misses an ack, so it keeps delivered mail. It also misses pushes,
 	// including mail not yet delivered.
-	work.stopDaemon()
+	work.daemon.Stop()
 	send(home, work, "ack lost")
 	awaitAccepted()
 	standby.Lag(t)
 	work.start("--no-lan")
 	send(work, home, "push and ack lost")
 	converge(t, clusterTimeout, home, work)
-	work.stopDaemon()
+	work.daemon.Stop()
 	send(home, work, "push lost")
 	awaitAccepted()
 
@@ -193,7 +195,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 		t.Fatalf("the standby has %d of %d items; want at least 6 lost", got, onPrimary)
 	}
 	var after string
-	c.await("a replica responds", func() bool {
+	testkit.WaitUntil(c.t, "a replica responds", func() bool {
 		after = infoEpoch(t, base)
 		return after != ""
 	})
@@ -208,9 +210,9 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	// A restart is not another failover, even if it lasts long enough to raise an alert.
 	c.settledAlerts()
 	standby.Stop(t)
-	c.await("the outage raises an alert", func() bool { return strings.Contains(c.webhook.received(), `"kind":"failing"`) })
+	testkit.WaitUntil(c.t, "the outage raises an alert", func() bool { return strings.Contains(c.webhook.received(), `"kind":"failing"`) })
 	standby.Resume(t)
-	c.nodes[0].stop(t)
+	c.nodes[0].Stop()
 	c.start(c.nodes[0])
 	c.awaitReady(c.nodes...)
 	c.awaitLeader(c.nodes...)

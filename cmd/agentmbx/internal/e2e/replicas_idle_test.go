@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Hosted databases charge for the bytes that they send. A slow machine only lowers the rate.
@@ -22,9 +23,9 @@ func TestClusterIdleTraffic(t *testing.T) {
 		host := newClient(fmt.Sprint("host", i))
 		host.enrol(t, c.nodes[0].url)
 		_, err := sender.push(c.nodes[0].url, c.key.Public(), sender.item(host))
-		mustWork(t, err)
+		testkit.NoError(t, err)
 	}
-	stopReplica(t, c.nodes[0].process)
+	c.nodes[0].Stop()
 
 	var proxies []*postgrestest.Forwarder
 	for _, n := range c.nodes {
@@ -57,5 +58,5 @@ func TestClusterIdleTraffic(t *testing.T) {
 
 	// The idle leader still acts on a follower's change.
 	c.admin(followers[0], "hosts", "revoke", "host0", "--reason", "test", "--yes").want(t, 0, "")
-	c.await("the revocation is in the bucket", func() bool { return c.count("SELECT count(*) FROM state WHERE name = 'access-change'") == 0 })
+	testkit.WaitUntil(c.t, "the revocation is in the bucket", func() bool { return c.count("SELECT count(*) FROM state WHERE name = 'access-change'") == 0 })
 }

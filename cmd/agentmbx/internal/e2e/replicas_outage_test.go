@@ -4,13 +4,13 @@ package e2e
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -50,7 +50,7 @@ func TestClusterRecoversFromDatabaseOutages(t *testing.T) {
 		o.begin()
 		item := alpha.item(beta)
 		for _, n := range c.nodes {
-			c.await(fmt.Sprintf("%s reports a database that is %s", n.url, o.name), func() bool {
+			testkit.WaitUntil(c.t, fmt.Sprintf("%s reports a database that is %s", n.url, o.name), func() bool {
 				code, problems := readiness(t, n.url)
 				c.wantNoSecrets(fmt.Sprint(problems))
 				return code == http.StatusServiceUnavailable && strings.Contains(fmt.Sprint(problems), o.reason)
@@ -69,7 +69,7 @@ func TestClusterRecoversFromDatabaseOutages(t *testing.T) {
 		c.awaitReady(c.nodes...)
 		for i, want := range []string{"accepted", "duplicate"} {
 			var got []pushResult
-			c.await("a push succeeds", func() bool {
+			testkit.WaitUntil(c.t, "a push succeeds", func() bool {
 				var err error
 				got, err = alpha.push(c.nodes[i].url, c.key.Public(), item)
 				return err == nil
@@ -102,7 +102,7 @@ func TestClusterStartsConcurrently(t *testing.T) {
 		}
 		if databaseLate {
 			for _, n := range c.nodes {
-				c.await("a starting replica reports the outage", func() bool { return strings.Contains(readyzText(n.url), "database") })
+				testkit.WaitUntil(c.t, "a starting replica reports the outage", func() bool { return strings.Contains(readyzText(n.url), "database") })
 			}
 			c.db.Resume(t)
 		}
@@ -117,17 +117,6 @@ func TestClusterStartsConcurrently(t *testing.T) {
 			t.Errorf("got alerts %v; want none", alerts)
 		}
 	}
-}
-
-// readyzText returns the body of /readyz, or "" if there is no response.
-func readyzText(base string) string {
-	res, err := http.Get(base + "/readyz")
-	if err != nil {
-		return ""
-	}
-	defer res.Body.Close()
-	text, _ := io.ReadAll(res.Body)
-	return string(text)
 }
 
 func TestClusterRefusesAMisconfiguredReplica(t *testing.T) {
@@ -147,8 +136,8 @@ func TestClusterRefusesAMisconfiguredReplica(t *testing.T) {
 	} {
 		n := c.nodes[1]
 		c.launch(n, env)
-		if code := n.wait(); code == 0 || !strings.Contains(n.stderr.String(), want) {
-			t.Errorf("got exit code %d and\n%s\nwant a failure that mentions %q", code, n.stderr, want)
+		if code := n.Wait(); code == 0 || !strings.Contains(n.Output.String(), want) {
+			t.Errorf("got exit code %d and\n%s\nwant a failure that mentions %q", code, n.Output, want)
 		}
 	}
 	c.awaitLeader(c.nodes[0])

@@ -24,6 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // varyingFields depend on the time of the call or describe the replica that responds.
@@ -176,7 +177,7 @@ func TestPostgresBackupWithoutABucketNamesItsReplica(t *testing.T) {
 	d, dir, away := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir()
 	d.serve(dir, "RAILWAY_REPLICA_ID=far", "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String())
 	name := filepath.Base(decode[backup.Manifest](t, d.run(dir, "relay", "backup", "--json")).File)
-	await(t, "the backup is listed", func() bool { return strings.Contains(d.run(away, "relay", "backups").out, name) })
+	testkit.WaitUntil(t, "the backup is listed", func() bool { return strings.Contains(d.run(away, "relay", "backups").out, name) })
 	d.run(away, "relay", "admin", "backups", "verify", name).want(t, cmdutil.CodeNotFound, "the replica far")
 	d.run(away, "relay", "admin", "backups", "download", name, away).want(t, cmdutil.CodeNotFound, "the replica far")
 	d.run(away, "relay", "backup").want(t, cmdutil.CodeRefused, "requires encrypted backups")
@@ -186,7 +187,7 @@ func TestPostgresBackupWithoutABucketNamesItsReplica(t *testing.T) {
 func TestPostgresCommandsWorkAfterTheLastReplicaCrashed(t *testing.T) {
 	t.Parallel()
 	d, away := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
-	d.serve(t.TempDir(), "RAILWAY_REPLICA_ID=dead").kill()
+	d.serve(t.TempDir(), "RAILWAY_REPLICA_ID=dead").Kill()
 	conn, err := pgx.Connect(t.Context(), d.url)
 	if err != nil {
 		t.Fatal(err)

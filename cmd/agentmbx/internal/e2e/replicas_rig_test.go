@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,7 +14,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -25,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -78,9 +77,9 @@ func newTestCluster(t testing.TB, replicas int, env ...string) *testCluster {
 			t.Logf("alerts:\n%s", c.webhook.received())
 		}
 		for _, p := range c.started {
-			c.wantNoSecrets(p.stderr.String())
+			c.wantNoSecrets(p.Output.String())
 			if t.Failed() {
-				t.Logf("output of %s, pid %d:\n%s", p.url, p.cmd.Process.Pid, p.stderr)
+				t.Logf("output of %s, pid %d:\n%s", p.url, p.Cmd.Process.Pid, p.Output)
 			}
 		}
 	})
@@ -100,9 +99,9 @@ func (c *testCluster) wantNoSecrets(text string) {
 func (c *testCluster) launch(n *clusterNode, env ...string) {
 	c.t.Helper()
 	n.dir = filepath.Join(c.t.TempDir(), "store")
-	cmd := program(c.t, "", "relay", "serve", "--store-dir", n.dir, "--port", n.port)
+	cmd := program(c.t, "relay", "serve", "--store-dir", n.dir, "--port", n.port)
 	cmd.Env = append(append(cmd.Env, c.env...), env...)
-	n.process, _ = spawn(c.t, cmd, regexp.MustCompile(""))
+	n.process = launch(c.t, cmd)
 	n.url = "http://127.0.0.1:" + n.port
 	c.started = append(c.started, n.process)
 }
@@ -119,46 +118,12 @@ func (c *testCluster) start(nodes ...*clusterNode) {
 func (c *testCluster) awaitReady(nodes ...*clusterNode) {
 	c.t.Helper()
 	for _, n := range nodes {
-		c.await(n.url+" is ready", func() bool {
-			select {
-			case <-n.done:
-				c.t.Fatalf("%s exited: %v", n.url, n.err)
-			default:
-			}
-			return statusOf(n.url+"/readyz") == http.StatusOK
-		})
+		n.WaitUntil(n.url+" is ready", func() bool { return statusOf(n.url+"/readyz") == http.StatusOK })
 	}
-}
-
-// statusOf returns the HTTP status of a GET, or 0 if there is no response.
-func statusOf(url string) int {
-	res, err := (&http.Client{Timeout: 20 * time.Second}).Get(url)
-	if err != nil {
-		return 0
-	}
-	res.Body.Close()
-	return res.StatusCode
 }
 
 // clusterTimeout is long enough for a lease to expire and a cron minute to begin.
 const clusterTimeout = 2 * time.Minute
-
-// await polls slowly, because some conditions start a process.
-func (c *testCluster) await(what string, ok func() bool) {
-	c.t.Helper()
-	for deadline := time.Now().Add(clusterTimeout); !ok(); <-time.After(200 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
-func (n *clusterNode) signal(s syscall.Signal) {
-	n.t.Helper()
-	if err := n.cmd.Process.Signal(s); err != nil {
-		n.t.Fatal(err)
-	}
-}
 
 // admin runs an admin command through a replica's socket. The command is not given the
 // database URL.
@@ -172,7 +137,7 @@ func (c *testCluster) admin(n *clusterNode, args ...string) commandResult {
 // awaitLeader waits until the replicas agree that one of them leads and no other is live.
 func (c *testCluster) awaitLeader(nodes ...*clusterNode) (leader *clusterNode, followers []*clusterNode) {
 	c.t.Helper()
-	c.await("one replica leads", func() bool {
+	testkit.WaitUntil(c.t, "one replica leads", func() bool {
 		leader, followers = nil, nil
 		for _, n := range nodes {
 			got := c.admin(n, "replicas", "--json")
@@ -223,7 +188,7 @@ const heldDelivery = "(state = 'pending' AND attempts = 0 AND next_at > created_
 // number that the webhook has received, by kind, and fails the test if one arrived twice.
 func (c *testCluster) settledAlerts() map[string]int {
 	c.t.Helper()
-	c.await("every alert is sent", func() bool {
+	testkit.WaitUntil(c.t, "every alert is sent", func() bool {
 		return c.count("SELECT (SELECT count(*) FROM alerts) + (SELECT count(*) FROM deliveries WHERE state IN ('pending', 'sending') AND NOT "+heldDelivery+")") == 0
 	})
 	kinds, seen := map[string]int{}, map[string]bool{}
@@ -271,7 +236,7 @@ func (c *testCluster) balancer() string {
 		return "server 127.0.0.1:" + c.nodes[(next-1)%len(c.nodes)].port
 	})
 	writeFile(t, filepath.Join(dir, "nginx.conf"), fmt.Sprintf(clusterNginx, owner, config))
-	nginx, _ := spawn(t, exec.Command("nginx", "-p", dir, "-e", "stderr", "-c", "nginx.conf"), regexp.MustCompile(""))
+	nginx := launch(t, exec.Command("nginx", "-p", dir, "-e", "stderr", "-c", "nginx.conf"))
 	t.Cleanup(func() {
 		requests := readFile(t, filepath.Join(dir, "access.log"))
 		for _, n := range c.nodes {
@@ -280,11 +245,11 @@ func (c *testCluster) balancer() string {
 			}
 		}
 		if t.Failed() {
-			t.Logf("output of nginx:\n%.4000s", nginx.stderr.String())
+			t.Logf("output of nginx:\n%.4000s", nginx.Output.String())
 		}
 	})
 	base := "http://" + address
-	c.await("nginx is ready", func() bool { return statusOf(base+"/readyz") == http.StatusOK })
+	testkit.WaitUntil(c.t, "nginx is ready", func() bool { return statusOf(base+"/readyz") == http.StatusOK })
 	return base
 }
 
@@ -293,25 +258,22 @@ func (c *testCluster) balancer() string {
 func (c *testCluster) bench(base string, rate int) (finish func() load.Report) {
 	t := c.t
 	t.Helper()
-	var out, errw bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), binary(t), "bench", "--json", "--url", base, "--proxy-retries",
+	cmd := plainProgram(t, nil, "bench", "--json", "--url", base, "--proxy-retries",
 		"--senders", "8", "--targets", "4", "--batch", "2", "--rate", fmt.Sprint(rate), "--duration", "1h")
-	cmd.Stdout, cmd.Stderr = &out, &errw
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	var report testkit.Buffer
+	cmd.Stdout = &report
+	p := launch(t, cmd)
 	t.Cleanup(func() {
-		_ = cmd.Wait() // finish checks the report
 		if t.Failed() {
-			t.Logf("output of the bench:\n%s%s", &out, &errw)
+			t.Logf("output of the bench:\n%s%s", &report, p.Output)
 		}
 	})
 	c.awaitTraffic()
 	return func() load.Report {
 		t.Helper()
 		_ = cmd.Process.Signal(os.Interrupt) // if it has stopped early, the verdict gives the reason
-		_ = cmd.Wait()
-		r := decode[load.Report](t, commandResult{out: out.String(), errw: errw.String()})
+		p.Wait()
+		r := decode[load.Report](t, commandResult{out: report.String(), errw: p.Output.String()})
 		// The bench reports "interrupted" only if it found no other problem.
 		if r.Verdict != load.VerdictInterrupted || r.Totals.Acked != r.Totals.Pushed || !r.Left.Empty {
 			t.Errorf("%s: got %+v; want every item delivered once", r.Headline, r.Totals)
@@ -329,5 +291,5 @@ func (c *testCluster) awaitTraffic() {
 	c.t.Helper()
 	const accepted = "SELECT count(*) FROM dedup"
 	goal := c.count(accepted) + 200
-	c.await("the bench makes progress", func() bool { return c.count(accepted) >= goal })
+	testkit.WaitUntil(c.t, "the bench makes progress", func() bool { return c.count(accepted) >= goal })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // serveWithBackup starts a relay with two messages in beta's queue, and takes a backup that
@@ -36,16 +37,6 @@ func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *client) 
 	return p, dir, file, beta
 }
 
-func (p *process) stop(t *testing.T) {
-	t.Helper()
-	if err := p.cmd.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	if code := p.wait(); code != 0 {
-		t.Fatalf("stop: exit %d: %s", code, p.stderr)
-	}
-}
-
 func wantPull(t *testing.T, c *client, p *process, want int) {
 	t.Helper()
 	if page, code, err := c.pull(p.url, 0, ""); err != nil || code != 200 || len(page.Items) != want {
@@ -63,7 +54,7 @@ func TestRestoreCommand(t *testing.T) {
 	if code != cmdutil.CodeRefused || !strings.Contains(stderr, "RELAY_RUNNING") || !strings.Contains(stderr, "pid") {
 		t.Errorf("while running: got %d, %q; want 3 and who runs", code, stderr)
 	}
-	p.stop(t)
+	p.Stop()
 	was, err := os.ReadFile(db)
 	if err != nil {
 		t.Fatal(err)
@@ -124,10 +115,10 @@ func TestRestoreCommand(t *testing.T) {
 		t.Errorf("epoch: got %s; want %s", p.epoch, r.To)
 	}
 	wantPull(t, beta, p, 1)
-	p.stop(t)
+	p.Stop()
 
 	// The printed undo command must be quoted correctly for a shell.
-	undo := exec.Command("sh", "-c", strings.Replace(r.Undo, "agentmbx", binary(t), 1))
+	undo := exec.Command("sh", "-c", strings.Replace(r.Undo, "agentmbx", testkit.Program(t), 1))
 	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("takes a backup immediately")) {
 		t.Fatalf("%s: %v\n%s", r.Undo, err, out)
 	}
@@ -138,7 +129,7 @@ func TestRestoreCommand(t *testing.T) {
 // The backup and the relay key are enough to restore on a new machine.
 func TestRestoreOnANewMachine(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
-	p.kill()
+	p.Kill()
 	fingerprint := relayFingerprint(t, file)
 	fresh := filepath.Join(t.TempDir(), "new", "data")
 	for _, args := range [][]string{{file}, {"--dry-run", file}} {
@@ -175,7 +166,7 @@ func relayFingerprint(t *testing.T, file string) string {
 // second attempt would succeed.
 func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
-	p.stop(t)
+	p.Stop()
 	lock := filepath.Join(dir, "relay.lock")
 	if err := os.Remove(lock); err != nil {
 		t.Fatal(err)
@@ -198,18 +189,17 @@ func TestRestoreOverAFreshHeartbeat(t *testing.T) {
 // starts.
 func TestRestoreFromIsConsumed(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
-	p.kill() // leaves the WAL behind
-	bad, stdout := start(t, dir, "MBX_RELAY_RESTORE_FROM="+file+".none")
-	bad.drain(stdout)
-	if code := bad.wait(); code != cmdutil.CodeNotFound || !strings.Contains(bad.stderr.String(), "MBX_RELAY_RESTORE_FROM: no backup at") {
-		t.Errorf("missing file: got %d, %q; want 4", code, bad.stderr)
+	p.Kill() // leaves the WAL behind
+	bad := start(t, dir, "MBX_RELAY_RESTORE_FROM="+file+".none")
+	if code := bad.Wait(); code != cmdutil.CodeNotFound || !strings.Contains(bad.Output.String(), "MBX_RELAY_RESTORE_FROM: no backup at") {
+		t.Errorf("missing file: got %d, %q; want 4", code, bad.Output)
 	}
 	first := serve(t, dir, "MBX_RELAY_RESTORE_FROM="+file)
 	if first.epoch == p.epoch {
 		t.Error("got the old epoch; want a new one")
 	}
 	wantPull(t, beta, first, 1)
-	first.kill()
+	first.Kill()
 	if err := os.Remove(file); err != nil { // the next start must not need the file
 		t.Fatal(err)
 	}
@@ -217,16 +207,16 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 	if second.epoch != first.epoch {
 		t.Errorf("got epoch %s; want %s: the path is consumed", second.epoch, first.epoch)
 	}
-	second.stop(t) // so that stderr is complete
-	if !strings.Contains(second.stderr.String(), "was already restored") {
-		t.Errorf("got %q; want it said", second.stderr)
+	second.Stop() // so that stderr is complete
+	if !strings.Contains(second.Output.String(), "was already restored") {
+		t.Errorf("got %q; want it said", second.Output)
 	}
 }
 
 // If restore.partial is a file or a link, restore and serve both refuse to run.
 func TestRestoreBesideUnrelatedFiles(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
-	p.stop(t)
+	p.Stop()
 	work := filepath.Join(dir, "restore.partial")
 	for name, make := range map[string]func() error{
 		"a file": func() error { return os.WriteFile(work, []byte("mine"), 0o600) },
@@ -238,10 +228,9 @@ func TestRestoreBesideUnrelatedFiles(t *testing.T) {
 		if code, _, stderr := command(t, nil, "relay", "restore", "--store-dir", dir, file); code != cmdutil.CodeRefused || !strings.Contains(stderr, "move it away") {
 			t.Errorf("%s: got %d, %q; want 3", name, code, stderr)
 		}
-		serves, stdout := start(t, dir)
-		serves.drain(stdout)
-		if code := serves.wait(); code != cmdutil.CodeRefused {
-			t.Errorf("%s: serve: got %d, %q; want 3", name, code, serves.stderr)
+		serves := start(t, dir)
+		if code := serves.Wait(); code != cmdutil.CodeRefused {
+			t.Errorf("%s: serve: got %d, %q; want 3", name, code, serves.Output)
 		}
 		if err := os.Remove(work); err != nil {
 			t.Error(err)
@@ -253,7 +242,7 @@ func TestRestoreBesideUnrelatedFiles(t *testing.T) {
 // command on stderr.
 func TestRestoreWhoseOutputFails(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
-	p.stop(t)
+	p.Stop()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		t.Skip("no device that is always full: ", err)
@@ -269,7 +258,7 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 	}
 	for name, out := range map[string]*os.File{"full": full, "a broken pipe": w} {
 		for _, more := range [][]string{nil, {"--json"}} {
-			cmd := exec.Command(binary(t), append([]string{"relay", "restore", "--store-dir", dir, file}, more...)...)
+			cmd := plainProgram(t, nil, append([]string{"relay", "restore", "--store-dir", dir, file}, more...)...)
 			var stderr bytes.Buffer
 			cmd.Stdout, cmd.Stderr = out, &stderr
 			runErr := cmd.Run()
@@ -286,13 +275,13 @@ func TestRestoreWhoseOutputFails(t *testing.T) {
 // When MBX_RELAY_RESTORE_FROM fails, the error names the variables that the operator must change.
 func TestRestoreFromReportsWhatIsMissing(t *testing.T) {
 	p, dir, file, _ := serveWithBackup(t)
-	p.kill()
+	p.Kill()
 	sealed, identities := filepath.Join(t.TempDir(), "sealed.db.age"), filepath.Join(t.TempDir(), "none.txt")
 	if err := os.WriteFile(sealed, []byte("age-encryption.org/v1\n-> X25519 sealed to somebody\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	damaged := t.TempDir()
-	for name, b := range map[string][]byte{"relay.db": []byte(strings.Repeat("junk", 4000)), "relay.key": mustReadFile(t, filepath.Join(dir, "relay.key"))} {
+	for name, b := range map[string][]byte{"relay.db": []byte(strings.Repeat("junk", 4000)), "relay.key": []byte(readFile(t, filepath.Join(dir, "relay.key")))} {
 		if err := os.WriteFile(filepath.Join(damaged, name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -308,22 +297,12 @@ func TestRestoreFromReportsWhatIsMissing(t *testing.T) {
 		{"no file of identities", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed, "MBX_BACKUP_AGE_IDENTITY_FILE=" + identities}, cmdutil.CodeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
 		{"a damaged store", damaged, []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{"unset MBX_RELAY_RESTORE_FROM", "agentmbx relay restore", "--force"}},
 	} {
-		p, stdout := start(t, c.dir, c.env...)
-		p.drain(stdout)
-		code, output := p.wait(), p.stderr.String()
+		p := start(t, c.dir, c.env...)
+		code, output := p.Wait(), p.Output.String()
 		for _, text := range c.texts {
 			if code != c.code || !strings.Contains(output, text) {
 				t.Errorf("%s: got %d, %q; want %d and %q", c.name, code, output, c.code, text)
 			}
 		}
 	}
-}
-
-func mustReadFile(t *testing.T, path string) []byte {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
 }

@@ -73,7 +73,7 @@ func (x *torture) awaitIdle(limit time.Duration) {
 	}
 	tell := sync.OnceFunc(func() {
 		for _, h := range x.hosts {
-			x.t.Logf("%s\n%s\n%s", h.name, h.daemon.stderr, x.describePendingWork(h))
+			x.t.Logf("%s\n%s\n%s", h.name, h.daemon.Output, x.describePendingWork(h))
 		}
 	})
 	for what := left(); what != ""; what = left() {
@@ -202,10 +202,10 @@ func (x *torture) wantEachMessageOnce() {
 func (x *torture) wantOnlyGoodBackups() {
 	x.t.Helper()
 	for _, h := range x.hosts {
-		h.stopDaemon()
+		h.daemon.Stop()
 	}
 	x.backup(filepath.Join(x.unprunedDir, "last.db"))
-	x.relay.stop(x.t)
+	x.relay.Stop()
 	files := x.backups()
 	for _, file := range files {
 		if code, stdout, stderr := command(x.t, nil, "relay", "verify", "--store-dir", x.dir, file); code != 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // backup takes a backup through the running relay. It retries while another backup runs,
@@ -23,7 +24,7 @@ func (x *torture) backup(file string) {
 	if file != "" {
 		args = append(args, file)
 	}
-	await(x.t, "a backup", func() bool {
+	testkit.WaitUntil(x.t, "a backup", func() bool {
 		code, _, stderr := command(x.t, nil, args...)
 		if code != 0 && !(code == cmdutil.CodeRefused && strings.Contains(stderr, "is running")) {
 			x.t.Fatalf("round %d: backup: exit %d: %s", x.round, code, stderr)
@@ -38,7 +39,7 @@ func (x *torture) backup(file string) {
 func (x *torture) killedBackup() {
 	x.t.Helper()
 	x.backup("") // waits out the automatic backup after a restore
-	cmd := program(x.t, "", "relay", "backup", "--store-dir", x.dir)
+	cmd := program(x.t, "relay", "backup", "--store-dir", x.dir)
 	begun := func() bool {
 		partial, _ := filepath.Glob(filepath.Join(x.dir, "backups", "*.partial"))
 		return len(partial) > 0
@@ -47,7 +48,7 @@ func (x *torture) killedBackup() {
 		x.killMidway(cmd, begun, func() { _ = cmd.Process.Kill() })
 		return
 	}
-	x.killMidway(cmd, begun, x.relay.kill)
+	x.killMidway(cmd, begun, x.relay.Kill)
 	x.serve()
 }
 
@@ -55,40 +56,33 @@ func (x *torture) killedBackup() {
 // from when begun returns true. It reports whether cmd succeeded first.
 func (x *torture) killMidway(cmd *exec.Cmd, begun func() bool, kill func()) (done bool) {
 	x.t.Helper()
-	var out lockedBuffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		x.t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	p := launch(x.t, cmd)
 	within := 400 * time.Millisecond
 	if x.rnd.IntN(4) > 0 {
 		within = 60 * time.Millisecond
 		look := time.NewTicker(time.Millisecond)
 		defer look.Stop()
-		for !begun() && !startupLines.MatchString(out.String()) { // a relay may start serving without begun ever being true
+		for !begun() && !p.isServing() { // a relay may start serving without begun ever being true
 			select {
-			case err := <-ended:
+			case <-p.Done:
 				kill()
-				return err == nil
+				return p.Err == nil
 			case <-look.C:
 			}
 		}
 	}
 	select {
-	case err := <-ended:
+	case <-p.Done:
 		kill()
-		return err == nil
+		return p.Err == nil
 	case <-time.After(time.Duration(x.rnd.Int64N(int64(within)))):
 	}
 	kill()
 	x.counts["killed"]++
-	err := <-ended
-	if err != nil && cmd.ProcessState.Exited() && cmd.ProcessState.ExitCode() == 2 {
-		x.t.Errorf("%q: %v: %s", cmd.Args, err, &out)
+	if p.Wait() == cmdutil.CodeUsage {
+		x.t.Errorf("%q: %v: %s", cmd.Args, p.Err, p.Output)
 	}
-	return err == nil
+	return p.Err == nil
 }
 
 // loseStore deletes the store, sometimes leaving its -wal and -shm files.
@@ -126,7 +120,7 @@ func (x *torture) restore(file string) (r backup.RestoreReceipt) {
 // killedRestore starts a restore and kills it, so the store may or may not have been replaced.
 func (x *torture) killedRestore(file string) {
 	x.t.Helper()
-	cmd := program(x.t, "", "relay", "restore", "--store-dir", x.dir, file)
+	cmd := program(x.t, "relay", "restore", "--store-dir", x.dir, file)
 	begun := func() bool {
 		_, err := os.Lstat(filepath.Join(x.dir, "restore.partial"))
 		return err == nil
@@ -151,10 +145,9 @@ func (x *torture) serveAfterKill() {
 		x.t.Fatal(err)
 	}
 	if _, err := os.Lstat(work); err == nil && !exists {
-		p, stdout := start(x.t, x.dir)
-		go p.drain(stdout)
-		if code := p.wait(); code != cmdutil.CodeRefused || !strings.Contains(p.stderr.String(), "it was interrupted") {
-			x.t.Errorf("round %d: serve: got %d, %q; want 3", x.round, code, p.stderr)
+		p := start(x.t, x.dir)
+		if code := p.Wait(); code != cmdutil.CodeRefused || !strings.Contains(p.Output.String(), "it was interrupted") {
+			x.t.Errorf("round %d: serve: got %d, %q; want 3", x.round, code, p.Output)
 		}
 		x.counts["refused to serve"]++
 		if x.rnd.IntN(2) == 0 {
@@ -198,7 +191,7 @@ func (x *torture) restoreFrom(killed bool) {
 	was := x.epoch
 	if killed {
 		ip, port, _ := net.SplitHostPort(x.at)
-		cmd := program(x.t, "", "relay", "serve", "--store-dir", x.dir, "--bind", ip, "--port", port)
+		cmd := program(x.t, "relay", "serve", "--store-dir", x.dir, "--bind", ip, "--port", port)
 		cmd.Env = append(cmd.Env, env)
 		x.killMidway(cmd, func() bool {
 			_, err := os.Lstat(filepath.Join(x.dir, "restore.partial"))

@@ -19,7 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // TestTortureRestores has three hosts exchange mail through one relay and rotate their
@@ -121,7 +120,7 @@ func newTorture(t *testing.T, rnd *rand.Rand) *torture {
 		for _, joins := range x.hosts[i+1:] {
 			joinHomes(t, printed.homeDir, joins.homeDir, addr[1], "127.0.0.1:1")
 		}
-		printed.stopDaemon()
+		printed.daemon.Stop()
 	}
 	x.serve() // also enrols revokedHost
 	for _, h := range x.hosts {
@@ -235,9 +234,9 @@ func (x *torture) backUpAndRotate() {
 func (x *torture) stop() {
 	x.t.Helper()
 	if x.rnd.IntN(4) > 0 {
-		x.relay.kill()
+		x.relay.Kill()
 	} else {
-		x.relay.stop(x.t)
+		x.relay.Stop()
 	}
 	if !x.revoked {
 		x.revoke()
@@ -264,19 +263,15 @@ func (x *torture) revoke() {
 // serve starts the relay, then checks its epoch and whether it refuses revokedHost.
 func (x *torture) serve(env ...string) {
 	x.t.Helper()
-	ip, port, _ := net.SplitHostPort(x.at)
-	cmd := program(x.t, "", "relay", "serve", "--store-dir", x.dir, "--bind", ip, "--port", port)
-	cmd.Env = append(cmd.Env, env...)
-	p, m := spawn(x.t, cmd, startupLines)
-	p.url, p.epoch = m[1], m[2]
+	p := serveAt(x.t, x.dir, x.at, env...)
 	x.relay = p
 	x.recordEpoch(p.epoch)
-	want := 200
+	want := enrolment{challenge: 200, enrol: 200}
 	if x.revoked {
-		want = 403
+		want.enrol = 403
 	}
-	if code := x.enrolRevokedHost(); code != want {
-		x.t.Errorf("round %d: the host that was revoked %v enrols: got %d; want %d", x.round, x.revoked, code, want)
+	if got, err := x.revokedHost.tryEnrol(p.url, nil); err != nil || got != want {
+		x.t.Errorf("round %d: the host that was revoked %v enrols: got %+v, %v; want %+v", x.round, x.revoked, got, err, want)
 	}
 	if _, code, err := x.revokedHost.pull(p.url, 0, ""); err != nil || (code == 200) == x.revoked {
 		x.t.Errorf("round %d: the host that was revoked %v pulls: got %d, %v", x.round, x.revoked, code, err)
@@ -286,22 +281,6 @@ func (x *torture) serve(env ...string) {
 			h.skipBackoff()
 		}
 	}
-}
-
-// enrolRevokedHost tries to enrol revokedHost and returns the HTTP status.
-func (x *torture) enrolRevokedHost() int {
-	x.t.Helper()
-	g := x.revokedHost
-	var ch struct{ Challenge string }
-	if code, err := g.call(x.relay.url, "POST", "/v1/relay/challenge", map[string]any{"host": g.Name, "pubkey": g.Pub()}, &ch); err != nil || code != 200 {
-		x.t.Fatalf("challenge: got %d, %v; want 200", code, err)
-	}
-	sig := g.Key.Sign(wire.EnrolPayload(ch.Challenge, g.Name, g.Pub(), ""))
-	code, err := g.call(x.relay.url, "POST", "/v1/relay/enrol", map[string]any{"host": g.Name, "pubkey": g.Pub(), "owner_fp": "", "sig": sig}, nil)
-	if err != nil {
-		x.t.Fatal(err)
-	}
-	return code
 }
 
 // recordEpoch checks and records the store's epoch. It may change only after a restore or

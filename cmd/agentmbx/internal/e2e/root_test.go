@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // relayUser is an unprivileged user to run the relay as.
@@ -25,7 +27,7 @@ func relayUserFolder(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(top) })
 	dir := filepath.Join(top, "store")
-	if err := errors.Join(os.Chmod(top, 0o755), os.Chmod(filepath.Dir(binary(t)), 0o755), os.Mkdir(dir, 0o700), os.Chown(dir, 10001, 10001)); err != nil {
+	if err := errors.Join(os.Chmod(top, 0o755), os.Chmod(filepath.Dir(testkit.Program(t)), 0o755), os.Mkdir(dir, 0o700), os.Chown(dir, 10001, 10001)); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -37,8 +39,8 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 	dir := relayUserFolder(t)
 	serveUser := func() *process {
 		t.Helper()
-		p, stdout := startAs(t, relayUser, dir)
-		p.awaitServing(stdout)
+		p := startAs(t, relayUser, dir)
+		p.awaitServing()
 		return p
 	}
 	after := func(what string) {
@@ -69,10 +71,8 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 	p := serveUser()
 	root("rotate-epoch") // done by the running relay
 	key := relayKey(t, p.url).Fingerprint()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	p.wait()
+	p.Signal(syscall.SIGTERM)
+	p.Wait()
 
 	// With the relay stopped, root's commands create the files themselves.
 	if err := os.RemoveAll(filepath.Join(dir, "backups")); err != nil {
@@ -103,12 +103,10 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 // chown, on Railway and elsewhere.
 func TestStoreFileOfAnotherUser(t *testing.T) {
 	dir := relayUserFolder(t)
-	p, stdout := startAs(t, relayUser, dir)
-	p.awaitServing(stdout)
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	p.wait()
+	p := startAs(t, relayUser, dir)
+	p.awaitServing()
+	p.Signal(syscall.SIGTERM)
+	p.Wait()
 	platform := []string{"RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH=" + dir, "MBX_LOG_FORMAT=text"}
 	for _, name := range []string{"relay.lock", "relay.db", "relay.key"} {
 		path := filepath.Join(dir, name)
@@ -116,12 +114,11 @@ func TestStoreFileOfAnotherUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		for where, env := range map[string][]string{"a box": nil, "a platform": platform} {
-			refused, stdout := startAs(t, relayUser, dir, env...)
-			go refused.drain(stdout)
-			code := refused.wait()
+			refused := startAs(t, relayUser, dir, env...)
+			code := refused.Wait()
 			for _, want := range []string{path, "owner uid 0", "running as uid 10001", "chown"} {
-				if code == 0 || !strings.Contains(refused.stderr.String(), want) {
-					t.Errorf("%s on %s: got exit code %d, %s; want %q", name, where, code, refused.stderr, want)
+				if code == 0 || !strings.Contains(refused.Output.String(), want) {
+					t.Errorf("%s on %s: got exit code %d, %s; want %q", name, where, code, refused.Output, want)
 				}
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,30 +37,29 @@ func TestAlertsOfStarts(t *testing.T) {
 
 	p := serve(t, dir, alerts)
 	if runtime.GOOS == "linux" {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.cmd.Process.Pid))
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.Cmd.Process.Pid))
 		if err != nil || bytes.Contains(b, []byte(secret)) {
 			t.Errorf("got %v, and the settings of alerts in /proc/PID/environ", err)
 		}
 	}
-	p.stop(t)
+	p.Stop()
 	restarted := time.Now()
 	p = serve(t, dir, alerts)
 	awaitSweep(t, dir, restarted) // an interrupted sweep raises its own alert
-	p.kill()
+	p.Kill()
 
 	other, err := wire.GenerateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	wrong, _ := start(t, dir, alerts, "MBX_RELAY_KEY="+other.Seed())
-	go wrong.drain(strings.NewReader(""))
-	if code := wrong.wait(); code != 3 || !strings.Contains(wrong.stderr.String(), "another relay key") {
-		t.Fatalf("another key: got code %d, %s; want it refused", code, wrong.stderr)
+	wrong := start(t, dir, alerts, "MBX_RELAY_KEY="+other.Seed())
+	if code := wrong.Wait(); code != 3 || !strings.Contains(wrong.Output.String(), "another relay key") {
+		t.Fatalf("another key: got code %d, %s; want it refused", code, wrong.Output)
 	}
 	p = serve(t, dir, alerts)
 	key := relayKey(t, p.url).Fingerprint()
-	await(t, "both alerts", func() bool { return strings.Count(h.received(), "\n") >= 2 })
-	p.stop(t)
+	testkit.WaitUntil(t, "both alerts", func() bool { return strings.Count(h.received(), "\n") >= 2 })
+	p.Stop()
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestAlertsOfStarts(t *testing.T) {
 			t.Errorf("got %s; want two alerts, and %s in one", got, want)
 		}
 	}
-	if output := p.stdout + p.stderr.String() + wrong.stderr.String(); strings.Contains(output, secret) {
+	if output := p.stdout.String() + p.Output.String() + wrong.Output.String(); strings.Contains(output, secret) {
 		t.Error("the log tells where alerts go")
 	}
 	for name, b := range readTree(t, dir) {

@@ -3,8 +3,6 @@ package e2e
 import (
 	"net/http"
 	"os"
-	"os/exec"
-	"syscall"
 	"testing"
 )
 
@@ -33,29 +31,11 @@ func TestServeWithClosedOutput(t *testing.T) {
 				}
 				defer out.Close()
 				port := quietPort(t)
-				cmd := exec.Command(binary(t), "relay", "serve", "--store-dir", t.TempDir(), "--port", port)
-				cmd.Env = append(os.Environ(), "MBX_LOG_FORMAT="+format)
+				cmd := plainProgram(t, []string{"MBX_LOG_FORMAT=" + format}, "relay", "serve", "--store-dir", t.TempDir(), "--port", port)
 				cmd.Stdout, cmd.Stderr = out, out
-				if err := cmd.Start(); err != nil {
-					t.Fatal(err)
-				}
-				ended := make(chan struct{})
-				go func() { defer close(ended); _ = cmd.Wait() }()
-				t.Cleanup(func() { _ = cmd.Process.Kill(); <-ended })
-				await(t, "it serves", func() bool {
-					resp, err := http.Get("http://127.0.0.1:" + port + "/v2/relay/info")
-					if err == nil {
-						resp.Body.Close()
-					}
-					return err == nil && resp.StatusCode == http.StatusOK
-				})
-				if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-					t.Fatal(err)
-				}
-				<-ended
-				if cmd.ProcessState.ExitCode() != 0 {
-					t.Errorf("got %s; want a clean stop", cmd.ProcessState)
-				}
+				p := launch(t, cmd)
+				p.WaitUntil("it serves", func() bool { return statusOf("http://127.0.0.1:"+port+"/v2/relay/info") == http.StatusOK })
+				p.Stop()
 			})
 		}
 	}

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,23 +9,9 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// readiness returns the status of /readyz and the problems that it lists.
-func readiness(t *testing.T, base string) (status int, problems []string) {
-	t.Helper()
-	resp, err := http.Get(base + "/readyz")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	var doc struct{ Problems []string }
-	if err := json.NewDecoder(resp.Body).Decode(&doc); err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, doc.Problems
-}
 
 var heldStartLine = regexp.MustCompile(`cannot start.*address=(\S+)`)
 
@@ -35,8 +19,8 @@ var heldStartLine = regexp.MustCompile(`cannot start.*address=(\S+)`)
 // which it serves health checks.
 func (p *process) awaitHold() (base string) {
 	p.t.Helper()
-	await(p.t, "it says that it cannot start", func() bool { return heldStartLine.MatchString(p.stderr.String()) })
-	return "http://" + heldStartLine.FindStringSubmatch(p.stderr.String())[1]
+	testkit.WaitUntil(p.t, "it says that it cannot start", func() bool { return heldStartLine.MatchString(p.Output.String()) })
+	return "http://" + heldStartLine.FindStringSubmatch(p.Output.String())[1]
 }
 
 // On a full volume, a running relay reports the problem and refuses new mail, but still
@@ -62,7 +46,7 @@ func TestFullVolume(t *testing.T) {
 	}
 	clitest.FillVolume(t, stuffing)
 	var refusal struct{ Code string }
-	await(t, "new mail is refused", func() bool {
+	testkit.WaitUntil(t, "new mail is refused", func() bool {
 		code, err := from.call(p.url, "POST", "/v2/relay/items", map[string]any{"items": []pushItem{from.item(to)}}, &refusal)
 		return err == nil && code == 503
 	})
@@ -85,15 +69,13 @@ func TestFullVolume(t *testing.T) {
 	if err := os.Remove(stuffing); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	p.wait()
+	p.Signal(syscall.SIGTERM)
+	p.Wait()
 	if err := os.Remove(filepath.Join(dir, "reserve")); err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
 	clitest.FillVolume(t, stuffing)
-	again, stdout := start(t, dir)
+	again := start(t, dir)
 	base := again.awaitHold()
 	status, problems = readiness(t, base)
 	if status != 503 || !strings.Contains(strings.Join(problems, "; "), "disk is full") {
@@ -106,7 +88,7 @@ func TestFullVolume(t *testing.T) {
 	if err := os.Remove(stuffing); err != nil {
 		t.Fatal(err)
 	}
-	again.awaitServing(stdout)
+	again.awaitServing()
 	if again.url != base || again.epoch != p.epoch {
 		t.Errorf("got %s, epoch %s; want the same address %s and epoch %s", again.url, again.epoch, base, p.epoch)
 	}
@@ -124,7 +106,7 @@ func TestFullVolume(t *testing.T) {
 func TestBadKeyOnPlatform(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
-	p.kill()
+	p.Kill()
 	key, err := os.ReadFile(filepath.Join(dir, "relay.key"))
 	if err != nil {
 		t.Fatal(err)
@@ -136,24 +118,18 @@ func TestBadKeyOnPlatform(t *testing.T) {
 	platform := []string{"RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_NAME=data",
 		"RAILWAY_VOLUME_MOUNT_PATH=" + dir, "MBX_LOG_FORMAT=text"}
 	for secret, why := range map[string]string{"no key at all": "key is invalid", other.Seed(): "another relay key"} {
-		held, stdout := start(t, dir, append(platform, "MBX_RELAY_KEY="+secret)...)
-		go held.drain(stdout)
+		held := start(t, dir, append(platform, "MBX_RELAY_KEY="+secret)...)
 		base := regexp.MustCompile(`^http://\[::\]`).ReplaceAllString(held.awaitHold(), "http://127.0.0.1")
 		if status, problems := readiness(t, base); status != 503 || len(problems) != 1 || !strings.Contains(problems[0], why) {
 			t.Errorf("got %d, %q; want 503 and %q", status, problems, why)
 		}
-		if strings.Contains(held.stderr.String(), secret) {
+		if strings.Contains(held.Output.String(), secret) {
 			t.Error("the log shows the key")
 		}
 		if code, out, errw := command(t, nil, "relay", "rotate-epoch", "--store-dir", dir); code != 0 {
 			t.Errorf("a command beside it: got code %d, %q, %q; want 0", code, out, errw)
 		}
-		if err := held.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		if code := held.wait(); code != 0 {
-			t.Errorf("got exit code %d; want 0\n%s", code, held.stderr)
-		}
+		held.Stop()
 	}
 	if now, err := os.ReadFile(filepath.Join(dir, "relay.key")); err != nil || string(now) != string(key) {
 		t.Errorf("relay.key: got %v; want it untouched", err)
@@ -166,7 +142,7 @@ func TestBadKeyOnPlatform(t *testing.T) {
 func TestBadRestoreOnPlatform(t *testing.T) {
 	t.Parallel()
 	p, dir, file, _ := serveWithBackup(t)
-	p.stop(t)
+	p.Stop()
 	key, err := os.ReadFile(filepath.Join(dir, "relay.key"))
 	if err != nil {
 		t.Fatal(err)
@@ -187,17 +163,16 @@ func TestBadRestoreOnPlatform(t *testing.T) {
 		{"without a key", t.TempDir(), file, "the relay key is missing"},
 		{"mistyped", dir, mistyped, "does not exist"},
 	} {
-		held, stdout := start(t, tt.dir, onVolume(tt.dir, "0", "MBX_RELAY_RESTORE_FROM="+tt.file)...)
+		held := start(t, tt.dir, onVolume(tt.dir, "0", "MBX_RELAY_RESTORE_FROM="+tt.file)...)
 		base := regexp.MustCompile(`^http://\[::\]`).ReplaceAllString(held.awaitHold(), "http://127.0.0.1")
 		if status, problems := readiness(t, base); status != 503 || len(problems) != 1 || !strings.Contains(problems[0], tt.why) || strings.Contains(problems[0], "/") {
 			t.Errorf("%s: got %d, %q; want 503, %q and no path", tt.name, status, problems, tt.why)
 		}
-		if strings.Contains(held.stderr.String(), "the relay key is generated on the volume") {
-			t.Errorf("%s: got %s; want no word of a key that is not made", tt.name, held.stderr)
+		if strings.Contains(held.Output.String(), "the relay key is generated on the volume") {
+			t.Errorf("%s: got %s; want no word of a key that is not made", tt.name, held.Output)
 		}
 		if tt.file != mistyped {
-			go held.drain(stdout)
-			held.stop(t)
+			held.Stop()
 			continue
 		}
 		b, err := os.ReadFile(file)
@@ -205,7 +180,7 @@ func TestBadRestoreOnPlatform(t *testing.T) {
 			t.Fatal(err)
 		}
 		put("mistyped.db", string(b))
-		held.awaitServing(stdout)
+		held.awaitServing()
 		if held.epoch == p.epoch {
 			t.Error("got the epoch of before; want a restored store")
 		}

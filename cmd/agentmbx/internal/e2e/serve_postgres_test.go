@@ -6,18 +6,17 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // databaseRelay runs the program on one database, and fails if any output shows its URL.
@@ -45,17 +44,15 @@ func (d databaseRelay) wantNoURL(text string) {
 	}
 }
 
-// start starts a replica, and returns a function that waits until it serves.
-func (d databaseRelay) start(dir string, env ...string) (*process, func()) {
-	p, stdout := start(d.t, dir, d.env(env...)...)
-	d.t.Cleanup(func() { d.wantNoURL(p.stdout + p.stderr.String()) })
-	return p, func() { p.awaitServing(stdout) }
+// start starts a replica, without waiting for it to serve.
+func (d databaseRelay) start(dir string, env ...string) *process {
+	p := start(d.t, dir, d.env(env...)...)
+	d.t.Cleanup(func() { d.wantNoURL(p.stdout.String() + p.Output.String()) })
+	return p
 }
 
 func (d databaseRelay) serve(dir string, env ...string) *process {
-	p, await := d.start(dir, env...)
-	await()
-	return p
+	return d.start(dir, env...).awaitServing()
 }
 
 // run runs a command with dir as the store's folder.
@@ -76,23 +73,16 @@ func (d databaseRelay) self(dir string) string {
 	return ""
 }
 
-func stopReplica(t *testing.T, p *process) {
-	t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil || p.wait() != 0 {
-		t.Fatalf("stop: got %v, %v; want exit code 0\n%s", err, p.err, p.stderr)
-	}
-}
-
 func TestPostgresReplicasShareAFolder(t *testing.T) {
 	t.Parallel()
 	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
 	one := d.serve(dir, "RAILWAY_REPLICA_ID=one")
 	two := d.serve(dir)
 	name := strings.TrimPrefix(two.url, "http://127.0.0.1")
-	if !strings.Contains(one.stdout, "store        PostgreSQL, replica one\n") || !strings.Contains(two.stdout, name+"\nepoch") || one.epoch != two.epoch {
-		t.Errorf("got\n%s%swant each replica's name and one epoch", one.stdout, two.stdout)
+	if !strings.Contains(one.stdout.String(), "store        PostgreSQL, replica one\n") || !strings.Contains(two.stdout.String(), name+"\nepoch") || one.epoch != two.epoch {
+		t.Errorf("got\n%s%swant each replica's name and one epoch", one.stdout.String(), two.stdout.String())
 	}
-	one.awaitLogged("set MBX_BACKUP_URL", 1)
+	one.WaitForText("set MBX_BACKUP_URL", 1)
 	for _, file := range []string{"relay.db", "relay.lock", "relay.key"} {
 		if _, err := os.Stat(filepath.Join(dir, file)); err == nil {
 			t.Errorf("%s was created", file)
@@ -116,9 +106,9 @@ func TestPostgresReplicaTakesOverTheSocket(t *testing.T) {
 	if got := d.self(dir); got != "one" {
 		t.Errorf("got %q; want the first replica on the socket", got)
 	}
-	one.kill()
-	await(t, "the second replica has the socket", func() bool { return d.self(dir) == "two" })
-	stopReplica(t, two)
+	one.Kill()
+	testkit.WaitUntil(t, "the second replica has the socket", func() bool { return d.self(dir) == "two" })
+	two.Stop()
 	if _, err := os.Lstat(filepath.Join(dir, "admin.sock")); err == nil {
 		t.Error("the socket is left after a clean stop")
 	}
@@ -136,7 +126,7 @@ func TestPostgresCommandsWithoutASocket(t *testing.T) {
 	if _, err := from.push(p.url, relayKey(t, p.url), from.item(to)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "a leader", func() bool { return strings.Contains(d.run(away, "relay", "status").out, "leader far") })
+	testkit.WaitUntil(t, "a leader", func() bool { return strings.Contains(d.run(away, "relay", "status").out, "leader far") })
 	for command, want := range map[string]string{
 		"status":         "free space is unknown",
 		"status --json":  `"running": true`,
@@ -162,7 +152,7 @@ func TestPostgresCommandsWithoutASocket(t *testing.T) {
 		t.Error("the commands created the store's folder")
 	}
 	d.run(away, "relay", "admin", "backups", "run").want(t, 0, filepath.Join(away, "backups"))
-	stopReplica(t, p)
+	p.Stop()
 	d.run(away, "relay", "status").want(t, 5, "no replica is running")
 }
 
@@ -170,7 +160,7 @@ func TestPostgresScreensWithoutASocket(t *testing.T) {
 	t.Parallel()
 	d := newDatabaseRelay(t, pgtest.URL(t))
 	d.serve(t.TempDir(), "RAILWAY_REPLICA_ID=far")
-	screen := newTmux(t, 100, 30, d.env(), binary(t), "relay", "admin", "--store-dir", t.TempDir())
+	screen := newTmux(t, 100, 30, d.env(), testkit.Program(t), "relay", "admin", "--store-dir", t.TempDir())
 	screen.awaitText("on PostgreSQL", "1 replica")
 	screen.keys(":", "replicas", "Enter")
 	screen.awaitText("ROLE", "far", "leader")
@@ -197,7 +187,7 @@ func TestPostgresStartIsRefused(t *testing.T) {
 	badPassword.url = strings.Replace(d.url, postgrestest.OwnerPassword, "mistyped-password", 1)
 	badPassword.run(dir, serve...).want(t, 3, "password")
 	badPassword.run(dir, "relay", "status").want(t, 3, "password")
-	held, _ := badPassword.start(dir, "RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1")
+	held := badPassword.start(dir, "RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1")
 	if status, why := readiness(t, held.awaitHold()); status != 503 || !strings.Contains(why[0], "credentials") {
 		t.Errorf("on Railway: got %d, %q; want 503 and the reason", status, why)
 	}
@@ -206,7 +196,7 @@ func TestPostgresStartIsRefused(t *testing.T) {
 func TestPostgresEmptyDatabaseIsRefused(t *testing.T) {
 	t.Parallel()
 	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
-	serve(t, dir, "MBX_RELAY_KEY="+d.key).kill()
+	serve(t, dir, "MBX_RELAY_KEY="+d.key).Kill()
 	d.run(dir, "relay", "serve", "--port", "0").want(t, 3, "relay migrate")
 	runProgram(t, d.env("RAILWAY_SERVICE_NAME=relay", "TMPDIR="+t.TempDir()), "relay", "serve", "--port", "0", "--bind", "127.0.0.1").want(t, 3, "MBX_RELAY_INIT")
 }
@@ -217,10 +207,10 @@ func TestPostgresConcurrentStartsRestoreOnce(t *testing.T) {
 	newClient("studio").enrol(t, serve(t, old, "MBX_RELAY_KEY="+d.key).url)
 	file := filepath.Join(t.TempDir(), "relay.backup")
 	runProgram(t, nil, "relay", "backup", file, "--store-dir", old).want(t, 0, "")
-	one, awaitOne := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
-	two, awaitTwo := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
-	awaitOne()
-	awaitTwo()
+	one := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
+	two := d.start(dir, "MBX_RELAY_RESTORE_FROM="+file)
+	one.awaitServing()
+	two.awaitServing()
 	if log := d.run(dir, "relay", "log", "--op", "restore").out; one.epoch != two.epoch || strings.Count(log, "\n") != 1 {
 		t.Errorf("got epochs %s and %s, and\n%swant one epoch and one restore", one.epoch, two.epoch, log)
 	}
@@ -236,7 +226,7 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 	for _, name := range []string{"one", "two"} {
 		p := d.serve(t.TempDir(), "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash)
 		newClient(name).enrol(t, p.url)
-		at, err := url.Parse(regexp.MustCompile(`desk +(\S+)`).FindStringSubmatch(p.stdout)[1])
+		at, err := url.Parse(regexp.MustCompile(`desk +(\S+)`).FindStringSubmatch(p.stdout.String())[1])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,21 +259,18 @@ func TestPostgresLogFollowSurvivesAnOutage(t *testing.T) {
 	t.Parallel()
 	server, d := ownDatabaseServer(t)
 	d.serve(t.TempDir())
-	out := &lockedBuffer{}
-	follow := exec.CommandContext(t.Context(), binary(t), "relay", "admin", "log", "--follow", "--store-dir", t.TempDir())
-	follow.Env, follow.Stdout, follow.Stderr = append(os.Environ(), d.env()...), out, out
-	if err := follow.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = follow.Wait(); d.wantNoURL(out.String()) }) // the context has killed it
-	prints := func(text string) { await(t, text, func() bool { return strings.Contains(out.String(), text) }) }
+	follow := launch(t, plainProgram(t, d.env(), "relay", "admin", "log", "--follow", "--store-dir", t.TempDir()))
+	t.Cleanup(func() {
+		follow.Kill()
+		d.wantNoURL(follow.Output.String())
+	})
 	d.run(t.TempDir(), "relay", "rotate-epoch", "--reason", "before the outage").want(t, 0, "epoch")
-	prints("before the outage")
+	follow.WaitForText("before the outage", 1)
 	server.Stop(t)
-	prints("waiting: the database is unavailable")
+	follow.WaitForText("waiting: the database is unavailable", 1)
 	server.Resume(t)
 	d.run(t.TempDir(), "relay", "rotate-epoch", "--reason", "after the outage").want(t, 0, "epoch")
-	prints("after the outage")
+	follow.WaitForText("after the outage", 1)
 }
 
 // ownDatabaseServer starts a server that the test may stop.
@@ -301,7 +288,7 @@ func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
 	server, d := ownDatabaseServer(t)
 	server.Stop(t)
 	dir := t.TempDir()
-	p, awaitServing := d.start(dir)
+	p := d.start(dir)
 	status, why := readiness(t, p.awaitHold())
 	d.wantNoURL(why[0])
 	if status != 503 || !strings.HasPrefix(why[0], "the database is unavailable") {
@@ -309,7 +296,7 @@ func TestPostgresStartWaitsForTheDatabase(t *testing.T) {
 	}
 	d.run(dir, "relay", "status").want(t, 5, "the database is unavailable")
 	server.Resume(t)
-	awaitServing()
+	p.awaitServing()
 	d.run(dir, "relay", "status").want(t, 0, "1 replica")
 }
 
@@ -323,13 +310,13 @@ func TestPostgresOnRailway(t *testing.T) {
 	}
 	railway := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1", "TMPDIR=" + temp}
 	p := d.serve(dir, railway...)
-	p.awaitLogged("using a temporary one", 1)
+	p.WaitForText("using a temporary one", 1)
 	r := runProgram(t, d.env(append(railway, "PORT="+strings.TrimPrefix(p.url, "http://127.0.0.1:"))...), "railway", "check")
 	d.wantNoURL(r.out)
 	for _, want := range []string{"none is needed", "MBX_RELAY_KEY matches the store", "1 live replica", "there is no bucket", "/readyz returns 200"} {
 		r.want(t, 5, want) // only the loopback address fails the check
 	}
-	stopReplica(t, p)
+	p.Stop()
 	if left, _ := os.ReadDir(temp); len(left) > 0 {
 		t.Errorf("got %v; want the temporary folder removed", left)
 	}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -20,54 +19,28 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// command runs agentmbx and returns its exit code and output.
-func command(t testing.TB, env []string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	var out, errw bytes.Buffer
-	cmd := exec.Command(binary(t), args...)
-	cmd.Env = append(os.Environ(), env...)
-	cmd.Stdout, cmd.Stderr = &out, &errw
-	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return cmd.ProcessState.ExitCode(), out.String(), errw.String()
-}
-
-// await polls until ok returns true, and fails the test after 20 seconds.
-func await(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("still not: %s", what)
-		}
-		<-tick.C
-	}
-}
 
 // A second relay on the same store waits and logs which process holds the lock. When the
 // first is killed, it takes over with the same epoch.
 func TestSecondServeTakesOver(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
-	second, stdout := start(t, dir)
+	second := start(t, dir)
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the second says that it waits, and for whom", func() bool {
-		output := second.stderr.String()
-		return strings.Contains(output, fmt.Sprintf("pid=%d", first.cmd.Process.Pid)) &&
+	testkit.WaitUntil(t, "the second says that it waits, and for whom", func() bool {
+		output := second.Output.String()
+		return strings.Contains(output, fmt.Sprintf("pid=%d", first.Cmd.Process.Pid)) &&
 			strings.Contains(output, "host="+host) && strings.Contains(output, "deployment=dep-1")
 	})
-	first.kill()
+	first.Kill()
 	killed := time.Now()
-	second.awaitServing(stdout)
+	second.awaitServing()
 	t.Logf("took over %s after the kill", time.Since(killed))
 	if second.epoch != first.epoch {
 		t.Errorf("got epoch %s; want %s", second.epoch, first.epoch)
@@ -90,18 +63,16 @@ func TestStopsCleanly(t *testing.T) {
 				}
 				polled <- err
 			}()
-			await(t, "a long poll waits", func() bool {
+			testkit.WaitUntil(t, "a long poll waits", func() bool {
 				_, out, _ := command(t, nil, "relay", "status", "--json", "--store-dir", dir)
 				return strings.Contains(out, `"long_polls": 1`)
 			})
-			if err := p.cmd.Process.Signal(sig); err != nil {
-				t.Fatal(err)
-			}
+			p.Signal(sig)
 			if err := <-polled; err != nil {
 				t.Errorf("long poll: got %v; want an empty answer", err)
 			}
-			if code := p.wait(); code != 0 {
-				t.Errorf("got exit code %d; want 0\n%s", code, p.stderr)
+			if code := p.Wait(); code != 0 {
+				t.Errorf("got exit code %d; want 0\n%s", code, p.Output)
 			}
 			if _, err := os.Stat(filepath.Join(dir, "admin.sock")); !os.IsNotExist(err) {
 				t.Errorf("admin.sock: got %v; want it gone", err)
@@ -114,7 +85,7 @@ func TestStopsCleanly(t *testing.T) {
 func TestStoreFileModes(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	p := serve(t, dir)
-	defer p.kill()
+	defer p.Kill()
 	if st, err := os.Stat(dir); err != nil || st.Mode().Perm() != 0o700 {
 		t.Errorf("folder: got %v, %v; want mode 0700", st.Mode(), err)
 	}
@@ -140,7 +111,7 @@ func TestKeyFromEnvironment(t *testing.T) {
 		t.Errorf("got relay key %s; want %s", got, key.Public())
 	}
 	if runtime.GOOS == "linux" {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.cmd.Process.Pid))
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.Cmd.Process.Pid))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +125,7 @@ func TestKeyFromEnvironment(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "relay.key")); !os.IsNotExist(err) {
 		t.Errorf("relay.key: got %v; want none", err)
 	}
-	p.kill()
+	p.Kill()
 	code, out, errw := command(t, nil, "relay", "serve", "--port", "0", "--store-dir", dir)
 	if code != 3 || !strings.Contains(errw, "MBX_RELAY_KEY") {
 		t.Errorf("without its key: got code %d, %q; want 3 and what to do", code, errw)
@@ -201,7 +172,7 @@ func TestOperatorCommands(t *testing.T) {
 	if got := infoEpoch(t, p.url); got != m[1] {
 		t.Errorf("the running relay has epoch %s; want %s", got, m[1])
 	}
-	p.kill()
+	p.Kill()
 	code, out, errw = command(t, nil, "relay", "rotate-epoch", "--store-dir", dir)
 	if code != 0 || out == "epoch "+m[1]+"\n" {
 		t.Errorf("rotate-epoch without a relay: got code %d, %q, %q; want 0 and a new epoch", code, out, errw)
@@ -223,20 +194,6 @@ func TestOperatorCommands(t *testing.T) {
 	}
 }
 
-func infoEpoch(t *testing.T, base string) string {
-	t.Helper()
-	resp, err := http.Get(base + "/v2/relay/info")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	var in struct{ Epoch string }
-	if err := json.NewDecoder(resp.Body).Decode(&in); err != nil {
-		t.Fatal(err)
-	}
-	return in.Epoch
-}
-
 // If the store's path is too long for a socket, the relay puts the socket in a private
 // temporary folder.
 func TestLongStorePath(t *testing.T) {
@@ -253,10 +210,8 @@ func TestLongStorePath(t *testing.T) {
 	if st, err := os.Stat(private); err != nil || st.Mode().Perm() != 0o700 {
 		t.Errorf("%s: got %v, %v; want a folder of mode 0700", private, st, err)
 	}
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	p.wait()
+	p.Signal(syscall.SIGTERM)
+	p.Wait()
 	if _, err := os.Stat(private); !os.IsNotExist(err) {
 		t.Errorf("%s: got %v; want it gone", private, err)
 	}
@@ -280,19 +235,10 @@ func TestPortTaken(t *testing.T) {
 // that hosting platforms expect.
 func TestJSONLogs(t *testing.T) {
 	dir := t.TempDir()
-	cmd := exec.Command(binary(t), "relay", "serve", "--store-dir", dir, "--port", "0")
-	cmd.Env = append(os.Environ(), "MBX_LOG_FORMAT=json")
-	out := &lockedBuffer{}
-	cmd.Stdout = out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	await(t, "it serves", func() bool { return strings.Contains(out.String(), `"message":"serving"`) })
-	_ = cmd.Process.Signal(syscall.SIGTERM)
-	if err := cmd.Wait(); err != nil {
-		t.Errorf("got %v; want exit 0", err)
-	}
-	for line := range strings.Lines(out.String()) {
+	p := startRelay(t, plainProgram(t, []string{"MBX_LOG_FORMAT=json"}, "relay", "serve", "--store-dir", dir, "--port", "0"))
+	p.WaitUntil("it serves", func() bool { return strings.Contains(p.stdout.String(), `"message":"serving"`) })
+	p.Stop()
+	for line := range strings.Lines(p.stdout.String()) {
 		var rec map[string]any
 		if err := json.Unmarshal([]byte(line), &rec); err != nil || rec["message"] == nil || rec["level"] != "info" {
 			t.Errorf("got line %q, %v; want JSON with message and level", line, err)
@@ -304,15 +250,9 @@ func TestJSONLogs(t *testing.T) {
 func TestStopWhileWaiting(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir)
-	second, stdout := start(t, dir)
-	go second.drain(stdout)
-	await(t, "the second waits", func() bool { return strings.Contains(second.stderr.String(), "waiting") })
-	if err := second.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := second.wait(); code != 0 {
-		t.Errorf("got exit code %d; want 0\n%s", code, second.stderr)
-	}
+	second := start(t, dir)
+	second.WaitForText("waiting", 1)
+	second.Stop()
 	if got := infoEpoch(t, first.url); got != first.epoch {
 		t.Errorf("the first: got epoch %s; want %s", got, first.epoch)
 	}
@@ -345,7 +285,7 @@ func TestStatusWithoutSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errw := command(t, nil, "relay", "status", "--store-dir", dir)
-	if code != 5 || !strings.Contains(errw, fmt.Sprintf("pid %d", p.cmd.Process.Pid)) {
+	if code != 5 || !strings.Contains(errw, fmt.Sprintf("pid %d", p.Cmd.Process.Pid)) {
 		t.Errorf("got code %d, %q; want 5 and the process", code, errw)
 	}
 }
@@ -467,7 +407,7 @@ func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return
 	}
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -498,20 +438,16 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.Contains(line, "100 Continue") {
 		t.Fatalf("got %q, %v; want 100 Continue", line, err)
 	}
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	await(t, "the port is closed", func() bool {
+	p.Signal(syscall.SIGTERM)
+	testkit.WaitUntil(t, "the port is closed", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
 		}
 		return err != nil
 	})
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := p.wait(); code != -1 {
-		t.Errorf("got exit code %d; want the end by the signal itself\n%s", code, p.stderr)
+	p.Signal(syscall.SIGTERM)
+	if code := p.Wait(); code != -1 {
+		t.Errorf("got exit code %d; want the end by the signal itself\n%s", code, p.Output)
 	}
 }

@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // twoMachines returns one new path as two machines see it. Like sshfs, two bindfs mounts share
 // neither locks nor memory.
 func twoMachines(t *testing.T) (first, second string) {
-	binary(t)
+	testkit.Program(t)
 	disk := t.TempDir()
 	first, _ = sharetest.Mount(t, disk)
 	second, _ = sharetest.Mount(t, disk)
@@ -25,15 +26,8 @@ func twoMachines(t *testing.T) (first, second string) {
 // sharedHome returns one host as two machines see it.
 func sharedHome(t *testing.T) (first, second *homeDir) {
 	a, b := twoMachines(t)
-	wantCodeAndText(t, 0, "local disk and set MBX_HOME", "init", "--name", "cluster", "--home", a)
+	runProgram(t, nil, "init", "--name", "cluster", "--home", a).want(t, 0, "local disk and set MBX_HOME")
 	return &homeDir{t: t, name: "cluster", dir: a}, &homeDir{t: t, name: "cluster", dir: b}
-}
-
-func wantCodeAndText(t *testing.T, code int, text string, args ...string) {
-	t.Helper()
-	if got, stdout, stderr := command(t, nil, args...); got != code || !strings.Contains(stdout+stderr, text) {
-		t.Fatalf("%q: got exit code %d, %s%s; want %d and %q", args, got, stdout, stderr, code, text)
-	}
 }
 
 // wantIntactInbox requires an intact home whose inbox has exactly the given messages.
@@ -48,7 +42,7 @@ func wantIntactInbox(t *testing.T, h *homeDir, ids []string) {
 	if got := strings.Count(inbox, `"subject"`); got != len(ids) {
 		t.Errorf("got %d messages; want %d", got, len(ids))
 	}
-	wantCodeAndText(t, 0, "passed the integrity check", "doctor", "--home", h.dir)
+	runProgram(t, nil, "doctor", "--home", h.dir).want(t, 0, "passed the integrity check")
 }
 
 func mustSendToSelf(t *testing.T, h *homeDir) string {
@@ -63,18 +57,18 @@ func mustSendToSelf(t *testing.T, h *homeDir) string {
 func TestSharedHomeRefusesSecondMachine(t *testing.T) {
 	t.Parallel()
 	first, second := sharedHome(t)
-	wantCodeAndText(t, 0, "local disk and set MBX_HOME", "doctor", "--home", first.dir)
+	runProgram(t, nil, "doctor", "--home", first.dir).want(t, 0, "local disk and set MBX_HOME")
 	first.start("--no-lan")
 	sent := []string{mustSendToSelf(t, first)}
-	wantCodeAndText(t, 3, "another machine is using it", "send", "owner", "--subject", "refused", "--body", "x", "--home", second.dir)
-	wantCodeAndText(t, 3, "another machine is using it", "daemon", "--no-lan", "--home", second.dir)
-	wantCodeAndText(t, 5, "another machine is using it", "doctor", "--home", second.dir)
+	runProgram(t, nil, "send", "owner", "--subject", "refused", "--body", "x", "--home", second.dir).want(t, 3, "another machine is using it")
+	runProgram(t, nil, "daemon", "--no-lan", "--home", second.dir).want(t, 3, "another machine is using it")
+	runProgram(t, nil, "doctor", "--home", second.dir).want(t, 5, "another machine is using it")
 	sent = append(sent, mustSendToSelf(t, first))
 
-	first.daemon.kill()
+	first.daemon.Kill()
 	second.start("--no-lan")
 	sent = append(sent, mustSendToSelf(t, second))
-	second.stopDaemon()
+	second.daemon.Stop()
 	wantIntactInbox(t, first, sent)
 }
 
@@ -112,19 +106,17 @@ func TestSharedHomeStopsMachineThatWasReplaced(t *testing.T) {
 	first.start("--no-lan")
 	sent := []string{mustSendToSelf(t, first)}
 	signal := func(s os.Signal) {
-		if err := first.daemon.cmd.Process.Signal(s); err != nil {
-			t.Fatal(err)
-		}
+		first.daemon.Signal(s)
 	}
 	signal(syscall.SIGSTOP)
 	second.start("--no-lan")
 	sent = append(sent, mustSendToSelf(t, second))
 	signal(syscall.SIGCONT)
-	if code := first.daemon.wait(); code != 1 || !strings.Contains(first.daemon.stderr.String(), "another machine took it over") {
-		t.Errorf("got exit code %d, %s; want 1 and the cause", code, first.daemon.stderr)
+	if code := first.daemon.Wait(); code != 1 || !strings.Contains(first.daemon.Output.String(), "another machine took it over") {
+		t.Errorf("got exit code %d, %s; want 1 and the cause", code, first.daemon.Output)
 	}
 	sent = append(sent, mustSendToSelf(t, second))
-	second.daemon.kill()
+	second.daemon.Kill()
 	wantIntactInbox(t, second, sent)
 }
 
@@ -132,18 +124,18 @@ func TestSharedStore(t *testing.T) {
 	t.Parallel()
 	first, second := twoMachines(t)
 	const warning = "local disk and set MBX_RELAY_DIR"
-	wantCodeAndText(t, 0, warning, "relay", "init", "--public-url", "http://127.0.0.1:7374", "--dry-run", "--store-dir", first)
+	runProgram(t, nil, "relay", "init", "--public-url", "http://127.0.0.1:7374", "--dry-run", "--store-dir", first).want(t, 0, warning)
 	p := serve(t, first)
-	await(t, "the relay logs the warning", func() bool { return strings.Contains(p.stderr.String(), warning) })
-	wantCodeAndText(t, 0, warning, "relay", "status", "--store-dir", first)
-	wantCodeAndText(t, 0, `"store-on-share"`, "relay", "status", "--json", "--store-dir", first)
-	wantCodeAndText(t, 3, "another machine is using it", "relay", "backup", "--store-dir", second)
-	wantCodeAndText(t, 5, fmt.Sprint("pid ", p.cmd.Process.Pid), "relay", "status", "--store-dir", second)
+	p.WaitForText(warning, 1)
+	runProgram(t, nil, "relay", "status", "--store-dir", first).want(t, 0, warning)
+	runProgram(t, nil, "relay", "status", "--json", "--store-dir", first).want(t, 0, `"store-on-share"`)
+	runProgram(t, nil, "relay", "backup", "--store-dir", second).want(t, 3, "another machine is using it")
+	runProgram(t, nil, "relay", "status", "--store-dir", second).want(t, 5, fmt.Sprint("pid ", p.Cmd.Process.Pid))
 
-	next, stdout := start(t, second)
-	await(t, "the second relay waits", func() bool { return strings.Contains(next.stderr.String(), "waiting for it to exit") })
-	p.kill()
-	if next.awaitServing(stdout); next.epoch != p.epoch {
+	next := start(t, second)
+	next.WaitForText("waiting for it to exit", 1)
+	p.Kill()
+	if next.awaitServing(); next.epoch != p.epoch {
 		t.Errorf("got epoch %s; want %s", next.epoch, p.epoch)
 	}
 }

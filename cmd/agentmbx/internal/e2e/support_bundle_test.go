@@ -113,7 +113,7 @@ func TestSupportBundleHasNoSecret(t *testing.T) {
 	}
 	r.run("config", "reload").want(t, 2, "")
 	check(all, "--store-dir", r.dir)
-	r.kill()
+	r.Kill()
 	check("", "--store-dir", r.dir)
 	if err := os.Remove(settings); err != nil {
 		t.Fatal(err)

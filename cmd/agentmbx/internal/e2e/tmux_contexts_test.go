@@ -2,9 +2,10 @@ package e2e
 
 import (
 	"fmt"
-	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // sendFlood queues 320 items from the host "noisy".
@@ -34,21 +35,19 @@ func TestTwoRelaysByKeyboard(t *testing.T) {
 			dirs := map[string]string{"dev": t.TempDir(), "prod": t.TempDir()}
 			dev, prod := serve(t, dirs["dev"]), serve(t, dirs["prod"])
 			for name, dir := range dirs {
-				add := exec.Command(binary(t), "relay", "context", "add", name, "--store-dir", dir)
+				add := plainProgram(t, nil, "relay", "context", "add", name, "--store-dir", dir)
 				add.Env = env
 				if out, err := add.CombinedOutput(); err != nil {
 					t.Fatalf("add %s: %v\n%s", name, err, out)
 				}
 			}
 			sendFlood(t, prod.url)
-			prod.kill()
+			prod.Kill()
 			serve(t, dirs["prod"])
-			defer dev.kill()
-			if err := dev.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
+			defer dev.Kill()
+			dev.Signal(syscall.SIGSTOP)
 
-			m := newTmux(t, size[0], size[1], env, binary(t), "relay", "admin", "--context", "dev", "--refresh", "300ms")
+			m := newTmux(t, size[0], size[1], env, testkit.Program(t), "relay", "admin", "--context", "dev", "--refresh", "300ms")
 			m.awaitText("[1 Overview]")
 			m.keys(":ctx", "Enter")
 			m.awaitText("dev (current)", "healthy")

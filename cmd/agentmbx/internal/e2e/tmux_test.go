@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // tmux is a terminal that a test types into and reads.
@@ -86,7 +88,7 @@ func (m *tmux) await(what string, ok func(screen string) bool) {
 			m.t.Logf("the terminal shows\n%s", last)
 		}
 	}()
-	await(m.t, what, func() bool { last = m.screen(false); return ok(last) })
+	testkit.WaitUntil(m.t, what, func() bool { last = m.screen(false); return ok(last) })
 }
 
 // TestScreensInATerminal drives the TUI against a real relay. It visits every screen,
@@ -101,7 +103,7 @@ func TestScreensInATerminal(t *testing.T) {
 	if _, err := a.push(p.url, relayKey(t, p.url), a.item(b), a.item(b)); err != nil {
 		t.Fatal(err)
 	}
-	m := newTmux(t, 100, 30, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8", "NO_COLOR="}, binary(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
+	m := newTmux(t, 100, 30, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8", "NO_COLOR="}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
 	m.awaitText("[1 Overview]", "no alarms", p.epoch, "2 enrolled", "2 items", "reviewer")
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
 		t.Errorf("got no colour in\n%s", s)
@@ -132,7 +134,7 @@ func TestScreensInATerminal(t *testing.T) {
 	m.keys("q", "1")
 	m.awaitText("[1 Overview]")
 
-	p.kill()
+	p.Kill()
 	m.awaitText("disconnected since", "retrying", "DISCONNECTED", p.epoch)
 	again := serve(t, dir)
 	m.await("the relay that is back", func(s string) bool {
@@ -150,7 +152,7 @@ func TestKeyboardIn80x23(t *testing.T) {
 	for _, name := range []string{"build-runner-production-eu-west-01", "build-runner-production-eu-west-02", "studio"} {
 		newClient(name).enrol(t, p.url)
 	}
-	m := newTmux(t, 80, 23, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, binary(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
+	m := newTmux(t, 80, 23, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
 	m.awaitText("[1 Overview]", "no alarms", "3 enrolled")
 	if size := m.run("display-message", "-p", "#{pane_width}x#{pane_height}"); strings.TrimSpace(size) != "80x23" {
 		t.Fatalf("got a pane of %s; want 80x23", size)
@@ -171,7 +173,7 @@ func TestKeyboardIn80x23(t *testing.T) {
 func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := newTmux(t, 80, 24, []string{"LANG=C", "LC_ALL=C", "NO_COLOR=yes"}, binary(t), "relay", "admin", "--store-dir", dir, "--read-only")
+	m := newTmux(t, 80, 24, []string{"LANG=C", "LC_ALL=C", "NO_COLOR=yes"}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--read-only")
 	m.awaitText("Waiting for a relay", "agentmbx relay serve --store-dir", "read-only")
 	serve(t, dir)
 	m.awaitText("[1 Overview]", "no alarms", "healthy")

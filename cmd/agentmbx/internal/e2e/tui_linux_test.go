@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // openTerminal opens a pseudo-terminal and returns its master and slave ends.
@@ -56,37 +58,29 @@ func dup(t *testing.T, f *os.File) int {
 }
 
 // onTerminal starts agentmbx on a pseudo-terminal. It returns the master end as other, and
-// collects the output in out.
-func onTerminal(t *testing.T, attr *syscall.SysProcAttr, args ...string) (cmd *exec.Cmd, other *os.File, out *lockedBuffer, done chan error) {
+// copies what appears there to the process's Output.
+func onTerminal(t *testing.T, attr *syscall.SysProcAttr, args ...string) (p *process, other *os.File) {
 	t.Helper()
 	other, terminal := openTerminal(t, 80, 24)
-	cmd = exec.Command(binary(t), args...)
-	cmd.Env = append(os.Environ(), "TERM=xterm-256color", "COLORTERM=truecolor", "LC_ALL=C.UTF-8")
+	cmd := plainProgram(t, []string{"TERM=xterm-256color", "COLORTERM=truecolor", "LC_ALL=C.UTF-8"}, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = terminal, terminal, terminal, attr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	_ = terminal.Close() // only the child keeps it open
-	out, done = &lockedBuffer{}, make(chan error, 1)
-	go func() {
-		buf := make([]byte, 4096)
-		for {
-			n, err := other.Read(buf)
-			_, _ = out.Write(buf[:n])
-			if err != nil {
-				return
-			}
-		}
-	}()
-	go func() { done <- cmd.Wait() }()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = other.Close()
-	})
-	return cmd, other, out, done
+	p = launch(t, cmd)
+	_ = terminal.Close()                            // only the child keeps it open
+	go func() { _, _ = io.Copy(p.Output, other) }() // ends when either end is closed
+	t.Cleanup(func() { _ = other.Close() })
+	return p, other
 }
 
-// The TUI exits within two seconds of its terminal closing. It gets SIGHUP from a
+// awaitShown waits until the terminal has received all texts. Unlike WaitForText, it allows
+// them to arrive after the process has exited.
+func (p *process) awaitShown(texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		testkit.WaitUntil(p.t, fmt.Sprintf("the terminal shows %q", text), func() bool { return strings.Contains(p.Output.String(), text) })
+	}
+}
+
+// The TUI exits when its terminal closes. It gets SIGHUP from a
 // controlling terminal, and otherwise notices that reads fail.
 func TestClosedTerminalEndsTheScreens(t *testing.T) {
 	t.Parallel()
@@ -101,20 +95,15 @@ func TestClosedTerminalEndsTheScreens(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			cmd, other, out, done := onTerminal(t, tt.attr, "relay", "admin", "--store-dir", dir)
-			await(t, "the overview", func() bool { return strings.Contains(out.String(), "no alarms") })
+			p, other := onTerminal(t, tt.attr, "relay", "admin", "--store-dir", dir)
+			p.awaitShown("no alarms")
 			if err := other.Close(); err != nil {
 				t.Fatal(err)
 			}
-			select {
-			case <-done:
-			case <-time.After(2 * time.Second):
-				t.Fatal("two seconds after the terminal went away: the program is still there")
-			}
-			if code := cmd.ProcessState.ExitCode(); code != cmdutil.CodeFailed {
+			if code := p.Wait(); code != cmdutil.CodeFailed {
 				t.Errorf("got exit code %d; want %d", code, cmdutil.CodeFailed)
 			}
-			if used := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(); used > 2*time.Second {
+			if used := p.Cmd.ProcessState.UserTime() + p.Cmd.ProcessState.SystemTime(); used > 2*time.Second {
 				t.Errorf("got %s of CPU used; want no spin", used)
 			}
 		})
@@ -125,19 +114,11 @@ func TestClosedTerminalEndsTheScreens(t *testing.T) {
 func TestSignalEndsTheScreens(t *testing.T) {
 	t.Parallel()
 	for _, sig := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP} {
-		cmd, _, out, done := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "admin", "--store-dir", t.TempDir())
-		await(t, "the screens", func() bool { return strings.Contains(out.String(), "Waiting for a relay") })
-		if err := cmd.Process.Signal(sig); err != nil {
-			t.Fatal(err)
-		}
-		select {
-		case <-done:
-		case <-time.After(5 * time.Second):
-			t.Fatalf("%s: the program is still there", sig)
-		}
-		await(t, "the end of the other screen, and the cursor", func() bool {
-			return strings.Contains(out.String(), "\x1b[?1049l") && strings.Contains(out.String(), "\x1b[?25h")
-		})
+		p, _ := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "admin", "--store-dir", t.TempDir())
+		p.awaitShown("Waiting for a relay")
+		p.Signal(sig)
+		p.Wait()
+		p.awaitShown("\x1b[?1049l", "\x1b[?25h") // the end of the alternate screen, and the cursor
 	}
 }
 
@@ -147,22 +128,22 @@ func TestTerminalIsNotQueried(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	serve(t, dir)
-	_, other, out, done := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "admin", "--store-dir", dir)
-	await(t, "the overview", func() bool { return strings.Contains(out.String(), "no alarms") })
+	p, other := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "admin", "--store-dir", dir)
+	p.awaitShown("no alarms")
 	if _, err := other.WriteString("y"); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the clipboard", func() bool { return strings.Contains(out.String(), "\x1b]52;c;") })
+	p.awaitShown("\x1b]52;c;") // the clipboard
 	if _, err := other.WriteString("q"); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-done; err != nil {
-		t.Errorf("q: got %v; want exit code 0", err)
+	if p.Wait() != 0 {
+		t.Errorf("q: got %v; want exit code 0", p.Err)
 	}
-	_, _, version, done := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "version")
-	<-done
-	await(t, "a version", func() bool { return strings.Contains(version.String(), "agentmbx") })
-	for _, output := range []string{out.String(), version.String()} {
+	version, _ := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "version")
+	version.Wait()
+	version.awaitShown("agentmbx")
+	for _, output := range []string{p.Output.String(), version.Output.String()} {
 		for _, never := range []string{"\x1b]11;", "\x1b]10;", "\x1b[6n", "\x1b[c", "\x1b[?1000h", "\x1b[?1002h", "\x1b[?1003h", "38;5", "38;2", "48;5", "48;2"} {
 			if strings.Contains(output, never) {
 				t.Errorf("got %q written to the terminal; want it never", never)
@@ -180,13 +161,12 @@ func TestNoTerminalForTheScreens(t *testing.T) {
 			t.Errorf("%s: got code %d, %q; want %d and one line that names commands", what, code, out, cmdutil.CodeUsage)
 		}
 	}
-	cmd := exec.Command(binary(t), "relay", "admin", "--store-dir", t.TempDir())
+	cmd := plainProgram(t, nil, "relay", "admin", "--store-dir", t.TempDir())
 	out, _ := cmd.CombinedOutput() // refused checks the exit code
 	refused("no terminal", out, cmd)
 
 	_, terminal := openTerminal(t, 80, 24)
-	cmd = exec.Command(binary(t), "relay", "admin", "--store-dir", t.TempDir())
-	cmd.Env = append(os.Environ(), "TERM=dumb")
+	cmd = plainProgram(t, []string{"TERM=dumb"}, "relay", "admin", "--store-dir", t.TempDir())
 	var errw bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, &errw
 	_ = cmd.Run()

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A successful verification clears a backup's failed mark, whether or not the relay is running.
@@ -22,9 +24,9 @@ func TestVerifyClearsAWrongMark(t *testing.T) {
 		if err := os.WriteFile(m.File+".failed", nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "status reports both marks", func() bool { return marks() == 2 })
+		testkit.WaitUntil(t, "status reports both marks", func() bool { return marks() == 2 })
 		if !running {
-			r.kill()
+			r.Kill()
 		}
 		for _, source := range []string{m.File, m.Offsite} {
 			r.run("verify", source).want(t, 0, "mark was cleared")
@@ -35,6 +37,6 @@ func TestVerifyClearsAWrongMark(t *testing.T) {
 		if !running {
 			r.serve()
 		}
-		await(t, "status has recovered", func() bool { return marks() == 0 })
+		testkit.WaitUntil(t, "status has recovered", func() bool { return marks() == 0 })
 	}
 }

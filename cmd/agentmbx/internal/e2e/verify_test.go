@@ -14,7 +14,7 @@ import (
 func TestVerifyEncrypted(t *testing.T) {
 	dir, keys := t.TempDir(), t.TempDir()
 	p := serve(t, dir)
-	p.kill()
+	p.Kill()
 	var files []string
 	var ids []*age.X25519Identity
 	for _, name := range []string{"mine.txt", "others.txt"} {

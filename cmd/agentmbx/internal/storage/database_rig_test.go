@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,16 +44,10 @@ func newFixtureRelay(t *testing.T) *fixtureRelay {
 	}
 	var err error
 	r.key, err = relay.ReadKey(r.path(relay.KeyFile))
-	r.check(err)
+	testkit.NoError(r.t, err)
 	return r
 }
 
-func (r *fixtureRelay) check(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
 
 // wantError requires an error with this exit code and text.
 func (r *fixtureRelay) wantError(err error, code int, text string) {
@@ -74,7 +69,7 @@ func (r *fixtureRelay) tryMigrate(o MigrateOptions) error {
 func (r *fixtureRelay) migrate(to string) MigrateResult {
 	r.t.Helper()
 	result, err := Migrate(r.t.Context(), silent, r.s, MigrateOptions{To: to})
-	r.check(err)
+	testkit.NoError(r.t, err)
 	return result
 }
 
@@ -97,15 +92,15 @@ func (r *fixtureRelay) startSQLite() error {
 func (r *fixtureRelay) editFile(fn func(store.Tx) error) {
 	r.t.Helper()
 	st, err := testdb.Open(r.t.Context(), sqlite.Options{Dir: r.s.StoreDir})
-	r.check(err)
-	r.check(st.Update(r.t.Context(), fn))
-	r.check(st.Close())
+	testkit.NoError(r.t, err)
+	testkit.NoError(r.t, st.Update(r.t.Context(), fn))
+	testkit.NoError(r.t, st.Close())
 }
 
 // editDatabase runs fn on the PostgreSQL store.
 func (r *fixtureRelay) editDatabase(fn func(store.Tx) error) {
 	r.t.Helper()
-	r.check(databaseLocation{r.s}.withStore(r.t.Context(), func(st *postgres.Store) error { return st.Update(r.t.Context(), fn) }))
+	testkit.NoError(r.t, databaseLocation{r.s}.withStore(r.t.Context(), func(st *postgres.Store) error { return st.Update(r.t.Context(), fn) }))
 }
 
 func (r *fixtureRelay) info() (in store.Info) {
@@ -125,7 +120,7 @@ func (r *fixtureRelay) setReplica(d time.Duration) {
 func (r *fixtureRelay) hasDatabase() bool {
 	r.t.Helper()
 	exists, err := postgres.Exists(r.t.Context(), r.s.DatabaseURL)
-	r.check(err)
+	testkit.NoError(r.t, err)
 	return exists
 }
 
@@ -133,7 +128,7 @@ func (r *fixtureRelay) hasDatabase() bool {
 func (r *fixtureRelay) connect() *pgx.Conn {
 	r.t.Helper()
 	c, err := pgx.Connect(r.t.Context(), r.s.DatabaseURL)
-	r.check(err)
+	testkit.NoError(r.t, err)
 	r.t.Cleanup(func() { _ = c.Close(r.t.Context()) })
 	return c
 }
@@ -141,14 +136,14 @@ func (r *fixtureRelay) connect() *pgx.Conn {
 func (r *fixtureRelay) execSQL(query string) {
 	r.t.Helper()
 	_, err := r.connect().Exec(r.t.Context(), query)
-	r.check(err)
+	testkit.NoError(r.t, err)
 }
 
 // files returns the contents of the files in the store's folder, except the lock.
 func (r *fixtureRelay) files() map[string]string {
 	r.t.Helper()
 	entries, err := os.ReadDir(r.s.StoreDir)
-	r.check(err)
+	testkit.NoError(r.t, err)
 	files := map[string]string{}
 	for _, e := range entries {
 		data, _ := os.ReadFile(r.path(e.Name())) // a folder counts as empty

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -47,7 +48,7 @@ func TestRestoreIntoDatabase(t *testing.T) {
 	}
 
 	receipt, err := r.restore(r.backup(), RestoreOptions{})
-	r.check(err)
+	testkit.NoError(r.t, err)
 	if epoch := r.info().Epoch; epoch != receipt.To || epoch == before.Epoch || receipt.From != before.Epoch {
 		t.Errorf("got epoch %s and %+v; want a new one after %s", epoch, receipt, before.Epoch)
 	}
@@ -95,7 +96,7 @@ func TestConcurrentStartsRestoreOnce(t *testing.T) {
 		t.Errorf("got %d restores after starts beside a live replica; want 1", n)
 	}
 	r.s.RestoreFrom = filepath.Join(t.TempDir(), "another.db")
-	r.check(copyFile(r.backup(), r.s.RestoreFrom))
+	testkit.NoError(r.t, copyFile(r.backup(), r.s.RestoreFrom))
 	_, err := r.start(shared)
 	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
 	r.setReplica(-time.Hour)
@@ -127,7 +128,7 @@ func TestRekeyDatabase(t *testing.T) {
 		r.wantError(err, cmdutil.CodeUsage, "agentmbx relay keygen")
 	}
 	next, err := wire.GenerateKey()
-	r.check(err)
+	testkit.NoError(r.t, err)
 	r.s.Key = next.Seed()
 	plan, err := Rekey(t.Context(), silent, r.s, RekeyOptions{DryRun: true, Confirm: func(string) error { return nil }})
 	if now := r.info(); err != nil || plan.To != next.Public().Fingerprint() || now.RelayKey != before.RelayKey || now.Epoch != before.Epoch {
@@ -141,7 +142,7 @@ func TestRekeyDatabase(t *testing.T) {
 	r.wantError(err, cmdutil.CodeRefused, "another relay key")
 
 	result, err := rekey()
-	r.check(err)
+	testkit.NoError(r.t, err)
 	if in := r.info(); in.RelayKey != next.Public() || in.Epoch != result.Epoch || in.Epoch == before.Epoch || result.Confirm == "" {
 		t.Errorf("got %+v and %+v; want the new key and a new epoch", in, result)
 	}
@@ -161,7 +162,7 @@ func TestStartAfterARestoreTakesNoLock(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.s.RestoreFrom = r.backup()
 	_, err := r.start(t.TempDir())
-	r.check(err)
+	testkit.NoError(r.t, err)
 	r.execSQL("DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET default_transaction_read_only = on', current_database()); END $$")
 	if create, err := r.start(t.TempDir()); create || err != nil {
 		t.Errorf("got %v, %v; want a start that only reads", create, err)
@@ -178,14 +179,14 @@ func TestRestoreRefusesTheUnusedBackend(t *testing.T) {
 		_, err := r.restore(r.backup(), RestoreOptions{})
 		r.wantError(err, cmdutil.CodeRefused, text)
 		_, err = r.restore(r.backup(), RestoreOptions{Force: true, DryRun: true})
-		r.check(err)
+		testkit.NoError(r.t, err)
 	}
 	refused(r, "migrate --to postgres")
 	r.migrate(ToPostgres)
 	refused(&withoutURL, "was migrated to PostgreSQL")
 	r.migrate(ToSQLite)
 	_, err := withoutURL.restore(r.backup(), RestoreOptions{DryRun: true})
-	r.check(err)
+	testkit.NoError(r.t, err)
 	elsewhere := r.s
 	elsewhere.StoreDir, elsewhere.Key = t.TempDir(), r.key.Seed()
 	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), RestoreOptions{}, func(backup.RestoreReceipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")

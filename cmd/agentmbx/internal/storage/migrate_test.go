@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +24,7 @@ func (r *fixtureRelay) upgradedRows() map[string][]string {
 	r.t.Helper()
 	other := *r
 	other.s.StoreDir = r.t.TempDir()
-	r.check(copyFile(r.path(sqlite.FileName), other.path(sqlite.FileName)))
+	testkit.NoError(r.t, copyFile(r.path(sqlite.FileName), other.path(sqlite.FileName)))
 	other.editFile(func(store.Tx) error { return nil })
 	return testdb.Rows(r.t, other.path(sqlite.FileName))
 }
@@ -131,10 +132,10 @@ func TestMigrateReadsTheWALAndRenewsARecentHeartbeat(t *testing.T) {
 	recent := func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-5 * time.Minute)) }
 	// A copy of an open store is what a crash leaves.
 	st, err := testdb.Open(t.Context(), sqlite.Options{Dir: r.s.StoreDir})
-	r.check(err)
-	r.check(st.Update(t.Context(), recent))
+	testkit.NoError(r.t, err)
+	testkit.NoError(r.t, st.Update(t.Context(), recent))
 	crashed := filepath.Join(t.TempDir(), "crashed")
-	r.check(errors.Join(os.CopyFS(crashed, os.DirFS(r.s.StoreDir)), st.Close()))
+	testkit.NoError(r.t, errors.Join(os.CopyFS(crashed, os.DirFS(r.s.StoreDir)), st.Close()))
 	r.s.StoreDir = crashed
 
 	before := r.files()
@@ -155,7 +156,7 @@ func TestMigrateReadsTheWALAndRenewsARecentHeartbeat(t *testing.T) {
 func TestMigrateRefusals(t *testing.T) {
 	r := newFixtureRelay(t)
 	other, err := wire.GenerateKey()
-	r.check(err)
+	testkit.NoError(r.t, err)
 	refused := func(to string, code int, text string) {
 		t.Helper()
 		before, had := r.files(), r.hasDatabase()
@@ -176,21 +177,21 @@ func TestMigrateRefusals(t *testing.T) {
 	r.wantError(err, cmdutil.CodeRefused, "migrate --to postgres")
 
 	lock, err := sqlite.AcquireLock(t.Context(), r.s.StoreDir, 0, nil)
-	r.check(err)
+	testkit.NoError(r.t, err)
 	refused(ToPostgres, cmdutil.CodeRefused, "RELAY_RUNNING")
-	r.check(lock.Release())
+	testkit.NoError(r.t, lock.Release())
 
 	good := []byte(r.files()[sqlite.FileName])
 	for _, damaged := range [][]byte{good[:len(good)/2], bytes.ReplaceAll(good, []byte(`"subject"`), []byte(`"Subject"`))} {
-		r.check(os.WriteFile(r.path(sqlite.FileName), damaged, 0o600))
+		testkit.NoError(r.t, os.WriteFile(r.path(sqlite.FileName), damaged, 0o600))
 		refused(ToPostgres, cmdutil.CodeUnhealthy, "is damaged")
 	}
-	r.check(os.WriteFile(r.path(sqlite.FileName), good, 0o600))
+	testkit.NoError(r.t, os.WriteFile(r.path(sqlite.FileName), good, 0o600))
 	r.migrate(ToPostgres)
 
-	r.check(os.WriteFile(r.path(sqlite.FileName), good, 0o600))
+	testkit.NoError(r.t, os.WriteFile(r.path(sqlite.FileName), good, 0o600))
 	refused(ToPostgres, cmdutil.CodeRefused, "already has a store")
-	r.check(os.Remove(r.path(sqlite.FileName)))
+	testkit.NoError(r.t, os.Remove(r.path(sqlite.FileName)))
 	wrongKey(ToSQLite)
 	r.setReplica(time.Hour)
 	refused(ToSQLite, cmdutil.CodeRefused, "RELAY_RUNNING")
@@ -234,14 +235,14 @@ func TestWriteDuringMigrateFails(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.migrate(ToPostgres)
 	st, err := Locate(r.s).OpenExisting(t.Context())
-	r.check(err)
+	testkit.NoError(r.t, err)
 	defer st.Close()
 	write := func() error {
 		return st.Update(t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) })
 	}
-	r.check(write()) // prepares the statements
+	testkit.NoError(r.t, write()) // prepares the statements
 	c, result := r.connect(), make(chan error, 1)
-	r.check(r.tryMigrate(MigrateOptions{To: ToSQLite, Step: func(name string) (err error) {
+	testkit.NoError(r.t, r.tryMigrate(MigrateOptions{To: ToSQLite, Step: func(name string) (err error) {
 		if name != "renamed" {
 			return nil
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -24,9 +25,9 @@ func TestRekeyRefusesUnreadableRevocations(t *testing.T) {
 				r.s.DatabaseURL = ""
 				edit(func(store.Tx) error { return nil }) // upgrades the schema
 				db, err := sql.Open("sqlite", r.path(sqlite.FileName))
-				r.check(err)
+				testkit.NoError(r.t, err)
 				_, err = db.Exec("ALTER TABLE deny RENAME reason TO lost")
-				r.check(errors.Join(err, db.Close()))
+				testkit.NoError(r.t, errors.Join(err, db.Close()))
 			}
 			r.s.Key = wiretest.NewHost("next").Key.Seed()
 			for _, dry := range []bool{true, false} {
