@@ -12,6 +12,7 @@ KILL_RUNS  = Crash|Torture
 SIZE            ?= short
 TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
+TEST_FLAGS      ?=
 FULL_TIMEOUT    ?= 20m
 RACE_TIMEOUT    ?= $(if $(SHORT),30m,60m)
 TORTURE_TIMEOUT ?= 30m
@@ -23,6 +24,9 @@ endif
 SHORT = $(if $(filter short,$(SIZE)),-short)
 
 export CGO_ENABLED = 0
+# The compiler is faster without DWARF, which only a debugger needs. All targets use the
+# flag, so that they share the build cache.
+export GOFLAGS := $(strip -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt rules staticcheck check install uninstall install-check release-check vulncheck
@@ -38,15 +42,25 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 	bin/agentmbx relay serve --store-dir $(STORE)
 
 # Slow packages start first, so that no processor is idle at the end.
-# An empty TEST_SKIP skips nothing.
 PACKAGES = ./cmd/agentmbx/internal/e2e ./docs ./relay/host ./relay/store/sqlite ./tui ./relay/evidence/... ./relay/server ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
+# By default, make test leaves out the tests in .ci/slow-tests and all end-to-end tests but
+# the smoke tests. An empty pattern skips nothing.
+ifeq ($(SIZE),short)
+test: export MBX_TEST_SMOKE = 1
+test: export SKIP_PATTERN = ^($(shell grep -o '^Test[A-Za-z0-9_]*' .ci/slow-tests | paste -sd '|' -))$$$(if $(TEST_SKIP),|$(TEST_SKIP))
+test: TEST_MODE = --quick -short
+else
+test: export MBX_TEST_SMOKE =
+test: export SKIP_PATTERN = $(TEST_SKIP)
+endif
+
 # Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
 # processors.
-test: ## run the quick tests, or with SIZE=full every test at full size; needs only Go
-	GOMAXPROCS=1 $(TEST) --in-memory $(SHORT) -cpu $(CPUS) $(PARALLEL) -skip '$(TEST_SKIP)' -timeout $(TEST_TIMEOUT) $(PACKAGES)
+test: ## run the quick tests of the packages that changed, or with SIZE=full every test afresh; needs only Go
+	GOMAXPROCS=1 $(TEST) --in-memory $(TEST_MODE) -cpu $(CPUS) $(PARALLEL) -skip "$$SKIP_PATTERN" -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) $(PACKAGES)
 
 test-full: ## run the tests at full size and on disk; make torture runs the crash tests
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
@@ -82,10 +96,10 @@ RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 # detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
 # at exit instead of the default 1 s.
 race race-concurrent race-program: export GORACE ?= atexit_sleep_ms=100
-race: race-program ## run every package's quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
+race: race-program ## run every package's tests with -short under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
-# race-concurrent runs every quick test of the packages that serve requests or run daemons.
+# race-concurrent runs, with -short, every test of the packages that serve requests or run daemons.
 # Add a package here when it gains such code.
 CONCURRENT_PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./relay ./admin ./relay/server ./cmd/agentmbx/internal/daemon \
 	./admin/api ./admin/jobs ./admin/metrics ./admin/internal/... ./relay/evidence/...

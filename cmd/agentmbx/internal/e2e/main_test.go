@@ -22,10 +22,14 @@ func TestMain(m *testing.M) {
 	}})
 }
 
-// suite removes the program that the tests built, because testscript.Main never returns.
+// suite selects the tests, and removes the program that they built, because testscript.Main never returns.
 type suite struct{ *testing.M }
 
 func (s suite) Run() int {
+	if err := selectSmokeTests(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	defer testkit.RemoveProgram()
 	return s.M.Run()
 }
