@@ -4,6 +4,7 @@ import (
 	"go/constant"
 	"go/types"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,8 +31,13 @@ func load(t *testing.T, b build) []*packages.Package {
 	return loaded[b]
 }
 
+// testSupport lists the packages that are public only because the tests of several top-level
+// folders import them. They are not part of the API. Never add a package that a release has
+// offered as API, such as storetest.
+var testSupport = []string{module + "/relay/testkit", module + "/relay/safefile/sharetest"}
+
 func importable(p *packages.Package) bool {
-	return p.Name != "main" && len(p.GoFiles) > 0 && !isInternal(p.PkgPath)
+	return p.Name != "main" && len(p.GoFiles) > 0 && !isInternal(p.PkgPath) && !slices.Contains(testSupport, p.PkgPath)
 }
 
 func isInternal(path string) bool { return strings.Contains(path+"/", "/internal/") }

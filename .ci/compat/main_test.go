@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -38,7 +37,10 @@ func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "compat")
 	if err == nil {
 		// Many tests wait for a relay's timers, so run more of them than there are processors.
-		err = cmp.Or(flag.Set("test.parallel", "8"), buildAll(dir))
+		err = flag.Set("test.parallel", "8")
+	}
+	if err == nil {
+		err = buildAll(dir)
 	}
 	code := 1
 	if err != nil {
