@@ -133,7 +133,7 @@ func (l databaseLocation) FormerKeys(ctx context.Context, key wire.PublicKey) ([
 	if err != nil {
 		return nil, err
 	}
-	a, err := st.Access(ctx)
+	a, err := st.RevocationRecord(ctx)
 	return a.FormerKeys, errors.Join(err, st.Close())
 }
 

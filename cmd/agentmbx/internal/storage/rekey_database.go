@@ -51,7 +51,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 			return err
 		}
 		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
-			have, err := st.Access(ctx)
+			have, err := st.RevocationRecord(ctx)
 			if err != nil {
 				return unreadableStore(err)
 			}

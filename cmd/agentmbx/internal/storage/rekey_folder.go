@@ -45,7 +45,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	if err := o.Confirm(current.Fingerprint()); err != nil {
 		return f, err
 	}
-	have, err := st.Access(ctx)
+	have, err := st.RevocationRecord(ctx)
 	if err != nil {
 		return f, unreadableStore(err)
 	}
