@@ -81,14 +81,10 @@ func (v *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	lists, err := capability.Require[store.ListingReader](v.Reader)
-	if err != nil {
-		return nil, err
-	}
 	var listing, contacts []wire.PublicKey
 	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
 	for _, k := range keys {
-		targets, errListed := lists.ListedBy(k)
+		targets, errListed := capability.ReaderOf(v.Reader).ListedBy(k)
 		own, errOwn := v.SenderList(k)
 		listing, contacts = append(listing, targets...), append(contacts, own.Senders...)
 		err := cmp.Or(errListed, translateNotFound(errOwn, nil), v.SharesOf(k, wire.PublicKey{}, addContact), v.Shares(k, wire.PublicKey{}, addContact))

@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -47,19 +46,15 @@ func (l *Local) syncAuthority(ctx context.Context) (settled bool) {
 
 // isAuthorityInUse reports whether another live replica is explicitly configured with an authority.
 func (l *Local) isAuthorityInUse(r store.Reader, name string) (bool, error) {
-	if l.store.Shared == nil {
+	if !l.store.IsShared() {
 		return false, nil
-	}
-	shared, err := capability.Require[store.SharedReader](r)
-	if err != nil {
-		return false, err
 	}
 	list, err := l.replicas.readReplicas(r)
 	for _, p := range list {
 		if !p.Live || p.Name == l.o.ReplicaName { // this process, or a predecessor that crashed
 			continue
 		}
-		if report, err := readReport(shared, p.ID); err != nil || report.Settings["MBX_RELAY_AUTHORITY"] == name {
+		if report, err := readReport(r, p.ID); err != nil || report.Settings["MBX_RELAY_AUTHORITY"] == name {
 			return true, err
 		}
 	}

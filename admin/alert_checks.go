@@ -68,7 +68,7 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 // for a sweep, a database outage.
 func (c *alertChecker) wasInterrupted(r jobs.Run, err error) bool {
 	refusal, _ := errors.AsType[*relay.Error](err)
-	outage := c.store.Shared != nil && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
+	outage := c.store.IsShared() && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
 	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
 }
 

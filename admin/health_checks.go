@@ -58,7 +58,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 		}
 	}
 	v.Backend, v.ReadOnlyBucket, v.Issuer = BackendSQLite, l.o.ReadOnlyBucket, l.issuer.keyState()
-	if l.store.Shared != nil {
+	if l.store.IsShared() {
 		v.Backend = BackendPostgreSQL
 	}
 	v.checkShare()
@@ -199,7 +199,7 @@ func (v *survey) checkEvidenceFile(ctx context.Context) {
 }
 
 // isLeader reports whether this process runs the scheduled jobs.
-func (v *survey) isLeader() bool { return v.l.store.Shared == nil || v.Leader != nil && v.Leader.Self }
+func (v *survey) isLeader() bool { return !v.l.store.IsShared() || v.Leader != nil && v.Leader.Self }
 
 // checkChannels finds the alert channels whose last attempt failed, until a later one
 // succeeds or the operator has resolved every delivery.
@@ -238,7 +238,7 @@ func (v *survey) checkLastBackup(j jobs.State) {
 	if v.lastBackup.Warned {
 		v.add(health.BackupIncomplete.When("the last backup: " + j.LastOK.Detail))
 	}
-	shared, inBucket := v.l.store.Shared != nil, v.Offsite != nil // the bucket has its own check
+	shared, inBucket := v.l.store.IsShared(), v.Offsite != nil // the bucket has its own check
 	switch {
 	case !v.folder.Listed || v.l.wasCutByRestore(j) || v.lastBackup.CoveredBy(v.Backup) || shared && inBucket:
 		return

@@ -82,7 +82,7 @@ func newCondition(c health.Condition) Condition {
 
 func (l *Local) exportCondition(c health.Condition) Condition {
 	e := newCondition(c)
-	if l.store.Shared != nil && !c.Shared {
+	if l.store.IsShared() && !c.Shared {
 		e.Replica = l.o.ReplicaName
 	}
 	return e

@@ -127,7 +127,7 @@ type conditionLogEntry struct {
 }
 
 func (m monitored) Save(ctx context.Context, active []health.Condition, changes []health.Change, alerts []store.Alert) error {
-	if m.store.Shared == nil && len(changes)+len(alerts) == 0 {
+	if !m.store.IsShared() && len(changes)+len(alerts) == 0 {
 		return nil
 	}
 	now, report := m.now(), m.newReport(ctx, active)
@@ -147,7 +147,7 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 				return err
 			}
 		}
-		if m.store.Shared == nil {
+		if !m.store.IsShared() {
 			return nil
 		}
 		if len(changes)+len(alerts) == 0 {
@@ -179,7 +179,7 @@ func (m monitored) SendDirect(ctx context.Context, a store.Alert) (done bool) {
 
 // signAlert names the replica that raises an alert.
 func (m monitored) signAlert(a store.Alert) store.Alert {
-	if m.store.Shared != nil {
+	if m.store.IsShared() {
 		a.Text += " (reported by the replica " + m.o.ReplicaName + ")"
 	}
 	return a

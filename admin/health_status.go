@@ -91,7 +91,7 @@ const problemsTimeout = 2 * time.Second
 // Problems returns this process's problems for public health checks, apart from those in
 // relay.Status. They contain no paths or commands.
 func (l *Local) Problems(ctx context.Context) (list []string) {
-	if l.store.Shared != nil { // the database may hang
+	if l.store.IsShared() { // the database may hang
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, problemsTimeout)
 		defer cancel()

@@ -78,7 +78,7 @@ func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("apply the deny list: %w", err)
 	}
 	i.o.Issuer.Taken(token)
-	if i.store.Shared != nil {
+	if i.store.IsShared() {
 		i.appliedToken, i.appliedEpoch = token, epoch
 	}
 	if r.Known {

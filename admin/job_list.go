@@ -35,7 +35,7 @@ const (
 // jobList returns the jobs that apply to this relay's configuration.
 func (l *Local) jobList() []jobs.Job {
 	denyEvery := time.Minute
-	if l.store != nil && l.store.Shared != nil && l.o.Issuer == nil { // it only prunes, which is not worth the traffic
+	if l.store != nil && l.store.IsShared() && l.o.Issuer == nil { // it only prunes, which is not worth the traffic
 		denyEvery = 4 * time.Minute
 	}
 	list := []jobs.Job{

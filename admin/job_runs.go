@@ -68,7 +68,7 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 	if err := l.checkCanRun(ctx, q.Job); err != nil {
 		return jobs.Run{}, err
 	}
-	if q.Job == JobBackup && !a.Plain && l.store.Shared != nil && !l.serving.Load() { // only this command lacks the recipient
+	if q.Job == JobBackup && !a.Plain && l.store.IsShared() && !l.serving.Load() { // only this command lacks the recipient
 		if err := l.backups.CheckEncryption(ctx); err != nil {
 			return jobs.Run{}, err
 		}
@@ -81,12 +81,12 @@ func (l *Local) checkCanRun(ctx context.Context, job string) error {
 	switch {
 	case job == JobBackup:
 		l.peersForBackups(ctx)
-		if l.store.Shared != nil { // a run would count as a failed backup
+		if l.store.IsShared() { // a run would count as a failed backup
 			return l.checkMayBackUp(ctx)
 		}
 	case job == JobDrill:
 		l.peersForBackups(ctx)
-	case l.store.Shared != nil && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{JobAlerts, JobEvidence, JobJWKS}, job):
+	case l.store.IsShared() && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{JobAlerts, JobEvidence, JobJWKS}, job):
 		return fmt.Errorf("%s: %w", job, relay.ErrDetached)
 	}
 	return nil

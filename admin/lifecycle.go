@@ -31,7 +31,7 @@ func (l *Local) Started(ctx context.Context) error {
 	l.syncAuthority(ctx)
 	l.backups.RecordEncryption(ctx)
 	l.warnIfBucketUnset(ctx)
-	if l.store.Shared != nil {
+	if l.store.IsShared() {
 		if l.o.Offsite == nil && l.o.BackupSchedule != "" {
 			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
 		}
@@ -58,7 +58,7 @@ func (l *Local) Started(ctx context.Context) error {
 
 // Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
 func (l *Local) Stopped(ctx context.Context) error {
-	if l.store.Shared != nil { // last, since the store may be replaced once it has no replicas
+	if l.store.IsShared() { // last, since the store may be replaced once it has no replicas
 		logged := l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
 		return errors.Join(logged, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,15 +109,15 @@ func recipientOf(id, msg string) string {
 	return ""
 }
 
-func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) error {
-	reader, err := capability.Optional[store.TraceReader](v.Reader)
-	if reader == nil {
-		return cmp.Or(err, errUnsupported)
+func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
+	reader := capability.ReaderOf(v.Reader)
+	copies, errCopies := reader.Copies(t.ID, maxTraced+1)
+	if errors.Is(errCopies, capability.ErrUnsupported) {
+		return errUnsupported
 	}
-	copies, err1 := reader.Copies(t.ID, maxTraced+1)
-	receipts, err2 := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
-	notices, err3 := reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	receipts, errReceipts := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
+	notices, errNotices := reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
+	if err := cmp.Or(errCopies, errReceipts, errNotices); err != nil {
 		return err
 	}
 	t.Truncated = max(len(copies), len(receipts), len(rejections)) > maxTraced
@@ -135,7 +136,7 @@ func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) error {
 			return err
 		}
 	}
-	if err := v.addPositions(reader, items); err != nil {
+	if err := v.addPositions(items); err != nil {
 		return err
 	}
 	slices.SortFunc(items, func(a, b TracedItem) int {
@@ -262,7 +263,7 @@ func (r Route) mayHaveTargetOf(other Route) bool {
 }
 
 // addPositions divides maxPosition among the queued items.
-func (v *snapshot) addPositions(reader store.TraceReader, items []TracedItem) error {
+func (v *snapshot) addPositions(items []TracedItem) error {
 	var queued []*TracedItem
 	for i := range items {
 		if items[i].State == store.CopyQueued {
@@ -271,7 +272,7 @@ func (v *snapshot) addPositions(reader store.TraceReader, items []TracedItem) er
 	}
 	for _, it := range queued {
 		limit := max(maxPosition/len(queued), 100)
-		before, err := reader.QueuedBefore(it.Target.Key, it.Seq, limit)
+		before, err := capability.ReaderOf(v.Reader).QueuedBefore(it.Target.Key, it.Seq, limit)
 		if err != nil {
 			return err
 		}

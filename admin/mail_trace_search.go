@@ -43,10 +43,9 @@ func (l *Local) Messages(ctx context.Context, f MessageFilter) (Page[TracedItem]
 		return Page[TracedItem]{}, err
 	}
 	return readLists(ctx, l, f.Paging, []string{listAccepted, listRejected}, func(v *snapshot, p *pager[TracedItem], at cursor) error {
-		scanner, errStore := capability.Require[store.CopyScanner](v.Reader)
 		senders, errSender := v.findHostSet(ctx, f.Sender)
 		targets, errTarget := v.findHostSet(ctx, f.Target)
-		if err := cmp.Or(errStore, errSender, errTarget); err != nil {
+		if err := cmp.Or(errSender, errTarget); err != nil {
 			return err
 		}
 		rejected, err := v.rejectedRows(found, f, senders, targets)
@@ -55,7 +54,7 @@ func (l *Local) Messages(ctx context.Context, f MessageFilter) (Page[TracedItem]
 		}
 		return fillPage(p, at, rowSource[messageRow, TracedItem]{
 			read: func(after cursor, each func(messageRow) bool) error {
-				return mergeMessages(scanner, rejected, f, after, each)
+				return mergeMessages(v.Reader, rejected, f, after, each)
 			},
 			render: func(r messageRow) (it TracedItem, ok bool, err error) {
 				switch c := r.accepted; {
@@ -100,7 +99,7 @@ func (v *snapshot) rejectedRows(found []relay.Rejection, f MessageFilter, sender
 }
 
 // mergeMessages calls each for the rows of both lists after a cursor, until it returns false.
-func mergeMessages(scanner store.CopyScanner, rejected []rejectionRow, f MessageFilter, after cursor, each func(messageRow) bool) error {
+func mergeMessages(r store.Reader, rejected []rejectionRow, f MessageFilter, after cursor, each func(messageRow) bool) error {
 	before := store.CopyCursor{AcceptedAt: f.Until}
 	switch after.List {
 	case listAccepted:
@@ -121,7 +120,7 @@ func mergeMessages(scanner store.CopyScanner, rejected []rejectionRow, f Message
 		}
 		return more
 	}
-	err := scanner.CopiesBefore(before, f.Since, func(c store.Copy, at store.CopyCursor) bool {
+	err := capability.ReaderOf(r).CopiesBefore(before, f.Since, func(c store.Copy, at store.CopyCursor) bool {
 		row := messageRow{accepted: c}
 		row.cursor = cursor{List: listAccepted, At: at.AcceptedAt.UnixMilli(), Name: at.Row.ItemID, Key: at.Row.Sender, To: at.Row.Target}
 		more = yieldRejected(row.cursor.At) && each(row)

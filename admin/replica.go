@@ -48,7 +48,7 @@ const maxReplicas = 1000
 
 // Replicas implements ReplicaLister.
 func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
-	if l.store.Shared != nil {
+	if l.store.IsShared() {
 		return storeio.View(ctx, l.store, l.replicas.readReplicas)
 	}
 	if !l.serving.Load() {
@@ -72,7 +72,7 @@ type replicaSet struct {
 
 func newReplicaSet(o Options, st *capability.Store, started time.Time, serving *atomic.Bool) *replicaSet {
 	rs := &replicaSet{o: o, id: uuid.NewString(), started: started, serving: serving}
-	if st.Shared != nil {
+	if st.IsShared() {
 		rs.elector = leader.New(leader.Options{Store: st, ID: rs.id, LeaseTime: o.LeaseTime, Log: o.Log, Register: rs.putReplica, RemoveDead: rs.removeDeadReplicas})
 	}
 	return rs
@@ -83,7 +83,7 @@ func (rs *replicaSet) describeSelf(now time.Time) Replica {
 		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), Database: rs.o.DatabaseDigest}
 }
 
-func (rs *replicaSet) putReplica(tx store.SharedTx) error {
+func (rs *replicaSet) putReplica(tx capability.Tx) error {
 	now, err := tx.Now()
 	if err != nil {
 		return err
@@ -106,10 +106,7 @@ func (rs *replicaSet) mayBeOutage(r store.Reader) (bool, error) {
 }
 
 func (rs *replicaSet) readReplicas(v store.Reader) ([]Replica, error) {
-	r, err := capability.Require[store.SharedReader](v)
-	if err != nil {
-		return nil, err
-	}
+	r := capability.ReaderOf(v)
 	now, err := r.Now()
 	if err != nil {
 		return nil, err
@@ -134,7 +131,7 @@ func (rs *replicaSet) readReplicas(v store.Reader) ([]Replica, error) {
 }
 
 // removeDeadReplicas removes the expired entries, and records each as a crash.
-func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
+func (rs *replicaSet) removeDeadReplicas(tx capability.Tx) error {
 	list, err := rs.readReplicas(tx)
 	if err != nil {
 		return err
@@ -148,7 +145,7 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 		if err := recordCrash(tx, storeio.Time(rs.o.Now()), p.Name, text); err != nil {
 			return err
 		}
-		if err := shared.RemoveEntry(store.EntryReplica, p.ID); err != nil {
+		if err := tx.RemoveEntry(store.EntryReplica, p.ID); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func (l *Local) BackupWarning() string {
 // peersForBackups returns the other replicas, and sets BackupWarning. It does not fail, because
 // backups are needed most when the database is down.
 func (l *Local) peersForBackups(ctx context.Context) []liveReplica {
-	if l.store.Shared == nil {
+	if !l.store.IsShared() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, problemsTimeout)
@@ -58,7 +58,7 @@ func (l *Local) addPeerBackups(ctx context.Context, list []backup.Entry) []backu
 
 // locateBackup returns the path or URL of a backup that another replica may have taken.
 func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
-	if l.store.Shared == nil || filepath.Base(name) != name {
+	if !l.store.IsShared() || filepath.Base(name) != name {
 		return name, nil
 	}
 	if _, err := safefile.Within(l.o.FolderTimeout, func() (any, error) { return os.Lstat(filepath.Join(l.o.Backups.Dir, name)) }); err == nil {

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,21 +44,13 @@ type replicaReport struct {
 
 // readReport returns the zero report for a replica that has none, such as one of an earlier
 // release.
-func readReport(r store.SharedReader, id string) (report replicaReport, err error) {
-	e, err := r.Entry(entryReport, id)
-	if errors.Is(err, store.ErrNotFound) || err == nil && json.Unmarshal(e.Value, &report) != nil {
-		return replicaReport{}, nil
-	}
-	return report, err
+func readReport(r store.Reader, id string) (replicaReport, error) {
+	return storeio.EntryJSON[replicaReport](r, entryReport, id)
 }
 
 // publishReport stores this replica's report.
-func (rs *replicaSet) publishReport(tx store.Tx, report replicaReport) error {
-	shared, err := capability.Require[store.SharedTx](tx)
-	if err != nil {
-		return err
-	}
-	if report.At, err = shared.Now(); err != nil {
+func (rs *replicaSet) publishReport(tx store.Tx, report replicaReport) (err error) {
+	if report.At, err = capability.TxOf(tx).Now(); err != nil {
 		return err
 	}
 	report.SettingsSince = report.At
@@ -79,18 +69,14 @@ type liveReplica struct {
 
 // checkReplicas adds the replicas of a shared store, their reports and their backups to the survey.
 func (v *survey) checkReplicas(r store.Reader) error {
-	if v.l.store.Shared == nil {
+	if !v.l.store.IsShared() {
 		return nil
-	}
-	shared, err := capability.Require[store.SharedReader](r)
-	if err != nil {
-		return err
 	}
 	list, err := v.l.replicas.readReplicas(r)
 	if err != nil {
 		return err
 	}
-	now, err := shared.Now()
+	now, err := capability.ReaderOf(r).Now()
 	if err != nil {
 		return err
 	}
@@ -103,7 +89,7 @@ func (v *survey) checkReplicas(r store.Reader) error {
 		if !p.Live {
 			continue
 		}
-		report, err := readReport(shared, p.ID)
+		report, err := readReport(r, p.ID)
 		if err != nil {
 			return err
 		}
@@ -126,7 +112,7 @@ func (v *survey) checkReplicas(r store.Reader) error {
 		return err
 	}
 	v.add(slices.DeleteFunc(compareReports(live, now), func(c health.Condition) bool { return outage && c.Kind == health.ReplicaSilent })...)
-	return v.checkLeader(shared, now)
+	return v.checkLeader(r, now)
 }
 
 // completeFromPeers adds what a command without the replicas' settings would omit.
@@ -147,13 +133,13 @@ func (v *survey) completeFromPeers(r store.Reader) error {
 }
 
 // checkLeader finds that there has been no leader for too long.
-func (v *survey) checkLeader(shared store.SharedReader, now time.Time) error {
+func (v *survey) checkLeader(r store.Reader, now time.Time) error {
 	o := v.l.o
 	couldLead := func(p liveReplica) bool { return storeio.Time(o.Now()).Sub(p.StartedAt) > o.LeaseTime }
 	if v.Leader != nil || !slices.ContainsFunc(v.live, couldLead) {
 		return nil
 	}
-	lease, err := shared.Lease()
+	lease, err := capability.ReaderOf(r).Lease()
 	v.add(health.NoLeader.If(err == nil && now.Sub(lease.Expires) > o.LeaseTime))
 	return err
 }
@@ -256,13 +242,12 @@ func (v *survey) listConditions() []Condition {
 // readPeers returns the other live replicas that have reported, oldest first. There are none
 // on SQLite.
 func (rs *replicaSet) readPeers(r store.Reader) (peers []liveReplica, err error) {
-	shared, err := capability.Optional[store.SharedReader](r)
-	if shared == nil {
+	if shared, err := capability.ReaderOf(r).Supports(capability.Replicas); !shared {
 		return nil, err
 	}
 	list, err := rs.readReplicas(r)
 	for _, p := range list {
-		report, err := readReport(shared, p.ID)
+		report, err := readReport(r, p.ID)
 		if err != nil {
 			return nil, err
 		}

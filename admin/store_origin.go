@@ -82,7 +82,7 @@ type originCheck struct {
 // followOrigin repeats syncOrigin on a shared store until ctx ends.
 func (l *Local) followOrigin(ctx context.Context) {
 	var watch storeio.Watch
-	for l.store.Shared != nil && backoff.Sleep(ctx, time.Second) == nil {
+	for l.store.IsShared() && backoff.Sleep(ctx, time.Second) == nil {
 		if watch.Due(l.store, time.Now()) && !l.syncOrigin(ctx) {
 			watch = storeio.Watch{}
 		}
@@ -147,7 +147,7 @@ func (l *Local) planOrigin(r store.Reader, in store.Info, o storeOrigin, traces 
 	switch {
 	case l.o.NewStore && startedOn:
 		return storeOrigin{Created: in.CreatedAt.UnixMilli(), Accepted: true}, nil
-	case l.store.Shared == nil, o.Accepted, o.Evidence != "":
+	case !l.store.IsShared(), o.Accepted, o.Evidence != "":
 		return o, nil
 	case o.Created == 0: // earlier releases kept no record of a deliberate fresh start
 		backups, err := r.Log("backup", 0, 1)

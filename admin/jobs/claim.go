@@ -32,10 +32,7 @@ type claim struct {
 func claimKey(id int64) string { return strconv.FormatInt(id, 10) }
 
 func readClaim(rd store.Reader, id int64) (c claim, err error) {
-	shared, err := capability.Require[store.SharedReader](rd)
-	if err != nil {
-		return c, err
-	}
+	shared := capability.ReaderOf(rd)
 	e, err := shared.Entry(entryClaim, claimKey(id))
 	if errors.Is(err, store.ErrNotFound) {
 		return c, nil
@@ -70,10 +67,7 @@ func Unexpired(expires, now time.Time) bool {
 }
 
 func (r *Runner) putClaim(tx store.Tx, run Run) error {
-	shared, err := capability.Require[store.SharedTx](tx)
-	if err != nil {
-		return err
-	}
+	shared := capability.TxOf(tx)
 	now, err := shared.Now()
 	if err != nil {
 		return err
@@ -87,10 +81,7 @@ func (r *Runner) putClaim(tx store.Tx, run Run) error {
 
 // endClaim publishes the result of a run, unless no caller can be waiting for it.
 func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
-	shared, err := capability.Require[store.SharedTx](tx)
-	if err != nil {
-		return err
-	}
+	shared := capability.TxOf(tx)
 	if j.isFrequent() && run.AskedBy == BySchedule {
 		storeio.MarkRoutine(tx) // the leader polls after its own runs anyway
 		return shared.RemoveEntry(entryClaim, claimKey(run.ID))

@@ -94,7 +94,7 @@ func New(o Options) (*Runner, error) {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
 	}
 	r := &Runner{o: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
-	r.shared = capability.Open(o.Store).Shared != nil
+	r.shared = capability.Open(o.Store).IsShared()
 	for _, spec := range o.Jobs {
 		j := &job{Job: spec}
 		switch {

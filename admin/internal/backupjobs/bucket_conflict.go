@@ -30,27 +30,22 @@ func (m bucketMember) RecoveryDegraded(ctx context.Context) (bool, error) {
 }
 
 // Load implements [offsite.Member].
-func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err error) {
+func (m bucketMember) Load(ctx context.Context) (state []byte, identity string, err error) {
 	err = m.store.View(store.WithRecurring(ctx, "bucket state"), func(r store.Reader) (err error) {
-		if place, err = databasePlace(r); err == nil && place == "" {
-			place, err = folderIdentity(m.dir)
+		identity, err = databaseIdentity(r)
+		if err == nil && identity == "" {
+			identity, err = folderIdentity(m.dir)
 		}
 		if err == nil {
 			state, err = storeio.State(r, offsite.StateName)
 		}
 		return err
 	})
-	return state, place, err
+	return state, identity, err
 }
 
-// databasePlace identifies the database of a shared store, and is "" for other stores.
-func databasePlace(r store.Reader) (string, error) {
-	database, err := capability.Optional[interface{ Place() (string, error) }](r)
-	if database == nil {
-		return "", err
-	}
-	return database.Place()
-}
+// databaseIdentity identifies the database of a shared store, and is "" for other stores.
+func databaseIdentity(r store.Reader) (string, error) { return capability.ReaderOf(r).Place() }
 
 // folderIdentity returns an identifier of dir that differs for a copy of it, and for a
 // snapshot on another machine. A spurious change is harmless, because it only postpones the

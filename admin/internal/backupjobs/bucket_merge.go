@@ -28,12 +28,12 @@ const (
 type mergedRecord struct {
 	URL      string `json:"url"`
 	Name     string `json:"name"`
-	Database string `json:"database,omitempty"` // the place of a shared store
+	Database string `json:"database,omitempty"` // see databaseIdentity
 }
 
 // saveMerged stores a mergedRecord, unless the store has left the epoch in which it was compared.
 func (b *bucket) saveMerged(ctx context.Context, name, epoch string) error {
-	database, err := storeio.View(ctx, b.Store, databasePlace)
+	database, err := storeio.View(ctx, b.Store, databaseIdentity)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 	err = m.Store.View(ctx, func(r store.Reader) error {
 		in, infoErr := r.Info()
 		writer, writerErr := storeio.State(r, offsite.StateName)
-		database, placeErr := databasePlace(r)
+		database, databaseErr := databaseIdentity(r)
 		marked, markErr := relay.AwaitingMerge(r)
 		merged, err = storeio.StateJSON[mergedRecord](r, mergedState)
 		switch usedBucket := writer != nil; {
@@ -129,7 +129,7 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 		case usedBucket:
 			suspicion = marked
 		}
-		return errors.Join(err, infoErr, writerErr, placeErr, markErr)
+		return errors.Join(err, infoErr, writerErr, databaseErr, markErr)
 	})
 	return suspicion, merged, err
 }

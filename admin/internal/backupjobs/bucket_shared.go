@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -82,8 +83,8 @@ func (b *bucket) lastSync() bucketSync {
 func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing bucketListing, sync bucketSync, err error) {
 	if b.Leader != nil {
 		url := b.Bucket.URL()
-		if listing, err = readEntry[bucketListing](r, entryListing, url); err == nil {
-			sync, err = readEntry[bucketSync](r, entrySync, url)
+		if listing, err = storeio.EntryJSON[bucketListing](r, entryListing, url); err == nil {
+			sync, err = storeio.EntryJSON[bucketSync](r, entrySync, url)
 		}
 		return listing, sync, err
 	}
@@ -98,24 +99,24 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 	if b.Leader == nil {
 		return nil
 	}
-	return b.Leader.Update(ctx, func(tx store.Tx, shared store.SharedTx) error {
+	return b.Leader.Update(ctx, func(tx capability.Tx) error {
 		in, err := tx.Info()
 		if err != nil {
 			return err
 		}
 		listing := bucketListing{began, summariseBackups(list, in.CreatedAt), b.Leader.ID}
 		if b.isLeader(ctx) {
-			storeio.MarkRoutine(tx)
-		} else if old, err := readEntry[bucketListing](tx, entryListing, b.Bucket.URL()); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
+			tx.MarkRoutine()
+		} else if old, err := storeio.EntryJSON[bucketListing](tx, entryListing, b.Bucket.URL()); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
 			return err
 		}
-		return putEntry(shared, entryListing, b.Bucket.URL(), listing)
+		return putEntry(tx, entryListing, b.Bucket.URL(), listing)
 	})
 }
 
 // loadEntry reads one of the bucket's entries in its own snapshot.
 func loadEntry[T any](ctx context.Context, b *bucket, kind string) (T, error) {
-	return storeio.View(ctx, b.Store, func(r store.Reader) (T, error) { return readEntry[T](r, kind, b.Bucket.URL()) })
+	return storeio.View(ctx, b.Store, func(r store.Reader) (T, error) { return storeio.EntryJSON[T](r, kind, b.Bucket.URL()) })
 }
 
 // bucketWork is what keepInSync reads from the store.
@@ -135,7 +136,7 @@ func (b *bucket) readWork(r store.Reader) (bucketWork, error) {
 	if err != nil {
 		return bucketWork{}, err
 	}
-	listing, err := readEntry[bucketListing](r, entryListing, b.Bucket.URL())
+	listing, err := storeio.EntryJSON[bucketListing](r, entryListing, b.Bucket.URL())
 	return bucketWork{change.Count > 0, in.Epoch, listing.By != b.Leader.ID}, err
 }
 

@@ -3,13 +3,13 @@ package backupjobs
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Kinds of store.Entry through which replicas share what status reports. They never expire.
@@ -19,24 +19,11 @@ const (
 	entrySync    = "bucket-sync"    // a bucketSync, by the bucket's URL
 )
 
-// readEntry returns the zero value if the entry is missing or malformed.
-func readEntry[T any](r store.Reader, kind, key string) (value T, err error) {
-	shared, err := capability.Require[store.SharedReader](r)
-	if err != nil {
-		return value, err
-	}
-	e, err := shared.Entry(kind, key)
-	if errors.Is(err, store.ErrNotFound) || err == nil && json.Unmarshal(e.Value, &value) != nil {
-		return *new(T), nil
-	}
-	return value, err
-}
-
 func (e *env) writeEntry(ctx context.Context, kind, key string, value any) error {
-	return e.Leader.Update(ctx, func(_ store.Tx, tx store.SharedTx) error { return putEntry(tx, kind, key, value) })
+	return e.Leader.Update(ctx, func(tx capability.Tx) error { return putEntry(tx, kind, key, value) })
 }
 
-func putEntry(tx store.SharedTx, kind, key string, value any) error {
+func putEntry(tx capability.Tx, kind, key string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -71,7 +58,7 @@ func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[
 	if m.Leader == nil {
 		return newest, nil
 	}
-	last, err := readEntry[backupRecord](r, entryBackup, backupKey)
+	last, err := storeio.EntryJSON[backupRecord](r, entryBackup, backupKey)
 	others := slices.Collect(maps.Values(peers))
 	if _, live := peers[last.By]; live { // it may not have reported the backup yet, and will report its loss
 		others = append(others, &last.Receipt)

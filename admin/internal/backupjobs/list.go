@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // FolderStatus is the state of the backup folder.
@@ -115,8 +116,8 @@ func (m *Manager) Download(ctx context.Context, path string, w io.Writer) error 
 
 // StoredBucketStatus returns the state of the bucket at url as the replicas last stored it.
 func StoredBucketStatus(r store.Reader, url string, now time.Time) (BucketStatus, error) {
-	listing, errListing := readEntry[bucketListing](r, entryListing, url)
-	sync, errSync := readEntry[bucketSync](r, entrySync, url)
+	listing, errListing := storeio.EntryJSON[bucketListing](r, entryListing, url)
+	sync, errSync := storeio.EntryJSON[bucketSync](r, entrySync, url)
 	change, err := relay.PendingAccessChange(r)
 	return newBucketStatus(url, listing, sync, change, now), cmp.Or(errListing, errSync, err)
 }

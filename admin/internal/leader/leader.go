@@ -27,10 +27,10 @@ type Options struct {
 	LeaseTime time.Duration
 	Log       *slog.Logger
 	// Register writes this replica's entry, at each renewal.
-	Register func(store.SharedTx) error
+	Register func(capability.Tx) error
 	// RemoveDead removes the entries of crashed replicas. Only the leader calls it, and only
 	// while [Elector.Steady] is true.
-	RemoveDead func(store.Tx, store.SharedTx) error
+	RemoveDead func(capability.Tx) error
 }
 
 // Elector is this process's part in the election. It is safe for concurrent use.
@@ -64,7 +64,7 @@ func (e *Elector) Join(ctx context.Context) error {
 // Leave ends the renewals, frees the lease and removes this replica's entry.
 func (e *Elector) Leave(ctx context.Context) error {
 	e.Stop()
-	return e.Update(ctx, func(_ store.Tx, tx store.SharedTx) error {
+	return e.Update(ctx, func(tx capability.Tx) error {
 		if err := e.releaseLease(tx); err != nil {
 			return err
 		}
@@ -105,16 +105,10 @@ func (e *Elector) serveTerm(ctx context.Context, t *term, lead func(context.Cont
 }
 
 // Update runs a transaction that may take at most half of the lease time.
-func (e *Elector) Update(ctx context.Context, fn func(store.Tx, store.SharedTx) error) error {
+func (e *Elector) Update(ctx context.Context, fn func(capability.Tx) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
 	defer cancel()
-	return e.Store.Update(ctx, func(tx store.Tx) error {
-		shared, err := capability.Require[store.SharedTx](tx)
-		if err != nil {
-			return err
-		}
-		return fn(tx, shared)
-	})
+	return e.Store.Update(ctx, func(tx store.Tx) error { return fn(capability.TxOf(tx)) })
 }
 
 // term is one period as the leader.
@@ -134,7 +128,7 @@ func Held(lease store.Lease, now time.Time) bool {
 
 // holdLease extends the lease if it has the given term, or takes a free one if that is 0.
 // It returns the term that this process then holds, or 0.
-func (e *Elector) holdLease(tx store.SharedTx, held int64) (int64, error) {
+func (e *Elector) holdLease(tx capability.Tx, held int64) (int64, error) {
 	now, err := tx.Now()
 	if err != nil {
 		return 0, err
@@ -152,7 +146,7 @@ func (e *Elector) holdLease(tx store.SharedTx, held int64) (int64, error) {
 }
 
 // releaseLease frees the lease if this process holds it.
-func (e *Elector) releaseLease(tx store.SharedTx) error {
+func (e *Elector) releaseLease(tx capability.Tx) error {
 	lease, err := tx.Lease()
 	if err != nil || lease.Holder != e.ID {
 		return err
@@ -175,20 +169,20 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	wantsLease := e.term == nil && e.candidate || e.term != nil && e.term.ctx.Err() == nil
 	began := time.Now()
 	var info store.Info
-	err := e.Update(ctx, func(tx store.Tx, shared store.SharedTx) (err error) {
+	err := e.Update(ctx, func(tx capability.Tx) (err error) {
 		if info, err = tx.Info(); err != nil {
 			return err
 		}
-		if err = e.Register(shared); err == nil && wantsLease {
-			has, err = e.holdLease(shared, had)
+		if err = e.Register(tx); err == nil && wantsLease {
+			has, err = e.holdLease(tx, had)
 		}
 		if err != nil {
 			return err
 		}
-		if has != 0 && e.SteadyIn(info.Epoch) && !e.allRenewed(shared) {
-			return e.RemoveDead(tx, shared)
+		if has != 0 && e.SteadyIn(info.Epoch) && !e.allRenewed(tx) {
+			return e.RemoveDead(tx)
 		}
-		storeio.MarkRoutine(tx)
+		tx.MarkRoutine()
 		return nil
 	})
 	e.renewals.Record(began, info.Epoch, err)
@@ -212,16 +206,19 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-// allRenewed reports whether every replica's entry is known to be unexpired, without reading them.
-func (e *Elector) allRenewed(tx store.SharedTx) bool {
-	expiries, ok := tx.(store.ExpiryReader)
+// allRenewed reports whether every replica's entry is known to be unexpired, without reading
+// them. After an error it returns false, so that the caller reads them.
+func (e *Elector) allRenewed(tx capability.Tx) bool {
 	now, err := tx.Now()
-	if ok && err == nil && !jobs.Unexpired(e.firstExpiry, now) {
-		var last time.Time
-		e.firstExpiry, last, err = expiries.ExpiryRange(store.EntryReplica)
-		ok = jobs.Unexpired(last, now)
+	if err != nil {
+		return false
 	}
-	return ok && err == nil && jobs.Unexpired(e.firstExpiry, now)
+	if jobs.Unexpired(e.firstExpiry, now) {
+		return true
+	}
+	var last time.Time
+	e.firstExpiry, last, err = tx.ExpiryRange(store.EntryReplica)
+	return err == nil && jobs.Unexpired(e.firstExpiry, now) && jobs.Unexpired(last, now)
 }
 
 // Steady is [Elector.SteadyIn] for the current epoch. It returns false if it cannot read that.
@@ -307,7 +304,7 @@ func (e *Elector) resign(ctx context.Context) {
 }
 
 func (e *Elector) releaseOrWarn(ctx context.Context) {
-	err := e.Update(context.WithoutCancel(ctx), func(_ store.Tx, tx store.SharedTx) error { return e.releaseLease(tx) })
+	err := e.Update(context.WithoutCancel(ctx), func(tx capability.Tx) error { return e.releaseLease(tx) })
 	if err != nil {
 		e.Log.Warn("cannot release the leader's lease; another replica can take over when it expires", "err", err)
 	}
@@ -323,7 +320,7 @@ func (e *Elector) IfLeaderless(ctx context.Context, fn func(context.Context) err
 	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime*9/10)
 	defer cancel()
 	var n int64
-	if err := e.Update(ctx, func(_ store.Tx, tx store.SharedTx) (err error) { n, err = e.holdLease(tx, 0); return err }); err != nil || n == 0 {
+	if err := e.Update(ctx, func(tx capability.Tx) (err error) { n, err = e.holdLease(tx, 0); return err }); err != nil || n == 0 {
 		return err
 	}
 	defer e.releaseOrWarn(ctx)
@@ -345,7 +342,7 @@ func CheckTerm(ctx context.Context, st *capability.Store) error {
 // Epoch returns the epoch of a shared store, or "" for any other. Only a shared store can
 // lose commits while this process runs, and it then has a new epoch.
 func Epoch(ctx context.Context, st *capability.Store) (string, error) {
-	if st.Shared == nil {
+	if !st.IsShared() {
 		return "", nil
 	}
 	in, err := storeio.View(ctx, st, store.Reader.Info)

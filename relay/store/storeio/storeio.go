@@ -85,6 +85,18 @@ func Time(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 // PruneBatch is how many expired entries one transaction removes.
 const PruneBatch = 100
 
+// EntryJSON is like [StateJSON] for an entry of a shared store, whether or not it has expired.
+func EntryJSON[T any](r store.Reader, kind, key string) (value T, err error) {
+	e, err := capability.ReaderOf(r).Entry(kind, key)
+	if errors.Is(err, store.ErrNotFound) {
+		return value, nil
+	}
+	if err != nil || json.Unmarshal(e.Value, &value) != nil {
+		return *new(T), err
+	}
+	return value, nil
+}
+
 // PutEntry stores value as JSON in a shared store, and removes some expired entries of
 // its kind.
 func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) error {
