@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -275,23 +276,17 @@ func TestReportJSON(t *testing.T) {
 	f.Settings.TrustProxy, f.Ready = "xff", railway.ReadyFacts{Status: 503}
 	list := slices.DeleteFunc(railway.Check(f), func(x railway.Finding) bool { return x.Name != "trust proxy" && x.Name != "ready" && x.Name != "lock" })
 	doc, err := json.MarshalIndent(railway.NewReport("5c1e09d2", checkTime, list), "", "  ")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	golden(t, "testdata/report.golden.json", string(doc)+"\n")
 }
 
 func golden(t *testing.T, file, got string) {
 	t.Helper()
 	if *update {
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, os.WriteFile(file, []byte(got), 0o644))
 	}
 	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	if got != string(want) {
 		t.Errorf("%s: got\n%s\nwant what is in the file (after a change on purpose: go test ./railway -update)", file, got)
 	}

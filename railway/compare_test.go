@@ -14,15 +14,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func snapshotOf(t *testing.T, epoch string) railway.Snapshot {
 	t.Helper()
 	key, err := wire.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	return railway.Snapshot{
 		V: 1, Type: "relay-snapshot", URL: "https://relay.example", TakenAt: checkTime,
 		RelayKey: key.Public().String(), Fingerprint: key.Public().Fingerprint(), Epoch: epoch, Version: "0.6.0",
@@ -136,18 +135,12 @@ func TestParseSnapshot(t *testing.T) {
 	good := snapshotOf(t, "epoch-1")
 	doc := func(change func(m map[string]any)) string {
 		b, err := json.Marshal(good)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 		var m map[string]any
-		if err := json.Unmarshal(b, &m); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, json.Unmarshal(b, &m))
 		change(m)
 		b, err = json.Marshal(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 		return string(b)
 	}
 	if got, err := railway.ParseSnapshot([]byte(doc(func(map[string]any) {}))); err != nil || got != good {

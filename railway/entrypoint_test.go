@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // shells returns the PATH for each shell that must run the entrypoint: this machine's, and
@@ -31,13 +33,9 @@ func shells(t *testing.T) map[string]string {
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "agentmbx-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.Chmod(dir, 0o755))
 	return dir
 }
 
@@ -50,23 +48,17 @@ func TestEntrypoint(t *testing.T) {
 		t.Skip("needs setpriv, in the place of the image's su-exec")
 	}
 	entrypoint, err := filepath.Abs("entrypoint.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	for name, path := range shells(t) {
 		t.Run(name, func(t *testing.T) {
 			fake := openDir(t)
 			script := fmt.Sprintf("#!/bin/sh\n[ \"$1\" = 10001:10001 ] || exit 9\nshift\nexec %s --reuid=10001 --regid=10001 --clear-groups \"$@\"\n", setpriv)
-			if err := os.WriteFile(filepath.Join(fake, "su-exec"), []byte(script), 0o755); err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.WriteFile(filepath.Join(fake, "su-exec"), []byte(script), 0o755))
 			sh, err := exec.LookPath("sh")
 			if name == "busybox" {
 				sh, err = filepath.Join(path, "sh"), nil
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, err)
 			var more []string // additional environment variables
 			run := func(uid uint32, volume string, args ...string) (string, error) {
 				cmd := exec.Command(sh, append([]string{entrypoint}, args...)...)
@@ -84,18 +76,14 @@ func TestEntrypoint(t *testing.T) {
 			mkdir(t, filepath.Join(volume, "lost+found"))
 			mkdir(t, filepath.Join(volume, "backups"))
 			for _, f := range []string{volume + "/relay.db", volume + "/backups/b.db", outside} {
-				if err := os.WriteFile(f, nil, 0o600); err != nil {
-					t.Fatal(err)
-				}
+				testkit.NoError(t, os.WriteFile(f, nil, 0o600))
 			}
 			link(t, outside, filepath.Join(volume, "link"))
 			owned := func(want uint32, paths ...string) {
 				t.Helper()
 				for _, p := range paths {
 					st, err := os.Lstat(p)
-					if err != nil {
-						t.Fatal(err)
-					}
+					testkit.NoError(t, err)
 					if got := st.Sys().(*syscall.Stat_t).Uid; got != want {
 						t.Errorf("%s: got owner %d; want %d", strings.TrimPrefix(p, base), got, want)
 					}
@@ -114,9 +102,7 @@ func TestEntrypoint(t *testing.T) {
 				t.Errorf("got %q, %v; want the argument and exit code 3", out, err)
 			}
 			// If it is not root, the entrypoint only runs the command.
-			if err := os.Chown(volume+"/relay.db", 0, 0); err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.Chown(volume+"/relay.db", 0, 0))
 			if out, err := run(1234, volume, "sh", "-c", "echo up"); err != nil || out != "up\n" {
 				t.Errorf("as 1234: got %q, %v; want the command", out, err)
 			}
@@ -134,9 +120,7 @@ func TestEntrypoint(t *testing.T) {
 			mkdir(t, store)
 			more = []string{"MBX_RELAY_DIR=" + store}
 			for given, want := range map[string]uint32{volume: 0, "": 10001} {
-				if err := os.Chown(store, 0, 0); err != nil {
-					t.Fatal(err)
-				}
+				testkit.NoError(t, os.Chown(store, 0, 0))
 				if out, err := run(0, given, "id", "-u"); err != nil || out != "10001\n" {
 					t.Errorf("volume %q: got %q, %v; want to go on", given, out, err)
 				}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestLookAtFiles(t *testing.T) {
@@ -27,9 +28,7 @@ func TestLookAtFiles(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "relay.db")
-			if err := os.WriteFile(path, nil, tt.mode); err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.WriteFile(path, nil, tt.mode))
 			if err := os.Chmod(path, tt.mode); err != nil { // override the umask
 				t.Fatal(err)
 			}

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,9 +41,7 @@ func requireRoot(t *testing.T) {
 func buildRuns(t *testing.T) (runs []string) {
 	t.Helper()
 	b, err := os.ReadFile("Dockerfile")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	text := regexp.MustCompile(`(?m)^\s*#.*\n`).ReplaceAllString(string(b), "")
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	stage := ""
@@ -63,9 +61,7 @@ func buildRuns(t *testing.T) (runs []string) {
 func buildContext(t *testing.T, to string) {
 	t.Helper()
 	b, err := os.ReadFile("../.dockerignore")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	var only, never []string
 	for line := range strings.Lines(string(b)) {
 		line = strings.TrimSpace(line)
@@ -103,9 +99,7 @@ func buildContext(t *testing.T, to string) {
 			}
 			return os.WriteFile(at, b, 0o644)
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 	}
 }
 
@@ -129,13 +123,9 @@ func TestImage(t *testing.T) {
 	data := filepath.Join(root, "data")
 	mkdir(t, data)
 	mkdir(t, data+"/lost+found")
-	if err := os.Chmod(root, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.Chmod(root, 0o755))
 	key, err := wire.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	port := freePort(t)
 	env := []string{
 		"PORT=" + port, "RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_DEPLOYMENT_ID=dep-1",
@@ -152,9 +142,7 @@ func TestImage(t *testing.T) {
 
 	// Railway mounts a volume with root as its owner.
 	for _, mode := range []os.FileMode{0o700, 0o755} {
-		if err := os.Chmod(data, mode); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, os.Chmod(data, mode))
 		cmd, out := inImage(t.Context(), "relay", "serve", "--init")
 		err := cmd.Run()
 		if cmd.ProcessState == nil || cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "owner uid 0") || !strings.Contains(out.String(), "running as uid 10001") {
@@ -162,14 +150,10 @@ func TestImage(t *testing.T) {
 		}
 	}
 	for _, path := range []string{data, data + "/lost+found"} {
-		if err := os.Chown(path, imageUID, imageUID); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, os.Chown(path, imageUID, imageUID))
 	}
 	cmd, out := inImage(t.Context(), "relay", "serve", "--init")
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, cmd.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	awaitReady(t, "http://127.0.0.1:"+port+"/readyz", ended, out)
@@ -177,10 +161,8 @@ func TestImage(t *testing.T) {
 	if err := check.Run(); err != nil || !strings.Contains(output.String(), "railway check: healthy") {
 		t.Errorf("railway check: got %v\n%s\nwant a healthy service", err, output)
 	}
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-ended; err != nil {
+	testkit.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	if err := testkit.Receive(t, "the relay to exit", ended); err != nil {
 		t.Errorf("after SIGTERM: got %v; want exit code 0\n%s", err, out)
 	}
 	for line := range strings.Lines(out.String()) {
@@ -193,9 +175,7 @@ func TestImage(t *testing.T) {
 // The image's health check uses the port that the relay listens on.
 func TestImageHealthcheck(t *testing.T) {
 	b, err := os.ReadFile("Dockerfile")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	m := regexp.MustCompile(`(?m)^HEALTHCHECK .* CMD (.*)$`).FindSubmatch(b)
 	if m == nil {
 		t.Fatal("got no HEALTHCHECK with a command")
@@ -216,9 +196,7 @@ func TestImageHealthcheck(t *testing.T) {
 func isStatic(t *testing.T, path string) {
 	t.Helper()
 	f, err := elf.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	defer f.Close()
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC {
@@ -230,35 +208,26 @@ func isStatic(t *testing.T, path string) {
 func freePort(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	defer l.Close()
 	_, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	return port
 }
 
 func awaitReady(t *testing.T, url string, ended <-chan error, out fmt.Stringer) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(60 * time.Second)
-	for {
-		if resp, err := http.Get(url); err == nil {
-			resp.Body.Close()
-			if resp.StatusCode == http.StatusOK {
-				return
-			}
-		}
+	testkit.WaitUntil(t, "the relay is ready", func() bool {
 		select {
 		case err := <-ended:
 			t.Fatalf("the relay ended: %v\n%s", err, out)
-		case <-late:
-			t.Fatalf("the relay is not ready\n%s", out)
-		case <-tick.C:
+		default:
 		}
-	}
+		resp, err := http.Get(url)
+		if err != nil {
+			return false
+		}
+		resp.Body.Close()
+		return resp.StatusCode == http.StatusOK
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // volumeOf returns a platform whose volume is a new folder.
@@ -21,16 +22,12 @@ func volumeOf(t *testing.T) (p railway.Platform, dir string) {
 
 func mkdir(t *testing.T, dir string) {
 	t.Helper()
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.MkdirAll(dir, 0o700))
 }
 
 func link(t *testing.T, to, at string) {
 	t.Helper()
-	if err := os.Symlink(to, at); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.Symlink(to, at))
 }
 
 func TestRefuse(t *testing.T) {
@@ -96,9 +93,7 @@ func TestRefuse(t *testing.T) {
 		}, "the volume $DIR/none (relay-volume) does not exist"},
 		{"volume is a file", func(t *testing.T, p *railway.Platform, dir string) railway.Start {
 			p.Volume = dir + "/file"
-			if err := os.WriteFile(p.Volume, nil, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.WriteFile(p.Volume, nil, 0o600))
 			return railway.Start{StoreDir: p.Volume, Init: true}
 		}, "is not a folder"},
 		{"a folder beside it of the same beginning", func(t *testing.T, _ *railway.Platform, dir string) railway.Start {
@@ -149,9 +144,7 @@ func TestRefuse(t *testing.T) {
 func TestRefuseNotWritable(t *testing.T) {
 	if os.Getuid() != 0 {
 		p, dir := volumeOf(t)
-		if err := os.Chmod(dir, 0o500); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, os.Chmod(dir, 0o500))
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o700) })
 		err := p.CheckStart(railway.Start{StoreDir: dir, Init: true})
 		if err == nil || !strings.Contains(err.Error(), "mode dr-x------") || !strings.Contains(err.Error(), "RAILWAY_RUN_UID=0") {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // tomlKeys maps the keys that Railway documents to their tables.
@@ -22,9 +23,7 @@ var tomlKeys = map[string]string{
 // not respond.
 func TestRailwayTOML(t *testing.T) {
 	b, err := os.ReadFile("../railway.toml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	table, got := "", map[string]string{}
 	entry := regexp.MustCompile(`^(\w+) = ("[^"]*"|\d+)$`)
 	for line := range strings.Lines(string(b)) {

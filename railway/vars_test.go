@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // runShell runs the output of Shell in dir with a railway command that prints its
@@ -15,9 +16,7 @@ import (
 func runShell(t *testing.T, dir string, list []railway.Var, code string) (string, error) {
 	t.Helper()
 	tool := "#!/bin/sh\nprintf '[%s]' \"$@\"; echo; cat; exit " + code + "\n"
-	if err := os.WriteFile(filepath.Join(dir, "railway"), []byte(tool), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.WriteFile(filepath.Join(dir, "railway"), []byte(tool), 0o700))
 	cmd := exec.Command("sh")
 	cmd.Dir, cmd.Env, cmd.Stdin = dir, []string{"PATH=" + dir + ":" + os.Getenv("PATH")}, strings.NewReader(railway.Shell(list))
 	out, err := cmd.Output()
@@ -28,9 +27,7 @@ func TestShell(t *testing.T) {
 	const keyFile, key, identity = "-it's a key", "{\"seed\": \"a b\"}\n", "# a comment\nAGE-SECRET-KEY-1\n"
 	dir := t.TempDir()
 	write := func(name, text string) {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	write(keyFile, key)
 	list := railway.Vars(railway.VarOptions{PublicURL: "https://relay.example/$(id)", Cloudflare: true, KeyFile: keyFile,

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestViewsOfAlerts(t *testing.T) {
@@ -166,9 +167,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	var dispatcher *delivery.Dispatcher
 	r := newRealRelay(t, func(o *admin.Options) {
 		set, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 		dispatcher = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
 		o.Courier = dispatcher
 	})

@@ -12,6 +12,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -152,10 +153,10 @@ type countingService struct {
 	logs int
 }
 
-func (d *countingService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.logs++
+func (s *countingService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.logs++
 	return nil, nil
 }
 
@@ -325,9 +326,7 @@ func TestOnce(t *testing.T) {
 	t.Parallel()
 	o := Options{Service: newFullService(hostile...), Actor: "cli:test", Colour: true, Now: func() time.Time { return clock }}
 	text, err := Once(t.Context(), o, 120)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	for _, want := range []string{"== 1 Overview ==", "== 2 Queues ==", "== 3 Hosts ==", "== 4 Quarantine ==", "== 5 Backups & drills ==", "== 6 Jobs ==", "== 7 Log =="} {
 		if !strings.Contains(text, want) {
 			t.Errorf("got\n%s\nwant %q in it", text, want)

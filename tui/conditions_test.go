@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Every condition opens a screen that loads, and one q returns to the overview.
@@ -27,14 +28,10 @@ func TestFailedBackupIsExplainedAndRepeated(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	folder := filepath.Join(r.dir, "backups")
-	if err := os.WriteFile(folder, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.WriteFile(folder, nil, 0o600))
 	r.press("6", "/").types("backup").press("enter", "n", "y", "1").sees("the last backup failed")
 	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "FAILED", "\nrefused: the backup folder", "n runs the backup again")
-	if err := os.Remove(folder); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.Remove(folder))
 	r.press("n", "y", "1").lacks("the last backup failed")
 }
 
@@ -65,9 +62,7 @@ func newDegradedRelay(t *testing.T) *realRelay {
 	err := r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AppendLog(r.now, "restore", mustJSON(backup.RestoreReceipt{To: "epoch", Degraded: []string{"revocations are missing"}}))
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	return r
 }
 

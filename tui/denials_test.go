@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // These views appear only on a hosted relay.
@@ -155,9 +156,7 @@ func TestJourneyDenyACredential(t *testing.T) {
 		e.ClientID = "laptop-7"
 		return errors.Join(err, tx.PutEnrolment(e))
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	r.showTab(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
 	r.sees("client laptop-7", "it was stolen", "1d00h")
 	if _, err := r.authenticate(h); err == nil {

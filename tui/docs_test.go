@@ -11,6 +11,7 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -185,14 +186,10 @@ func TestDocsAreFresh(t *testing.T) {
 	t.Parallel()
 	for file, want := range map[string]string{docsFile: docs(t), readmeFile: readme(t)} {
 		if flag.Lookup("update").Value.String() == "true" {
-			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.WriteFile(file, []byte(want), 0o644))
 		}
 		got, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 		if string(got) != want {
 			t.Errorf("%s is stale: make docs-tui", file)
 		}

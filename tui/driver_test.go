@@ -13,6 +13,7 @@ import (
 	"github.com/charmbracelet/x/exp/golden"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // driver runs the app without a terminal or timers. It sends keys to the model and runs the
@@ -180,13 +181,7 @@ func (s *driver) offers(b key.Binding) bool {
 
 func (s *driver) screen() screen { return s.app.tabs[s.app.current].screen }
 
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
+func mustJSON(v any) []byte { return testkit.Must(json.Marshal(v)) }
 
 // The window sizes of a golden test. Use narrowOnly if a wide window changes only the
 // padding, or repeats the layout of another case.

@@ -29,22 +29,22 @@ func newGadgets(n int) *gadgets {
 	return w
 }
 
-func (w *gadgets) register(o *Options) {
+func (g *gadgets) register(o *Options) {
 	o.screens = []screenSpec{
-		{name: "gadgets", about: "list and delete gadgets", open: w.list},
+		{name: "gadgets", about: "list and delete gadgets", open: g.list},
 		{name: "trace", arg: "ID", about: "follow a message", open: func(p pane, id string) screen {
 			return newDetailScreen(p, detailSpec[string]{
 				title: "Trace › " + id, modes: []string{"short", "long"},
 				fetch: func(_ context.Context, mode string) (string, error) { return mode + " trace of " + id, nil },
-				lines: func(m detailScreen[string], w, _ int) []string {
-					return drawDetailRows(m.theme, []detailRow{{label: "found", text: m.value}}, w)
+				lines: func(m detailScreen[string], g, _ int) []string {
+					return drawDetailRows(m.theme, []detailRow{{label: "found", text: m.value}}, g)
 				},
 			})
 		}},
 	}
 }
 
-func (w *gadgets) list(p pane, arg string) screen {
+func (g *gadgets) list(p pane, arg string) screen {
 	return newListScreen(p, listSpec[string]{
 		title: "Gadgets", caption: "by name", empty: "no gadgets", filter: arg,
 		columns: []widget.Column{{Title: "NAME"}},
@@ -52,9 +52,9 @@ func (w *gadgets) list(p pane, arg string) screen {
 		row:     func(_ time.Time, name string) widget.Row { return widget.Row{Cells: []string{name}} },
 		fetch: func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
 			from, _ := strconv.Atoi(p.After)
-			to := min(len(w.names), from+p.Limit)
-			page.Items = slices.Clone(w.names[from:to])
-			if to < len(w.names) {
+			to := min(len(g.names), from+p.Limit)
+			page.Items = slices.Clone(g.names[from:to])
+			if to < len(g.names) {
 				page.Next = strconv.Itoa(to)
 			}
 			return page, nil
@@ -65,14 +65,14 @@ func (w *gadgets) list(p pane, arg string) screen {
 			{key: widget.Bind("delete", "x"), many: true, dialog: func(p pane, rows []string) dialog {
 				return dialog{title: "Delete " + countOf(len(rows), "gadget") + "?", needsReason: true,
 					onConfirm: p.submitWrite(func(_ context.Context, a admin.Action, _ dialog) (result, error) {
-						w.names, w.last = slices.DeleteFunc(w.names, func(n string) bool { return slices.Contains(rows, n) }), a
+						g.names, g.last = slices.DeleteFunc(g.names, func(n string) bool { return slices.Contains(rows, n) }), a
 						return result{text: "deleted " + strings.Join(rows, ", ")}, nil
 					})}
 			}},
 			{key: widget.Bind("create", "a"), noRow: true, dialog: func(p pane, _ []string) dialog {
 				return dialog{title: "Create a gadget?", fields: []formField{{label: "name", required: true}}, needsReason: true,
 					onConfirm: p.submitWrite(func(_ context.Context, _ admin.Action, d dialog) (result, error) {
-						w.names = append(w.names, d.fieldValue("name"))
+						g.names = append(g.names, d.fieldValue("name"))
 						return result{text: "created", value: "secret-token", lines: []string{"It is shown only once."}}, nil
 					})}
 			}},

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The operator finds the longest-waiting queue, holds the item that blocks it and later
@@ -114,13 +116,9 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 		t.Fatalf("got %q, %v; want one backup", files, err)
 	}
 	b, err := os.ReadFile(files[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	b[len(b)/2] ^= 1
-	if err := os.WriteFile(files[0], b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.WriteFile(files[0], b, 0o600))
 	r.resize(80, 24)
 	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "failed a check at 2026-03-04")
 	r.press("t").sees("INVALID", "Do not restore this file").lacks("agentmbx relay restore")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // On every list, each ID, fingerprint and name of the first row works as a filter,
@@ -63,9 +64,7 @@ func TestQuarantineFilterOnARealRelay(t *testing.T) {
 	sender, target := r.enrol("sender"), r.enrol("target")
 	ids := []string{r.sendMessage(sender, target), r.sendMessage(r.enrol("other"), target)}
 	page, err := r.local.Items(t.Context(), admin.ItemFilter{Paging: admin.Paging{Limit: 10}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	refs := []relay.ItemRef{page.Items[0].ItemRef, page.Items[1].ItemRef}
 	if _, err := r.local.Hold(t.Context(), admin.ItemAction{Action: admin.Action{Actor: "test", Reason: "why"}, Items: refs}); err != nil {
 		t.Fatal(err)

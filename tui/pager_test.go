@@ -192,8 +192,8 @@ type endlessSearchService struct {
 	at int64
 }
 
-func (d *endlessSearchService) Queues(context.Context, admin.QueueFilter) (p admin.Page[admin.Queue], err error) {
-	d.at += 10_000
+func (s *endlessSearchService) Queues(context.Context, admin.QueueFilter) (p admin.Page[admin.Queue], err error) {
+	s.at += 10_000
 	return admin.Page[admin.Queue]{Next: "on", Looked: 10_000}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -43,9 +44,7 @@ func TestStatsScreen(t *testing.T) {
 	r := newRealRelay(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.sendMessage(alpha, beta)
-	if err := r.relay.RecordStats(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, r.relay.RecordStats(t.Context()))
 	r.advance(2 * time.Hour)
 	r.sendMessage(alpha, beta)
 	r.command("stats").sees("last 24h · 30m per bar", "accepted         2", "max depth        2", "× relay down").fits()

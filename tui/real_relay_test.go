@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -47,27 +48,21 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 		return r.driver.now
 	}
 	key, err := wire.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	free := func(string) (int64, int64, error) { return 40 << 20, 40 << 20, nil }
-	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: now, Free: free}); err != nil {
-		t.Fatal(err)
-	}
+	r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: now, Free: free})
+	testkit.NoError(t, err)
 	ro := relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: now}
 	changeRelay(&ro)
 	r.relay, err = relay.New(t.Context(), ro)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	o := admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now,
 		Backups: &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: key.Public(), Keep: 7, Version: "test", Log: slog.New(slog.DiscardHandler), Now: now}}
 	for _, f := range change {
 		f(&o)
 	}
-	if r.local, err = admin.NewLocal(o); err != nil {
-		t.Fatal(err)
-	}
+	r.local, err = admin.NewLocal(o)
+	testkit.NoError(t, err)
 	t.Cleanup(func() {
 		if err := errors.Join(r.local.Close(), r.store.Check(context.Background()), r.store.Close()); err != nil {
 			t.Error(err)
@@ -93,21 +88,19 @@ func (r *realRelay) enrol(name string) *wiretest.Host {
 func (r *realRelay) requestEnrolment(h *wiretest.Host, addr string) error {
 	r.t.Helper()
 	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	testkit.NoError(r.t, err)
 	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
 }
 
 func (r *realRelay) authenticate(h *wiretest.Host) (relay.Caller, error) {
-	hop := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
+	headers := relay.SignedHeaders{Host: h.Name, Key: h.Pub().String()}
 	const path = "/v2/relay/items?after=0"
-	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.now)
-	list, err := r.relay.Candidates(r.t.Context(), hop)
+	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", path, nil, r.now)
+	list, err := r.relay.Candidates(r.t.Context(), headers)
 	if err != nil {
 		return relay.Caller{}, err
 	}
-	return r.relay.Verify(list, hop, "GET", path, nil)
+	return r.relay.Verify(list, headers, "GET", path, nil)
 }
 
 func (r *realRelay) sendMessage(from, to *wiretest.Host) (id string) {
@@ -118,17 +111,15 @@ func (r *realRelay) sendMessage(from, to *wiretest.Host) (id string) {
 // sendMany sends n messages and returns the ID of the last.
 func (r *realRelay) sendMany(from, to *wiretest.Host, n int) (lastID string) {
 	r.t.Helper()
-	subject, err := r.authenticate(from)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	caller, err := r.authenticate(from)
+	testkit.NoError(r.t, err)
 	items := make([]wire.PushItem, n)
 	for i := range items {
 		id, sealed := from.Envelope(to, "subject", "body")
 		items[i] = wire.PushItem{ID: id, IDOK: true, Kind: "envelope", TargetsOK: true, Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}
 	}
 	for batch := range slices.Chunk(items, 100) {
-		res, err := r.relay.Push(r.t.Context(), subject, batch)
+		res, err := r.relay.Push(r.t.Context(), caller, batch)
 		if err != nil || res[len(batch)-1].Status != "accepted" {
 			r.t.Fatalf("push: got %+v, %v", res, err)
 		}
@@ -139,14 +130,10 @@ func (r *realRelay) sendMany(from, to *wiretest.Host, n int) (lastID string) {
 // pull returns the IDs of h's items after a sequence number, and the last sequence number.
 func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int64) {
 	r.t.Helper()
-	subject, err := r.authenticate(h)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	p, err := r.relay.Pull(r.t.Context(), subject, relay.PullQuery{After: after})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	caller, err := r.authenticate(h)
+	testkit.NoError(r.t, err)
+	p, err := r.relay.Pull(r.t.Context(), caller, relay.PullQuery{After: after})
+	testkit.NoError(r.t, err)
 	for _, it := range p.Items {
 		ids = append(ids, it.ID)
 	}
@@ -155,17 +142,13 @@ func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int6
 
 func (r *realRelay) ack(h *wiretest.Host, through int64) {
 	r.t.Helper()
-	subject, err := r.authenticate(h)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	caller, err := r.authenticate(h)
+	testkit.NoError(r.t, err)
 	in, err := r.relay.Info(r.t.Context(), nil)
 	if err == nil {
-		_, err = r.relay.Ack(r.t.Context(), subject, in.Epoch, float64(through))
+		_, err = r.relay.Ack(r.t.Context(), caller, in.Epoch, float64(through))
 	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	testkit.NoError(r.t, err)
 }
 
 // lastLogEntry returns the JSON of the newest log entry of kind op.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -17,9 +18,7 @@ func TestJourneyRevokeStolen(t *testing.T) {
 	r := newRealRelay(t)
 	old, desk := r.enrol("laptop"), r.enrol("desk")
 	caller, err := r.authenticate(old)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	id, sealed := old.Envelope(desk, "orders", "x")
 	item := wire.PushItem{ID: id, IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true, Targets: []wire.PushTarget{{Key: desk.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}
 	if _, err := r.relay.Push(t.Context(), caller, []wire.PushItem{item}); err != nil {
@@ -47,9 +46,7 @@ func TestRevokeStolenNamesTheInvite(t *testing.T) {
 	challenge, errChallenge := r.relay.Challenge(h.Name, h.Pub().String())
 	proof, errProof := json.Marshal(wire.InviteProof{Token: token})
 	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
-	if err := errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)))
 	r.showTab(atEnrolments).press("X").types("stolen").press("enter").types("laptop").press("enter")
 	r.sees("admitted by invite "+invite.ID, "2 uses left")
 }

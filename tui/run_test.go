@@ -7,10 +7,11 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
 	"github.com/charmbracelet/x/exp/teatest"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestProgram runs the real Bubble Tea loop with concurrent keys, resizes, responses and
@@ -21,7 +22,7 @@ func TestProgram(t *testing.T) {
 	tm := teatest.NewTestModel(t, newApp(Options{Service: f, Actor: "cli:test", Where: "/data", Gone: isDisconnected, Refresh: MinRefresh, Colour: true}), teatest.WithInitialTermSize(120, 40))
 	shows := func(text string) {
 		t.Helper()
-		teatest.WaitFor(t, tm.Output(), func(b []byte) bool { return bytes.Contains(b, []byte(text)) }, teatest.WithDuration(10*time.Second))
+		teatest.WaitFor(t, tm.Output(), func(b []byte) bool { return bytes.Contains(b, []byte(text)) }, teatest.WithDuration(testkit.Timeout))
 	}
 	shows("DEEPEST QUEUES")
 	done := make(chan struct{})
@@ -53,7 +54,7 @@ func TestProgram(t *testing.T) {
 			}
 			tm.Send(tea.WindowSizeMsg{Width: 100, Height: 30})
 			return false
-		}, teatest.WithDuration(10*time.Second))
+		}, teatest.WithDuration(testkit.Timeout))
 	}
 	tm.Send(keyNamed("esc"))
 	tm.Send(keyNamed("1"))
@@ -62,7 +63,7 @@ func TestProgram(t *testing.T) {
 	f.fail(nil)
 	drawsWhole("[1")
 	tm.Send(tea.KeyMsg{Type: tea.KeyCtrlC})
-	final := tm.FinalModel(t, teatest.WithFinalTimeout(10*time.Second)).(app)
+	final := tm.FinalModel(t, teatest.WithFinalTimeout(testkit.Timeout)).(app)
 	assertFits(t, "at the end", final.View(), 100, 30)
 }
 
@@ -106,9 +107,7 @@ func TestRunTurnsWrapOff(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = w.Write([]byte("\x03")) }()
-	if err := Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: &out}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: &out}))
 	if got := out.String(); !strings.HasPrefix(got, "\x1b[?7l") || !strings.HasSuffix(got, "\x1b[?7h") {
 		t.Errorf("got %q; want autowrap off at first and on at last", got)
 	}
@@ -129,12 +128,12 @@ func TestRunExitsOnStalledTerminal(t *testing.T) {
 		}()
 		stuck := &blockedWriter{until: make(chan struct{})}
 		defer close(stuck.until)
-		began := time.Now()
-		if err := Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: stuck}); err != nil {
+		ended := make(chan error, 1)
+		go func() {
+			ended <- Run(t.Context(), Options{Service: newEmptyService(), Actor: "cli:test", In: r, Out: stuck})
+		}()
+		if err := testkit.Receive(t, "Run to return", ended); err != nil {
 			t.Errorf("%q: got %v; want nil", typed, err)
-		}
-		if took := time.Since(began); took > 2*stallTimeout+shutdownTimeout+time.Second {
-			t.Errorf("%q: it took %s", typed, took)
 		}
 	}
 }

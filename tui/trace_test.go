@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,9 +32,7 @@ func TestRejectionsScreen(t *testing.T) {
 		it := wire.PushItem{ID: "odd\x1b[2Jid", IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true, Targets: []wire.PushTarget{{Key: wire.PublicKey{1}, KeyOK: true}}}
 		_, err = r.relay.Push(t.Context(), from, []wire.PushItem{it, it})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	r.press("r").sees("alpha", "target not enrolled").fits()
 	r.press("enter").sees("last ID", "odd").lacks("\x1b[2J").fits()
 	r.press("t").sees("rejected: target not enrolled (2 attempts").lacks("\x1b[2J").fits()

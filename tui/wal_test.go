@@ -11,6 +11,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Open screens must not keep a read transaction, which would stop checkpoints and let the
@@ -53,22 +54,16 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	for n := 0; n < refreshes || written.Load() < enough; n++ {
 		i := n % len(screens)
 		msg := screens[i].load()()
-		if err := errorOf(msg); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, errorOf(msg))
 		screens[i], _ = screens[i].update(tickMsg(clock.Add(time.Duration(n) * time.Second)))
 		screens[i], _ = screens[i].update(msg)
 		_ = screens[i].view(80, 24)
 		if n%10 != 9 {
 			continue
 		}
-		if err := r.store.Maintain(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, r.store.Maintain(t.Context()))
 		z, err := r.store.Size(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.NoError(t, err)
 		worst = max(worst, z.Log)
 	}
 	// A pinned WAL would hold everything that was written.
