@@ -251,7 +251,9 @@ func sinkFailure(err error) error { return fmt.Errorf("the sink failed: %w", err
 
 // recordSinkFailure schedules a retry for rows after a failure of the whole sink.
 func (p *projection) recordSinkFailure(indexes []int, err error) {
-	p.sinkErr = cmp.Or(p.sinkErr, fmt.Errorf("write to the sink: %w", err))
+	if p.sinkErr == nil {
+		p.sinkErr = fmt.Errorf("write to the sink: %w", err)
+	}
 	for _, i := range indexes {
 		err := sinkFailure(err)
 		if p.options.Patient || errors.Is(err, ErrSinkMisconfigured) {

@@ -96,7 +96,9 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 	}
 	cause := refusals[0]
 	if failure != nil {
-		cause = cmp.Or(cause, failure.Error())
+		if cause == "" {
+			cause = failure.Error()
+		}
 	}
 	return "the relay has not accepted the new key yet (" + cause + "), so copies of the old key may still work: run agentmbx doctor after the daemon's next sync", nil
 }

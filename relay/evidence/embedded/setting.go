@@ -55,7 +55,8 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		return fmt.Errorf("read the evidence setting: %w", err)
 	}
 	s.Since = old.Since
-	if s == old && (found || !s.On) {
+	needsFirstSetting := !found && s.On
+	if s == old && !needsFirstSetting {
 		return nil
 	}
 	if found {
