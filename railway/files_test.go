@@ -29,12 +29,15 @@ func TestLookAtFiles(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "relay.db")
 			testkit.NoError(t, os.WriteFile(path, nil, tt.mode))
-			if err := os.Chmod(path, tt.mode); err != nil { // override the umask
-				t.Fatal(err)
-			}
+			testkit.NoError(t, os.Chmod(path, tt.mode)) // override the umask
 			list := railway.FindInaccessibleFiles(tt.uid, []railway.File{{Path: path + "-none", Write: true}, {Path: path, Write: tt.write}})
-			if (len(list) == 1) != tt.closed || tt.closed && (list[0].Path != path || int(list[0].Owner) != me || list[0].Uid != tt.uid) {
-				t.Errorf("got %+v; want it closed: %v", list, tt.closed)
+			if (len(list) == 1) != tt.closed {
+				t.Fatalf("got %+v; want it closed: %v", list, tt.closed)
+			}
+			if tt.closed {
+				testkit.Equal(t, "path", list[0].Path, path)
+				testkit.Equal(t, "owner", int(list[0].Owner), me)
+				testkit.Equal(t, "uid", list[0].Uid, tt.uid)
 			}
 		})
 	}

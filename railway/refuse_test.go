@@ -129,11 +129,17 @@ func TestRefuse(t *testing.T) {
 			p, dir := volumeOf(t)
 			err := p.CheckStart(tt.make(t, &p, dir))
 			want := strings.ReplaceAll(tt.want, "$DIR", dir)
-			if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n")) {
+			if (err == nil) != (want == "") {
+				t.Fatalf("got %v; want %q", err, want)
+			}
+			if err == nil {
+				return
+			}
+			if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("got %v; want %q", err, want)
 			}
 			var r *railway.Refusal
-			if err != nil && (!errors.As(err, &r) || r.What == "" || r.Fix == "") {
+			if !errors.As(err, &r) || r.What == "" || r.Fix == "" {
 				t.Errorf("got %#v; want what it is and what to do", err)
 			}
 		})

@@ -23,7 +23,7 @@ func (f *fakeService) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, er
 	err := f.beginCall()
 	defer f.mu.Unlock()
 	list := filterSlice(f.runs, func(r jobs.Run) bool {
-		return (q.Job == "" || r.Job == q.Job) && (q.Before == 0 || r.ID < q.Before)
+		return allows(q.Job, r.Job) && isBefore(r.ID, q.Before)
 	})
 	return slices.Clone(list[:min(q.Limit, len(list))]), err
 }

@@ -118,6 +118,28 @@ func containsFold(text string, in ...string) bool {
 	return false
 }
 
+// allows reports whether a filter's field is unset or equals v.
+func allows[T comparable](field, v T) bool {
+	var unset T
+	return field == unset || field == v
+}
+
+// isBefore reports whether id is below a cursor. A cursor of 0 allows every ID.
+func isBefore(id, cursor int64) bool { return cursor == 0 || id < cursor }
+
+// hasState reports whether e matches an enrolment filter's state.
+func hasState(e admin.Enrolment, state string) bool {
+	switch state {
+	case admin.StateLive:
+		return e.RevokedAt.IsZero()
+	case admin.StateRevoked:
+		return !e.RevokedAt.IsZero()
+	case admin.StateBlocked:
+		return e.Denial != nil
+	}
+	return state == "" || state == admin.StateAll
+}
+
 func (f *fakeService) Status(context.Context) (admin.Status, error) {
 	err := f.beginCall()
 	defer f.mu.Unlock()
@@ -136,7 +158,7 @@ func (f *fakeService) Log(_ context.Context, q admin.LogFilter) ([]admin.LogEntr
 	err := f.beginCall()
 	defer f.mu.Unlock()
 	list := filterSlice(f.entries, func(l admin.LogEntry) bool {
-		return (q.Op == "" || l.Op == q.Op) && (q.Before == 0 || l.ID < q.Before)
+		return allows(q.Op, l.Op) && isBefore(l.ID, q.Before)
 	})
 	n, size := 0, 0
 	for n < min(q.Limit, len(list)) && size <= admin.MaxLogBytes {
@@ -161,7 +183,7 @@ func (f *fakeService) Queues(_ context.Context, q admin.QueueFilter) (p admin.Pa
 		return p, err
 	}
 	list := filterSlice(f.queues, func(v admin.Queue) bool {
-		return containsFold(q.Text, v.Target.Name, v.Target.Fingerprint, v.Account) && (q.Target.IsZero() || q.Target == v.Target.Key) &&
+		return containsFold(q.Text, v.Target.Name, v.Target.Fingerprint, v.Account) && allows(q.Target, v.Target.Key) &&
 			(q.Sort != store.ByBytes || v.Bytes >= 1<<20)
 	})
 	slices.SortStableFunc(list, func(a, b admin.Queue) int {
@@ -192,8 +214,8 @@ func (f *fakeService) Items(_ context.Context, q admin.ItemFilter) (p admin.Page
 		return p, err
 	}
 	return pageOf(filterSlice(f.items, func(v admin.Item) bool {
-		return (q.Target.IsZero() || q.Target == v.Target) && (q.Sender.IsZero() || q.Sender == v.Sender.Key) &&
-			(q.Kind == "" || q.Kind == v.Kind) && (q.ID == "" || q.ID == v.ID)
+		return allows(q.Target, v.Target) && allows(q.Sender, v.Sender.Key) &&
+			allows(q.Kind, v.Kind) && allows(q.ID, v.ID)
 	}), q.Paging)
 }
 
@@ -213,7 +235,8 @@ func (f *fakeService) Item(_ context.Context, ref relay.ItemRef) (v admin.Item, 
 }
 
 func sameItem(a, b relay.ItemRef) bool {
-	return a.Target == b.Target && a.Seq == b.Seq && (a.ID == b.ID || a.ID == "" || b.ID == "")
+	sameID := a.ID == b.ID || a.ID == "" || b.ID == ""
+	return a.Target == b.Target && a.Seq == b.Seq && sameID
 }
 
 func (f *fakeService) itemIndex(ref relay.ItemRef) int {
@@ -231,9 +254,7 @@ func (f *fakeService) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p 
 		return p, err
 	}
 	return pageOf(filterSlice(f.enrolments, func(e admin.Enrolment) bool {
-		state := q.State == "" || q.State == admin.StateAll || q.State == admin.StateLive && e.RevokedAt.IsZero() ||
-			q.State == admin.StateRevoked && !e.RevokedAt.IsZero() || q.State == admin.StateBlocked && e.Denial != nil
-		return state && containsFold(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && (q.Account == "" || q.Account == e.Account)
+		return hasState(e, q.State) && containsFold(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && allows(q.Account, e.Account)
 	}), q.Paging)
 }
 
@@ -289,7 +310,8 @@ func (f *fakeService) Denials(_ context.Context, q admin.DenialFilter) (p admin.
 		return p, err
 	}
 	return pageOf(filterSlice(f.denials, func(d admin.Denial) bool {
-		return (q.All || d.InForce) && (q.HostFP == "" || q.HostFP == d.HostFP) && (q.ClientID == "" || q.ClientID == d.ClientID)
+		listed := q.All || d.InForce
+		return listed && allows(q.HostFP, d.HostFP) && allows(q.ClientID, d.ClientID)
 	}), q.Paging)
 }
 
@@ -309,7 +331,7 @@ func (f *fakeService) Deliveries(_ context.Context, q admin.DeliveryFilter) (p a
 		return p, err
 	}
 	return pageOf(filterSlice(f.deliveries, func(d admin.Delivery) bool {
-		return (q.State == "" || q.State == d.State) && (q.Channel == "" || q.Channel == d.Channel)
+		return allows(q.State, d.State) && allows(q.Channel, d.Channel)
 	}), q.Paging)
 }
 
@@ -448,7 +470,10 @@ func (f *fakeService) Dismiss(_ context.Context, a admin.DismissAction) (r admin
 		return r, err
 	}
 	rest := filterSlice(f.quarantine, func(v admin.Quarantined) bool {
-		return v.Refusal == nil || len(a.IDs) > 0 && !slices.Contains(a.IDs, v.Refusal.ID)
+		if v.Refusal == nil {
+			return true
+		}
+		return len(a.IDs) > 0 && !slices.Contains(a.IDs, v.Refusal.ID)
 	})
 	r = admin.DismissResult{Dismissed: len(f.quarantine) - len(rest), DryRun: a.DryRun}
 	if !a.DryRun {
