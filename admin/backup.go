@@ -15,11 +15,11 @@ import (
 // deliveries; with it, JobBackup runs as JobBackupFile in the store's folder. Plain turns
 // encryption off. TakeOver, only for JobBackup, makes this relay the one that a recovery
 // restores if two have used the bucket.
-type BackupArgs backupjobs.BackupArgs
+type BackupArgs = backupjobs.BackupArgs
 
 // startRedactedBackup keeps a backup without mail out of the backup folder and the bucket,
 // where it would displace a full one and be chosen by a recovery.
-func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a backupjobs.BackupArgs) (run jobs.Run, err error) {
+func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a BackupArgs) (run jobs.Run, err error) {
 	if a.TakeOver || q.Confirm {
 		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", ErrBadRequest)
 	}
@@ -34,12 +34,12 @@ func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a backu
 // path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the
 // newest verified backup, off-site if there is a bucket. Identity is the path of an age
 // identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
-type DrillArgs backupjobs.DrillArgs
+type DrillArgs = backupjobs.DrillArgs
 
 // VerifyArgs are the arguments of [JobVerify]. File is the name of a backup in the
 // backup folder, an absolute path or an s3:// URL. Identity is the path of an age
 // identity file.
-type VerifyArgs backupjobs.VerifyArgs
+type VerifyArgs = backupjobs.VerifyArgs
 
 // Begin removes the files left by interrupted backups and drills, and tests the backup
 // folder. The caller must hold the store's lock. If the folder is slow or hangs, the
@@ -58,7 +58,7 @@ func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
 	return l.addPeerBackups(ctx, list), nil
 }
 
-func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a backupjobs.VerifyArgs) (o backupjobs.Outcome, err error) {
+func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o backupjobs.Outcome, err error) {
 	if a.File, err = l.locateBackup(ctx, a.File); err != nil {
 		return o, err
 	}

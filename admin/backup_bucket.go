@@ -26,7 +26,7 @@ type Offsite struct {
 
 // OffsiteStatus is the state of the bucket at the last contact: its newest verified
 // backup, the lag of its revocation record, and the last error.
-type OffsiteStatus backupjobs.BucketStatus
+type OffsiteStatus = backupjobs.BucketStatus
 
 // AccessStore is a Store that can export its revocations. A bucket requires one.
 type AccessStore interface {

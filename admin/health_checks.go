@@ -87,7 +87,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	v.Offsite = cmp.Or((*OffsiteStatus)(bucket), v.Offsite)
+	v.Offsite = cmp.Or(bucket, v.Offsite)
 	v.add(found...)
 	v.add(l.issuer.listConditions(v.Status)...)
 	v.checkChannels()

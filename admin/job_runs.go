@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -56,7 +55,7 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", ErrBadRequest, q.By)
 	}
 	// A run would make a refused request count as a failed backup.
-	var a backupjobs.BackupArgs
+	var a BackupArgs
 	if q.Job == JobBackup && json.Unmarshal(q.Args, &a) == nil {
 		if err := l.backups.CheckArgs(a); err != nil {
 			return jobs.Run{}, err

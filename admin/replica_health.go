@@ -126,7 +126,7 @@ func (v *survey) completeFromPeers(r store.Reader) error {
 	}
 	if p := v.l.peerWithBucket(v.live); p != nil && !v.l.serving.Load() {
 		status, err := backupjobs.StoredBucketStatus(r, p.Bucket, v.l.now())
-		v.Offsite = (*OffsiteStatus)(&status)
+		v.Offsite = &status
 		return err
 	}
 	return nil
