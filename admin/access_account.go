@@ -71,10 +71,11 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 				}
 			},
 			render: func(name string) (a Account, ok bool, err error) {
-				if ok = text.matchesAny("", name); ok {
-					a, err = v.readAccount(name)
+				if !text.matchesAny("", name) {
+					return a, false, nil
 				}
-				return a, ok, err
+				a, err = v.readAccount(name)
+				return a, true, err
 			},
 			cursorOf: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
 		}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +49,10 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 			},
 			render: func(d store.Denial) (Denial, bool, error) {
 				view := v.denialView(d)
-				return view, (f.All || view.InForce) && (f.ClientID == "" || f.ClientID == d.ClientID), nil
+				if f.ClientID != "" && f.ClientID != d.ClientID {
+					return view, false, nil
+				}
+				return view, f.All || view.InForce, nil
 			},
 			cursorOf: func(d store.Denial) cursor { return cursor{List: listDenials, N: d.ID} },
 		}
@@ -58,9 +60,9 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 }
 
 // isInForce reports whether a denial has not yet expired.
-func (v *snapshot) isInForce(d store.Denial) bool { return d.Until.IsZero() || d.Until.After(v.now) }
+func isInForce(d store.Denial, now time.Time) bool { return d.Until.IsZero() || d.Until.After(now) }
 
-func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, v.isInForce(d)) }
+func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, isInForce(d, v.now)) }
 
 func newDenial(d store.Denial, inForce bool) Denial {
 	return Denial{ID: d.ID, HostFP: d.HostFP, ClientID: d.ClientID, Reason: d.Reason, Source: d.Source, AddedAt: d.AddedAt, Until: d.Until, InForce: inForce}
@@ -83,7 +85,7 @@ func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
 		examined := 0
 		err := v.DenialsNaming(n[0], n[1], func(d store.Denial) bool {
 			newer := last == nil || d.ID > last.ID
-			if newer && v.isInForce(d) {
+			if newer && isInForce(d, v.now) {
 				view := v.denialView(d)
 				last = &view
 				return false
@@ -133,7 +135,7 @@ type UnblockAction struct {
 
 // Block implements [Service].
 func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
-	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
 	}
 	if err := l.checkUntil(a.Until, "block the host until you unblock it"); err != nil {
@@ -176,12 +178,15 @@ func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err err
 	if err != nil {
 		return d, translateError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)))
 	}
-	return newDenial(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
+	return newDenial(was, a.DryRun && isInForce(was, l.o.Now())), nil
 }
 
 // checkUntil requires until to be zero or in the future.
 func (l *Local) checkUntil(until time.Time, orNone string) error {
-	if now := l.o.Now(); !until.IsZero() && (!until.After(now) || until.UnixMilli() > maxUnixMilli) {
+	if until.IsZero() {
+		return nil
+	}
+	if now := l.o.Now(); !until.After(now) || until.UnixMilli() > maxUnixMilli {
 		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", ErrBadRequest, wire.FormatTime(now), orNone)
 	}
 	return nil

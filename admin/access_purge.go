@@ -61,7 +61,8 @@ func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountRes
 			return r, err
 		}
 	}
-	if a.DryRun && (r.Changed || r.Account.Progress != nil) {
+	hasWork := r.Changed || r.Account.Progress != nil
+	if a.DryRun && hasWork {
 		r.Account.Remains = l.listRemains(ctx, l.now())
 		return r, nil
 	}
@@ -77,7 +78,13 @@ func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountRes
 // isFullPurgeRunning reports whether a purge is under way that covers all hosts of the account.
 // One that repeats after a restore spares the hosts that enrolled after an unblock.
 func (a Account) isFullPurgeRunning() bool {
-	return a.Progress != nil && a.Purge != nil && (a.Purge.FinishedAt.IsZero() || a.Block != nil && a.Hosts == 0)
+	switch {
+	case a.Progress == nil, a.Purge == nil:
+		return false
+	case a.Purge.FinishedAt.IsZero(): // it is not a repeat
+		return true
+	}
+	return a.Block != nil && a.Hosts == 0
 }
 
 // startPurge does nothing for an account that is already purged.
@@ -129,7 +136,8 @@ func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
 		var progress *relay.PurgeProgress
 		if err := l.store.View(ctx, func(v store.Reader) (err error) {
 			var due bool
-			if account, due, err = relay.NextPurge(v); due {
+			account, due, err = relay.NextPurge(v)
+			if due {
 				progress, err = relay.ReadPurgeProgress(v, account)
 			}
 			return err
@@ -178,7 +186,8 @@ func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy bac
 	newer := 0
 	for _, e := range list {
 		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
-		if e.Ours && e.Receipt.N > 0 && (e.Verified || !e.FailedAt.IsZero()) {
+		checked := e.Verified || !e.FailedAt.IsZero()
+		if e.Ours && e.Receipt.N > 0 && checked {
 			b.PrunedAfter, b.Until = max(policy.Keep-newer, 1), now
 			for n := 0; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
 				b.Until = jobs.NextAfter(policy.Backup.Spec, b.Until)

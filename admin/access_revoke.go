@@ -39,7 +39,7 @@ func (r StolenResult) Advice() []string {
 
 // Revoke implements [Service].
 func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
-	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
 	}
 	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.toRelayAction(a.DryRun))
@@ -51,7 +51,7 @@ func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err err
 
 // RevokeStolen implements StolenRevoker.
 func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult, err error) {
-	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
 	}
 	was, held, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
@@ -87,8 +87,10 @@ func (v *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 		targets, errListed := capability.ReaderOf(v.Reader).ListedBy(k)
 		own, errOwn := v.SenderList(k)
 		listing, contacts = append(listing, targets...), append(contacts, own.Senders...)
-		err := cmp.Or(errListed, translateNotFound(errOwn, nil), v.SharesOf(k, wire.PublicKey{}, addContact), v.Shares(k, wire.PublicKey{}, addContact))
-		if err != nil {
+		errOwn = translateNotFound(errOwn, nil)
+		errSent := v.SharesOf(k, wire.PublicKey{}, addContact)
+		errReceived := v.Shares(k, wire.PublicKey{}, addContact)
+		if err := cmp.Or(errListed, errOwn, errSent, errReceived); err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +102,8 @@ func (v *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 		if err := cmp.Or(errHost, errEnrolment, errList); err != nil {
 			return nil, err
 		}
-		if e != nil && e.Live() && !slices.Contains(keys, h.Key) && (i < len(listing) || !hasList) {
+		trusts := i < len(listing) || !hasList
+		if trusts && e != nil && e.Live() && !slices.Contains(keys, h.Key) {
 			peers = append(peers, h)
 		}
 	}

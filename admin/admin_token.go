@@ -77,7 +77,9 @@ func (l *Local) CreateToken(ctx context.Context, a CreateTokenAction) (TokenResu
 	if err := a.validate(reasonOptional); err != nil {
 		return TokenResult{}, err
 	}
-	if a.ExpiresIn < 0 || a.ExpiresIn > int64(maxTokenLife/time.Second) || a.NeverExpires && a.ExpiresIn != 0 {
+	inRange := a.ExpiresIn >= 0 && a.ExpiresIn <= int64(maxTokenLife/time.Second)
+	contradicts := a.NeverExpires && a.ExpiresIn != 0
+	if !inRange || contradicts {
 		return TokenResult{}, fmt.Errorf("%w: a token must expire either after 1 second to 10 years, or never", ErrBadRequest)
 	}
 	life := cmp.Or(time.Duration(a.ExpiresIn)*time.Second, defaultTokenLife)

@@ -235,7 +235,8 @@ func (l *Local) backfillApprovals(ctx context.Context) {
 	var watch storeio.Watch
 	for pause := time.Duration(0); backoff.Sleep(ctx, pause) == nil; {
 		began := time.Now()
-		if pause = 10 * time.Second; !watch.Due(l.store, began) {
+		pause = 10 * time.Second
+		if !watch.Due(l.store, began) {
 			continue
 		}
 		more, err := l.o.Relay.BackfillApprovals(ctx)

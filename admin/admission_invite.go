@@ -87,7 +87,10 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 
 // RevokeInvite implements ApprovalWriter.
 func (l *Local) RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error) {
-	if err := cmp.Or(a.validate(reasonRequired), checkText("id", a.ID)); err != nil {
+	if err := a.validate(reasonRequired); err != nil {
+		return InviteResult{}, err
+	}
+	if err := checkText("id", a.ID); err != nil {
 		return InviteResult{}, err
 	}
 	invite, changed, err := l.o.Relay.RevokeInvite(ctx, strings.ToLower(a.ID), a.toRelayAction(a.DryRun))

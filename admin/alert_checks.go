@@ -56,7 +56,10 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 	if kind == nil {
 		return nil
 	}
-	if c.wasInterrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && wasRefused(err) {
+	if c.wasInterrupted(r, err) || errors.Is(err, ErrBadRequest) {
+		return nil
+	}
+	if r.AskedBy != jobs.BySchedule && wasRefused(err) {
 		return nil
 	}
 	t := kind.If(r.Outcome != store.OutcomeOK)
@@ -67,16 +70,29 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 // wasInterrupted reports whether a run failed because of a shutdown, a change of leader or,
 // for a sweep, a database outage.
 func (c *alertChecker) wasInterrupted(r jobs.Run, err error) bool {
+	if errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) {
+		return true
+	}
+	return r.Job == JobSweep && c.store.IsShared() && isOutage(err)
+}
+
+// isOutage reports whether err means that the database could not be reached, or was lost
+// during a commit.
+func isOutage(err error) bool {
+	if errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) {
+		return true
+	}
 	refusal, _ := errors.AsType[*relay.Error](err)
-	outage := c.store.IsShared() && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
-	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
+	return refusal != nil && refusal.Code == "UNKNOWN_OUTCOME"
 }
 
 // wasRefused reports whether a run was refused. The requester already sees that error, and
 // the relay is healthy. A held sweep is excluded, because it does indicate a problem.
 func wasRefused(err error) bool {
-	return !errors.As(err, new(*relay.HeldSweepError)) &&
-		(errors.Is(err, relay.ErrDetached) || errors.Is(err, ErrRefused) || errors.Is(err, ErrNotFound))
+	if errors.As(err, new(*relay.HeldSweepError)) {
+		return false
+	}
+	return errors.Is(err, relay.ErrDetached) || errors.Is(err, ErrRefused) || errors.Is(err, ErrNotFound)
 }
 
 // failureText returns the alert for a failed run. It omits paths, which are in the run's detail.

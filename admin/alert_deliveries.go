@@ -107,7 +107,8 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 			},
 			render: func(d store.Delivery) (Delivery, bool, error) {
 				old := d.CreatedAt.Before(f.Since) && d.StartedAt.Before(f.Since) && d.EndedAt.Before(f.Since)
-				return deliverySummary(d), !old && (f.Channel == "" || f.Channel == d.Channel), nil
+				onChannel := f.Channel == "" || f.Channel == d.Channel
+				return deliverySummary(d), onChannel && !old, nil
 			},
 			cursorOf: func(d store.Delivery) cursor {
 				return cursor{List: listDeliveries, Name: d.ID, At: d.CreatedAt.UnixMilli()}

@@ -30,13 +30,15 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 	var copies []backup.Entry
 	hint := "list them with agentmbx relay admin backups"
 	for _, e := range list {
-		named, usable := e.Path == name || filepath.Base(e.Path) == name, e.Ours && e.Receipt.SHA256 != ""
+		named := e.Path == name || filepath.Base(e.Path) == name
+		usable := e.Ours && e.Receipt.SHA256 != ""
+		mayConcernIt := named || e.Receipt.File == "" // an unreadable location may have the backup
 		switch {
-		case usable && named && (found.Path == "" || e.Verified && !found.Verified):
+		case usable && named && isPreferred(e, found):
 			found = e
 		case usable && offsite.IsURL(e.Path) && backupNumber.ReplaceAllString(filepath.Base(e.Path), "") == backupNumber.ReplaceAllString(name, ""):
 			copies = append(copies, e)
-		case e.Problem != "" && (named || e.Receipt.File == ""):
+		case e.Problem != "" && mayConcernIt:
 			hint = e.Problem
 		}
 	}
@@ -47,6 +49,14 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 		return copies[0], nil
 	}
 	return found, fmt.Errorf("%w: this relay has no backup %.200q: %s", ErrNotFound, name, hint)
+}
+
+// isPreferred reports whether e is a better match than found, which is zero if there is none yet.
+func isPreferred(e, found backup.Entry) bool {
+	if found.Path == "" {
+		return true
+	}
+	return e.Verified && !found.Verified
 }
 
 var backupNumber = regexp.MustCompile(`-\d+\.db`)
@@ -65,7 +75,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 		return err
 	}
 	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.now(), a.Action), e.Path}); err != nil {
-		// A full or damaged store is a reason to download a backup.
+		// Continue, because the operator needs a backup most when the store is full or damaged.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
 	return l.backups.Download(ctx, e.Path, w)

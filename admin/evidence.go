@@ -117,9 +117,12 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 // off and the store has no events.
 func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
 	n, err := r.EvidenceCounts()
-	hasEvents := slices.ContainsFunc(store.EvidenceStates, func(state string) bool { return n.ByState[state] > 0 })
-	if err != nil || !hasEvents && !l.o.Evidence {
+	if err != nil {
 		return nil, err
+	}
+	hasEvents := slices.ContainsFunc(store.EvidenceStates, func(state string) bool { return n.ByState[state] > 0 })
+	if !hasEvents && !l.o.Evidence {
+		return nil, nil
 	}
 	return new(embedded.CountsOf(n)), nil
 }

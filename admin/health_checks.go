@@ -199,7 +199,12 @@ func (v *survey) checkEvidenceFile(ctx context.Context) {
 }
 
 // isLeader reports whether this process runs the scheduled jobs.
-func (v *survey) isLeader() bool { return !v.l.store.IsShared() || v.Leader != nil && v.Leader.Self }
+func (v *survey) isLeader() bool {
+	if !v.l.store.IsShared() {
+		return true
+	}
+	return v.Leader != nil && v.Leader.Self
+}
 
 // checkChannels finds the alert channels whose last attempt failed, until a later one
 // succeeds or the operator has resolved every delivery.
@@ -219,7 +224,7 @@ func (v *survey) checkChannels() {
 // when they end; see Local.reportRun.
 func (v *survey) checkJobs() {
 	for _, j := range []*jobs.State{v.Job(JobBackup), v.Job(JobDrill)} {
-		if j.Last != nil && j.Last.Outcome != store.OutcomeOK && !j.Last.WasStopped() && !v.l.wasCutByRestore(*j) {
+		if j.Last != nil && j.Last.Outcome != store.OutcomeOK && !j.Last.WasStopped() && !v.l.wasInterruptedByRestore(*j) {
 			c := failedRunKinds[j.Name].When(fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 			c.Since = j.Last.FinishedAt
 			v.add(c)
@@ -238,9 +243,11 @@ func (v *survey) checkLastBackup(j jobs.State) {
 	if v.lastBackup.Warned {
 		v.add(health.BackupIncomplete.When("the last backup: " + j.LastOK.Detail))
 	}
-	shared, inBucket := v.l.store.IsShared(), v.Offsite != nil // the bucket has its own check
+	shared, inBucket := v.l.store.IsShared(), v.Offsite != nil
 	switch {
-	case !v.folder.Listed || v.l.wasCutByRestore(j) || v.lastBackup.CoveredBy(v.Backup) || shared && inBucket:
+	case !v.folder.Listed || v.l.wasInterruptedByRestore(j) || v.lastBackup.CoveredBy(v.Backup):
+		return
+	case shared && inBucket: // the bucket has its own check
 		return
 	case v.Backup == nil && !shared:
 		v.add(health.BackupMissing.When(fmt.Sprintf("no verified backup is left in %s; run: agentmbx relay backup", v.l.o.Backups.Dir)))
@@ -253,9 +260,9 @@ func (v *survey) checkLastBackup(j jobs.State) {
 	}
 }
 
-// wasCutByRestore reports whether a job's last run only looks crashed because the store was
+// wasInterruptedByRestore reports whether a job's last run only looks crashed because the store was
 // restored from the backup that it was taking, and the next run is pending.
-func (l *Local) wasCutByRestore(j jobs.State) bool {
+func (l *Local) wasInterruptedByRestore(j jobs.State) bool {
 	return j.Wanted != "" && j.Last != nil && j.Last.Outcome == store.OutcomeCrashed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
 }
 

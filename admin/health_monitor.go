@@ -51,7 +51,8 @@ func (l *Local) reportRun(run jobs.Run) {
 	if l.o.Ended != nil {
 		l.o.Ended(run)
 	}
-	requesterErred := run.AskedBy != jobs.BySchedule && (wasRefused(run.Err) || errors.Is(run.Err, ErrBadRequest))
+	rejected := wasRefused(run.Err) || errors.Is(run.Err, ErrBadRequest)
+	requesterErred := rejected && run.AskedBy != jobs.BySchedule
 	if run.Outcome == store.OutcomeCrashed || errors.Is(run.Err, jobs.ErrStopped) || requesterErred {
 		return
 	}

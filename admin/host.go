@@ -61,6 +61,14 @@ type HostAction struct {
 	DryRun bool           `json:"dry_run,omitempty"`
 }
 
+// validateWithKey checks the actor, the reason and the host's key.
+func (a HostAction) validateWithKey(needsReason bool) error {
+	if err := a.validate(needsReason); err != nil {
+		return err
+	}
+	return checkKey("key", a.Key)
+}
+
 // HostResult is the result of a [HostAction].
 type HostResult struct {
 	Enrolment Enrolment `json:"enrolment"` // after the action

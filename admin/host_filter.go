@@ -58,7 +58,7 @@ func (v *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error
 // loggedKeys returns the matching hosts in the log entries about keys without an enrolment.
 func (v *snapshot) loggedKeys(ctx context.Context, match func(Host) bool) (keys []wire.PublicKey, err error) {
 	for _, op := range []string{"forget", "approve", "reject"} {
-		err = cmp.Or(err, v.scanLog(ctx, LogFilter{Op: op, Limit: logBatch}, func(o store.Op) bool {
+		errScan := v.scanLog(ctx, LogFilter{Op: op, Limit: logBatch}, func(o store.Op) bool {
 			var entry struct{ Change struct{ Hosts []Host } }
 			_ = json.Unmarshal(o.Receipt, &entry) // an entry of another shape names no host
 			for _, h := range entry.Change.Hosts {
@@ -67,7 +67,8 @@ func (v *snapshot) loggedKeys(ctx context.Context, match func(Host) bool) (keys 
 				}
 			}
 			return true
-		}))
+		})
+		err = cmp.Or(err, errScan)
 	}
 	return keys, err
 }

@@ -66,7 +66,8 @@ func (v *snapshot) detailedView(e store.Enrolment) (Enrolment, error) {
 		if err := cmp.Or(errNames, errRow, errShares); err != nil {
 			return view, err
 		}
-		if row = cmp.Or(row, &store.Enrolment{}); i > 0 {
+		row = cmp.Or(row, &store.Enrolment{})
+		if i > 0 {
 			h.Rotations = append(h.Rotations, FormerKey{newHost(key, row), row.RevokedAt})
 		}
 		h.FormerNames = append(append(h.FormerNames, names...), wire.FoldName(row.Name))

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -77,14 +76,20 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	default:
 		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
 	}
-	if err := cmp.Or(checkText("text", f.Text), checkText("account", f.Account)); err != nil {
+	if err := checkText("text", f.Text); err != nil {
+		return page, err
+	}
+	if err := checkText("account", f.Account); err != nil {
 		return page, err
 	}
 	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Enrolment], at cursor) error {
 		if f.NotMoved {
 			var err error
-			if v.move, err = relay.ReadMove(v.Reader); err != nil || v.move == nil {
-				return cmp.Or(err, fmt.Errorf("%w: no new URL is announced", ErrNotFound))
+			if v.move, err = relay.ReadMove(v.Reader); err != nil {
+				return err
+			}
+			if v.move == nil {
+				return fmt.Errorf("%w: no new URL is announced", ErrNotFound)
 			}
 		}
 		if f.State != StateBlocked {
@@ -115,7 +120,10 @@ func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cur
 		},
 		render: func(e store.Enrolment) (view Enrolment, ok bool, err error) {
 			view, ok, err = v.matchEnrolment(f, e, text)
-			return view, ok && (list != listByAccount || view.AccountBlocked && view.Denial == nil), err
+			if ok && list == listByAccount {
+				ok = view.AccountBlocked && view.Denial == nil
+			}
+			return view, ok, err
 		},
 		cursorOf: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
 	})
@@ -123,18 +131,24 @@ func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cur
 
 // matchEnrolment returns the view of a host that matches the filter.
 func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text searchText) (view Enrolment, ok bool, err error) {
-	if ok = f.matchesHost(e, text); ok && !f.NotSeenSince.IsZero() {
-		ok, err = v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
-		ok = ok && (e.Live() || f.State == StateRevoked)
+	if !f.matchesHost(e, text) {
+		return view, false, nil
 	}
-	if ok && f.NotMoved {
-		ok, err = v.move.HasMoved(v.Reader, e.Key)
-		ok = !ok && err == nil && e.Live()
+	if !f.NotSeenSince.IsZero() {
+		idle, err := v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
+		inState := e.Live() || f.State == StateRevoked
+		if err != nil || !idle || !inState {
+			return view, false, err
+		}
 	}
-	if ok {
-		view, err = v.enrolmentView(e)
+	if f.NotMoved {
+		moved, err := v.move.HasMoved(v.Reader, e.Key)
+		if err != nil || moved || !e.Live() {
+			return view, false, err
+		}
 	}
-	return view, ok, err
+	view, err = v.enrolmentView(e)
+	return view, true, err
 }
 
 func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
@@ -160,7 +174,8 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 	}
 	before := int64(0)
 	if !at.atStart() { // reread the cursor's denial, which may name more hosts
-		if before = at.N; before < math.MaxInt64 {
+		before = at.N
+		if before < math.MaxInt64 {
 			before++
 		}
 	}
@@ -206,7 +221,7 @@ var maxKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
 // hostsBlockedBy returns the hosts that d blocks, ordered by key. It returns none if d has
 // expired, and omits hosts that a newer denial also blocks.
 func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
-	if !v.isInForce(d) {
+	if !isInForce(d, v.now) {
 		return nil, nil
 	}
 	var named []store.Enrolment

@@ -147,7 +147,10 @@ func (i *issuerSync) denyListAge(s Status) (age time.Duration, why string) {
 	if j.LastOK != nil && j.LastOK.StartedAt.After(since) {
 		since = j.LastOK.StartedAt
 	}
-	if j.Last != nil && (j.LastOK == nil || j.Last.ID != j.LastOK.ID) {
+	if j.Last == nil {
+		return i.o.Now().Sub(since), ""
+	}
+	if j.LastOK == nil || j.Last.ID != j.LastOK.ID {
 		why = j.Last.Detail
 	}
 	return i.o.Now().Sub(since), why

@@ -66,7 +66,8 @@ func (l *Local) jobList() []jobs.Job {
 // awaitsNoRetry reports that no alert or evidence will be due before the next idle poll.
 func (l *Local) awaitsNoRetry(r store.Reader) (bool, error) {
 	next, err := r.NextDelivery()
-	if soon := !next.IsZero() && next.Sub(l.o.Now()) < 2*time.Minute; err != nil || soon || l.o.Projector == nil {
+	soon := !next.IsZero() && next.Sub(l.o.Now()) < 2*time.Minute
+	if err != nil || soon || l.o.Projector == nil {
 		return !soon, err
 	}
 	events, err := r.EvidenceCounts()
@@ -93,8 +94,9 @@ func JobNames(hosted bool) (names []string) {
 
 func (l *Local) runHeartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
 	// Sample the stats even if the heartbeat fails, so that their history has no gap.
-	beat := l.o.Relay.WriteHeartbeat(ctx)
-	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
+	errBeat := l.o.Relay.WriteHeartbeat(ctx)
+	errStats := l.o.Relay.RecordStats(ctx)
+	return "", cmp.Or(errBeat, errStats)
 }
 
 // runSweep removes expired items. After a clock jump the sweep is held, and fails until the

@@ -123,8 +123,11 @@ var jobEffects = map[string]string{
 
 // PlanJob implements [Planner].
 func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
-	states, err := l.jobs.States(ctx)
-	if err = cmp.Or(Action{Actor: q.By}.validate(reasonOptional), err, l.checkCanRun(ctx, q.Job)); err != nil {
+	errActor := Action{Actor: q.By}.validate(reasonOptional)
+	states, errStates := l.jobs.States(ctx)
+	errCanRun := l.checkCanRun(ctx, q.Job)
+	err := cmp.Or(errActor, errStates, errCanRun)
+	if err != nil {
 		return Plan{}, err
 	}
 	state, effect := Status{Jobs: states}.Job(q.Job), jobEffects[q.Job]

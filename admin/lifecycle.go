@@ -75,8 +75,12 @@ func describeCrash(r store.Reader) (string, error) {
 	}
 	// Backups are taken while a relay is serving, so a restored store has the row even
 	// though nothing crashed.
-	if last, err := r.Log("restore", 0, 1); err != nil || len(last) > 0 && last[0].At.After(was.Since) {
+	restores, err := r.Log("restore", 0, 1)
+	if err != nil {
 		return "", err
+	}
+	if len(restores) > 0 && restores[0].At.After(was.Since) {
+		return "", nil
 	}
 	text := fmt.Sprintf("the relay that started at %s (%s) did not stop cleanly: it crashed, failed or was killed", display.Time(was.Since), was.Version)
 	beat, err := r.LastRun(JobHeartbeat, store.OutcomeOK)

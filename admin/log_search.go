@@ -57,7 +57,7 @@ func (e LogEntry) Summary() (by, text string) { return logtext.Summarise(e.Recei
 // Log implements [Service]. A filter searches the whole log, so a short result is complete.
 // The cost is bounded because the log keeps only store.LogKeep entries of each kind.
 func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
-	if err := cmp.Or(checkLimit(f.Limit), checkText("op", f.Op), checkText("text", f.Text), checkText("actor", f.Actor)); err != nil {
+	if err := f.validate(); err != nil {
 		return nil, err
 	}
 	entries := []LogEntry{}
@@ -78,12 +78,28 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 	return entries, err
 }
 
+func (f LogFilter) validate() error {
+	if err := checkLimit(f.Limit); err != nil {
+		return err
+	}
+	if err := checkText("op", f.Op); err != nil {
+		return err
+	}
+	if err := checkText("text", f.Text); err != nil {
+		return err
+	}
+	return checkText("actor", f.Actor)
+}
+
 // scanLog calls each for the entries of kind f.Op between f.Before and f.After, newest
 // first, until it returns false. f.Limit only sizes the first read.
 func (v *snapshot) scanLog(ctx context.Context, f LogFilter, each func(store.Op) bool) error {
 	for n := min(f.Limit, logBatch); ; n = logBatch {
 		batch, err := v.Log(f.Op, f.Before, n)
-		if err := cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		for _, o := range batch {
@@ -101,17 +117,21 @@ func (v *snapshot) scanLog(ctx context.Context, f LogFilter, each func(store.Op)
 // matchesEntry applies the times, the text and the actor. An old entry does not end a
 // search, because times need not follow IDs when the clock jumps.
 func (f LogFilter) matchesEntry(o store.Op) bool {
-	if o.At.Before(f.Since) || !f.Until.IsZero() && !o.At.Before(f.Until) {
+	tooLate := !f.Until.IsZero() && !o.At.Before(f.Until)
+	if o.At.Before(f.Since) || tooLate {
 		return false
 	}
 	if text := strings.ToLower(f.Text); !strings.Contains(o.Op, text) && !bytes.Contains(bytes.ToLower(o.Receipt), []byte(text)) {
 		return false
 	}
+	if f.Actor == "" {
+		return true
+	}
 	var entry struct {
 		Actor   string `json:"actor"`
 		AskedBy string `json:"asked_by"`
 	}
-	return f.Actor == "" || json.Unmarshal(o.Receipt, &entry) == nil && matchesActor(cmp.Or(entry.Actor, entry.AskedBy), f.Actor)
+	return json.Unmarshal(o.Receipt, &entry) == nil && matchesActor(cmp.Or(entry.Actor, entry.AskedBy), f.Actor)
 }
 
 // matchesActor reports whether want is a part of an actor such as "token:oncall

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,7 +21,7 @@ type MailBatchAction struct {
 
 // ChangeMailBatch implements SenderMailWriter.
 func (l *Local) ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error) {
-	if err := cmp.Or(a.validate(a.Op != relay.MailRelease), checkKey("key", a.Key)); err != nil {
+	if err := a.validateWithKey(a.Op != relay.MailRelease); err != nil {
 		return relay.MailBatch{}, err
 	}
 	b, err := l.o.Relay.ChangeSenderMail(ctx, a.Key, a.Op, a.After, a.toRelayAction(a.DryRun))
@@ -77,7 +76,8 @@ func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progre
 		if err := r.runPass(ctx, w, MailBatchAction{HostAction: p.HostAction, Op: p.Op}, queues, progress); err != nil {
 			return r, err
 		}
-		if p.DryRun || r.Items == before && r.Skipped[relay.ProblemGone] == 0 {
+		foundNothing := r.Items == before && r.Skipped[relay.ProblemGone] == 0
+		if p.DryRun || foundNothing {
 			break
 		}
 	}

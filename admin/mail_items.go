@@ -108,7 +108,8 @@ func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark,
 	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
 			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
-				return (f.Target.IsZero() || it.Target == f.Target) && each(it)
+				inQueue := f.Target.IsZero() || it.Target == f.Target
+				return inQueue && each(it)
 			})
 		},
 		render: func(it store.Item) (view Item, ok bool, err error) {
@@ -124,11 +125,15 @@ func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark,
 }
 
 func (f ItemFilter) matchesItem(it store.Item) bool {
-	return (f.Target.IsZero() || it.Target == f.Target) &&
-		(f.Sender.IsZero() || it.Sender == f.Sender) &&
-		(f.Kind == "" || it.Kind == f.Kind) &&
-		(f.ID == "" || it.ID == f.ID) &&
-		(f.OlderThan.IsZero() || it.AcceptedAt.Before(f.OlderThan))
+	switch {
+	case !f.Target.IsZero() && it.Target != f.Target,
+		!f.Sender.IsZero() && it.Sender != f.Sender,
+		f.Kind != "" && it.Kind != f.Kind,
+		f.ID != "" && it.ID != f.ID,
+		!f.OlderThan.IsZero() && !it.AcceptedAt.Before(f.OlderThan):
+		return false
+	}
+	return true
 }
 
 // listSenderItems adds a sender's items to the page, visiting only the queues that hold some.
@@ -200,11 +205,13 @@ func (v *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMar
 		return false, err
 	}
 	it, err := v.Reader.Item(f.Target, d.Seq)
-	if errors.Is(err, store.ErrNotFound) || err == nil && (it.Seq <= after.Seq || !f.matchesItem(it)) {
+	switch {
+	case errors.Is(err, store.ErrNotFound):
 		return true, nil
-	}
-	if err != nil {
+	case err != nil:
 		return false, err
+	case it.Seq <= after.Seq, !f.matchesItem(it):
+		return true, nil
 	}
 	view, err := v.itemView(it)
 	if err == nil {
@@ -250,15 +257,16 @@ func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error
 }
 
 func (v *snapshot) findItem(ref relay.ItemRef) (Item, error) {
+	matchesID := func(id string) bool { return ref.ID == "" || id == ref.ID }
 	q, err := v.Reader.Item(ref.Target, ref.Seq)
-	if err == nil && (ref.ID == "" || q.ID == ref.ID) {
+	if err == nil && matchesID(q.ID) {
 		return v.itemView(q)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err
 	}
 	h, err := v.HeldItem(ref.Target, ref.Seq)
-	if err == nil && (ref.ID == "" || h.ID == ref.ID) {
+	if err == nil && matchesID(h.ID) {
 		return v.heldItemView(h)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {

@@ -185,8 +185,11 @@ func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.P
 		return err
 	}
 	e, err := v.findEnrolment(f.Target)
-	if err != nil || e == nil && row.Head == 0 {
+	if err != nil {
 		return err
+	}
+	if e == nil && row.Head == 0 {
+		return nil
 	}
 	row.Target = f.Target
 	q, ok, err := v.matchQueue(row, newSearchText(f.Text))

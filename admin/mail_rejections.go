@@ -81,23 +81,32 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 }
 
 func (v *snapshot) matchRejection(x relay.Rejection, f RejectionFilter) (view Rejection, ok bool, err error) {
-	if view, err = v.rejectionView(x); err != nil || f.Kind != "" && view.Kind != f.Kind {
+	if view, err = v.rejectionView(x); err != nil {
 		return view, false, err
 	}
-	for _, side := range []struct {
-		filter, key wire.PublicKey
-		name        string
-	}{{f.Sender, x.Sender, ""}, {f.Target, x.Target, x.TargetName}} {
-		if side.filter.IsZero() {
-			continue
-		}
-		wanted, err1 := v.currentHost(side.filter)
-		host, err2 := v.currentHost(side.key)
-		if err := cmp.Or(err1, err2); err != nil || host != wanted && (side.name == "" || !strings.EqualFold(side.name, wanted.Name)) {
-			return view, false, err
-		}
+	if f.Kind != "" && view.Kind != f.Kind {
+		return view, false, nil
 	}
-	return view, true, nil
+	if ok, err = v.matchesFilterKey(f.Sender, x.Sender, ""); !ok {
+		return view, false, err
+	}
+	ok, err = v.matchesFilterKey(f.Target, x.Target, x.TargetName)
+	return view, ok, err
+}
+
+// matchesFilterKey reports whether the host that has or had the key filter is the one with
+// the given key or name. The zero filter matches every host.
+func (v *snapshot) matchesFilterKey(filter, key wire.PublicKey, name string) (bool, error) {
+	if filter.IsZero() {
+		return true, nil
+	}
+	wanted, errWanted := v.currentHost(filter)
+	host, errHost := v.currentHost(key)
+	if err := cmp.Or(errWanted, errHost); err != nil {
+		return false, err
+	}
+	hasName := name != "" && strings.EqualFold(name, wanted.Name)
+	return host == wanted || hasName, nil
 }
 
 func (v *snapshot) rejectionView(x relay.Rejection) (r Rejection, err error) {

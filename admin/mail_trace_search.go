@@ -88,7 +88,8 @@ func (v *snapshot) rejectedRows(found []relay.Rejection, f MessageFilter, sender
 		names = append(names, wire.FoldName(h.Name))
 	}
 	for _, x := range found {
-		toTarget := targets.hasKey(x.Target) || x.Target.IsZero() && slices.Contains(names, wire.FoldName(x.TargetName))
+		toName := x.Target.IsZero() && slices.Contains(names, wire.FoldName(x.TargetName))
+		toTarget := targets.hasKey(x.Target) || toName
 		if toTarget && senders.hasKey(x.Sender) && !x.LastAt.Before(f.Since) && x.FirstAt.Before(f.Until) {
 			name := wire.HashHex(slices.Concat(x.Sender[:], x.Target[:], []byte(x.TargetName+" "+x.ItemID)))
 			rows = append(rows, rejectionRow{x, cursor{List: listRejected, At: max(x.FirstAt.UnixMilli(), 0), Name: name}})

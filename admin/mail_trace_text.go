@@ -113,7 +113,10 @@ func (t Trace) diagnoseWorstCopy(now time.Time) string {
 func (t Trace) receiptFor(it TracedItem) (best *TracedItem) {
 	for i := range t.Receipts {
 		r := &t.Receipts[i]
-		if r.Sender == it.Target && r.Target == it.Sender && (best == nil || slices.Index(byUrgency, r.State) > slices.Index(byUrgency, best.State)) {
+		if r.Sender != it.Target || r.Target != it.Sender {
+			continue
+		}
+		if best == nil || slices.Index(byUrgency, r.State) > slices.Index(byUrgency, best.State) {
 			best = r
 		}
 	}

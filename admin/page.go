@@ -230,7 +230,8 @@ func readBatch[R any](n int, read func(each func(R) bool) error) (list []R, more
 // after is nil, until each returns false.
 func eachAfter[T any](list []T, after *T, compare func(a, b T) int, each func(T) bool) {
 	for _, item := range list {
-		if (after == nil || compare(item, *after) > 0) && !each(item) {
+		follows := after == nil || compare(item, *after) > 0
+		if follows && !each(item) {
 			return
 		}
 	}

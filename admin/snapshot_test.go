@@ -248,7 +248,7 @@ func TestBlockedHosts(t *testing.T) {
 		seen := map[wire.PublicKey]bool{}
 		for _, d := range slices.Backward(f.denials) {
 			for _, h := range f.hosts {
-				if f.snapshot().isInForce(d) && refuses(d, h.Key.Fingerprint(), h.ClientID) && !seen[h.Key] {
+				if isInForce(d, f.snapshot().now) && refuses(d, h.Key.Fingerprint(), h.ClientID) && !seen[h.Key] {
 					seen[h.Key] = true
 					want = append(want, h.Key)
 				}

@@ -77,7 +77,8 @@ func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if grant.ReadOnly {
 		h = *g.readOnly
 	}
-	if h.actorPrefix = actorPrefix(r); grant.Name != "" {
+	h.actorPrefix = actorPrefix(r)
+	if grant.Name != "" {
 		h.actorPrefix = grant.ActorPrefix() + h.actorPrefix
 	}
 	h.serveWhileAllowed(w, r, func(ctx context.Context) error {

@@ -176,7 +176,8 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	}
 	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Error == unsignedRequest
 	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND" // the admin API gives an unknown path no code
-	if (unsigned || unknown) && resp.Header.Get("X-Request-Id") != "" {
+	likeMailPort := unsigned || unknown
+	if likeMailPort && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
 	}
 	if p.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry

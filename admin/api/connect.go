@@ -75,7 +75,10 @@ func checkOwners(c net.Conn, dir, path string) error {
 // owned by uid. A client trusts itself and root. Root also trusts the store's owner, so
 // that it can administer other users' stores.
 func isTrustedUser(uid, me, store int) bool {
-	return uid == 0 || uid == me || me == 0 && uid == store
+	if uid == 0 || uid == me {
+		return true
+	}
+	return me == 0 && uid == store
 }
 
 // fileOwner returns the user ID that owns path. It returns ErrNotRunning if the path has

@@ -43,11 +43,13 @@ func ExplainOutcome(err error) error {
 
 // isChange reports whether a request is neither a read nor a dry run.
 func isChange(method, path string, body []byte) bool {
+	if method == http.MethodGet || path == "/v1/diagnostics" || strings.HasSuffix(path, "/dry-run") {
+		return false
+	}
 	var q struct {
 		DryRun bool `json:"dry_run"`
 	}
-	reads := method == http.MethodGet || path == "/v1/diagnostics" || strings.HasSuffix(path, "/dry-run")
-	return !reads && (json.Unmarshal(body, &q) != nil || !q.DryRun)
+	return json.Unmarshal(body, &q) != nil || !q.DryRun
 }
 
 // isDefiniteFailure reports whether an error response shows that the call failed. A proxy's
@@ -55,6 +57,13 @@ func isChange(method, path string, body []byte) bool {
 func isDefiniteFailure(status int, body []byte) bool {
 	var p errorResponse
 	_ = json.Unmarshal(body, &p) // p stays empty unless the relay wrote the body
-	fromRelay := status == http.StatusInternalServerError && p.Error != "" || status == http.StatusServiceUnavailable && p.Code == "UNAVAILABLE"
-	return p.Code != codeUnknownOutcome && (status < http.StatusInternalServerError || fromRelay)
+	switch {
+	case p.Code == codeUnknownOutcome:
+		return false
+	case status == http.StatusInternalServerError:
+		return p.Error != ""
+	case status == http.StatusServiceUnavailable:
+		return p.Code == "UNAVAILABLE"
+	}
+	return status < http.StatusInternalServerError
 }

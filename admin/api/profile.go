@@ -61,7 +61,8 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 	length := DefaultProfile
 	if s := r.URL.Query().Get("seconds"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 16)
-		if length = time.Duration(n) * time.Second; err != nil || length == 0 || length > MaxProfile {
+		length = time.Duration(n) * time.Second
+		if err != nil || length == 0 || length > MaxProfile {
 			h.writeResult(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
 			return
 		}

@@ -30,7 +30,8 @@ func CheckURL(at string) error {
 	if u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(at, "#") {
 		return errors.New("the URL must not have a user name, query or fragment, because URLs get logged: use --token-file, and replace the token if it was in the URL")
 	}
-	if u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Opaque != "" {
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	if !isHTTP || u.Hostname() == "" || u.Opaque != "" {
 		return errors.New("invalid admin API URL: use https://HOST:PORT")
 	}
 	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
@@ -74,5 +75,6 @@ const (
 
 // validToken reports whether s can be sent as a bearer token.
 func validToken(s string) bool {
-	return len(s) >= minToken && len(s) <= maxToken && !strings.ContainsFunc(s, func(c rune) bool { return c <= ' ' || c > '~' })
+	isUnprintable := func(c rune) bool { return c <= ' ' || c > '~' }
+	return len(s) >= minToken && len(s) <= maxToken && !strings.ContainsFunc(s, isUnprintable)
 }

@@ -98,7 +98,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix)
-	if err == nil || r.Context().Err() == nil && statusOf(err, admin.Kind(err)) >= http.StatusInternalServerError && !isRefusal(err) {
+	if err == nil || isRelayFailure(r, err) {
 		h.reportOutcome(rt, err)
 	}
 	h.writeResult(w, v, err)
@@ -110,6 +110,12 @@ func (h *handler) reportOutcome(rt endpoint, err error) {
 		return
 	}
 	fault.Report(h.log, fault.Request, "admin API "+rt.callName(), err)
+}
+
+// isRelayFailure reports whether err is the relay's own failure, and not the result of a bad,
+// refused or abandoned request.
+func isRelayFailure(r *http.Request, err error) bool {
+	return r.Context().Err() == nil && statusOf(err, admin.Kind(err)) >= http.StatusInternalServerError && !isRefusal(err)
 }
 
 // isRefusal reports whether the relay's rules refused a request.
@@ -170,7 +176,8 @@ func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 			p.Code = refusal.Code
 		}
 		status = statusOf(err, p.Code)
-		if p.Code == "" && (errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked) || errors.Is(err, context.Canceled)) {
+		mayBeApplied := errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked) || errors.Is(err, context.Canceled)
+		if p.Code == "" && mayBeApplied {
 			p.Code = codeUnknownOutcome
 		}
 		v = p

@@ -115,7 +115,8 @@ func (l *socketListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		uid, err := peerUID(c)
-		if err == nil && (uid == 0 || uid == os.Getuid()) {
+		trusted := uid == 0 || uid == os.Getuid()
+		if err == nil && trusted {
 			return c, nil
 		}
 		_ = c.Close() // other users get no response

@@ -100,10 +100,15 @@ func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
 // rely on the ID, which is unknown after a lost response and may repeat after a failover.
 func (r *Runner) ownRow(rd store.Reader, run Run) (store.Run, error) {
 	row, err := rd.LastRun(run.Job, "")
-	if errors.Is(err, store.ErrNotFound) || err == nil && (row.Holder != r.holder || !row.StartedAt.Equal(run.StartedAt)) {
-		err = errClaimLost
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return row, errClaimLost
+	case err != nil:
+		return row, err
+	case row.Holder != r.holder, !row.StartedAt.Equal(run.StartedAt):
+		return row, errClaimLost
 	}
-	return row, err
+	return row, nil
 }
 
 // renewClaim extends the claim of a run. It cancels the run if the claim is lost.
@@ -185,7 +190,8 @@ func (r *Runner) withClaim(rd store.Reader, row store.Run) (Run, error) {
 	r.mu.Lock()
 	scheduling := r.scheduling
 	r.mu.Unlock()
-	if row.Outcome == "" && (c.live || scheduling) {
+	mayBeAlive := c.live || scheduling
+	if row.Outcome == "" && mayBeAlive {
 		run.Outcome, run.Detail = "", ""
 	}
 	run.Progress, run.Result, run.Code = c.run.Progress, c.run.Result, c.run.Code

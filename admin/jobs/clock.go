@@ -44,7 +44,7 @@ func (c *clocks) detectJump(jumped func(by time.Duration)) (wall time.Time, mono
 	by := wall.Sub(c.wall) - (mono - c.mono)
 	first := !c.seen
 	c.seen, c.wall, c.mono = true, wall, mono
-	if !first && (by > ClockJumpThreshold || by < -ClockJumpThreshold) {
+	if !first && by.Abs() > ClockJumpThreshold {
 		jumped(by)
 	}
 	return wall, mono

@@ -36,7 +36,10 @@ func readRequest(r store.Reader, job string) (w runRequest, err error) {
 	if err != nil {
 		return w, fmt.Errorf("read the pending request for job %s: %w", job, err)
 	}
-	if value == nil || json.Unmarshal(value, &w) == nil && w.ID != "" {
+	if value == nil {
+		return w, nil
+	}
+	if json.Unmarshal(value, &w) == nil && w.ID != "" {
 		return w, nil
 	}
 	// A restore writes the request without this package, and stores only the reason.

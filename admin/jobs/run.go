@@ -268,6 +268,7 @@ func (e *cancelledError) Unwrap() []error { return []error{e.cause, e.err} }
 // logEnd logs the end of a run. Routine scheduled successes are logged only at debug level.
 func (r *Runner) logEnd(l *localRun, end Run, err error) {
 	facts := []any{"job", end.Job, "asked_by", end.AskedBy, "took", end.FinishedAt.Sub(end.StartedAt).String()}
+	routine := l.job.isFrequent() || end.Detail == ""
 	switch {
 	case errors.Is(err, ErrStopped):
 		r.log.Info("job interrupted by shutdown", append(facts, "err", err)...)
@@ -275,7 +276,7 @@ func (r *Runner) logEnd(l *localRun, end Run, err error) {
 		r.log.Warn("job interrupted by a change of leader", facts...)
 	case err != nil:
 		r.log.Error("job failed", append(facts, "err", err)...)
-	case end.AskedBy == BySchedule && (l.job.isFrequent() || end.Detail == ""):
+	case end.AskedBy == BySchedule && routine:
 		r.log.Debug("job done", append(facts, "detail", end.Detail)...)
 	default:
 		r.log.Info("job done", append(facts, "detail", end.Detail)...)

@@ -78,7 +78,22 @@ type job struct {
 	last, lastOK *Run      // of this process, for an EachReplica job
 }
 
-func (j *job) isFrequent() bool { return j.Every > 0 && j.Every < frequentEvery || j.Due != nil }
+func (j *job) isFrequent() bool {
+	if j.Due != nil {
+		return true
+	}
+	return j.Every > 0 && j.Every < frequentEvery
+}
+
+// countSchedules returns how many of Cron, Every and Due are set.
+func (j *job) countSchedules() (n int) {
+	for _, set := range []bool{j.Cron != "", j.Every != 0, j.Due != nil} {
+		if set {
+			n++
+		}
+	}
+	return n
+}
 
 func (j *job) rowsToKeep() int {
 	if j.isFrequent() {
@@ -90,7 +105,8 @@ func (j *job) rowsToKeep() int {
 // New returns a Runner. It rejects duplicate job names, invalid schedules, and jobs that
 // set more than one of Cron, Every and Due.
 func New(o Options) (*Runner, error) {
-	if o.LeaseTime = cmp.Or(o.LeaseTime, DefaultLeaseTime); o.LeaseTime < time.Millisecond || o.LeaseTime > MaxLeaseTime {
+	o.LeaseTime = cmp.Or(o.LeaseTime, DefaultLeaseTime)
+	if o.LeaseTime < time.Millisecond || o.LeaseTime > MaxLeaseTime {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
 	}
 	r := &Runner{o: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
@@ -102,7 +118,7 @@ func New(o Options) (*Runner, error) {
 			return nil, fmt.Errorf("job %q: Name and Do are required", j.Name)
 		case r.findJob(j.Name) != nil:
 			return nil, fmt.Errorf("job %q: duplicate name", j.Name)
-		case j.Cron != "" && j.Every != 0 || j.Due != nil && (j.Cron != "" || j.Every != 0) || j.Every < 0:
+		case j.countSchedules() > 1 || j.Every < 0:
 			return nil, fmt.Errorf("job %q: set at most one of Cron, Every and Due; Every must not be negative", j.Name)
 		case j.Cron != "":
 			var err error
@@ -170,7 +186,8 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 	r.startIntervals(mono)
 	for _, j := range r.jobs {
 		a := found[j.Name]
-		if j.running != nil || r.isLeaderOnly(j) && !r.mayStartAsLeader(j, a) || !r.isDue(j, wall, mono, a) {
+		mayStart := !r.isLeaderOnly(j) || r.mayStartAsLeader(j, a)
+		if j.running != nil || !mayStart || !r.isDue(j, wall, mono, a) {
 			continue
 		}
 		var lead *leadership
@@ -222,7 +239,8 @@ func (j *job) advanceInterval(mono time.Duration) {
 	if j.Every == 0 || j.nextAt > mono+pollSlack {
 		return
 	}
-	if j.nextAt += j.Every; j.nextAt <= mono {
+	j.nextAt += j.Every
+	if j.nextAt <= mono {
 		j.nextAt = mono + j.Every
 	}
 }
@@ -230,8 +248,9 @@ func (j *job) advanceInterval(mono time.Duration) {
 // isDue reports whether j should run now.
 func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult) bool {
 	retry := j.failures == 0 || mono >= j.retryAt
+	requestDue := retry || !j.hasTried(a.runRequest)
 	switch {
-	case j.atStart, a.ID != "" && (retry || !a.Tried && a.ID != j.triedRequest):
+	case j.atStart, a.ID != "" && requestDue:
 		return true
 	case j.Due != nil:
 		return a.hasWork && retry
@@ -243,6 +262,9 @@ func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult)
 	at := dueAt(j.cron, wall, j.successTimes, r.storeCreated)
 	return !at.IsZero() && !at.After(wall)
 }
+
+// hasTried reports whether a run has already started for a request.
+func (j *job) hasTried(request runRequest) bool { return request.Tried || request.ID == j.triedRequest }
 
 // logPollError reports the outcome of a poll, and logs an error unless it repeats the
 // previous one.

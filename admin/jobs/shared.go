@@ -127,7 +127,8 @@ func (j *job) replaceHistory(rows []store.Run, storeCreated, wall time.Time, mon
 		since = rows[0].StartedAt
 	}
 	j.nextAt = mono + j.Every - min(max(0, wall.Sub(since)), j.Every)
-	j.atStart = j.AtStart && (len(rows) == 0 || rows[0].Outcome == store.OutcomeCrashed)
+	needsRun := len(rows) == 0 || rows[0].Outcome == store.OutcomeCrashed
+	j.atStart = j.AtStart && needsRun
 	j.successTimes, j.failures = nil, 0
 	j.applyHistory(slices.DeleteFunc(rows, func(row store.Run) bool { return row.Outcome == "" }), "", wall, mono)
 }
@@ -175,7 +176,8 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 		abandoned = append(abandoned, expired...)
 	}
 	for name, a := range found {
-		if a.newest = newest[name]; a.newest.read {
+		a.newest = newest[name]
+		if a.newest.read {
 			found[name] = a
 		} else { // an EachReplica job, whose runs are not stored
 			delete(found, name)
@@ -192,8 +194,11 @@ func (r *Runner) isSettled(poll map[string]pollResult) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return poll != nil && !slices.ContainsFunc(r.jobs, func(j *job) bool {
+		if j.EachReplica {
+			return false
+		}
 		a := poll[j.Name]
-		return !j.EachReplica && (a.hasWork || !r.mayStartAsLeader(j, a))
+		return a.hasWork || !r.mayStartAsLeader(j, a)
 	})
 }
 

@@ -238,7 +238,7 @@ func (r *Runner) nextRunTime(j *job, w runRequest, wall time.Time, mono time.Dur
 	if j.Every > 0 && r.scheduling {
 		at = append(at, wall.Add(j.nextAt-mono))
 	}
-	if w.ID != "" && (w.Tried || w.ID == j.triedRequest) {
+	if w.ID != "" && j.hasTried(w) {
 		at = append(at, retry)
 	} else if w.ID != "" || j.atStart {
 		at = append(at, wall)

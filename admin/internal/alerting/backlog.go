@@ -19,7 +19,9 @@ type Backlog struct {
 // current count becomes the new baseline.
 func (b Backlog) Observe(n int64, at time.Time) (next Backlog, growing bool) {
 	expired := b.Since.After(at) || at.Sub(b.Since) >= 24*time.Hour // true for the zero time
-	growing = n >= largeBacklog || n >= smallBacklog && n >= 2*b.N && (!expired || b.Since.IsZero())
+	baselineValid := !expired || b.Since.IsZero()
+	doubled := baselineValid && n >= smallBacklog && n >= 2*b.N
+	growing = doubled || n >= largeBacklog
 	switch {
 	case n != b.N && b.Since.IsZero():
 		b.Since = at

@@ -117,11 +117,14 @@ func (b *bucket) keepInSync(ctx context.Context) {
 			if !now.Before(watchAt) {
 				watchAt, due = now.Add(offsite.PollEvery), b.pollForRivals(ctx)
 			}
-			if due || b.Bucket.Changed() && now.Sub(checkedAt) >= checkInPause {
+			if due || b.needsCheckIn(now.Sub(checkedAt)) {
 				auditAt = now
 			}
 		}
-		if audit := !now.Before(auditAt) || failures == 0 && found.changedByPeer; audit || found.pending && !now.Before(retryAt) {
+		followPeer := failures == 0 && found.changedByPeer
+		audit := followPeer || !now.Before(auditAt)
+		uploadDue := found.pending && !now.Before(retryAt)
+		if audit || uploadDue {
 			attempt, cancel := context.WithTimeout(ctx, backoff.Double(b.scaleTimeout(maxLag), 5*time.Minute, failures))
 			audit = audit || failures > 0
 			err := b.syncRecord(attempt, audit)
@@ -145,6 +148,12 @@ func (b *bucket) keepInSync(ctx context.Context) {
 			auditAt = time.Time{}
 		}
 	}
+}
+
+// needsCheckIn reports whether the bucket has changed, and the last check-in is old enough
+// for another.
+func (b *bucket) needsCheckIn(sinceLast time.Duration) bool {
+	return b.Bucket.Changed() && sinceLast >= checkInPause
 }
 
 // FlushRevocations uploads pending revocations; see admin.Local.FlushRevocations.

@@ -78,7 +78,10 @@ func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Manifes
 	retry := next.IsZero() || next.After(b.now())
 	if retry && b.Leader != nil { // another replica may have uploaded a newer one
 		j, err := b.BackupState(ctx)
-		retry = err == nil && (j.LastOK == nil || j.LastOK.StartedAt.Before(r.At))
+		if err != nil {
+			return *r, false
+		}
+		retry = j.LastOK == nil || j.LastOK.StartedAt.Before(r.At)
 	}
 	return *r, retry
 }
@@ -176,7 +179,9 @@ func (b *bucket) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 	}
 	defer b.release()
 	if !dryRun {
-		if err := cmp.Or(b.checkUpload(true), b.checkNoUpload(ctx)); err != nil {
+		errAllowed := b.checkUpload(true)
+		errRunning := b.checkNoUpload(ctx)
+		if err := cmp.Or(errAllowed, errRunning); err != nil {
 			return nil, err
 		}
 	}

@@ -64,7 +64,8 @@ func folderIdentity(dir string) (string, error) {
 func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool, err error) {
 	err = m.store.Update(ctx, func(tx store.Tx) error {
 		state, err := storeio.State(tx, offsite.StateName)
-		if swapped = err == nil && bytes.Equal(state, old); !swapped {
+		swapped = err == nil && bytes.Equal(state, old)
+		if !swapped {
 			return err
 		}
 		return tx.SetState(offsite.StateName, next)

@@ -93,19 +93,23 @@ func (m *Manager) MergeAtStart(ctx context.Context, replaced, readOnly bool) err
 	listing, cancel := context.WithTimeout(ctx, startListTimeout)
 	defer cancel()
 	newest, err := m.Bucket.NewestRecord(listing)
-	if err == nil && newest != "" && (merged.URL != m.Bucket.URL() || merged.Name != newest) {
+	seen := merged.URL == m.Bucket.URL() && merged.Name == newest
+	if err == nil && newest != "" && !seen {
 		suspicion = cmp.Or(suspicion, "the bucket has a record that it has not seen")
 		download, cancel := context.WithTimeout(ctx, startMergeTimeout)
 		defer cancel()
 		err = m.bucket.mergeRecord(download)
 	}
-	if err == nil {
+	switch {
+	case err == nil:
 		suspicion = ""
-	} else if ctx.Err() != nil || errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrUnavailable) {
-		return cmp.Or(ctx.Err(), err)
-	} else if suspicion != "" && readOnly { // nothing would retry the merge
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, store.ErrFull), errors.Is(err, store.ErrUnavailable):
+		return err
+	case suspicion != "" && readOnly: // nothing would retry the merge
 		return fmt.Errorf("the store may lack revocations, because %s, and the bucket cannot be read: %w", suspicion, err)
-	} else if suspicion != "" {
+	case suspicion != "":
 		m.Log.Error("the store may lack revocations, and the bucket cannot be read; hosts are refused until it can", "reason", suspicion, "err", err)
 	}
 	return m.Store.Update(ctx, func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, suspicion) })
@@ -119,8 +123,10 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 		database, databaseErr := databaseIdentity(r)
 		marked, markErr := relay.AwaitingMerge(r)
 		merged, err = storeio.StateJSON[mergedRecord](r, mergedState)
-		switch usedBucket := writer != nil; {
-		case !usedBucket && !m.NewStore && (replaced || marked == startedEmpty):
+		usedBucket := writer != nil
+		keyIsOlder := replaced || marked == startedEmpty
+		switch {
+		case !usedBucket && !m.NewStore && keyIsOlder:
 			suspicion = startedEmpty
 		case usedBucket && !relay.KeepsEpoch(in.Heartbeat, m.Now()):
 			suspicion = "it was last served over ten minutes ago"

@@ -67,8 +67,9 @@ func (b *bucket) uploadChanges(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		next.count += u.pending.Count
 		// In a new epoch, the store may have lost changes that the last upload has.
-		if next.count += u.pending.Count; !complete || u.epoch != next.epoch || next.count > maxChanges {
+		if !complete || u.epoch != next.epoch || next.count > maxChanges {
 			return offsite.ErrNeedsFullRecord
 		}
 		next.subjects = slices.Compact(slices.Sorted(slices.Values(slices.Concat(next.subjects, subjects))))
@@ -95,7 +96,8 @@ func (b *bucket) reconcileRecord(ctx context.Context) error {
 	mergeFirst, err := storeio.View(ctx, b.Store, func(r store.Reader) (bool, error) {
 		reason, markErr := relay.AwaitingMerge(r)
 		merged, err := storeio.State(r, mergedState)
-		return reason != "" || b.NewStore && merged == nil, cmp.Or(markErr, err)
+		firstUpload := b.NewStore && merged == nil
+		return reason != "" || firstUpload, cmp.Or(markErr, err)
 	})
 	if err == nil && mergeFirst && !b.Key.IsZero() {
 		err = b.mergeRecord(ctx)
@@ -143,7 +145,10 @@ func (b *bucket) uploadFullRecord(ctx context.Context) error {
 	if n := len(u.Access.Denials); n > 0 { // LastDenial may count one that was not committed yet
 		b.uploaded.lastDenial = u.Access.Denials[n-1].ID
 	}
-	return cmp.Or(b.finishUpload(ctx, u, stored), stored.Unmerged) // the sync retries until the record is readable
+	if err := b.finishUpload(ctx, u, stored); err != nil {
+		return err
+	}
+	return stored.Unmerged // the sync retries until the record is readable
 }
 
 // finishUpload records that the changes in u are off-site.

@@ -107,8 +107,12 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 		listing := bucketListing{began, summariseBackups(list, in.CreatedAt), b.Leader.ID}
 		if b.isLeader(ctx) {
 			tx.MarkRoutine()
-		} else if old, err := storeio.EntryJSON[bucketListing](tx, entryListing, b.Bucket.URL()); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
-			return err
+		} else {
+			old, err := storeio.EntryJSON[bucketListing](tx, entryListing, b.Bucket.URL())
+			unchanged := old.By != "" && old.Contents.equal(listing.Contents)
+			if err != nil || unchanged {
+				return err
+			}
 		}
 		return putEntry(tx, entryListing, b.Bucket.URL(), listing)
 	})

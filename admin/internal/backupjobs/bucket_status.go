@@ -87,7 +87,8 @@ func (v bucketView) listConditions() []health.Condition {
 		return c
 	}
 	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
-	waiting := v.suspicion != "" && (v.Error != "" || v.mergeLate)
+	mergeStuck := v.Error != "" || v.mergeLate
+	waiting := v.suspicion != "" && mergeStuck
 	if waiting {
 		ahead = "hosts are refused until the bucket's revocations are merged: the store may lack some, because " + v.suspicion
 	}

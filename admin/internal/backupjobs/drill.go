@@ -58,7 +58,9 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 
 // runDrill rehearses a restore and logs the result.
 func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
-	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) || a.Identity != "" && !filepath.IsAbs(a.Identity) {
+	relativeFile := a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File)
+	relativeIdentity := a.Identity != "" && !filepath.IsAbs(a.Identity)
+	if relativeFile || relativeIdentity {
 		return o, fmt.Errorf("%w: file and identity must be absolute paths", errkind.ErrBadRequest)
 	}
 	if (m.Key == wire.PrivateKey{}) {
@@ -70,11 +72,13 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 	}
 	opts := drill.Options{Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
 	var r drill.Receipt
-	remote := offsite.IsURL(a.File) || a.File == "" && m.bucket != nil
+	newestInBucket := a.File == "" && m.bucket != nil
+	remote := newestInBucket || offsite.IsURL(a.File)
 	if remote {
 		r, err = m.drillOffsite(ctx, a.File, opts)
 	}
-	if !remote || errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule { // the first upload is still to come
+	awaitsFirstUpload := errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule
+	if !remote || awaitsFirstUpload {
 		r, err = m.drillLocal(ctx, t, a.File, opts)
 	}
 	if err != nil {

@@ -41,17 +41,21 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 		err = m.CheckEncryption(ctx)
 	}
 	if a.File != "" && !strings.HasSuffix(a.File, "/") {
-		err = cmp.Or(err, f.CheckDestination(a.File))
+		errDestination := f.CheckDestination(a.File)
+		err = cmp.Or(err, errDestination)
 	}
 	if a.File != "" || a.Redact {
 		return effect + cmp.Or(a.File, f.StoreDir), err
 	}
 	effect += f.Dir
 	if m.bucket != nil {
-		effect, err = effect+", upload it", cmp.Or(err, m.bucket.checkUpload(encrypted))
+		effect += ", upload it"
+		errUpload := m.bucket.checkUpload(encrypted)
+		err = cmp.Or(err, errUpload)
 	}
 	if folderErr := f.Check(); !newFolder || !errors.Is(folderErr, backup.ErrFolderGone) {
 		err = cmp.Or(err, folderErr)
 	}
-	return fmt.Sprintf("%s and keep the newest %d", effect, f.Keep), cmp.Or(m.CheckArgs(a), err)
+	errArgs := m.CheckArgs(a)
+	return fmt.Sprintf("%s and keep the newest %d", effect, f.Keep), cmp.Or(errArgs, err)
 }

@@ -18,7 +18,8 @@ import (
 func (m *Manager) RecordEncryption(ctx context.Context) {
 	encrypts := len(m.Folder.Recipients) > 0
 	was, err := m.requiresEncryption(ctx)
-	if err == nil && was != encrypts && (encrypts || m.AllowUnencrypted) {
+	mayChange := encrypts || m.AllowUnencrypted
+	if err == nil && was != encrypts && mayChange {
 		err = m.setEncrypted(ctx, encrypts)
 		if err == nil && was {
 			m.Log.Warn("backups of this store are no longer encrypted, because MBX_BACKUP_ALLOW_UNENCRYPTED is set")

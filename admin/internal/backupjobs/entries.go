@@ -64,7 +64,10 @@ func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[
 		others = append(others, &last.Receipt)
 	}
 	for _, other := range others {
-		if other == nil || newest != nil && !other.At.After(newest.Receipt.At) {
+		if other == nil {
+			continue
+		}
+		if newest != nil && !other.At.After(newest.Receipt.At) {
 			continue
 		}
 		if !slices.ContainsFunc(folder, func(e backup.Entry) bool { return e.Receipt.SHA256 == other.SHA256 && e.Receipt.At.Equal(other.At) }) { // otherwise it has failed a check

@@ -17,7 +17,8 @@ import (
 func failedBackups(list []backup.Entry) (found []health.Condition) {
 	good := NewestVerified(list)
 	for _, e := range list {
-		if !e.FailedAt.IsZero() && (good == nil || !good.Receipt.At.After(e.FailedAt)) {
+		superseded := good != nil && good.Receipt.At.After(e.FailedAt)
+		if !e.FailedAt.IsZero() && !superseded {
 			name := filepath.Base(e.Path)
 			c := health.BackupBad.When(fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", name))
 			c.Subject = name

@@ -134,7 +134,9 @@ func (f *folder) scanNow(ctx context.Context, timeout time.Duration) folderView 
 	if responded && timeout > f.FolderTimeout {
 		timeout = limit
 	}
-	if done := s.wait(ctx, s.done, timeout); !done && ctx.Err() == nil && (!responded || time.Since(s.began) >= limit) {
+	done := s.wait(ctx, s.done, timeout)
+	overdue := !responded || time.Since(s.began) >= limit
+	if !done && overdue && ctx.Err() == nil {
 		f.mu.Lock()
 		if f.scan == s {
 			f.view.err = fmt.Errorf("the backup folder %s %w: check its disk or share; backups resume automatically", f.Folder.Dir, safefile.ErrNotResponding)
@@ -142,7 +144,9 @@ func (f *folder) scanNow(ctx context.Context, timeout time.Duration) folderView 
 		f.mu.Unlock()
 	}
 	v := f.lastView()
-	v.err = cmp.Or(ctx.Err(), v.err)
+	if err := ctx.Err(); err != nil {
+		v.err = err
+	}
 	if i := slices.IndexFunc(v.list, func(e backup.Entry) bool { return e.Verified }); i >= 0 {
 		v.list[i].Receipt.Warning = f.shortfallProblem(v.shortfall)
 	}

@@ -34,7 +34,8 @@ func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
 
 // logEviction records the result of removing old backups to free disk space.
 func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err error, actor, reason string) {
-	if err = errors.Join(err, f.logPrune(ctx, done, actor, reason)); ctx.Err() == nil {
+	err = errors.Join(err, f.logPrune(ctx, done, actor, reason))
+	if ctx.Err() == nil {
 		fault.Task(f.Log, "remove old backups to free disk space", err)
 	}
 }

@@ -48,7 +48,8 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 	if len(report.Checks) > 0 && !errors.Is(err, backup.ErrUnchecked) {
 		o.result = report
 	}
-	if err == nil || errors.Is(err, backup.ErrEncrypted) && report.Fault() != "" { // a fault makes it bad even if it cannot be decrypted
+	badWithoutDecrypting := errors.Is(err, backup.ErrEncrypted) && report.Fault() != ""
+	if err == nil || badWithoutDecrypting {
 		err = report.Err()
 	}
 	if err != nil {

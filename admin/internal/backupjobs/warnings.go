@@ -41,9 +41,12 @@ type lastBackupRecord struct {
 // addWarning notes that a step after a good backup has failed, unless err is nil. A step
 // that a shutdown or a change of leader interrupted has not failed: the next backup repeats it.
 func (o *Outcome) addWarning(ctx context.Context, what string, err error) {
-	if err != nil && (errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader)) {
+	if err == nil {
+		return
+	}
+	if errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader) {
 		o.detail += "; interrupted, so " + what
-	} else if err != nil {
+	} else {
 		o.detail += "; WARNING: " + what + ": " + err.Error()
 		o.warned = true
 	}

@@ -171,7 +171,8 @@ func (m *Monitor) Recheck(ctx context.Context) {
 // sent, it sends them itself. It reports whether some of that work is left for later.
 func (m *Monitor) saveAndAlert(ctx context.Context) (waiting bool) {
 	for _, c := range m.takeChanges() {
-		if (m.leader || !c.Shared) && len(m.unsaved) < maxUnsaved {
+		responsible := m.leader || !c.Shared
+		if responsible && len(m.unsaved) < maxUnsaved {
 			m.unsaved = append(m.unsaved, c)
 		}
 	}
@@ -195,8 +196,9 @@ func (m *Monitor) saveAndAlert(ctx context.Context) (waiting bool) {
 	if m.Report(TaskFailing, "record the relay's conditions", err); err == nil {
 		m.unsaved = nil
 	}
+	stored := !direct && err == nil
 	for _, c := range due {
-		if !direct && err == nil || m.Relay.SendDirect(ctx, c.alert()) {
+		if stored || m.Relay.SendDirect(ctx, c.alert()) {
 			m.markAlerted(c.Condition)
 		} else {
 			waiting = true
@@ -211,8 +213,10 @@ func (m *Monitor) mustAlert(c Condition, direct bool) bool {
 	switch {
 	case c.Shared && !m.leader:
 		return false
-	case c.OwnAlert: // only the leader runs those checks, and they use the store
-		return direct && c.FollowsStore && c.Severity == Critical || !m.leader
+	case c.OwnAlert && !m.leader: // only the leader runs the check that would alert
+		return true
+	case c.OwnAlert: // that check uses the store
+		return direct && c.FollowsStore && c.Severity == Critical
 	}
 	return !c.FollowsStore || !m.Has(StoreFailing)
 }

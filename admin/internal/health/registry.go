@@ -66,6 +66,11 @@ type episode struct {
 
 func (e *episode) isActive() bool { return e.ended.IsZero() }
 
+// isOver reports whether the condition has stayed away for quietTime.
+func (e *episode) isOver(now time.Time) bool {
+	return !e.isActive() && now.Sub(e.ended).Abs() >= quietTime
+}
+
 // NewRegistry returns an empty Registry that logs when conditions begin and end.
 func NewRegistry(log *slog.Logger, now func() time.Time) *Registry {
 	return &Registry{log: log, now: func() time.Time { return storeio.Time(now()) }, wake: make(chan struct{}, 1), episodes: map[key]*episode{}}
@@ -107,7 +112,8 @@ func (r *Registry) Report(kind *Kind, subject string, err error) {
 	// A database can be unavailable to one route alone, as when a table is locked. A probe that
 	// does not use that table must not end the failure.
 	outage := errors.Is(err, store.ErrUnavailable) && kind != RequestFailing && kind != DatabaseLogin
-	if kind.FollowsStore && (outage || errors.Is(err, store.ErrGone)) {
+	storeFailed := outage || errors.Is(err, store.ErrGone)
+	if kind.FollowsStore && storeFailed {
 		kind, subject = StoreFailing, ""
 	}
 	r.raise(kind.Because(subject, wire.TruncateUTF16(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
@@ -129,7 +135,8 @@ func (r *Registry) blameStore(e *episode) {
 func (r *Registry) raise(c Condition, err error) {
 	now, e := r.now(), r.episodes[c.key()]
 	begins := e == nil || !e.isActive()
-	if e == nil || begins && !e.open && now.Sub(e.ended).Abs() >= quietTime {
+	finished := e != nil && e.isOver(now) && !e.open
+	if e == nil || finished {
 		e = &episode{Condition: Condition{Since: cmp.Or(c.Since, now)}}
 		r.episodes[c.key()] = e
 	} else if begins {
@@ -188,7 +195,8 @@ func (r *Registry) reportStore(began time.Time, full bool, err error) {
 		if e.err == nil || !e.FollowsStore || !e.isActive() {
 			continue
 		}
-		if err != nil || full && errors.Is(e.err, store.ErrFull) {
+		causedByFullDisk := full && errors.Is(e.err, store.ErrFull)
+		if err != nil || causedByFullDisk {
 			r.blameStore(e)
 		} else if !e.lastSeen.After(began) && !errors.Is(e.err, store.ErrFull) {
 			e.confirmed = true
@@ -299,8 +307,9 @@ func (r *Registry) takeChanges() (list []Change) {
 			list, e.open = append(list, Change{Condition: e.Condition}), true
 		}
 		e.unlisted = false
-		over := !e.isActive() && now.Sub(e.ended).Abs() >= quietTime
-		if e.open && (over || !e.isActive() && !e.returned) {
+		over := e.isOver(now)
+		endIsFinal := over || !e.returned
+		if e.open && !e.isActive() && endIsFinal {
 			list, e.open = append(list, Change{e.Condition, e.ended}), false
 			r.log.Info("condition ended", "condition", e.ID, "subject", e.Subject, "lasted", e.ended.Sub(e.Since).Round(time.Second).String())
 		}

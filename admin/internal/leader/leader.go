@@ -134,10 +134,15 @@ func (e *Elector) holdLease(tx capability.Tx, held int64) (int64, error) {
 		return 0, err
 	}
 	lease, err := tx.Lease()
-	switch {
-	case err != nil:
+	if err != nil {
 		return 0, err
-	case held != 0 && (lease.Holder != e.ID || lease.Term != held), held == 0 && lease.Holder != e.ID && Held(lease, now):
+	}
+	stillOurs := lease.Holder == e.ID && lease.Term == held
+	heldByAnother := lease.Holder != e.ID && Held(lease, now)
+	switch {
+	case held != 0 && !stillOurs:
+		return 0, nil
+	case held == 0 && heldByAnother:
 		return 0, nil
 	case held == 0:
 		held = max(lease.Term+1, now.UnixMilli()) // a failover may have lost later terms
@@ -163,10 +168,10 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var had, has int64
+	wantsLease := e.candidate
 	if e.term != nil {
-		had = e.term.n
+		had, wantsLease = e.term.n, e.term.ctx.Err() == nil
 	}
-	wantsLease := e.term == nil && e.candidate || e.term != nil && e.term.ctx.Err() == nil
 	began := time.Now()
 	var info store.Info
 	err := e.Update(ctx, func(tx capability.Tx) (err error) {
