@@ -95,10 +95,8 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 		return "", err
 	}
 	cause := refusals[0]
-	if failure != nil {
-		if cause == "" {
-			cause = failure.Error()
-		}
+	if cause == "" && failure != nil {
+		cause = failure.Error()
 	}
 	return "the relay has not accepted the new key yet (" + cause + "), so copies of the old key may still work: run agentmbx doctor after the daemon's next sync", nil
 }
