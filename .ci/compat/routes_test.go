@@ -29,7 +29,8 @@ func TestRoutes(t *testing.T) {
 			name, route, _ := strings.Cut(line, " ")
 			status, body := servers[name].call(route, "")
 			unknownStatus, unknownBody := servers[name].call(route+"-unknown", "")
-			if status == http.StatusMethodNotAllowed || status == unknownStatus && body == strings.ReplaceAll(unknownBody, "-unknown", "") {
+			likeUnknown := status == unknownStatus && body == strings.ReplaceAll(unknownBody, "-unknown", "")
+			if status == http.StatusMethodNotAllowed || likeUnknown {
 				t.Logf("%s: %s: %d %s", b.name, line, status, body)
 				continue
 			}

@@ -68,7 +68,10 @@ func (f *fault) record(c call, processes []*process) bool {
 	if f.victim != nil && c.verb == "remove" && c.path == walOf(f.matched[f.skip].path) && f.victim.made(c) {
 		f.removedWAL = true
 	}
-	if f.disarmed || !f.match.MatchString(c.String()) || f.only != nil && !f.only.made(c) || f.except != nil && f.except.made(c) {
+	switch {
+	case f.disarmed, !f.match.MatchString(c.String()):
+		return false
+	case f.only != nil && !f.only.made(c), f.except != nil && f.except.made(c):
 		return false
 	}
 	n := len(f.matched) - f.skip

@@ -215,7 +215,7 @@ func (l *ledger) checkMail(r *relay) {
 		for _, item := range items {
 			want, ok := missing[item.ID]
 			switch {
-			case !ok || want.pulledAt != 0 && want.pulledAt != item.Seq:
+			case !ok, want.pulledAt != 0 && want.pulledAt != item.Seq:
 				m.Fatalf("item %s is queued twice, or does not belong in this store", item.ID)
 			case !bytes.Equal(item.Wire, want.Wire):
 				m.Fatalf("item %s has changed", item.ID)

@@ -132,7 +132,9 @@ func TestBackup(t *testing.T) {
 				found := file == ""
 				for _, b := range backups {
 					m.run("relay verify", b.Path)
-					found = found || b.Path == file && b.Verified
+					if b.Path == file && b.Verified {
+						found = true
+					}
 				}
 				if !found {
 					m.Fatalf("got backups %v; want %s, verified", backups, file)

@@ -31,7 +31,8 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 		if err != nil || !bytes.Equal(got, text) {
 			t.Errorf("docs/%s is out of date (%v): run make docs", name, err)
 		}
-		if bytes.Contains(text, []byte("/home/reader")) || bytes.Contains(text, []byte("/srv/")) && !bytes.Contains(got, []byte("/srv/")) {
+		gainedSrv := bytes.Contains(text, []byte("/srv/")) && !bytes.Contains(got, []byte("/srv/"))
+		if bytes.Contains(text, []byte("/home/reader")) || gainedSrv {
 			t.Errorf("docs/%s shows a path of the machine that makes it", name)
 		}
 	}

@@ -72,7 +72,8 @@ func TestEveryCommandUsesTheSelectedRelay(t *testing.T) {
 		var errw bytes.Buffer
 		calls.Store(0)
 		code := Main(strings.Fields(line), strings.NewReader(""), io.Discard, &errw)
-		if calls.Load() == 0 && (code != cmdutil.CodeRefused || !strings.Contains(errw.String(), server.URL)) {
+		refused := code == cmdutil.CodeRefused && strings.Contains(errw.String(), server.URL)
+		if calls.Load() == 0 && !refused {
 			t.Errorf("%s: got code %d, %q; want a call or a refusal that names the relay", line, code, &errw)
 		}
 		if cmd.Flag("yes") != nil && !strings.Contains(errw.String(), "relay: prod ("+server.URL) {

@@ -9,7 +9,8 @@ func TestDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{"90m": 90 * time.Minute, "7d": 168 * time.Hour, "1.5 days": 36 * time.Hour,
 		"36500d": 36500 * 24 * time.Hour, "0s": 0, "-1h": 0, "-1d": 0, "d": 0, "30": 0, "999999d": 0, "": 0, "soon": 0} {
 		got, err := Duration("--for", text, false)
-		if got != want || (err == nil) != (want > 0) || err != nil && ExitCode(err) != CodeUsage {
+		wrongCode := err != nil && ExitCode(err) != CodeUsage
+		if got != want || (err == nil) != (want > 0) || wrongCode {
 			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
 		}
 	}

@@ -75,7 +75,9 @@ func FuzzParseContexts(f *testing.F) {
 	f.Fuzz(func(t *testing.T, file string) {
 		cs, err := parseContexts("f", []byte(file))
 		for _, c := range cs.List {
-			if found, _ := cs.Find(c.Name); err == nil && (found != c || !filepath.IsAbs(c.StoreDir+c.TokenFile)) {
+			found, _ := cs.Find(c.Name)
+			usable := found == c && filepath.IsAbs(c.StoreDir+c.TokenFile)
+			if err == nil && !usable {
 				t.Errorf("got %+v; want a unique name and an absolute path", c)
 			}
 		}

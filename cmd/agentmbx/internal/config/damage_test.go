@@ -85,7 +85,8 @@ func TestDamagedFilesNameTheLineAndNoSecret(t *testing.T) {
 				if _, err := read(text); err != nil {
 					refused++
 					for line := range strings.Lines(err.Error()) {
-						if !position.MatchString(line) && !strings.Contains(line, "sets no variable") || strings.Contains(line, plantedSecret[3:8]) {
+						located := position.MatchString(line) || strings.Contains(line, "sets no variable")
+						if !located || strings.Contains(line, plantedSecret[3:8]) {
 							t.Errorf("got %q for %q", line, text)
 						}
 					}

@@ -33,13 +33,18 @@ func TestMisspeltVariables(t *testing.T) {
 			name, text, _ := strings.Cut(tt.variable, "=")
 			_, _, err := settingsCase{env: map[string]string{name: text}}.read(t)
 			got := strings.Join(VariableWarnings(), "\n")
-			if (err != nil) != tt.refused || tt.refused && got != "" {
+			warnsToo := tt.refused && got != ""
+			if (err != nil) != tt.refused || warnsToo {
 				t.Fatalf("got error %v and warnings %q; want refused = %v", err, got, tt.refused)
 			}
 			if tt.refused {
 				got = err.Error()
 			}
-			if tt.want == "" && got != "" || tt.want != "" && !strings.Contains(got, "did you mean "+tt.want+"?") || strings.Contains(got, "hunter2") {
+			asWanted := got == ""
+			if tt.want != "" {
+				asWanted = strings.Contains(got, "did you mean "+tt.want+"?")
+			}
+			if !asWanted || strings.Contains(got, "hunter2") {
 				t.Errorf("got %q; want the suggestion %q and no value", got, tt.want)
 			}
 		})

@@ -44,7 +44,11 @@ func TestCheckPlatform(t *testing.T) {
 			tt.prepare(t)
 			var out bytes.Buffer
 			err := checkPlatform(tt.s, slog.New(slog.NewTextHandler(&out, nil)))
-			if (tt.refused == "") != (err == nil) || err != nil && (cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), tt.refused)) {
+			asWanted := err == nil
+			if tt.refused != "" {
+				asWanted = err != nil && cmdutil.ExitCode(err) == cmdutil.CodeRefused && strings.Contains(err.Error(), tt.refused)
+			}
+			if !asWanted {
 				t.Errorf("got %v; want %q and exit code 3", err, tt.refused)
 			}
 			want := tt.want

@@ -219,7 +219,11 @@ func (m *accessModel) mustAdmit(k *hostKey) bool {
 	ofHost := func(f *fact) bool { return f.key != nil && f.key.host == h }
 	mayBeBlocked := slices.ContainsFunc(m.all(factBlocked), func(b *fact) bool {
 		lifted := slices.ContainsFunc(m.known(factUnblocked), func(u *fact) bool { return u.block == b })
-		return !lifted && (ofHost(b) || b.key == nil && b.text == h.account)
+		if lifted {
+			return false
+		}
+		ofAccount := b.key == nil && b.text == h.account
+		return ofHost(b) || ofAccount
 	})
 	if m.refusal(k) != "" || h.forked || h.mayBePurged || mayBeBlocked || slices.ContainsFunc(m.all(factRevoked), ofHost) {
 		return false

@@ -90,7 +90,8 @@ func (k *hostKey) rotation(name string) []byte {
 func (s *scenario) refusalOnly(err error) error {
 	s.t.Helper()
 	status, ok := errors.AsType[*relayclient.StatusError](err)
-	if err != nil && (!ok || status.Status >= http.StatusTooManyRequests) {
+	refused := ok && status.Status < http.StatusTooManyRequests
+	if err != nil && !refused {
 		s.t.Fatalf("a request failed without being refused: %v", err)
 	}
 	return err
@@ -206,7 +207,8 @@ func (s *scenario) check() {
 func (s *scenario) checkRefused(k *hostKey, reason string) {
 	actions := []string{"pull", "push", "enrol", "rotate"}
 	joinedWhileOpen := slices.ContainsFunc(s.model.all(factJoined), func(f *fact) bool { return f.key.host == k.host })
-	if joinedWhileOpen && s.private == accountAuthority && (reason == isNotLetIn || reason == isInBlockedAccount) {
+	lacksAccount := reason == isNotLetIn || reason == isInBlockedAccount
+	if joinedWhileOpen && s.private == accountAuthority && lacksAccount {
 		actions = actions[:3] // a host that enrolled without an account may rotate, but gains no session
 	}
 	if k.refusedBy == s.relay.process && k.refusedFor == reason {

@@ -132,7 +132,8 @@ func (d *modelRelay) awaitsDecision() bool {
 		if c.ID == bucketConflict {
 			return strings.Contains(c.Text, "--take-over") // the others end by themselves
 		}
-		return c.ID == recoveryDegraded && (strings.Contains(c.Text, "two relays") || strings.Contains(c.Text, "no revocation record"))
+		namesCause := strings.Contains(c.Text, "two relays") || strings.Contains(c.Text, "no revocation record")
+		return c.ID == recoveryDegraded && namesCause
 	})
 }
 

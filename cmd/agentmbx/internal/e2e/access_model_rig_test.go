@@ -126,7 +126,9 @@ func (d *modelRelay) awaitIdle() {
 		status := d.status()
 		job := status.Job(admin.JobBackup)
 		postponed := time.Until(job.Next) > 10*time.Second // a refused backup stays wanted
-		return (job.Wanted == "" || postponed) && job.Running == nil && (status.Offsite == nil || !status.Offsite.CheckedAt.Before(d.started))
+		nothingDue := job.Wanted == "" || postponed
+		bucketChecked := status.Offsite == nil || !status.Offsite.CheckedAt.Before(d.started)
+		return nothingDue && job.Running == nil && bucketChecked
 	})
 }
 

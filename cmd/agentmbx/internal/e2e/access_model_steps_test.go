@@ -71,7 +71,8 @@ func (s *scenario) randomStep() func(*scenario) bool {
 func (s *scenario) act(required bool, args ...string) (commandResult, bool) {
 	s.t.Helper()
 	got := s.relay.online(slices.Concat([]string{"admin"}, args, []string{"--reason", "test", "--yes", "--json"})...)
-	if got.code != 0 && (required || !slices.Contains([]int{cmdutil.CodeUsage, cmdutil.CodeRefused, cmdutil.CodeNotFound}, got.code)) {
+	excused := !required && slices.Contains([]int{cmdutil.CodeUsage, cmdutil.CodeRefused, cmdutil.CodeNotFound}, got.code)
+	if got.code != 0 && !excused {
 		s.t.Fatalf("%q: got exit code %d\n%s%s", args, got.code, got.out, got.errw)
 	}
 	if got.code != 0 {

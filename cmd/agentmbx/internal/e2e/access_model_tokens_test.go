@@ -53,7 +53,8 @@ func (s *scenario) changeTokens() {
 func (s *scenario) restoreTokens(backup factSet) {
 	m, hasBucket := s.model, s.relay.settings.bucket
 	for i, f := range m.all(factToken) {
-		if m.store[f] || hasBucket && m.bucket[f] {
+		inBucket := hasBucket && m.bucket[f]
+		if m.store[f] || inBucket {
 			continue
 		}
 		if s.tokens[i].unconfirmed = true; backup[f] && !hasBucket {
@@ -88,7 +89,8 @@ func (s *scenario) checkTokens() {
 	url := s.adminURL()
 	for i, t := range s.tokens {
 		revoked := t.isIn(s.model.known(factTokenRevoked))
-		if !revoked && (t.unconfirmed || !t.isIn(s.model.known(factToken))) {
+		uncertain := t.unconfirmed || !t.isIn(s.model.known(factToken))
+		if !revoked && uncertain {
 			continue
 		}
 		read := adminStatus(s.t, url+"/v1/tokens?limit=1", t.secret, "")

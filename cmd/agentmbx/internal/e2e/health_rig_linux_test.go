@@ -158,7 +158,9 @@ func (r *watchedRelay) loggedConditions() string {
 
 // failCalls makes the relay's system calls on one open file fail, until stop is called.
 func (r *watchedRelay) failCalls(file, calls, errno string) (stop func()) {
-	if _, err := exec.LookPath("strace"); (err != nil || os.Geteuid() != 0) && os.Getenv("MBX_TEST_STRACE") != "required" {
+	_, err := exec.LookPath("strace")
+	canTrace := err == nil && os.Geteuid() == 0
+	if !canTrace && os.Getenv("MBX_TEST_STRACE") != "required" {
 		r.t.Skip("requires strace and root")
 	}
 	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(r.Cmd.Process.Pid), "-P", file, "-e", "trace="+calls, "-e", "inject="+calls+":error="+errno)

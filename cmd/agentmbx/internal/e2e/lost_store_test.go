@@ -47,7 +47,9 @@ func TestLostStoreIsNotReplacedByAnEmptyOne(t *testing.T) {
 			c.lose(t, dir, decode[backup.Manifest](t, runProgram(t, env, "relay", "backup", "--json")).File)
 			if !c.starts {
 				for _, command := range []string{"relay serve", "relay serve", "relay config check"} {
-					if got := runProgram(t, env, strings.Fields(command)...); got.code == 0 || command == "relay serve" && got.code != 3 {
+					got := runProgram(t, env, strings.Fields(command)...)
+					wrongCode := command == "relay serve" && got.code != 3
+					if got.code == 0 || wrongCode {
 						t.Errorf("%s: got exit code %d", command, got.code)
 					} else {
 						wantSubstrings(t, got.out+got.errw, "agentmbx relay restore", "MBX_RELAY_INIT")

@@ -132,7 +132,9 @@ func TestRailwayConfig(t *testing.T) {
 		// Converting the database to high availability points the URL at another service.
 		for _, database := range []string{"Postgres", "Postgres HA"} {
 			for _, v := range railway.Vars(railway.VarOptions{Bucket: "backups", Database: database}) {
-				if value, set := got.declared()[v.Name]; got.Variables[v.Name].Type != "preserve" && (!set || value != v.Value) {
+				value, set := got.declared()[v.Name]
+				changed := !set || value != v.Value
+				if changed && got.Variables[v.Name].Type != "preserve" {
 					t.Errorf("an apply changes %s from %q to %q", v.Name, v.Value, value)
 				}
 			}

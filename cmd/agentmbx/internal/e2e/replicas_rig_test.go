@@ -146,7 +146,9 @@ func (c *testCluster) awaitLeader(nodes ...*clusterNode) (leader *clusterNode, f
 			}
 			live, leads := 0, false
 			for _, r := range decode[[]admin.Replica](c.t, got) {
-				leads = leads || r.Self && r.Leader
+				if r.Self && r.Leader {
+					leads = true
+				}
 				if r.Live {
 					live++
 				}

@@ -300,7 +300,10 @@ func (x *torture) recordEpoch(epoch string) {
 	case x.epochs[epoch]:
 		x.t.Fatalf("round %d: the epoch %q is back", x.round, epoch)
 	}
-	x.revoked = x.revoked && x.epoch != "" || x.interruptedRestore != "" && x.backupHasRevocation(x.interruptedRestore)
+	x.revoked = x.revoked && x.epoch != ""
+	if !x.revoked && x.interruptedRestore != "" {
+		x.revoked = x.backupHasRevocation(x.interruptedRestore)
+	}
 	if x.epoch != "" {
 		x.counts["replaced"]++
 	}

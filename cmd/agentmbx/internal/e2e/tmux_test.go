@@ -178,7 +178,8 @@ func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	serve(t, dir)
 	m.awaitText("[1 Overview]", "no alarms", "healthy")
 	for _, r := range m.screen(true) {
-		if r != '\n' && (r < ' ' || r > '~') {
+		printable := ' ' <= r && r <= '~'
+		if r != '\n' && !printable {
 			t.Fatalf("got %q; want neither colour nor UTF-8 in\n%s", r, m.screen(true))
 		}
 	}

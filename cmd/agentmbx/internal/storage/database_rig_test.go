@@ -48,7 +48,6 @@ func newFixtureRelay(t *testing.T) *fixtureRelay {
 	return r
 }
 
-
 // wantError requires an error with this exit code and text.
 func (r *fixtureRelay) wantError(err error, code int, text string) {
 	r.t.Helper()

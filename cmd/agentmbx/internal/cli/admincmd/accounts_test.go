@@ -41,7 +41,8 @@ func TestClientDenial(t *testing.T) {
 		{"service error", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {
 		d, err := clientDenial(t.Context(), tt.svc, tt.host)
-		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || d != nil && d.ID != tt.want {
+		otherDenial := d != nil && d.ID != tt.want
+		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || otherDenial {
 			t.Errorf("%s: got %+v, %v; want denial %d, failed %v", tt.name, d, err, tt.want, tt.fail)
 		}
 	}

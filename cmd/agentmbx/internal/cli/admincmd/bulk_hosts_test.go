@@ -30,10 +30,13 @@ func TestParseHosts(t *testing.T) {
 		{"too many", strings.Repeat("a\n", maxRefs+1), "", "more than"},
 	} {
 		list, err := parseHosts(strings.NewReader(c.in))
-		if c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
+		reported := err != nil && strings.Contains(err.Error(), c.problem)
+		if c.problem != "" && !reported {
 			t.Errorf("%s: got %v; want an error with %q", c.name, err, c.problem)
 		}
-		if got := strings.Join(list.hosts, " "); c.problem == "" && (err != nil || got != c.want) {
+		got := strings.Join(list.hosts, " ")
+		parsed := err == nil && got == c.want
+		if c.problem == "" && !parsed {
 			t.Errorf("%s: got %q, %v; want %q", c.name, got, err, c.want)
 		}
 	}

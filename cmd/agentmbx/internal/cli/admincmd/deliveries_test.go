@@ -30,11 +30,13 @@ func TestDeliveryOutput(t *testing.T) {
 		tt.d.ID, tt.d.Channel, tt.d.To = "a", "ops", "ann, bob"
 		var out, errw bytes.Buffer
 		e := cmdutil.Streams{Out: &out, Err: &errw}
-		if err := printDelivery(e, tt.d); err != nil || !strings.HasPrefix(errw.String(), tt.show) || tt.show == "" && errw.Len() > 0 {
+		err := printDelivery(e, tt.d)
+		unwanted := tt.show == "" && errw.Len() > 0
+		if err != nil || !strings.HasPrefix(errw.String(), tt.show) || unwanted {
 			t.Errorf("%s: show says %q, %v; want %q", tt.name, errw.String(), err, tt.show)
 		}
 		out.Reset()
-		err := channelTestResult(admin.DeliveryResult{Delivery: tt.d}).Write(e, false)
+		err = channelTestResult(admin.DeliveryResult{Delivery: tt.d}).Write(e, false)
 		output := out.String()
 		if err != nil {
 			output += fmt.Sprint(err)

@@ -17,7 +17,8 @@ type logStub struct {
 
 func (l *logStub) Log(_ context.Context, f admin.LogFilter) (page []admin.LogEntry, _ error) {
 	for _, e := range slices.Backward(l.entries) {
-		if (f.Before == 0 || e.ID < f.Before) && e.ID > f.After && !e.At.Before(f.Since) && len(page) < min(2, f.Limit) {
+		oldEnough := f.Before == 0 || e.ID < f.Before
+		if oldEnough && e.ID > f.After && !e.At.Before(f.Since) && len(page) < min(2, f.Limit) {
 			page = append(page, e)
 		}
 	}

@@ -23,7 +23,9 @@ type longLog struct {
 func (l longLog) Log(_ context.Context, f admin.LogFilter) (list []admin.LogEntry, _ error) {
 	size := 0
 	for _, e := range l.entries {
-		if f.Before != 0 && e.ID >= f.Before || f.Op != "" && e.Op != f.Op {
+		tooNew := f.Before != 0 && e.ID >= f.Before
+		otherOp := f.Op != "" && e.Op != f.Op
+		if tooNew || otherOp {
 			continue
 		}
 		if len(list) == f.Limit || size > admin.MaxLogBytes {

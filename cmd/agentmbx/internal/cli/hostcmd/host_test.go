@@ -26,7 +26,9 @@ func TestDeriveHostName(t *testing.T) {
 		strings.Repeat("a", 70):        strings.Repeat("a", 40),
 		strings.Repeat("a", 39) + "-b": strings.Repeat("a", 39),
 	} {
-		if got := deriveHostName(in); got != want || got != "" && !wire.ValidAgentName(got) {
+		got := deriveHostName(in)
+		invalid := got != "" && !wire.ValidAgentName(got)
+		if got != want || invalid {
 			t.Errorf("%q: got %q; want %q", in, got, want)
 		}
 	}
