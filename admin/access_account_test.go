@@ -11,22 +11,22 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // enrolIn enrols hosts that are named like their labels.
 func (r *rig) enrolIn(account string, labels ...string) {
-	r.write(func(tx store.Tx) (err error) {
-		for _, label := range labels {
-			err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: key(label), Name: label, Account: account, AuthorizedBy: "test", EnrolledAt: r.clock()}))
-		}
-		return err
-	})
+	var hosts []store.Enrolment
+	for _, label := range labels {
+		hosts = append(hosts, store.Enrolment{Name: label, Account: account, AuthorizedBy: "test"})
+	}
+	r.AddHosts(hosts...)
 }
 
 func (r *rig) change(do func(context.Context, admin.AccountAction) (admin.AccountResult, error), account string) admin.AccountResult {
-	r.t.Helper()
-	result, err := do(r.t.Context(), admin.AccountAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, Account: account})
-	noErrors(r.t, err)
+	r.T.Helper()
+	result, err := do(r.T.Context(), admin.AccountAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, Account: account})
+	testkit.NoError(r.T, err)
 	return result
 }
 
@@ -75,12 +75,12 @@ func TestNotSeen(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.enrolIn("", "never", "recent", "long-ago", "revoked")
-	start := r.clock()
-	r.now.Add((100 * 24 * time.Hour).Milliseconds())
+	start := r.Now()
+	r.Clock.Advance(100 * 24 * time.Hour)
 	r.enrolIn("", "new")
-	r.write(func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		_, err := tx.Revoke(key("revoked"), start)
-		return errors.Join(err, tx.SetSeen(key("recent"), r.clock()), tx.SetSeen(key("long-ago"), start))
+		return errors.Join(err, tx.SetSeen(key("recent"), r.Now()), tx.SetSeen(key("long-ago"), start))
 	})
-	wantPages(t, r.hostsWith("not seen", admin.EnrolmentFilter{NotSeenSince: r.clock().Add(-90 * 24 * time.Hour)}), "long-ago", "never")
+	wantPages(t, r.hostsWith("not seen", admin.EnrolmentFilter{NotSeenSince: r.Now().Add(-90 * 24 * time.Hour)}), "long-ago", "never")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // deny returns an action that denies a host (by label), a credential or both.
@@ -21,9 +22,9 @@ func deny(host, client string, life time.Duration) func(*rig, bool) (string, err
 		if life != 0 {
 			a.Until = time.Date(2026, 10, 3, 0, 0, 0, 0, time.UTC).Add(life)
 		}
-		v, err := r.Deny(r.t.Context(), a)
+		v, err := r.Deny(r.T.Context(), a)
 		if d := v.Denial; err == nil && (d.HostFP != a.HostFP || d.ClientID != client || d.Reason != why.Reason || !d.Until.Equal(a.Until) || !d.InForce || d.ID == 0) {
-			r.t.Errorf("got %+v; want the denial", d)
+			r.T.Errorf("got %+v; want the denial", d)
 		}
 		text := fmt.Sprintf("changed %v", v.Changed)
 		if err == nil && v.DryRun != dry {
@@ -35,16 +36,11 @@ func deny(host, client string, life time.Duration) func(*rig, bool) (string, err
 
 // accounts enrols hosts as NAME or NAME=CLIENT.
 func (r *rig) accounts(hosts ...string) {
-	r.t.Helper()
-	r.write(func(tx store.Tx) error {
-		for _, h := range hosts {
-			name, client, _ := strings.Cut(h, "=")
-			if err := tx.PutEnrolment(store.Enrolment{Key: key(name), Name: name, AuthorizedBy: "account-token", ClientID: client, EnrolledAt: r.clock()}); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	r.T.Helper()
+	for _, h := range hosts {
+		name, client, _ := strings.Cut(h, "=")
+		r.AddHosts(store.Enrolment{Name: name, AuthorizedBy: "account-token", ClientID: client})
+	}
 }
 
 // A host is shown with the newest denial in force that matches it, whether by fingerprint,
@@ -58,7 +54,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 		var list []string
 		for _, h := range []string{"a", "b", "c", "plain"} {
 			e, err := r.Enrolment(t.Context(), key(h))
-			noErrors(t, err)
+			testkit.NoError(t, err)
 			if e.Denial != nil {
 				list = append(list, h+" "+e.Denial.Reason)
 			}
@@ -78,11 +74,11 @@ func TestWhichDenialIsShown(t *testing.T) {
 		{"", "c2", "for a moment", time.Second, "a host, b both, c for a moment"},
 		{fp("plain"), "", "plain", 0, "a host, b both, c for a moment, plain plain"},
 	} {
-		d := store.Denial{HostFP: tt.host, ClientID: tt.client, Reason: tt.reason, Source: "issuer", AddedAt: r.clock()}
+		d := store.Denial{HostFP: tt.host, ClientID: tt.client, Reason: tt.reason, Source: "issuer", AddedAt: r.Now()}
 		if tt.life > 0 {
-			d.Until = r.clock().Add(tt.life)
+			d.Until = r.Now().Add(tt.life)
 		}
-		r.write(func(tx store.Tx) error { return tx.AddDenial(d) })
+		r.Update(func(tx store.Tx) error { return tx.AddDenial(d) })
 		if got := view(); got != tt.want {
 			t.Errorf("after %s: got %q; want %q", tt.reason, got, tt.want)
 		}
@@ -91,7 +87,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 	if got := enrolmentNames(p); err != nil || !slices.Equal(got, []string{"plain", "c", "b", "a"}) {
 		t.Errorf("blocked: got %q, %v; want all four, last denied first", got, err)
 	}
-	r.now.Add(time.Minute.Milliseconds())
+	r.Clock.Advance(time.Minute)
 	if got, want := view(), "a host, b credential, plain plain"; got != want {
 		t.Errorf("a minute later: got %q; want %q", got, want)
 	}
@@ -102,9 +98,9 @@ func TestFiltersByClientID(t *testing.T) {
 	r := newRig(t)
 	r.accounts("a=Laptop-7", "b=laptop-70", "plain")
 	for _, d := range []store.Denial{{ClientID: "Laptop-7", Reason: "1"}, {ClientID: "laptop-70", Reason: "2"}, {HostFP: key("a").Fingerprint(), Reason: "3"},
-		{HostFP: key("a").Fingerprint(), ClientID: "Laptop-7", Reason: "4"}, {ClientID: "Laptop-7", Reason: "over", Until: r.clock().Add(-time.Second)}} {
-		d.Source, d.AddedAt = "issuer", r.clock().Add(-time.Minute)
-		r.write(func(tx store.Tx) error { return tx.AddDenial(d) })
+		{HostFP: key("a").Fingerprint(), ClientID: "Laptop-7", Reason: "4"}, {ClientID: "Laptop-7", Reason: "over", Until: r.Now().Add(-time.Second)}} {
+		d.Source, d.AddedAt = "issuer", r.Now().Add(-time.Minute)
+		r.Update(func(tx store.Tx) error { return tx.AddDenial(d) })
 	}
 	for _, tt := range []struct {
 		f    admin.DenialFilter
@@ -121,7 +117,7 @@ func TestFiltersByClientID(t *testing.T) {
 		var got []string
 		for more := true; more; {
 			p, err := r.Denials(t.Context(), tt.f)
-			noErrors(t, err)
+			testkit.NoError(t, err)
 			for _, d := range p.Items {
 				got = append(got, d.Reason)
 			}
@@ -145,7 +141,7 @@ func TestSessions(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {
 		r := newRig(t, func(o *admin.Options) { o.Hosted = hosted })
-		now := r.clock()
+		now := r.Now()
 		for _, tt := range []struct {
 			name string
 			ends time.Time
@@ -157,9 +153,7 @@ func TestSessions(t *testing.T) {
 			{"before", now.Add(-time.Minute), true},
 			{"none", time.Time{}, true},
 		} {
-			r.write(func(tx store.Tx) error {
-				return tx.PutEnrolment(store.Enrolment{Key: key(tt.name), Name: tt.name, ClientID: "c", SessionEnds: tt.ends, AuthorizedBy: "account-token", EnrolledAt: now})
-			})
+			r.AddHosts(store.Enrolment{Key: key(tt.name), Name: tt.name, ClientID: "c", SessionEnds: tt.ends, AuthorizedBy: "account-token", EnrolledAt: now})
 			e, err := r.Enrolment(t.Context(), key(tt.name))
 			want := admin.Enrolment{SessionEnds: tt.ends, SessionOver: tt.over}
 			if !hosted {
@@ -169,7 +163,7 @@ func TestSessions(t *testing.T) {
 				t.Errorf("hosted %v, %s: got %+v, %v; want it over: %v", hosted, tt.name, e, err, want.SessionOver)
 			}
 		}
-		r.write(func(tx store.Tx) error { _, err := tx.Revoke(key("none"), now); return err })
+		r.Update(func(tx store.Tx) error { _, err := tx.Revoke(key("none"), now); return err })
 		if e, err := r.Enrolment(t.Context(), key("none")); err != nil || e.SessionOver {
 			t.Errorf("revoked: got %+v, %v; want nothing of a session", e, err)
 		}

@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestPurgeNamesTheBackups(t *testing.T) {
@@ -19,8 +21,8 @@ func TestPurgeNamesTheBackups(t *testing.T) {
 	r := newRig(t) // it keeps two daily backups
 	r.enrolIn("acme", "a1")
 	backUp := func() {
-		r.now.Add(1000)
-		r.run(admin.JobBackup, nil)
+		r.Clock.Advance(time.Second)
+		r.RunJob(admin.JobBackup, nil)
 	}
 	wantBackups := func(want ...string) {
 		t.Helper()
@@ -45,10 +47,10 @@ func TestPurgeJobFinishesAPurge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.enrolIn("acme", "a1")
-	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
+	if _, err := r.Relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
 		t.Fatal(err)
 	}
-	run := r.run(admin.JobPurge, nil)
+	run := r.RunJob(admin.JobPurge, nil)
 	if a, err := r.Account(t.Context(), "acme"); err != nil || a.State != admin.AccountPurged || run.Detail != "1 finished" {
 		t.Errorf("got %+v, %v after %+v; want it purged", a, err, run)
 	}
@@ -67,13 +69,13 @@ func TestStatusReportsAStuckPurge(t *testing.T) {
 		}
 	}
 	r.enrolIn("acme", "a1")
-	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
+	if _, err := r.Relay.StartPurge(t.Context(), "acme", relay.Action{Actor: "ann"}); err != nil {
 		t.Fatal(err)
 	}
 	wantReported(false)
-	r.run(admin.JobPurge, nil)
+	r.RunJob(admin.JobPurge, nil)
 	wantReported(true)
-	if _, err := r.relay.ContinuePurge(t.Context(), "acme"); err != nil { // as the command does
+	if _, err := r.Relay.ContinuePurge(t.Context(), "acme"); err != nil { // as the command does
 		t.Fatal(err)
 	}
 	wantReported(false)
@@ -86,7 +88,7 @@ func TestPurgeNamesTheUpgradeCopies(t *testing.T) {
 		path = filepath.Join(o.Backups.StoreDir, sqlite.UpgradeCopyPrefix+"schema6-0.db")
 	})
 	r.enrolIn("acme", "a1")
-	noErrors(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, r.clock(), r.clock())))
+	testkit.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, r.Now(), r.Now())))
 	got := r.change(r.PurgeAccount, "acme").Account.Remains.Backups
 	if len(got) != 1 || got[0].Path != path || got[0].Expiry() != "until you delete it" {
 		t.Errorf("got %+v; want %s, until it is deleted", got, path)

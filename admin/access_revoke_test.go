@@ -5,38 +5,27 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
-	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // rotateKey rotates a host from the key with one label to the key with another.
 func (r *rig) rotateKey(from, to string) {
-	r.t.Helper()
-	r.write(func(tx store.Tx) error {
-		_, err := tx.Rotate(store.Rotation{Old: key(from), New: key(to), Name: from, Record: []byte("{}"), At: r.clock()})
+	r.T.Helper()
+	r.Update(func(tx store.Tx) error {
+		_, err := tx.Rotate(store.Rotation{Old: key(from), New: key(to), Name: from, Record: []byte("{}"), At: r.Now()})
 		return err
 	})
 }
 
 // acceptFrom gives target a sender list.
 func (r *rig) acceptFrom(target string, senders ...string) {
-	r.t.Helper()
-	l := store.SenderList{Target: key(target), IAT: r.clock(), Record: []byte("{}")}
+	r.T.Helper()
+	l := store.SenderList{Target: key(target), IAT: r.Now(), Record: []byte("{}")}
 	for _, s := range senders {
 		l.Senders = append(l.Senders, key(s))
 	}
-	r.write(func(tx store.Tx) error { return tx.PutSenderList(l) })
-}
-
-// enrolAs enrols h under a name, through the relay's own rules.
-func (r *rig) enrolAs(h *wiretest.Host, name string) error {
-	challenge, err := r.relay.Challenge(name, h.Pub().String())
-	if err != nil {
-		return err
-	}
-	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: name, Key: h.Pub().String(), Sig: h.Key.Sign(wire.EnrolPayload(challenge, name, h.Pub(), ""))})
+	r.Update(func(tx store.Tx) error { return tx.PutSenderList(l) })
 }
 
 func TestRevokeStolenListsPeers(t *testing.T) {
@@ -53,11 +42,11 @@ func TestRevokeStolenListsPeers(t *testing.T) {
 	r.acceptFrom("lists-old", "laptop")
 	for _, label := range []string{"revoked", "laptop"} {
 		_, err := r.Revoke(t.Context(), admin.HostAction{Action: byAnn, Key: key(label)})
-		noErrors(t, err)
+		testkit.NoError(t, err)
 	}
 
 	res, err := r.RevokeStolen(t.Context(), admin.HostAction{Action: byAnn, Key: key("laptop")})
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	var peers []string
 	for _, p := range res.Peers {
 		peers = append(peers, p.Name)

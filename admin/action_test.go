@@ -14,19 +14,20 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // dumpStore returns the contents of every list and the length of the relay log.
 func (r *rig) dumpStore() string {
-	r.t.Helper()
+	r.T.Helper()
 	var b strings.Builder
 	for _, l := range r.listers() {
-		fmt.Fprintln(&b, l.name, l.readAll(r.t, admin.MaxPage, func(int) {}))
+		fmt.Fprintln(&b, l.name, l.readAll(r.T, admin.MaxPage, func(int) {}))
 	}
-	for _, q := range [][]byte{r.json(r.Denials(r.t.Context(), admin.DenialFilter{Paging: firstPage, All: true})),
-		r.json(r.Enrolments(r.t.Context(), admin.EnrolmentFilter{Paging: firstPage})),
-		r.json(r.Items(r.t.Context(), admin.ItemFilter{Paging: firstPage}))} {
+	for _, q := range [][]byte{r.json(r.Denials(r.T.Context(), admin.DenialFilter{Paging: firstPage, All: true})),
+		r.json(r.Enrolments(r.T.Context(), admin.EnrolmentFilter{Paging: firstPage})),
+		r.json(r.Items(r.T.Context(), admin.ItemFilter{Paging: firstPage}))} {
 		fmt.Fprintf(&b, "%s\n", q)
 	}
 	fmt.Fprintln(&b, len(r.logged("")), "lines")
@@ -34,9 +35,9 @@ func (r *rig) dumpStore() string {
 }
 
 func (r *rig) json(v any, err error) []byte {
-	r.t.Helper()
+	r.T.Helper()
 	b, err2 := json.Marshal(v)
-	noErrors(r.t, errors.Join(err, err2))
+	testkit.NoError(r.T, errors.Join(err, err2))
 	return b
 }
 
@@ -74,12 +75,12 @@ func itemAction(do func(r *rig) func(admin.ItemAction) (admin.ItemResult, error)
 	}
 }
 
-func (r *rig) hold(a admin.ItemAction) (admin.ItemResult, error) { return r.Hold(r.t.Context(), a) }
+func (r *rig) hold(a admin.ItemAction) (admin.ItemResult, error) { return r.Hold(r.T.Context(), a) }
 func (r *rig) release(a admin.ItemAction) (admin.ItemResult, error) {
-	return r.Release(r.t.Context(), a)
+	return r.Release(r.T.Context(), a)
 }
 func (r *rig) discard(a admin.ItemAction) (admin.ItemResult, error) {
-	return r.Discard(r.t.Context(), a)
+	return r.Discard(r.T.Context(), a)
 }
 
 func hold(r *rig) func(admin.ItemAction) (admin.ItemResult, error)    { return r.hold }
@@ -89,11 +90,11 @@ func discard(r *rig) func(admin.ItemAction) (admin.ItemResult, error) { return r
 // mustApply wraps an action as a setup step that must succeed.
 func mustApply(action func(*rig, bool) (string, error)) func(*rig) {
 	return func(r *rig) {
-		r.t.Helper()
+		r.T.Helper()
 		if got, err := action(r, false); err != nil || strings.Contains(got, "false") {
-			r.t.Fatalf("got %s, %v; want it done", got, err)
+			r.T.Fatalf("got %s, %v; want it done", got, err)
 		}
-		r.now.Add(time.Second.Milliseconds())
+		r.Clock.Advance(time.Second)
 	}
 }
 
@@ -107,9 +108,9 @@ func changed(v admin.HostResult, dry bool, err error) (string, error) {
 
 func revoke(host string) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
-		v, err := r.Revoke(r.t.Context(), admin.HostAction{Action: why, Key: key(host), DryRun: dry})
+		v, err := r.Revoke(r.T.Context(), admin.HostAction{Action: why, Key: key(host), DryRun: dry})
 		if err == nil && !dry && v.Enrolment.RevokedAt.IsZero() {
-			r.t.Errorf("got %+v; want the host as it is now", v.Enrolment)
+			r.T.Errorf("got %+v; want the host as it is now", v.Enrolment)
 		}
 		return changed(v, dry, err)
 	}
@@ -121,9 +122,9 @@ func block(host string, life time.Duration) func(*rig, bool) (string, error) {
 		if life != 0 {
 			a.Until = time.Date(2026, 10, 3, 0, 0, 0, 0, time.UTC).Add(life)
 		}
-		v, err := r.Block(r.t.Context(), a)
+		v, err := r.Block(r.T.Context(), a)
 		if d := v.Enrolment.Denial; err == nil && !dry && (d == nil || d.Reason != why.Reason || !d.Until.Equal(a.Until)) {
-			r.t.Errorf("got %+v; want the denial", d)
+			r.T.Errorf("got %+v; want the denial", d)
 		}
 		return changed(v, dry, err)
 	}
@@ -131,20 +132,20 @@ func block(host string, life time.Duration) func(*rig, bool) (string, error) {
 
 func unblock(host string) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
-		p, err := r.Denials(r.t.Context(), admin.DenialFilter{Paging: firstPage, HostFP: key(host).Fingerprint()})
+		p, err := r.Denials(r.T.Context(), admin.DenialFilter{Paging: firstPage, HostFP: key(host).Fingerprint()})
 		if err != nil || len(p.Items) != 1 {
-			r.t.Fatalf("got %+v, %v; want one denial", p, err)
+			r.T.Fatalf("got %+v, %v; want one denial", p, err)
 		}
 		seen := p.Items[0]
 		for what, a := range map[string]admin.UnblockAction{
 			"another host": {Action: why, ID: seen.ID, HostFP: key("Alpha").Fingerprint(), AddedAt: seen.AddedAt},
 			"another time": {Action: why, ID: seen.ID, HostFP: seen.HostFP, AddedAt: seen.AddedAt.Add(-time.Second)},
 		} {
-			if _, err := r.Unblock(r.t.Context(), a); !errors.Is(err, admin.ErrNotFound) {
-				r.t.Errorf("unblock of %s under that number: got %v; want not found", what, err)
+			if _, err := r.Unblock(r.T.Context(), a); !errors.Is(err, admin.ErrNotFound) {
+				r.T.Errorf("unblock of %s under that number: got %v; want not found", what, err)
 			}
 		}
-		d, err := r.Unblock(r.t.Context(), admin.UnblockAction{Action: why, ID: seen.ID, HostFP: seen.HostFP, AddedAt: seen.AddedAt, DryRun: dry})
+		d, err := r.Unblock(r.T.Context(), admin.UnblockAction{Action: why, ID: seen.ID, HostFP: seen.HostFP, AddedAt: seen.AddedAt, DryRun: dry})
 		return fmt.Sprintf("of %v", d.HostFP == key(host).Fingerprint()), err
 	}
 }
@@ -152,14 +153,14 @@ func unblock(host string) func(*rig, bool) (string, error) {
 func dismiss(all bool) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
 		a := admin.DismissAction{Action: why, DryRun: dry}
-		list, err := r.relay.Refusals(r.t.Context())
+		list, err := r.Relay.Refusals(r.T.Context())
 		if err != nil || len(list) == 0 {
-			r.t.Fatalf("got %v, %v; want refusals", list, err)
+			r.T.Fatalf("got %v, %v; want refusals", list, err)
 		}
 		if !all {
 			a.IDs = []int64{list[0].ID}
 		}
-		d, err := r.Dismiss(r.t.Context(), a)
+		d, err := r.Dismiss(r.T.Context(), a)
 		if err == nil && d.DryRun != dry {
 			return "NOT DRY", nil
 		}
@@ -235,23 +236,23 @@ func TestActions(t *testing.T) {
 
 // wantLogEntry checks that the log has gained one entry of kind op, or none if op is "".
 func (r *rig) wantLogEntry(before []admin.LogEntry, op string) {
-	r.t.Helper()
+	r.T.Helper()
 	now := r.logged("")
 	if op == "" {
 		if len(now) != len(before) {
-			r.t.Errorf("got the line %s; want none", now[0].Receipt)
+			r.T.Errorf("got the line %s; want none", now[0].Receipt)
 		}
 		return
 	}
 	if len(now) != len(before)+1 || now[0].Op != op {
-		r.t.Fatalf("got %d lines after %d, the last of %s; want one of %s", len(now), len(before), now[0].Op, op)
+		r.T.Fatalf("got %d lines after %d, the last of %s; want one of %s", len(now), len(before), now[0].Op, op)
 	}
 	var line struct {
 		V                   int
 		Type, Actor, Reason string
 	}
 	if err := json.Unmarshal(now[0].Receipt, &line); err != nil || line.V != 1 || line.Type != "relay-"+op || line.Actor != why.Actor || line.Reason != why.Reason {
-		r.t.Errorf("got %s, %v; want who and why", now[0].Receipt, err)
+		r.T.Errorf("got %s, %v; want who and why", now[0].Receipt, err)
 	}
 }
 
@@ -375,13 +376,13 @@ func TestInvalidActions(t *testing.T) {
 		"a credential with invalid UTF-8":         {Action: why, ClientID: "\xff"},
 		"a credential with control characters":    {Action: why, ClientID: "a\n\a"},
 		"a credential with a bidirectional mark":  {Action: why, ClientID: "a\u202eb"},
-		"until now":                               {Action: why, ClientID: "c", Until: r.clock()},
+		"until now":                               {Action: why, ClientID: "c", Until: r.Now()},
 		"until the year 10000":                    {Action: why, ClientID: "c", Until: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	} {
 		_, err := r.Deny(ctx, a)
 		add("deny "+what, "BAD_REQUEST", err)
 	}
-	for what, until := range map[string]time.Time{"now": r.clock(), "in the past": r.clock().Add(-time.Hour), "in the year 10000": time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)} {
+	for what, until := range map[string]time.Time{"now": r.Now(), "in the past": r.Now().Add(-time.Hour), "in the year 10000": time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)} {
 		_, err := r.Block(ctx, admin.BlockAction{HostAction: hostOf(why, key("beta")), Until: until})
 		add("block until "+what, "BAD_REQUEST", err)
 	}

@@ -14,55 +14,54 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // serveTCP serves svc on loopback until the test ends, and returns the URL.
 func serveTCP(t *testing.T, svc admin.Service, verify api.TokenVerifier) string {
 	server := &api.TCPServer{Address: "127.0.0.1:0", Service: svc, NamedTokens: verify, Log: slog.New(slog.DiscardHandler)}
 	l, err := server.Listen()
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	done := make(chan error)
 	go func() { done <- server.Serve(t.Context(), l) }()
-	t.Cleanup(func() { noErrors(t, <-done) })
+	t.Cleanup(func() { testkit.NoError(t, <-done) })
 	return "http://" + l.Addr().String()
 }
 
 // connectAs creates a token that lasts for an hour.
 func (r *rig) connectAs(url, name string) (*api.Client, string) {
-	created, err := r.CreateToken(r.t.Context(), admin.CreateTokenAction{Action: byAnn, Name: name, ExpiresIn: 3600})
-	noErrors(r.t, err)
+	created, err := r.CreateToken(r.T.Context(), admin.CreateTokenAction{Action: byAnn, Name: name, ExpiresIn: 3600})
+	testkit.NoError(r.T, err)
 	c, err := api.Remote(url, created.Token)
-	noErrors(r.t, err)
+	testkit.NoError(r.T, err)
 	return c, created.Token
 }
 
 func (r *rig) revokeToken(name string) {
-	_, err := r.RevokeToken(r.t.Context(), admin.RevokeTokenAction{Action: byAnn, Name: name})
-	noErrors(r.t, err)
+	_, err := r.RevokeToken(r.T.Context(), admin.RevokeTokenAction{Action: byAnn, Name: name})
+	testkit.NoError(r.T, err)
 }
 
 func TestTokenExpiryAndLastUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withoutSchedules)
-	c, _ := r.connectAs(serveTCP(t, r.Local, r.relay.VerifyAdminToken), "oncall")
-	began := time.UnixMilli(r.now.Load())
+	c, _ := r.connectAs(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), "oncall")
+	began := r.Now()
 	for _, step := range []struct{ at, lastUse time.Duration }{{0, 0}, {59 * time.Second, 0}, {time.Hour - time.Second, time.Hour - time.Second}} {
-		r.now.Store(began.Add(step.at).UnixMilli())
+		r.Clock.Set(began.Add(step.at))
 		page, err := c.Tokens(t.Context(), admin.Paging{Limit: 1})
-		noErrors(t, err)
+		testkit.NoError(t, err)
 		if got := page.Items[0].LastUsedAt.Sub(began); got != step.lastUse {
 			t.Errorf("after %s: last used after %s; want %s", step.at, got, step.lastUse)
 		}
 	}
-	r.now.Store(began.Add(time.Hour).UnixMilli())
+	r.Clock.Set(began.Add(time.Hour))
 	if _, err := c.Jobs(t.Context()); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("at its expiry: got %v; want a refusal", err)
 	}
 	r.revokeToken("oncall")
-	r.now.Store(began.UnixMilli())
+	r.Clock.Set(began)
 	if _, err := c.Jobs(t.Context()); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("revoked, and the clock has gone back: got %v; want a refusal", err)
 	}
@@ -71,7 +70,7 @@ func TestTokenExpiryAndLastUse(t *testing.T) {
 func TestRevokedTokenLocksNobodyOut(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withoutSchedules)
-	url := serveTCP(t, r.Local, r.relay.VerifyAdminToken)
+	url := serveTCP(t, r.Local, r.Relay.VerifyAdminToken)
 	former, _ := r.connectAs(url, "former")
 	current, _ := r.connectAs(url, "current")
 	r.revokeToken("former")
@@ -81,7 +80,7 @@ func TestRevokedTokenLocksNobodyOut(t *testing.T) {
 		}
 	}
 	_, err := current.Jobs(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 }
 
 // endlessDownload sends a backup until a write fails.
@@ -112,14 +111,14 @@ func TestRevocationEndsADownload(t *testing.T) {
 	t.Parallel()
 	for _, stalled := range []bool{false, true} {
 		t.Run(fmt.Sprint("stalled=", stalled), func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 			defer cancel()
 			r := newRig(t, withoutSchedules)
 			svc := endlessDownload{r.Local, make(chan struct{})}
-			url := serveTCP(t, svc, r.relay.VerifyAdminToken)
+			url := serveTCP(t, svc, r.Relay.VerifyAdminToken)
 			_, token := r.connectAs(url, "former")
 			resp, err := postWithToken(ctx, url+"/v1/backups/download", token, strings.NewReader(`{"actor":"test"}`))
-			noErrors(t, err)
+			testkit.NoError(t, err)
 			defer resp.Body.Close()
 			if r.revokeToken("former"); stalled {
 				<-svc.ended
@@ -137,7 +136,7 @@ func TestRevocationAppliesToADelayedBody(t *testing.T) {
 	r := newRig(t, withoutSchedules)
 	url := serveTCP(t, r.Local, func(ctx context.Context, token string) (relay.AdminToken, error) {
 		defer r.revokeToken("former")
-		return r.relay.VerifyAdminToken(ctx, token)
+		return r.Relay.VerifyAdminToken(ctx, token)
 	})
 	c, _ := r.connectAs(url, "former")
 	_, refusal := c.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "spare"})
@@ -149,17 +148,14 @@ func TestRevocationAppliesToADelayedBody(t *testing.T) {
 
 func TestTokensWaitForTheBucketsRevocations(t *testing.T) {
 	t.Parallel()
-	var key wire.PrivateKey
-	r := newRig(t, withoutSchedules, func(o *admin.Options) { key = o.Key })
-	waiting, err := relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{},
-		RequireMerge: true, Now: func() time.Time { return time.UnixMilli(r.now.Load()) }})
-	noErrors(t, err)
+	r := newRig(t, withoutSchedules)
+	waiting := r.NewRelay(func(o *relay.Options) { o.RequireMerge = true })
 	c, _ := r.connectAs(serveTCP(t, r.Local, waiting.VerifyAdminToken), "oncall")
 	for _, step := range []struct {
 		mark string
 		want error
 	}{{"it was rolled back", store.ErrUnavailable}, {"", nil}} {
-		noErrors(t, r.store.Update(t.Context(), func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, step.mark) }))
+		testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, step.mark) }))
 		if _, err := c.Jobs(t.Context()); !errors.Is(err, step.want) {
 			t.Errorf("with the mark %q: got %v; want %v", step.mark, err, step.want)
 		}
@@ -178,7 +174,7 @@ func (s slowRevocation) RevokeToken(ctx context.Context, a admin.RevokeTokenActi
 func TestChangeEndedByARevocationMayBeApplied(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withoutSchedules)
-	c, _ := r.connectAs(serveTCP(t, slowRevocation{r.Local}, r.relay.VerifyAdminToken), "former")
+	c, _ := r.connectAs(serveTCP(t, slowRevocation{r.Local}, r.Relay.VerifyAdminToken), "former")
 	if _, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Action: byAnn, Name: "former"}); !errors.Is(err, store.ErrUnknownOutcome) {
 		t.Errorf("got %v; want an unknown outcome", err)
 	}

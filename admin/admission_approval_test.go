@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -20,28 +21,16 @@ import (
 var byAnn = admin.Action{Actor: "ann", Reason: "a test"}
 
 func newApprovalRig(t *testing.T) *rig {
-	var rl *relay.Relay
-	r := newRig(t, withIdleDispatcher, func(o *admin.Options) {
-		var err error
-		rl, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
-			Authority: authority.HostKey{}, RequireApproval: true, Now: o.Now})
-		noErrors(t, err)
-		o.Relay, o.BackupSchedule, o.DrillSchedule = rl, "", ""
-	})
-	r.relay = rl
-	return r
+	return newRigWithRelay(t, func(o *relay.Options) { o.RequireApproval = true }, withIdleDispatcher, withoutSchedules)
 }
 
 // apply adds a new host to the pending list.
 func (r *rig) apply(name string) wire.PublicKey {
-	r.t.Helper()
+	r.T.Helper()
 	h := wiretest.NewHost(name)
-	challenge, err := r.relay.Challenge(name, h.Pub().String())
-	if err == nil {
-		err = r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: name, Key: h.Pub().String(), Sig: h.Key.Sign(wire.EnrolPayload(challenge, name, h.Pub(), ""))})
-	}
+	err := r.Enrol(h, name)
 	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Reason != wire.ReasonPending {
-		r.t.Fatalf("enrol %s: got %v; want it pending", name, err)
+		r.T.Fatalf("enrol %s: got %v; want it pending", name, err)
 	}
 	return h.Pub()
 }
@@ -94,7 +83,7 @@ func TestJoinRequestsInPages(t *testing.T) {
 		f := admin.JoinFilter{Paging: admin.Paging{Limit: c.limit}, State: c.state}
 		for more := true; more; more = f.After != "" {
 			page, err := r.JoinRequests(t.Context(), f)
-			noErrors(t, err)
+			testkit.NoError(t, err)
 			for _, j := range page.Items {
 				keys = append(keys, j.Key.String())
 			}
@@ -118,11 +107,11 @@ func TestCreateInviteRefusesBadLifetimes(t *testing.T) {
 func TestPendingHostsAlertOnce(t *testing.T) {
 	r := newApprovalRig(t)
 	r.apply("first")
-	r.run(admin.JobAlerts, nil)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "the first host", "enrolment-pending: a host is waiting for approval")
-	r.advance(time.Hour)
+	r.Clock.Advance(time.Hour)
 	r.apply("second")
-	r.run(admin.JobAlerts, nil)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "the second host")
 	if s, err := r.Status(t.Context()); err != nil || s.Pending != 2 {
 		t.Errorf("status: got %d pending hosts, %v; want 2", s.Pending, err)
@@ -145,14 +134,14 @@ func TestApproveByNameCountsEveryCandidate(t *testing.T) {
 	approved := r.apply("approved")
 	r.enrol("revoked")
 	_, err := r.Revoke(t.Context(), admin.HostAction{Action: byAnn, Key: key("revoked")})
-	noErrors(t, err, approve("approved"))
+	testkit.NoError(t, err, approve("approved"))
 
 	renamed := wiretest.NewHost("former")
-	noErrors(t, approve(renamed.Pub().String()), r.enrolAs(renamed, "former"))
-	if r.enrolAs(renamed, "later") == nil {
+	testkit.NoError(t, approve(renamed.Pub().String()), r.Enrol(renamed, "former"))
+	if r.Enrol(renamed, "later") == nil {
 		t.Fatal("a host was renamed without approval")
 	}
-	noErrors(t, approve("later"), r.enrolAs(renamed, "later"))
+	testkit.NoError(t, approve("later"), r.Enrol(renamed, "later"))
 
 	for name, other := range map[string]wire.PublicKey{"approved": approved, "revoked": key("revoked"), "former": renamed.Pub()} {
 		pending := r.apply(name)
@@ -160,30 +149,24 @@ func TestApproveByNameCountsEveryCandidate(t *testing.T) {
 		if !errors.Is(err, admin.ErrBadRequest) || !strings.Contains(err.Error(), pending.Fingerprint()) || !strings.Contains(err.Error(), other.Fingerprint()) {
 			t.Errorf("%s: got %v; want a refusal that names both keys", name, err)
 		}
-		noErrors(t, approve(pending.Fingerprint()))
+		testkit.NoError(t, approve(pending.Fingerprint()))
 	}
 }
 
 func TestRunJobsFinishesTheApprovalBackfill(t *testing.T) {
 	t.Parallel()
 	const hosts = 2*relay.MaxItems + 1
-	r := newRig(t, withoutSchedules, func(o *admin.Options) {
-		err := o.Store.Update(t.Context(), func(tx store.Tx) (err error) {
-			for i := range hosts {
-				err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: key(fmt.Sprint(i)), Name: "host", EnrolledAt: o.Now()}))
-			}
-			return err
-		})
-		noErrors(t, err)
-		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
-			Authority: authority.HostKey{}, RequireApproval: true, Remember: &relay.AuthorityState{}, Now: o.Now})
-		noErrors(t, err)
-	})
+	r := newRigWithRelay(t, func(o *relay.Options) {
+		var enrolled []store.Enrolment
+		for i := range hosts {
+			enrolled = append(enrolled, store.Enrolment{Key: key(fmt.Sprint(i)), Name: "host"})
+		}
+		admintest.AddHosts(t, o.Store, o.Now(), enrolled...)
+		o.RequireApproval, o.Remember = true, &relay.AuthorityState{}
+	}, withoutSchedules)
 	if n := len(r.logged("approve")); n != 1 {
 		t.Fatalf("the start approved %d batches; want 1", n)
 	}
-	done := make(chan error)
-	go func() { done <- r.RunJobs(t.Context()) }()
-	t.Cleanup(func() { noErrors(t, <-done) })
-	waitUntil(t, "all batches are approved", func() bool { return len(r.logged("approve")) == 3 })
+	r.RunScheduler()
+	testkit.WaitUntil(t, "all batches are approved", func() bool { return len(r.logged("approve")) == 3 })
 }

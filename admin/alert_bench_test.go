@@ -1,24 +1,20 @@
 package admin_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -40,7 +36,7 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	b.Cleanup(func() { close(hanging) })
 	hook := fmt.Sprintf(`{"type":"webhook","url":%q}`, dead.URL)
 	alerts, err := delivery.ParseSettings([]byte(fmt.Sprintf(`{"channels":{"a":%s,"b":%s,"c":%s}}`, hook, hook, hook)), delivery.ChannelOptions{Timeout: time.Hour})
-	noErrors(b, err)
+	testkit.NoError(b, err)
 	relays := [2]*pushBench{newPushBench(b, alerts), newPushBench(b, delivery.Settings{})}
 	for range alerts.Channels {
 		<-reached
@@ -60,55 +56,34 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 
 // pushBench is a relay with running jobs, and the hosts that push to it.
 type pushBench struct {
-	store *sqlite.Store
-	relay *relay.Relay
-	from  []*wiretest.Host
-	to    *wiretest.Host
+	*admintest.Rig
+	from []*wiretest.Host
+	to   *wiretest.Host
 }
 
 func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
 	b.Helper()
-	dir, log := b.TempDir(), slog.New(slog.DiscardHandler)
-	key, err := wire.GenerateKey()
-	noErrors(b, err)
+	key := admintest.NewKey()
+	st := admintest.OpenSQLite(b, sqlite.Options{Key: key.Public()})
 	p := &pushBench{to: wiretest.NewHost("to")}
-	if p.store, err = sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()}); err != nil {
-		b.Fatal(err)
+	p.Rig = admintest.New(b, admintest.Options{
+		Key: key, Store: st,
+		Relay: func(o *relay.Options) {
+			withAlertObserver(o)
+			o.Limits.PushesPerMinute = 1e9
+		},
+		Admin: []func(*admin.Options){func(o *admin.Options) { o.Courier = delivery.New(delivery.Options{Store: st, Settings: alerts}) }},
+	})
+	for n := range pushers {
+		p.from = append(p.from, wiretest.NewHost(fmt.Sprint("from-", n)))
 	}
-	limits := relay.DefaultLimits()
-	limits.PushesPerMinute = 1e9
-	if p.relay, err = relay.New(b.Context(), relay.Options{Store: p.store, Key: key, Version: "bench", Limits: limits, Authority: authority.HostKey{},
-		Observers: []relay.Observer{admin.AlertObserver{}}}); err != nil {
-		b.Fatal(err)
+	for _, h := range append([]*wiretest.Host{p.to}, p.from...) {
+		p.AddHosts(store.Enrolment{Key: h.Pub(), Name: h.Name})
 	}
-	err = p.store.Update(b.Context(), func(tx store.Tx) error {
-		p.from = nil
-		for n := range pushers + 1 {
-			h := p.to
-			if n < pushers {
-				h = wiretest.NewHost(fmt.Sprint("from-", n))
-				p.from = append(p.from, h)
-			}
-			if err := tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, AuthorizedBy: "host-key", EnrolledAt: time.Now()}); err != nil {
-				return err
-			}
-		}
+	p.Update(func(tx store.Tx) error {
 		return tx.AddAlert(store.Alert{At: time.Now(), Kind: "crashed", Text: "the first"})
 	})
-	noErrors(b, err)
-	l, err := admin.NewLocal(admin.Options{Relay: p.relay, Store: p.store, Key: key, Version: "bench",
-		Courier: delivery.New(delivery.Options{Store: p.store, Settings: alerts}),
-		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 7, Version: "bench", Log: log, Now: time.Now}})
-	noErrors(b, err)
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- l.RunJobs(ctx) }()
-	b.Cleanup(func() {
-		stop()
-		if err := errors.Join(<-ended, p.store.Close()); err != nil {
-			b.Error(err)
-		}
-	})
+	p.RunScheduler()
 	return p
 }
 
@@ -130,14 +105,14 @@ func (p *pushBench) pushRound(b *testing.B) time.Duration {
 		all.Go(func() {
 			caller := relay.Caller{Enrolment: store.Enrolment{Key: h.Pub(), Name: h.Name}}
 			for _, it := range mail[i] {
-				if res, err := p.relay.Push(b.Context(), caller, []wire.PushItem{it}); err != nil || res[0].Status != relay.StatusAccepted {
+				if res, err := p.Relay.Push(b.Context(), caller, []wire.PushItem{it}); err != nil || res[0].Status != relay.StatusAccepted {
 					b.Errorf("push: got %+v, %v", res, err)
 				}
 			}
 		})
 	}
 	all.Go(func() {
-		if err := p.store.Update(b.Context(), func(tx store.Tx) error {
+		if err := p.Store.Update(b.Context(), func(tx store.Tx) error {
 			return tx.AddAlert(store.Alert{At: time.Now(), Kind: "crashed", Text: "another one"})
 		}); err != nil {
 			b.Error(err)
@@ -145,7 +120,7 @@ func (p *pushBench) pushRound(b *testing.B) time.Duration {
 	})
 	all.Wait()
 	took := time.Since(began)
-	if err := p.store.Update(b.Context(), func(tx store.Tx) error { // empty the queue for the next round
+	if err := p.Store.Update(b.Context(), func(tx store.Tx) error { // empty the queue for the next round
 		head, err := tx.Head(p.to.Pub())
 		if err == nil {
 			_, err = tx.AckThrough(p.to.Pub(), head)

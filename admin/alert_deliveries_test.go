@@ -31,20 +31,20 @@ func withDispatcher(o *admin.Options) {
 }
 
 func (r *rig) resolve(id, as string, dry bool) (admin.DeliveryResult, error) {
-	return r.ResolveDelivery(r.t.Context(), admin.DeliveryAction{Action: admin.Action{Actor: "anna", Reason: "looked"}, ID: id, As: as, DryRun: dry})
+	return r.ResolveDelivery(r.T.Context(), admin.DeliveryAction{Action: admin.Action{Actor: "anna", Reason: "looked"}, ID: id, As: as, DryRun: dry})
 }
 
 func TestDeliveriesAreFoundAndFiltered(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.write(func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		for n, state := range store.DeliveryStates {
-			d := inReview(fmt.Sprint("id-", n), r.clock().Add(time.Duration(n)*time.Minute))
+			d := inReview(fmt.Sprint("id-", n), r.Now().Add(time.Duration(n)*time.Minute))
 			d.Channel = []string{"ops", "mail"}[n%2]
 			d.State = state
 			switch state {
 			case store.DeliveryPending:
-				d.NextAt, d.EndedAt = r.clock(), time.Time{}
+				d.NextAt, d.EndedAt = r.Now(), time.Time{}
 			case store.DeliverySending:
 				d.EndedAt = time.Time{}
 			}
@@ -93,8 +93,8 @@ func TestDeliveriesAreFoundAndFiltered(t *testing.T) {
 func TestResolveADelivery(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.write(func(tx store.Tx) error {
-		return errors.Join(tx.PutDelivery(inReview("a", r.clock())), tx.PutDelivery(inReview("b", r.clock())), tx.PutDelivery(inReview("c", r.clock())))
+	r.Update(func(tx store.Tx) error {
+		return errors.Join(tx.PutDelivery(inReview("a", r.Now())), tx.PutDelivery(inReview("b", r.Now())), tx.PutDelivery(inReview("c", r.Now())))
 	})
 	for id, tt := range map[string]struct{ as, state string }{
 		"a": {"delivered", store.DeliveryDelivered}, "b": {"resend", store.DeliveryPending}, "c": {"discard", store.DeliveryDiscarded},
@@ -146,9 +146,9 @@ func TestResendToAChannelThatIsGone(t *testing.T) {
 		if tt.relay {
 			r = newRig(t, withDispatcher)
 		}
-		d := inReview("a", r.clock())
+		d := inReview("a", r.Now())
 		d.Channel, d.State = tt.channel, store.DeliveryFailed
-		r.write(func(tx store.Tx) error { return tx.PutDelivery(d) })
+		r.Update(func(tx store.Tx) error { return tx.PutDelivery(d) })
 		for _, dry := range []bool{true, false} {
 			if _, err := r.resolve("a", tt.as, dry); admin.Kind(err) != tt.want || (err == nil) != (tt.want == "") {
 				t.Errorf("%+v, dry %v: got %v", tt, dry, err)
@@ -192,13 +192,13 @@ func TestManualRotationPreventsDuplicateAlerts(t *testing.T) {
 	t.Parallel()
 	for actor, want := range map[string]string{"anna": store.DeliveryReview, relay.ActorStart: store.DeliveryFailed} { // failed means that a send was attempted
 		r := newRig(t)
-		r.write(func(tx store.Tx) error {
-			return tx.PutDelivery(store.Delivery{ID: "a", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliveryPending, CreatedAt: r.clock(), NextAt: r.clock()})
+		r.Update(func(tx store.Tx) error {
+			return tx.PutDelivery(store.Delivery{ID: "a", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliveryPending, CreatedAt: r.Now(), NextAt: r.Now()})
 		})
-		if _, err := r.relay.RotateEpoch(t.Context(), actor, "a copied volume"); err != nil {
+		if _, err := r.Relay.RotateEpoch(t.Context(), actor, "a copied volume"); err != nil {
 			t.Fatal(err)
 		}
-		c := delivery.New(delivery.Options{Store: r.store, Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: r.clock})
+		c := delivery.New(delivery.Options{Store: r.Store, Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: r.Now})
 		if _, err := c.Pass(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -216,8 +216,8 @@ func TestStatusOfDeliveries(t *testing.T) {
 	if err != nil || len(s.Deliveries) != len(store.DeliveryStates) || s.Waiting != nil || len(s.Problems) > 0 || len(r.Problems(t.Context())) > 0 {
 		t.Errorf("got %+v, %v; want nothing that waits", s, err)
 	}
-	r.write(func(tx store.Tx) error {
-		late, failed := inReview("b", r.clock().Add(time.Hour)), inReview("a", r.clock())
+	r.Update(func(tx store.Tx) error {
+		late, failed := inReview("b", r.Now().Add(time.Hour)), inReview("a", r.Now())
 		failed.State = store.DeliveryFailed
 		return errors.Join(tx.PutDelivery(late), tx.PutDelivery(failed))
 	})
@@ -235,15 +235,15 @@ func TestStatusOfDeliveries(t *testing.T) {
 func TestBackupWithoutAlerts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	d := inReview("a", r.clock())
+	d := inReview("a", r.Now())
 	d.Text = "a text that is looked for"
-	r.write(func(tx store.Tx) error { return tx.PutDelivery(d) })
-	for _, a := range []admin.BackupArgs{{}, {Redact: true}, {File: r.dir + "/own.db", Redact: true}, {File: r.dir + "/whole.db"}} {
+	r.Update(func(tx store.Tx) error { return tx.PutDelivery(d) })
+	for _, a := range []admin.BackupArgs{{}, {Redact: true}, {File: r.Dir + "/own.db", Redact: true}, {File: r.Dir + "/whole.db"}} {
 		job := admin.JobBackup
 		if a.File != "" {
 			job = admin.JobBackupFile
 		}
-		run := r.run(job, a)
+		run := r.RunJob(job, a)
 		var receipt backup.Manifest
 		if err := json.Unmarshal(run.Result, &receipt); err != nil || run.Outcome != "ok" || receipt.Redacted != a.Redact {
 			t.Fatalf("%+v: got %+v, %v; want a backup that says so", a, run, err)
@@ -256,7 +256,7 @@ func TestBackupWithoutAlerts(t *testing.T) {
 			t.Errorf("%+v: the text is in it: got %v, %v", a, has, err)
 		}
 	}
-	if run := r.run(admin.JobBackup, admin.BackupArgs{File: r.dir + "/x.db"}); run.Code != "BAD_REQUEST" {
+	if run := r.RunJob(admin.JobBackup, admin.BackupArgs{File: r.Dir + "/x.db"}); run.Code != "BAD_REQUEST" {
 		t.Errorf("a file for the folder's job: got %+v; want a bad request", run)
 	}
 }

@@ -13,177 +13,146 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-type accessStore interface {
-	store.Store
-	admin.Store
-	admin.AccessStore
-}
-
 // recordRig is a relay without jobs. Its record reaches the bucket only through flush.
 type recordRig struct {
-	testing.TB
-	local    *admin.Local
-	relay    *relay.Relay
-	store    accessStore
-	key      wire.PrivateKey
-	client   *offsite.Client
+	*admintest.Rig
+	bucket   *admintest.Bucket
 	uploaded atomic.Int64 // bytes of records
 }
 
-var testDeed = relay.Action{Actor: "ann", Reason: "a test"}
+var testAction = relay.Action{Actor: "ann", Reason: "a test"}
 
-func openSQLite(t testing.TB, key wire.PublicKey) accessStore {
-	st, err := testdb.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key})
-	noErrors(t, err)
-	t.Cleanup(func() { noErrors(t, st.Check(context.Background()), st.Close()) })
-	return st
+func openSQLite(t testing.TB, key wire.PublicKey) admintest.Store {
+	return admintest.OpenSQLite(t, sqlite.Options{Key: key})
 }
 
-func openPostgres(t testing.TB, key wire.PublicKey) accessStore {
+func openPostgres(t testing.TB, key wire.PublicKey) admintest.Store {
 	st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: key})
-	t.Cleanup(func() { noErrors(t, st.Check(context.Background())) })
+	t.Cleanup(func() { testkit.NoError(t, st.Check(context.Background())) })
 	return st
 }
 
-func newKey(t testing.TB) wire.PrivateKey {
-	key, err := wire.GenerateKey()
-	noErrors(t, err)
-	return key
-}
-
-func newRecordRig(t testing.TB, open func(testing.TB, wire.PublicKey) accessStore) *recordRig {
-	s3 := s3test.Start(t)
-	r := &recordRig{TB: t, key: newKey(t),
-		client: offsite.NewClient(offsite.Config{Endpoint: s3.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})}
-	s3.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+func newRecordRig(t testing.TB, open func(testing.TB, wire.PublicKey) admintest.Store) *recordRig {
+	r := &recordRig{bucket: admintest.StartBucket(t)}
+	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
 		if q.Method == http.MethodPut && strings.Contains(q.URL.Path, "/access/") {
 			r.uploaded.Add(q.ContentLength)
 		}
 		next.ServeHTTP(w, q)
 	})
-	r.store = open(t, r.key.Public())
-	var err error
-	r.relay, err = relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
-	noErrors(t, err)
-	dir := t.TempDir()
-	r.local, err = admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: r.key, AllowUnencrypted: true, Offsite: &admin.Offsite{Folder: r.folder()},
-		Backups: &backup.Folder{Dir: dir, StoreDir: dir, Key: r.key.Public(), Log: slog.New(slog.DiscardHandler), Now: time.Now}})
-	noErrors(t, err)
+	key := admintest.NewKey()
+	r.Rig = admintest.New(t, admintest.Options{Key: key, Store: open(t, key.Public()), Admin: []func(*admin.Options){r.bucket.Use}})
 	return r
 }
 
-func (r *recordRig) folder() *offsite.Folder {
-	return r.client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, r.key.Public())
-}
+func (r *recordRig) folder() *offsite.Folder { return r.bucket.Folder(r.Key.Public()) }
 
 // flush uploads the pending changes and returns their size.
 func (r *recordRig) flush() int64 {
-	noErrors(r, r.local.FlushRevocations(r.Context()))
+	testkit.NoError(r.T, r.FlushRevocations(r.T.Context()))
 	return r.uploaded.Swap(0)
 }
 
-func enrolIn(t testing.TB, st store.Store, keys ...wire.PublicKey) {
-	noErrors(t, st.Update(t.Context(), func(tx store.Tx) error {
-		for _, k := range keys {
-			if err := tx.PutEnrolment(store.Enrolment{Key: k, Name: "host", AuthorizedBy: "host-key", EnrolledAt: time.Now()}); err != nil {
-				return err
-			}
-		}
-		return nil
-	}))
+// hostsOf returns an enrolment for each key.
+func hostsOf(keys ...wire.PublicKey) (hosts []store.Enrolment) {
+	for _, k := range keys {
+		hosts = append(hosts, store.Enrolment{Key: k, Name: "host"})
+	}
+	return hosts
 }
 
 // approveHosts enrols and approves n hosts, and uploads the full record.
 func (r *recordRig) approveHosts(n int) (keys []wire.PublicKey) {
 	for range n {
-		keys = append(keys, newKey(r).Public())
+		keys = append(keys, admintest.NewKey().Public())
 	}
-	enrolIn(r, r.store, keys...)
+	r.AddHosts(hostsOf(keys...)...)
 	for some := range slices.Chunk(keys, 100) {
-		_, err := r.relay.Approve(r.Context(), some, testDeed)
-		noErrors(r, err)
+		_, err := r.Relay.Approve(r.T.Context(), some, testAction)
+		testkit.NoError(r.T, err)
 	}
 	r.flush()
 	return keys
 }
 
 func (r *recordRig) revoke(key wire.PublicKey) {
-	_, err := r.relay.RevokeHost(r.Context(), key, testDeed)
-	noErrors(r, err)
+	_, err := r.Relay.RevokeHost(r.T.Context(), key, testAction)
+	testkit.NoError(r.T, err)
 }
 
 // changeAtRandom makes one change to the record, and replaces the key of a host that rotates.
 func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
-	ctx, i := r.Context(), random.IntN(len(hosts))
+	ctx, i := r.T.Context(), random.IntN(len(hosts))
 	key := hosts[i].Public()
-	e, err := storeio.View(ctx, r.store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(key) })
-	if noErrors(r, err); !e.Live() {
+	e, err := storeio.View(ctx, r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(key) })
+	testkit.NoError(r.T, err)
+	if !e.Live() {
 		return
 	}
 	switch random.IntN(8) {
 	case 0:
-		_, err = r.relay.RevokeHost(ctx, key, testDeed)
+		_, err = r.Relay.RevokeHost(ctx, key, testAction)
 	case 1, 2:
-		next := newKey(r)
-		if _, refused := r.relay.Rotate(ctx, wire.MakeRotation(hosts[i], next, "host", wire.EncPublicKey{1}, time.Now())); refused == nil {
+		next := admintest.NewKey()
+		if _, refused := r.Relay.Rotate(ctx, wire.MakeRotation(hosts[i], next, "host", wire.EncPublicKey{1}, time.Now())); refused == nil {
 			hosts[i] = next
 		}
 	case 3:
-		_, err = r.relay.Block(ctx, key, time.Time{}, testDeed)
+		_, err = r.Relay.Block(ctx, key, time.Time{}, testAction)
 	case 4:
 		var access offsite.Access
-		if access, err = r.store.Access(ctx); len(access.Denials) > 0 {
+		if access, err = r.Store.Access(ctx); len(access.Denials) > 0 {
 			d := access.Denials[random.IntN(len(access.Denials))]
-			_, err = r.relay.Unblock(ctx, relay.DenialRef{ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt}, testDeed)
+			_, err = r.Relay.Unblock(ctx, relay.DenialRef{ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt}, testAction)
 		}
 	case 5:
-		_, err = r.relay.Approve(ctx, []wire.PublicKey{key}, testDeed)
+		_, err = r.Relay.Approve(ctx, []wire.PublicKey{key}, testAction)
 	case 6:
-		_, _, err = r.relay.SetMaintenance(ctx, random.IntN(2) == 0, testDeed)
+		_, _, err = r.Relay.SetMaintenance(ctx, random.IntN(2) == 0, testAction)
 	case 7:
-		_, err = r.relay.BlockAccount(ctx, fmt.Sprint("account", i), testDeed)
+		_, err = r.Relay.BlockAccount(ctx, fmt.Sprint("account", i), testAction)
 	}
-	noErrors(r, err)
+	testkit.NoError(r.T, err)
 }
 
 // After any changes, a store that has only the hosts' first keys gets every decision from the
 // full record and the latest upload of changes.
-func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.PublicKey) accessStore) {
+func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.PublicKey) admintest.Store) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r, random := newRecordRig(t, open), rand.New(rand.NewPCG(seed, 0))
-			older := open(t, r.key.Public())
+			older := open(t, r.Key.Public())
 			hosts := make([]wire.PrivateKey, 12)
 			for i := range hosts {
-				hosts[i] = newKey(t)
-				enrolIn(t, r.store, hosts[i].Public())
-				enrolIn(t, older, hosts[i].Public())
+				hosts[i] = admintest.NewKey()
+				r.AddHosts(hostsOf(hosts[i].Public())...)
+				admintest.AddHosts(t, older, r.Now(), hostsOf(hosts[i].Public())...)
 			}
 			for step := range 60 {
-				if r.changeAtRandom(random, hosts); step%4 != 3 {
+				r.changeAtRandom(random, hosts)
+				if step%4 != 3 {
 					continue
 				}
-				if r.flush(); step%20 != 19 {
+				r.flush()
+				if step%20 != 19 {
 					continue
 				}
-				merging := relay.Detached(relay.Options{Store: older, Key: r.key, Limits: relay.DefaultLimits()})
-				noErrors(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
-				if got, want := describeAccess(t, older), describeAccess(t, r.store); !slices.Equal(got, want) {
+				merging := relay.Detached(relay.Options{Store: older, Key: r.Key, Limits: relay.DefaultLimits()})
+				testkit.NoError(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
+				if got, want := describeAccess(t, older), describeAccess(t, r.Store); !slices.Equal(got, want) {
 					t.Fatalf("step %d: got\n%s\nwant\n%s", step, strings.Join(got, "\n"), strings.Join(want, "\n"))
 				}
 			}
@@ -191,9 +160,9 @@ func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.Publ
 	}
 }
 
-func describeAccess(t *testing.T, st accessStore) (lines []string) {
+func describeAccess(t *testing.T, st admintest.Store) (lines []string) {
 	a, err := st.Access(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	for _, e := range a.Revoked {
 		lines = append(lines, "revoked "+e.Key.Fingerprint())
 	}
@@ -256,26 +225,26 @@ func BenchmarkRevocation(b *testing.B) {
 func TestMergeRevokesKeysRotatedMeanwhile(t *testing.T) {
 	t.Parallel()
 	for rotationsBefore := range 3 {
-		r, first := newRecordRig(t, openSQLite), newKey(t)
-		older := openSQLite(t, r.key.Public())
-		merging := relay.Detached(relay.Options{Store: older, Key: r.key, Limits: relay.DefaultLimits()})
-		bystander := newKey(t)
-		enrolIn(t, r.store, first.Public(), bystander.Public())
-		enrolIn(t, older, first.Public(), bystander.Public())
+		r, first := newRecordRig(t, openSQLite), admintest.NewKey()
+		older := openSQLite(t, r.Key.Public())
+		merging := relay.Detached(relay.Options{Store: older, Key: r.Key, Limits: relay.DefaultLimits()})
+		bystander := admintest.NewKey()
+		r.AddHosts(hostsOf(first.Public(), bystander.Public())...)
+		admintest.AddHosts(t, older, r.Now(), hostsOf(first.Public(), bystander.Public())...)
 		rotate := func(on *relay.Relay, key wire.PrivateKey, times int) wire.PublicKey {
 			for range times {
-				next := newKey(t)
+				next := admintest.NewKey()
 				_, err := on.Rotate(t.Context(), wire.MakeRotation(key, next, "host", wire.EncPublicKey{1}, time.Now()))
-				noErrors(t, err)
+				testkit.NoError(t, err)
 				key = next
 			}
 			return key.Public()
 		}
-		r.revoke(rotate(r.relay, first, rotationsBefore))
+		r.revoke(rotate(r.Relay, first, rotationsBefore))
 		r.flush()
 		thief, innocent := rotate(merging, first, 2), rotate(merging, bystander, 2)
 
-		noErrors(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
+		testkit.NoError(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
 		got := describeAccess(t, older)
 		if !slices.Contains(got, "revoked "+thief.Fingerprint()) || slices.Contains(got, "revoked "+innocent.Fingerprint()) {
 			t.Errorf("%d rotations before the revocation: got %q; want %s revoked and %s live", rotationsBefore, got, thief.Fingerprint(), innocent.Fingerprint())

@@ -10,28 +10,25 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // newBucketRig returns a rig with a bucket. Nothing syncs it in the background.
-func newBucketRig(t *testing.T) (r *rig, s3 *s3test.Server) {
-	r = newRig(t, withoutSchedules, func(o *admin.Options) {
-		var useBucket func(*admin.Options)
-		s3, useBucket = (&cluster{t: t, key: o.Key}).bucket()
-		useBucket(o)
-	})
-	return r, s3
+func newBucketRig(t *testing.T) (*rig, *admintest.Bucket) {
+	bucket := admintest.StartBucket(t)
+	return newRig(t, withoutSchedules, bucket.Use), bucket
 }
 
 func (r *rig) wantConditions(ids ...string) {
-	r.t.Helper()
-	status, err := r.Status(r.t.Context())
-	noErrors(r.t, err)
+	r.T.Helper()
+	status, err := r.Status(r.T.Context())
+	testkit.NoError(r.T, err)
 	if !slices.EqualFunc(status.Conditions, ids, func(c admin.Condition, id string) bool { return c.ID == id }) {
-		r.t.Errorf("got %+v; want the conditions %q", status.Conditions, ids)
+		r.T.Errorf("got %+v; want the conditions %q", status.Conditions, ids)
 	}
 }
 
@@ -40,11 +37,11 @@ func TestWaitingForAMergeIsAProblem(t *testing.T) {
 	t.Parallel()
 	r, _ := newBucketRig(t)
 	mark := func(reason string) {
-		noErrors(t, r.store.Update(t.Context(), func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, reason) }))
+		testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, reason) }))
 	}
 	mark("of a failover")
 	r.wantConditions()
-	r.now.Add((11 * time.Second).Milliseconds())
+	r.Clock.Advance(11 * time.Second)
 	r.wantConditions("bucket-ahead")
 	mark("")
 	r.wantConditions()
@@ -65,14 +62,14 @@ func TestSlowListingDoesNotHideANewBackup(t *testing.T) {
 		early := httptest.NewRecorder()
 		next.ServeHTTP(early, q)
 		run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "test"})
-		if err != nil || r.await(run).Outcome != store.OutcomeOK {
+		if err != nil || r.AwaitRun(run).Outcome != store.OutcomeOK {
 			t.Errorf("the backup failed: %v", err)
 		}
-		r.now.Add(time.Second.Milliseconds())
+		r.Clock.Advance(time.Second)
 		_, _ = early.Body.WriteTo(w) // Backups reports a failure
 	})
 	_, err := r.Backups(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	if !delayed.Load() {
 		t.Fatal("the bucket was not listed")
 	}

@@ -2,25 +2,26 @@ package admin_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Once a relay has served with encrypted backups, a command refuses to write an unencrypted
 // one without --plain. The settings of the serving relay decide.
 func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	var o admin.Options
 	r := newRig(t, func(x *admin.Options) { o = *x })
 	command := r.Local
@@ -31,22 +32,17 @@ func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 		folder.Recipients, folder.Log = to, slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		mine.Backups, mine.BackupSchedule, mine.DrillSchedule = &folder, "", ""
 		l, err := admin.NewLocal(mine)
-		noErrors(t, err)
+		testkit.NoError(t, err)
 		return l
 	}
 	// serve runs a relay for the duration of one backup.
 	serve := func(to ...age.Recipient) jobs.Run {
 		t.Helper()
 		r.Local = service(to...)
-		noErrors(t, r.Started(t.Context()))
-		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- r.RunJobs(ctx) }()
-		run := r.run(admin.JobBackup, nil)
+		testkit.NoError(t, r.Started(t.Context()))
+		stop := r.RunScheduler()
+		run := r.RunJob(admin.JobBackup, nil)
 		stop()
-		if <-ended != nil {
-			t.Error("the jobs ended with an error")
-		}
 		r.Local = command
 		return run
 	}
@@ -64,8 +60,8 @@ func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 	}
 	ask := func(job string, a admin.BackupArgs, want string) {
 		t.Helper()
-		r.now.Add(1000)
-		if got := how(r.run(job, a)); got != want {
+		r.Clock.Advance(time.Second)
+		if got := how(r.RunJob(job, a)); got != want {
 			t.Errorf("%s %+v: got %s; want %s", job, a, got, want)
 		}
 	}
@@ -86,7 +82,7 @@ func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 	if logged.Len() > 0 {
 		t.Errorf("got %s; want no warning", &logged)
 	}
-	r.now.Add(1000)
+	r.Clock.Advance(time.Second)
 	if got := how(serve()); got != "refused" {
 		t.Errorf("a relay that lost its recipients: got %s; want refused", got)
 	}
@@ -106,7 +102,7 @@ func TestEndOfEncryptionIsLoggedOnlyOnceStored(t *testing.T) {
 		o.Store, o.AllowUnencrypted = fullDisk{o.Store}, true
 		o.Backups.Log = slog.New(slog.NewTextHandler(&logged, nil))
 	})
-	r.write(func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, []byte("true")) })
+	r.Update(func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, []byte("true")) })
 	if err := r.Started(t.Context()); !errors.Is(err, store.ErrFull) {
 		t.Fatalf("got %v; want the store's error", err)
 	}

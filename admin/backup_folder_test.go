@@ -16,13 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // problems returns the problems of Status that mention backups.
 func (r *rig) problems() string {
-	r.t.Helper()
-	s, err := r.Status(r.t.Context())
-	noErrors(r.t, err)
+	r.T.Helper()
+	s, err := r.Status(r.T.Context())
+	testkit.NoError(r.T, err)
 	var list []string
 	for _, p := range s.Problems {
 		if strings.Contains(p, "backup") {
@@ -37,32 +38,32 @@ func TestUnmountedFolder(t *testing.T) {
 	for _, below := range []string{"", "backups/relay"} {
 		mount := filepath.Join(t.TempDir(), "mnt")
 		r := newRig(t, func(o *admin.Options) { o.Backups.Dir = filepath.Join(mount, below) })
-		r.mustRun(admin.JobBackup, nil)
-		noErrors(t, os.Rename(mount, mount+".away"), os.Mkdir(mount, 0o700))
+		r.MustRunJob(admin.JobBackup, nil)
+		testkit.NoError(t, os.Rename(mount, mount+".away"), os.Mkdir(mount, 0o700))
 
 		r.Begin()
 		for _, job := range []string{admin.JobBackup, admin.JobDrill} {
-			if run := r.run(job, nil); run.Code != "REFUSED" || !strings.Contains(run.Detail, "--new-folder") {
+			if run := r.RunJob(job, nil); run.Code != "REFUSED" || !strings.Contains(run.Detail, "--new-folder") {
 				t.Errorf("got %+v; want a refusal that names --new-folder", run)
 			}
 		}
-		r.mustRun(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
-		r.run(admin.JobDisk, nil)
+		r.MustRunJob(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
+		r.RunJob(admin.JobDisk, nil)
 		r.wantAlerts(t, "unmounted", "backup-failed", "drill-failed", "backup-folder: the backup folder is not the one")
 		if left, _ := os.ReadDir(mount); len(left) > 0 || !strings.Contains(r.problems(), "mount its disk") {
 			t.Errorf("got %v under the mount point, problems %q; want nothing there and a problem", left, r.problems())
 		}
 
-		noErrors(t, os.Remove(mount), os.Rename(mount+".away", mount))
-		r.mustRun(admin.JobDrill, nil)
+		testkit.NoError(t, os.Remove(mount), os.Rename(mount+".away", mount))
+		r.MustRunJob(admin.JobDrill, nil)
 
-		noErrors(t, os.RemoveAll(mount))
+		testkit.NoError(t, os.RemoveAll(mount))
 		run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "test", Confirm: true})
-		if run = r.await(run); err != nil || run.Outcome != "ok" || r.problems() != "" {
+		if run = r.AwaitRun(run); err != nil || run.Outcome != "ok" || r.problems() != "" {
 			t.Errorf("accepted: got %+v, %v, problems %q", run, err, r.problems())
 		}
-		noErrors(t, os.RemoveAll(mount))
-		if run := r.run(admin.JobBackup, nil); run.Code != "REFUSED" {
+		testkit.NoError(t, os.RemoveAll(mount))
+		if run := r.RunJob(admin.JobBackup, nil); run.Code != "REFUSED" {
 			t.Errorf("the accepted folder is gone: got %+v; want a refusal", run)
 		}
 	}
@@ -72,30 +73,30 @@ func TestFolderThatMayBeRecreated(t *testing.T) {
 	t.Parallel()
 	var folder *backup.Folder
 	r := newRig(t, func(o *admin.Options) { folder = o.Backups })
-	r.mustRun(admin.JobBackup, nil)
-	noErrors(t, os.RemoveAll(folder.Dir))
-	r.mustRun(admin.JobBackup, nil) // the default folder
+	r.MustRunJob(admin.JobBackup, nil)
+	testkit.NoError(t, os.RemoveAll(folder.Dir))
+	r.MustRunJob(admin.JobBackup, nil) // the default folder
 
 	first := t.TempDir()
 	for _, dir := range []string{first, t.TempDir()} {
 		folder.Dir = dir
-		r.mustRun(admin.JobBackup, nil)
+		r.MustRunJob(admin.JobBackup, nil)
 	}
-	noErrors(t, folder.ForgetOthers(), os.RemoveAll(first)) // as a start with the new setting does
+	testkit.NoError(t, folder.ForgetOthers(), os.RemoveAll(first)) // as a start with the new setting does
 	folder.Dir = first
-	r.mustRun(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
 }
 
 func TestUnusableFolderIsReportedAtStart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	noErrors(t, os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600), os.Chmod(dir, 0o777))
-	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, time.Minute })
+	testkit.NoError(t, os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600), os.Chmod(dir, 0o777))
+	r := newRig(t, func(o *admin.Options) { o.Backups.Dir = dir })
 	r.Begin()
 	if got := r.problems(); !strings.Contains(got, "other users can write") {
 		t.Errorf("got %q; want the folder's mode", got)
 	}
-	noErrors(t, os.Chmod(dir, 0o700))
+	testkit.NoError(t, os.Chmod(dir, 0o700))
 	if got := r.problems(); got != "" {
 		t.Errorf("after chmod: got %q; want no problem", got)
 	}
@@ -106,6 +107,7 @@ func TestBlockedBackupIsAbandoned(t *testing.T) {
 	t.Parallel()
 	blocked, release := make(chan struct{}), make(chan struct{})
 	r := newRig(t, func(o *admin.Options) {
+		o.FolderTimeout = time.Second // how long Close waits for the job
 		o.Backups.Free = func(string) (int64, error) {
 			close(blocked)
 			<-release
@@ -115,8 +117,8 @@ func TestBlockedBackupIsAbandoned(t *testing.T) {
 	defer close(release)
 	run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "test"})
 	<-blocked
-	noErrors(t, err, r.Close())
-	if run = r.await(run); run.Detail != jobs.ErrStopped.Error() {
+	testkit.NoError(t, err, r.Close())
+	if run = r.AwaitRun(run); run.Detail != jobs.ErrStopped.Error() {
 		t.Errorf("got %+v; want it stopped", run)
 	}
 }
@@ -141,19 +143,16 @@ func TestRetentionShortfall(t *testing.T) {
 		o.Store, o.BackupSchedule, o.DrillSchedule = smallDevice{o.Store, &free}, "", ""
 		o.Backups.Free = func(string) (int64, error) { return free.Load(), nil }
 	})
-	r.mustRun(admin.JobBackup, nil)
-	r.mustRun(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
 
 	free.Store(50 << 20) // mail is refused below 32 MiB
-	ctx, stop := context.WithCancel(t.Context())
-	stopped := make(chan error)
-	go func() { stopped <- r.RunJobs(ctx) }()
-	defer func() { stop(); noErrors(t, <-stopped) }()
-	waitUntil(t, "a backup is pruned", func() bool { return len(r.logged("backup-prune")) > 0 })
+	r.RunScheduler()
+	testkit.WaitUntil(t, "a backup is pruned", func() bool { return len(r.logged("backup-prune")) > 0 })
 
 	const want = "there is disk space for only 1 of 2 backups"
 	var result backup.Manifest
-	noErrors(t, json.Unmarshal(r.mustRun(admin.JobBackup, nil).Result, &result))
+	testkit.NoError(t, json.Unmarshal(r.MustRunJob(admin.JobBackup, nil).Result, &result))
 	list, err := r.Backups(t.Context())
 	if err != nil || len(list) != 1 {
 		t.Fatalf("got %+v, %v; want one backup", list, err)
@@ -165,24 +164,24 @@ func TestRetentionShortfall(t *testing.T) {
 	}
 	r.wantAlerts(t, "short of space", "backup-space: "+want)
 	free.Store(1 << 30)
-	waitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
+	testkit.WaitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
 
 func TestDrillSkipsAFailedBackup(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.mustRun(admin.JobBackup, nil)
-	r.mustRun(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
 	list, err := r.Backups(t.Context())
-	noErrors(t, err, os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600))
-	if run := r.run(admin.JobDrill, nil); run.Code != "UNHEALTHY" {
+	testkit.NoError(t, err, os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600))
+	if run := r.RunJob(admin.JobDrill, nil); run.Code != "UNHEALTHY" {
 		t.Fatalf("got %+v; want a failed drill", run)
 	}
-	if run := r.mustRun(admin.JobDrill, nil); !strings.HasPrefix(run.Detail, filepath.Base(list[1].Path)) || !strings.Contains(r.problems(), "failed a verification or drill") {
+	if run := r.MustRunJob(admin.JobDrill, nil); !strings.HasPrefix(run.Detail, filepath.Base(list[1].Path)) || !strings.Contains(r.problems(), "failed a verification or drill") {
 		t.Errorf("got %q, problems %q; want the older backup drilled, and a problem", run.Detail, r.problems())
 	}
-	r.advance(time.Minute)
-	r.mustRun(admin.JobBackup, nil)
+	r.Clock.Advance(time.Minute)
+	r.MustRunJob(admin.JobBackup, nil)
 	if got := r.problems(); got != "" {
 		t.Errorf("after a new backup: got %q; want no problem", got)
 	}
@@ -190,17 +189,17 @@ func TestDrillSkipsAFailedBackup(t *testing.T) {
 
 func TestFailuresOfEarlierVersionsAreKept(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(o *admin.Options) { o.FolderTimeout = time.Minute })
-	r.mustRun(admin.JobBackup, nil)
+	r := newRig(t)
+	r.MustRunJob(admin.JobBackup, nil)
 	list, err := r.Backups(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	row := fmt.Sprintf(`{%q:{"sha256":%q,"at":"2026-10-02T12:00:00Z","fault":"items: wrong"}}`, filepath.Base(list[0].Path), list[0].Receipt.SHA256)
-	r.write(func(tx store.Tx) error { return tx.SetState("bad-backups", []byte(row)) })
+	r.Update(func(tx store.Tx) error { return tx.SetState("bad-backups", []byte(row)) })
 	r.Begin()
 	if !strings.Contains(r.problems(), "failed a verification or drill") {
 		t.Errorf("got %q; want the backup reported", r.problems())
 	}
-	r.mustRun(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})
+	r.MustRunJob(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})
 	r.Begin()
 	if got := r.problems(); got != "" {
 		t.Errorf("after a good verification: got %q; want no problem", got)

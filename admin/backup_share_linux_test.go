@@ -14,16 +14,17 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Not parallel: it counts goroutines.
 func TestHungShare(t *testing.T) {
 	dir, server := sharetest.Mount(t, t.TempDir())
-	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, 100*time.Millisecond })
-	r.mustRun(admin.JobBackup, nil)
-	noErrors(t, server.Signal(syscall.SIGSTOP))
+	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, 500*time.Millisecond })
+	r.MustRunJob(admin.JobBackup, nil)
+	testkit.NoError(t, server.Signal(syscall.SIGSTOP))
 	defer server.Signal(syscall.SIGCONT)
-	waitUntil(t, "the hang is reported", func() bool { return strings.Contains(r.problems(), "is not responding") })
+	testkit.WaitUntil(t, "the hang is reported", func() bool { return strings.Contains(r.problems(), "is not responding") })
 
 	r.Begin()
 	before := runtime.NumGoroutine()
@@ -35,20 +36,20 @@ func TestHungShare(t *testing.T) {
 	if _, err := r.Backups(t.Context()); err == nil {
 		t.Error("got a list; want an error")
 	}
-	if run := r.run(admin.JobBackup, nil); !strings.Contains(run.Detail, "is not responding") {
+	if run := r.RunJob(admin.JobBackup, nil); !strings.Contains(run.Detail, "is not responding") {
 		t.Errorf("got %+v; want a failed backup", run)
 	}
-	r.mustRun(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
-	r.run(admin.JobDisk, nil)
+	r.MustRunJob(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
+	r.RunJob(admin.JobDisk, nil)
 	r.wantAlerts(t, "hung", "backup-failed", "backup-folder: the backup folder is not responding")
 	if after := runtime.NumGoroutine(); after > before+10 {
 		t.Errorf("got %d goroutines; want about %d", after, before)
 	}
 
-	noErrors(t, server.Signal(syscall.SIGCONT))
-	waitUntil(t, "the folder responds", func() bool { return !strings.HasPrefix(r.problems(), "the backup folder") })
-	r.mustRun(admin.JobBackup, nil)
-	waitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
+	testkit.NoError(t, server.Signal(syscall.SIGCONT))
+	testkit.WaitUntil(t, "the folder responds", func() bool { return !strings.HasPrefix(r.problems(), "the backup folder") })
+	r.MustRunJob(admin.JobBackup, nil)
+	testkit.WaitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
 
 func TestShareWithFixedModes(t *testing.T) {
@@ -63,23 +64,23 @@ func TestShareWithFixedModes(t *testing.T) {
 			dir, _ := sharetest.Mount(t, t.TempDir(), strings.Fields(options)...)
 			id, err := age.GenerateX25519Identity()
 			idFile := filepath.Join(t.TempDir(), "identity")
-			noErrors(t, err, os.WriteFile(idFile, []byte(id.String()), 0o600))
+			testkit.NoError(t, err, os.WriteFile(idFile, []byte(id.String()), 0o600))
 			var partial string
 			r := newRig(t, func(o *admin.Options) {
 				o.Backups.Dir, o.Backups.Keep, o.Backups.Recipients = dir, 1, []age.Recipient{id.Recipient()}
-				o.IdentityFile, o.FolderTimeout = idFile, time.Minute
+				o.IdentityFile = idFile
 				partial = filepath.Join(dir, "cut.db."+strings.ReplaceAll(o.Backups.Key.Fingerprint(), "-", "")[:8]+".partial")
 			})
-			noErrors(t, os.WriteFile(partial, nil, 0o600), os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600))
+			testkit.NoError(t, os.WriteFile(partial, nil, 0o600), os.WriteFile(filepath.Join(dir, "theirs"), nil, 0o600))
 			r.Begin()
-			r.mustRun(admin.JobBackup, nil)
-			r.mustRun(admin.JobBackup, nil)
-			r.mustRun(admin.JobDrill, nil)
+			r.MustRunJob(admin.JobBackup, nil)
+			r.MustRunJob(admin.JobBackup, nil)
+			r.MustRunJob(admin.JobDrill, nil)
 			list, err := r.Backups(t.Context())
 			if _, left := os.Stat(partial); err != nil || len(list) != 1 || left == nil || r.problems() != "" {
 				t.Fatalf("got %+v, %v, partial file %v, problems %q; want one backup and nothing else", list, err, left, r.problems())
 			}
-			r.mustRun(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})
+			r.MustRunJob(admin.JobVerify, admin.VerifyArgs{File: list[0].Path})
 		})
 	}
 }
@@ -90,18 +91,18 @@ func TestReadOnlyShare(t *testing.T) {
 	disk := t.TempDir()
 	dir, _ := sharetest.Mount(t, disk, "-r")
 	var folder *backup.Folder
-	r := newRig(t, func(o *admin.Options) { folder, o.Backups.Dir, o.FolderTimeout = o.Backups, disk, time.Minute })
-	r.mustRun(admin.JobBackup, nil)
+	r := newRig(t, func(o *admin.Options) { folder, o.Backups.Dir = o.Backups, disk })
+	r.MustRunJob(admin.JobBackup, nil)
 	folder.Dir = dir
 	r.Begin()
 	if got := r.problems(); !strings.Contains(got, "read-only") {
 		t.Errorf("got %q; want the folder reported", got)
 	}
-	r.mustRun(admin.JobDrill, nil)
+	r.MustRunJob(admin.JobDrill, nil)
 	list, err := r.Backups(t.Context())
 	name := filepath.Base(list[0].Path)
-	noErrors(t, err, os.WriteFile(filepath.Join(disk, name), make([]byte, list[0].Receipt.Bytes), 0o600))
-	r.run(admin.JobVerify, admin.VerifyArgs{File: name})
+	testkit.NoError(t, err, os.WriteFile(filepath.Join(disk, name), make([]byte, list[0].Receipt.Bytes), 0o600))
+	r.RunJob(admin.JobVerify, admin.VerifyArgs{File: name})
 	if list, err = r.Backups(t.Context()); err != nil || list[0].Verified {
 		t.Errorf("got %+v, %v; want it listed as failed", list, err)
 	}

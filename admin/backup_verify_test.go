@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The verify job accepts a backup's name or path. A bad backup fails as UNHEALTHY, with a
@@ -18,7 +19,7 @@ import (
 func TestVerifyJob(t *testing.T) {
 	t.Parallel()
 	identity, err := age.GenerateX25519Identity()
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	sealed := false
 	var folder *backup.Folder
 	r := newRig(t, func(o *admin.Options) { folder = o.Backups })
@@ -29,7 +30,7 @@ func TestVerifyJob(t *testing.T) {
 		if sealed {
 			folder.Recipients = []age.Recipient{identity.Recipient()}
 		}
-		if run := r.run(admin.JobBackup, nil); run.Outcome != "ok" {
+		if run := r.RunJob(admin.JobBackup, nil); run.Outcome != "ok" {
 			t.Fatalf("got %+v; want a backup", run)
 		}
 		list, err := r.Backups(t.Context())
@@ -39,15 +40,15 @@ func TestVerifyJob(t *testing.T) {
 		return list[0].Path
 	}
 	good := take()
-	bad := filepath.Join(r.dir, "bad.db")
+	bad := filepath.Join(r.Dir, "bad.db")
 	b, err := os.ReadFile(good)
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	b[len(b)/2] ^= 1
-	noErrors(t, os.WriteFile(bad, b, 0o600))
+	testkit.NoError(t, os.WriteFile(bad, b, 0o600))
 	sealed = true
 	encrypted := take()
-	ids := filepath.Join(r.dir, "identity.txt")
-	noErrors(t, os.WriteFile(ids, []byte(identity.String()+"\n"), 0o600))
+	ids := filepath.Join(r.Dir, "identity.txt")
+	testkit.NoError(t, os.WriteFile(ids, []byte(identity.String()+"\n"), 0o600))
 	for _, tt := range []struct {
 		name string
 		args any
@@ -66,7 +67,7 @@ func TestVerifyJob(t *testing.T) {
 		{"a relative identity path", admin.VerifyArgs{File: good, Identity: "identity.txt"}, "BAD_REQUEST", "absolute path"},
 		{"unknown arguments", map[string]int{"n": 1}, "BAD_REQUEST", "unknown field"},
 	} {
-		run := r.run(admin.JobVerify, tt.args)
+		run := r.RunJob(admin.JobVerify, tt.args)
 		if (run.Outcome == "ok") != (tt.code == "") || run.Code != tt.code || !strings.Contains(run.Detail, tt.part) {
 			t.Errorf("%s: got %+v; want kind %q and %q", tt.name, run, tt.code, tt.part)
 		}
@@ -97,24 +98,24 @@ func TestFailedVerificationIsRemembered(t *testing.T) {
 		return list[0], strings.Join(s.Problems, "\n"), s.Backup
 	}
 	for range 2 {
-		if run := r.run(admin.JobBackup, nil); run.Outcome != "ok" {
+		if run := r.RunJob(admin.JobBackup, nil); run.Outcome != "ok" {
 			t.Fatalf("got %+v; want a backup", run)
 		}
 	}
 	e, _, _ := newest()
 	name := filepath.Base(e.Path)
 	b, err := os.ReadFile(e.Path)
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	rot := func(where int) {
 		t.Helper()
 		b[where] ^= 1
-		noErrors(t, os.WriteFile(e.Path, b, 0o600))
+		testkit.NoError(t, os.WriteFile(e.Path, b, 0o600))
 	}
 	rot(len(b) / 2)
 	if _, alarms, _ := newest(); strings.Contains(alarms, name) {
 		t.Errorf("before verification: got %q", alarms)
 	}
-	if run := r.run(admin.JobVerify, admin.VerifyArgs{File: name}); run.Code != "UNHEALTHY" {
+	if run := r.RunJob(admin.JobVerify, admin.VerifyArgs{File: name}); run.Code != "UNHEALTHY" {
 		t.Fatalf("got %+v; want it found bad", run)
 	}
 	bad, alarms, good := newest()
@@ -122,16 +123,16 @@ func TestFailedVerificationIsRemembered(t *testing.T) {
 		t.Errorf("found bad: got %+v, alarms %q, the newest good one %+v", bad, alarms, good)
 	}
 	rot(len(b) / 2) // undo the damage
-	if run := r.run(admin.JobVerify, admin.VerifyArgs{File: e.Path}); run.Outcome != "ok" {
+	if run := r.RunJob(admin.JobVerify, admin.VerifyArgs{File: e.Path}); run.Outcome != "ok" {
 		t.Fatalf("got %+v; want it good", run)
 	}
 	if e, alarms, _ := newest(); !e.Verified || strings.Contains(alarms, name) {
 		t.Errorf("verified well: got %+v, alarms %q", e, alarms)
 	}
 	rot(len(b) / 2)
-	r.run(admin.JobVerify, admin.VerifyArgs{File: name})
+	r.RunJob(admin.JobVerify, admin.VerifyArgs{File: name})
 	for _, f := range []string{e.Path, e.Path + ".json"} {
-		noErrors(t, os.Remove(f))
+		testkit.NoError(t, os.Remove(f))
 	}
 	if _, alarms, _ := newest(); strings.Contains(alarms, name) {
 		t.Errorf("gone: got alarms %q", alarms)

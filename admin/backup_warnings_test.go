@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // failingLog is a store whose relay log rejects the entries of backups while fail is set.
@@ -55,32 +56,32 @@ func TestStatusReportsBackupWarnings(t *testing.T) {
 	restart := func(detail string) {
 		t.Helper()
 		o := options
-		o.Store = editedRuns{r.store, detail}
-		noErrors(t, r.Close())
+		o.Store = editedRuns{r.Store, detail}
+		testkit.NoError(t, r.Close())
 		var err error
 		r.Local, err = admin.NewLocal(o)
-		noErrors(t, err)
+		testkit.NoError(t, err)
 	}
 
 	fail.Store(true)
-	r.mustRun(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
 	want("a failed step", true)
 	restart("reworded")
 	want("a failed step in other words", true)
 
-	r.mustRun(admin.JobBackup, nil)
+	r.MustRunJob(admin.JobBackup, nil)
 	want("a clean run", false)
 	restart("a file; WARNING: in its name")
 	want("a clean run that quotes the marker", false)
 
 	restart("")
 	for detail, warned := range map[string]bool{"a.db: 0 items": false, "a.db: 0 items; WARNING: older backups could not be removed: busy": true} {
-		r.write(func(tx store.Tx) (err error) {
-			run := store.Run{Job: admin.JobBackup, AskedBy: "test", Holder: "an earlier release", StartedAt: r.clock()}
+		r.Update(func(tx store.Tx) (err error) {
+			run := store.Run{Job: admin.JobBackup, AskedBy: "test", Holder: "an earlier release", StartedAt: r.Now()}
 			if run.ID, err = tx.StartRun(run); err != nil {
 				return err
 			}
-			run.FinishedAt, run.Outcome, run.Detail = r.clock(), store.OutcomeOK, detail
+			run.FinishedAt, run.Outcome, run.Detail = r.Now(), store.OutcomeOK, detail
 			return tx.FinishRun(run, 10)
 		})
 		want(detail, warned)

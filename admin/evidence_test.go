@@ -13,24 +13,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func withEvidence(o *admin.Options) { o.Evidence = true }
 
 // events returns the type and payload of each event that is waiting to be projected.
 func (r *rig) events() (list []string) {
-	r.t.Helper()
-	if err := r.store.View(r.t.Context(), func(v store.Reader) error {
-		due, err := v.DueEvidence(r.clock(), 1000)
+	r.T.Helper()
+	if err := r.Store.View(r.T.Context(), func(v store.Reader) error {
+		due, err := v.DueEvidence(r.Now(), 1000)
 		for _, e := range due {
 			if why := evidence.CheckProjectable(embedded.RowOf(e).Event); why != nil {
-				r.t.Errorf("%s: %v; want an event that can be projected", e.Type, why)
+				r.T.Errorf("%s: %v; want an event that can be projected", e.Type, why)
 			}
 			list = append(list, e.Type+" "+e.Payload)
 		}
 		return err
 	}); err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	return list
 }
@@ -38,14 +39,14 @@ func (r *rig) events() (list []string) {
 func TestBackupAndDrillAreEvents(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
-	r.run(admin.JobBackup, nil)
-	r.run(admin.JobDrill, admin.DrillArgs{})
+	r.RunJob(admin.JobBackup, nil)
+	r.RunJob(admin.JobDrill, admin.DrillArgs{})
 	got := r.events()
 	if len(got) != 2 || !strings.HasPrefix(got[0], `relay.backup {"asked_by":"test","bytes":`) || !strings.Contains(got[1], `relay.drill {"asked_by":"test","checks":`) || !strings.Contains(got[1], `"passed":true`) {
 		t.Errorf("got %q; want a backup and a drill", got)
 	}
 	off := newRig(t)
-	off.run(admin.JobBackup, nil)
+	off.RunJob(admin.JobBackup, nil)
 	if got := off.events(); len(got) != 0 {
 		t.Errorf("off: got %q; want none", got)
 	}
@@ -56,20 +57,20 @@ func TestBackupAndDrillAreEvents(t *testing.T) {
 
 // poison adds n events that cannot be projected, numbered from 1.
 func (r *rig) poison(n int) (ids []int64) {
-	r.t.Helper()
-	r.write(func(tx store.Tx) error {
+	r.T.Helper()
+	r.Update(func(tx store.Tx) error {
 		ids = nil
 		for i := range n {
-			e := store.Evidence{Org: [16]byte{1}, Aggregate: fmt.Sprint("host ", i+1), Type: evidence.RelayAccepted, ResourceID: "x", At: r.clock(), Payload: "{}"}
+			e := store.Evidence{Org: [16]byte{1}, Aggregate: fmt.Sprint("host ", i+1), Type: evidence.RelayAccepted, ResourceID: "x", At: r.Now(), Payload: "{}"}
 			if err := tx.AddEvidence(e); err != nil {
 				return err
 			}
-			due, err := tx.DueEvidence(r.clock(), 1)
+			due, err := tx.DueEvidence(r.Now(), 1)
 			if err != nil {
 				return err
 			}
 			e = due[0]
-			e.State, e.ClaimedAt, e.Attempts, e.Reason = store.EvidencePoison, r.clock(), 8, "the sink failed"
+			e.State, e.ClaimedAt, e.Attempts, e.Reason = store.EvidencePoison, r.Now(), 8, "the sink failed"
 			if err := tx.MoveEvidence(e); err != nil {
 				return err
 			}
@@ -153,14 +154,8 @@ func TestEvidenceJob(t *testing.T) {
 	t.Parallel()
 	p := fakeProjector{make(chan struct{})}
 	r := newRig(t, withEvidence, func(o *admin.Options) { o.Projector = p; o.BackupSchedule, o.DrillSchedule = "", "" })
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- r.RunJobs(ctx) }()
-	<-p.done
-	cancel()
-	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
+	r.RunScheduler()
+	testkit.Receive(t, "a pass of the projector", p.done)
 }
 
 // failingProjector is a projector whose sink is unavailable.
@@ -173,12 +168,12 @@ func (failingProjector) Pass(context.Context) (string, error) {
 func TestFailingSinkIsAProblemWhileEventsWait(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence, func(o *admin.Options) { o.Projector = failingProjector{} })
-	r.run(admin.JobEvidence, nil)
+	r.RunJob(admin.JobEvidence, nil)
 	for _, want := range []bool{false, true} {
 		s, err := r.Status(t.Context())
 		if got := strings.Contains(strings.Join(s.Problems, "\n"), "the sink is unavailable"); err != nil || got != want {
 			t.Errorf("got %q, %v; want the sink reported: %v", s.Problems, err, want)
 		}
-		r.run(admin.JobBackup, nil) // records an event
+		r.RunJob(admin.JobBackup, nil) // records an event
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A backup is overdue two hours after it was due, but not before the last one, or the
@@ -32,11 +33,11 @@ func TestOverdueBackup(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, func(o *admin.Options) { o.BackupSchedule = tt.schedule })
 			if tt.backup {
-				r.run(admin.JobBackup, nil)
+				r.RunJob(admin.JobBackup, nil)
 			}
-			r.now.Add(tt.age.Milliseconds())
+			r.Clock.Advance(tt.age)
 			s, err := r.Status(t.Context())
-			noErrors(t, err)
+			testkit.NoError(t, err)
 			got := ""
 			for _, p := range s.Problems {
 				if strings.Contains(p, "successful backup") || strings.Contains(p, "no backup has succeeded") {

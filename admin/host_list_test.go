@@ -23,13 +23,13 @@ func TestEnrolmentFilters(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
 	why := admin.Action{Actor: "test", Reason: "noisy"}
-	for host, until := range map[string]time.Time{"beta": {}, "delta": r.clock().Add(time.Hour), "gamma": r.clock().Add(time.Minute)} {
+	for host, until := range map[string]time.Time{"beta": {}, "delta": r.Now().Add(time.Hour), "gamma": r.Now().Add(time.Minute)} {
 		if _, err := r.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: why, Key: key(host)}, Until: until}); err != nil {
 			t.Fatal(err)
 		}
-		r.now.Add(1)
+		r.Clock.Advance(time.Millisecond)
 	}
-	r.now.Add(2 * time.Minute.Milliseconds()) // gamma's block expires
+	r.Clock.Advance(2 * time.Minute) // gamma's block expires
 	blocked := func(f admin.EnrolmentFilter) []string {
 		t.Helper()
 		f.Paging, f.State = firstPage, admin.StateBlocked
@@ -68,15 +68,15 @@ func TestEnrolmentFilters(t *testing.T) {
 		}
 	}
 
-	r.write(func(tx store.Tx) error {
-		if err := tx.SetSeen(key("beta"), r.clock()); err != nil {
+	r.Update(func(tx store.Tx) error {
+		if err := tx.SetSeen(key("beta"), r.Now()); err != nil {
 			return err
 		}
-		return tx.PutSenderList(store.SenderList{Target: key("beta"), Senders: []wire.PublicKey{key("Alpha"), key("x")}, IAT: r.clock(), Record: []byte("{}"), Sig: "s"})
+		return tx.PutSenderList(store.SenderList{Target: key("beta"), Senders: []wire.PublicKey{key("Alpha"), key("x")}, IAT: r.Now(), Record: []byte("{}"), Sig: "s"})
 	})
 	e, err := r.Enrolment(t.Context(), key("beta"))
 	if err != nil || e.Name != "beta" || e.Items != 4 || e.Bytes != 8 || e.Senders == nil || *e.Senders != 2 || e.Denial == nil || e.Denial.Reason != "noisy" ||
-		!e.Denial.InForce || e.Denial.ID == 0 || !e.LastSeen.Equal(r.clock()) {
+		!e.Denial.InForce || e.Denial.ID == 0 || !e.LastSeen.Equal(r.Now()) {
 		t.Errorf("got %+v, %v; want all that is known of it", e, err)
 	}
 	if e, err = r.Enrolment(t.Context(), key("gamma")); err != nil || e.Denial != nil || e.Senders != nil || !e.LastSeen.IsZero() {

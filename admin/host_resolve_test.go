@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -46,16 +47,15 @@ func TestResolve(t *testing.T) {
 			t.Errorf("%q: got %v, %v; want %v", tt.text, got, err, tt.want)
 		}
 	}
-	r.write(func(tx store.Tx) error {
-		for i := range 30 {
-			k := key(fmt.Sprint("many ", i))
-			if err := tx.PutEnrolment(store.Enrolment{Key: k, Name: "many", AuthorizedBy: "host-key", EnrolledAt: r.clock()}); err != nil {
+	var many []store.Enrolment
+	for i := range 30 {
+		many = append(many, store.Enrolment{Key: key(fmt.Sprint("many ", i)), Name: "many"})
+	}
+	r.AddHosts(many...)
+	r.Update(func(tx store.Tx) error {
+		for _, e := range many[:25] {
+			if _, err := tx.Revoke(e.Key, r.Now()); err != nil {
 				return err
-			}
-			if i < 25 {
-				if _, err := tx.Revoke(k, r.clock()); err != nil {
-					return err
-				}
 			}
 		}
 		return nil
@@ -86,9 +86,7 @@ func TestResolveIsNotFooledByNames(t *testing.T) {
 			if !wire.ValidHostName(name) {
 				continue
 			}
-			r.write(func(tx store.Tx) error {
-				return tx.PutEnrolment(store.Enrolment{Key: key(fmt.Sprint("liar ", who, i)), Name: name, AuthorizedBy: "host-key", EnrolledAt: r.clock()})
-			})
+			r.AddHosts(store.Enrolment{Key: key(fmt.Sprint("liar ", who, i)), Name: name})
 		}
 		for _, text := range spellings(key(who)) {
 			if list, err := r.Resolve(t.Context(), text); err != nil || len(list) != 1 || list[0].Key != key(who) {
@@ -97,9 +95,7 @@ func TestResolveIsNotFooledByNames(t *testing.T) {
 		}
 	}
 	name := strings.ReplaceAll(key("nobody").Fingerprint(), "-", "")
-	r.write(func(tx store.Tx) error {
-		return tx.PutEnrolment(store.Enrolment{Key: key("odd"), Name: name, AuthorizedBy: "host-key", EnrolledAt: r.clock()})
-	})
+	r.AddHosts(store.Enrolment{Key: key("odd"), Name: name})
 	if list, err := r.Resolve(t.Context(), name); err != nil || len(list) != 1 || list[0].Key != key("odd") {
 		t.Errorf("a name that is no host's fingerprint: got %v, %v; want the host of that name", list, err)
 	}
@@ -125,7 +121,7 @@ func TestResolveFollowsRotationsAndRenames(t *testing.T) {
 
 	// The many keys of one host do not hide another host that had the name.
 	other := wiretest.NewHost("laptop")
-	noErrors(t, r.enrolAs(other, "laptop"), r.enrolAs(other, "printer"))
+	testkit.NoError(t, r.Enrol(other, "laptop"), r.Enrol(other, "printer"))
 	found, err := r.Resolve(t.Context(), "laptop")
 	renamed := slices.IndexFunc(found, func(e admin.Enrolment) bool { return e.Name == "printer" })
 	if err != nil || len(found) != 2 || renamed < 0 || !slices.Equal(found[renamed].HistoryOrZero().FormerNames, []string{"laptop"}) {
@@ -146,7 +142,7 @@ func TestFiltersMatchEveryKeyOfAHost(t *testing.T) {
 	r.put("studio", "d", "laptop2")
 	r.rotateKey("desk", "desk2")
 	_, err := r.Hold(t.Context(), admin.ItemAction{Action: byAnn, Items: []relay.ItemRef{held}})
-	noErrors(t, err)
+	testkit.NoError(t, err)
 
 	ctx, desk := t.Context(), key("desk")
 	for _, sender := range []wire.PublicKey{key("laptop"), key("laptop2")} {

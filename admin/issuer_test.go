@@ -18,7 +18,7 @@ import (
 // fakeIssuer is an issuer whose deny list tokens are plain text of the form "ID CLIENT...".
 type fakeIssuer struct {
 	authority.HostKey
-	r       *rig
+	now     func() time.Time
 	state   relay.IssuerState
 	list    string // the token that a pull returns
 	err     error  // returned by every fetch
@@ -31,9 +31,9 @@ func (f *fakeIssuer) VerifyDenials(_ context.Context, token string) (l relay.Den
 	if words[0] == "forged" {
 		return l, errors.New("its signature is bad")
 	}
-	l = relay.DenyList{ID: words[0], IAT: f.r.clock(), Expires: f.r.clock().Add(time.Hour)}
+	l = relay.DenyList{ID: words[0], IAT: f.now(), Expires: f.now().Add(time.Hour)}
 	for _, c := range words[1:] {
-		l.Deny = append(l.Deny, relay.DenyEntry{ClientID: c, Reason: "says the issuer", Until: f.r.clock().Add(time.Hour)})
+		l.Deny = append(l.Deny, relay.DenyEntry{ClientID: c, Reason: "says the issuer", Until: f.now().Add(time.Hour)})
 	}
 	return l, nil
 }
@@ -57,14 +57,10 @@ func (f *fakeIssuer) State() relay.IssuerState { return f.state }
 func hostedRig(t *testing.T) (*rig, *fakeIssuer) {
 	t.Helper()
 	f := &fakeIssuer{state: relay.IssuerState{Issuer: "https://accounts.example", URL: "https://accounts.example/keys", Keys: []string{"k1"}, Usable: true}}
-	r := newRig(t, func(o *admin.Options) {
-		var err error
-		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Version: "test", Limits: relay.DefaultLimits(), Authority: f, Now: o.Now})
-		noErrors(t, err)
-		o.Hosted, o.Issuer = true, f
-	})
-	f.r = r
-	f.state.FetchedAt = r.clock()
+	r := newRigWithRelay(t,
+		func(o *relay.Options) { o.Authority, f.now = f, o.Now },
+		func(o *admin.Options) { o.Hosted, o.Issuer = true, f })
+	f.state.FetchedAt = r.Now()
 	return r, f
 }
 
@@ -75,7 +71,7 @@ func TestDenyJob(t *testing.T) {
 	r, f := hostedRig(t)
 	step := func(want, detail string) {
 		t.Helper()
-		if run := r.run(admin.JobDeny, nil); run.Outcome != want || run.Detail != detail {
+		if run := r.RunJob(admin.JobDeny, nil); run.Outcome != want || run.Detail != detail {
 			t.Errorf("got %s: %s; want %s: %s", run.Outcome, run.Detail, want, detail)
 		}
 	}
@@ -98,9 +94,9 @@ func TestDenyJob(t *testing.T) {
 	}
 	// Expired denials are removed even while the issuer is down.
 	aDayLater := func(r *rig) {
-		r.advance(26 * time.Hour)
-		r.run(admin.JobHeartbeat, nil) // the scheduler sees a clock jump
-		if _, err := r.relay.SweepConfirmed(t.Context()); err != nil {
+		r.Clock.Advance(26 * time.Hour)
+		r.RunJob(admin.JobHeartbeat, nil) // the scheduler sees a clock jump
+		if _, err := r.Relay.SweepConfirmed(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -111,11 +107,11 @@ func TestDenyJob(t *testing.T) {
 	}
 
 	plain := newRig(t)
-	plain.write(func(tx store.Tx) error {
-		return tx.AddDenial(store.Denial{ClientID: "c", Source: "operator", AddedAt: plain.clock(), Until: plain.clock().Add(time.Hour)})
+	plain.Update(func(tx store.Tx) error {
+		return tx.AddDenial(store.Denial{ClientID: "c", Source: "operator", AddedAt: plain.Now(), Until: plain.Now().Add(time.Hour)})
 	})
 	aDayLater(plain)
-	if run := plain.run(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denials removed" {
+	if run := plain.RunJob(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denials removed" {
 		t.Errorf("without an issuer: got %+v; want one removed", run)
 	}
 }
@@ -124,11 +120,11 @@ func TestDenyJob(t *testing.T) {
 func TestKeysJob(t *testing.T) {
 	t.Parallel()
 	r, f := hostedRig(t)
-	if run := r.run(admin.JobJWKS, nil); run.Outcome != "ok" || run.Detail != "2 keys" || f.fetched != 1 {
+	if run := r.RunJob(admin.JobJWKS, nil); run.Outcome != "ok" || run.Detail != "2 keys" || f.fetched != 1 {
 		t.Errorf("got %+v after %d fetches; want one", run, f.fetched)
 	}
 	f.err = errors.New("the issuer answers 500")
-	if run := r.run(admin.JobJWKS, nil); run.Outcome != "failed" || run.Detail != "the issuer answers 500" {
+	if run := r.RunJob(admin.JobJWKS, nil); run.Outcome != "failed" || run.Detail != "the issuer answers 500" {
 		t.Errorf("got %+v; want it failed", run)
 	}
 	plain := newRig(t)
@@ -153,29 +149,29 @@ func TestIssuerProblems(t *testing.T) {
 	}{
 		{"well", func(*rig, *fakeIssuer) {}, nil, nil},
 		{"the last fetch failed", func(r *rig, f *fakeIssuer) {
-			f.state.Trouble, f.state.TroubleAt = "500 Internal Server Error", r.clock()
+			f.state.Trouble, f.state.TroubleAt = "500 Internal Server Error", r.Now()
 		}, []string{"cannot fetch the keys of the accounts issuer since 2026-10-02T12:00:00Z: 500 Internal Server Error"}, []string{bad}},
 		{"never fetched", func(_ *rig, f *fakeIssuer) { f.state = relay.IssuerState{URL: "https://x"} },
 			[]string{"new hosts are refused: the keys of the accounts issuer were never fetched; check that the relay can reach https://x"}, []string{tooOld}},
 		{"fetched too long ago", func(r *rig, f *fakeIssuer) {
-			f.state.Usable, f.state.Trouble, f.state.TroubleAt = false, "timeout", r.clock()
-			f.state.FetchedAt = r.clock().Add(-62 * time.Minute)
+			f.state.Usable, f.state.Trouble, f.state.TroubleAt = false, "timeout", r.Now()
+			f.state.FetchedAt = r.Now().Add(-62 * time.Minute)
 		}, []string{"new hosts are refused: the keys of the accounts issuer were fetched 1h2m0s ago, and expire after an hour; the last fetch failed: timeout"}, []string{tooOld}},
-		{"fetched in the future", func(r *rig, f *fakeIssuer) { f.state.Usable, f.state.FetchedAt = false, r.clock().Add(time.Hour) },
+		{"fetched in the future", func(r *rig, f *fakeIssuer) { f.state.Usable, f.state.FetchedAt = false, r.Now().Add(time.Hour) },
 			[]string{"new hosts are refused: the keys of the accounts issuer have a fetch time in the future"}, []string{tooOld}},
-		{"no deny list since the start", func(r *rig, _ *fakeIssuer) { r.now.Add(11 * time.Minute.Milliseconds()) },
+		{"no deny list since the start", func(r *rig, _ *fakeIssuer) { r.Clock.Advance(11 * time.Minute) },
 			[]string{"the deny list has not been fetched for 11m0s"}, []string{noList}},
-		{"just started", func(r *rig, _ *fakeIssuer) { r.now.Add(9 * time.Minute.Milliseconds()) }, nil, nil},
+		{"just started", func(r *rig, _ *fakeIssuer) { r.Clock.Advance(9 * time.Minute) }, nil, nil},
 		{"a recent deny list", func(r *rig, _ *fakeIssuer) {
-			r.now.Add(11 * time.Minute.Milliseconds())
-			r.run(admin.JobDeny, nil)
-			r.now.Add(time.Minute.Milliseconds())
+			r.Clock.Advance(11 * time.Minute)
+			r.RunJob(admin.JobDeny, nil)
+			r.Clock.Advance(time.Minute)
 		}, nil, nil},
 		{"a forged deny list since the last success", func(r *rig, f *fakeIssuer) {
-			r.run(admin.JobDeny, nil)
-			r.now.Add(11 * time.Minute.Milliseconds())
+			r.RunJob(admin.JobDeny, nil)
+			r.Clock.Advance(11 * time.Minute)
 			f.list = "forged c"
-			r.run(admin.JobDeny, nil)
+			r.RunJob(admin.JobDeny, nil)
 		}, []string{"the deny list has not been fetched for 11m0s: apply the deny list: its signature is bad", "a background job failed: deny: apply the deny list"},
 			[]string{noList, "a background job failed"}},
 	} {

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -24,8 +25,8 @@ import (
 func TestBackupAndDrillJobs(t *testing.T) {
 	r := newRig(t)
 	for range 3 {
-		r.now.Add(time.Minute.Milliseconds())
-		if run := r.run(admin.JobBackup, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "relay-") {
+		r.Clock.Advance(time.Minute)
+		if run := r.RunJob(admin.JobBackup, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "relay-") {
 			t.Fatalf("got %+v; want a backup", run)
 		}
 	}
@@ -43,7 +44,7 @@ func TestBackupAndDrillJobs(t *testing.T) {
 		t.Errorf("got %v; want the prune after the third backup", l)
 	}
 
-	run := r.run(admin.JobDrill, admin.DrillArgs{})
+	run := r.RunJob(admin.JobDrill, admin.DrillArgs{})
 	var drilled drill.Receipt
 	if err := json.Unmarshal(run.Result, &drilled); err != nil || run.Outcome != "ok" || !drilled.Passed || drilled.Source != drill.FromBackup {
 		t.Fatalf("got %+v, %v; want a drill that passed", run, err)
@@ -65,8 +66,8 @@ func TestBackupAndDrillJobs(t *testing.T) {
 // A failed run has an error code, from which a command derives its exit code.
 func TestJobsThatFail(t *testing.T) {
 	r := newRig(t)
-	there := filepath.Join(r.dir, "there.db")
-	noErrors(t, os.WriteFile(there, []byte("mine"), 0o600))
+	there := filepath.Join(r.Dir, "there.db")
+	testkit.NoError(t, os.WriteFile(there, []byte("mine"), 0o600))
 	for _, tt := range []struct {
 		name, job string
 		args      any
@@ -82,7 +83,7 @@ func TestJobsThatFail(t *testing.T) {
 		{"an invalid identity", admin.JobDrill, admin.DrillArgs{Identity: there}, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			run := r.run(tt.job, tt.args)
+			run := r.RunJob(tt.job, tt.args)
 			if run.Outcome != "failed" || tt.code != "" && run.Code != tt.code || !strings.Contains(run.Detail, tt.part) {
 				t.Errorf("got %+v; want it to fail as %s with %q", run, tt.code, tt.part)
 			}
@@ -104,9 +105,9 @@ func TestJobsThatFail(t *testing.T) {
 // After a clock jump, the sweep is refused and listed as a problem until the operator confirms it.
 func TestHeldSweep(t *testing.T) {
 	r := newRig(t)
-	at := time.UnixMilli(r.now.Load()).UTC()
+	at := r.Now()
 	body := []byte("sealed")
-	if err := r.store.Update(t.Context(), func(tx store.Tx) error {
+	if err := r.Store.Update(t.Context(), func(tx store.Tx) error {
 		for n := range 150 {
 			if _, err := tx.Insert(store.Item{Target: wire.PublicKey{1}, Kind: store.KindReceipt, ID: fmt.Sprintf("item number %04d", n), Sender: wire.PublicKey{2},
 				Hash: wire.Hash(body), AcceptedAt: at, ExpiresAt: at.Add(time.Hour), Wire: body}); err != nil {
@@ -117,9 +118,9 @@ func TestHeldSweep(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	r.now.Add((40 * 24 * time.Hour).Milliseconds())
-	noErrors(t, r.relay.SuspectClock(t.Context(), "a test"))
-	run := r.run(admin.JobSweep, nil)
+	r.Clock.Advance(40 * 24 * time.Hour)
+	testkit.NoError(t, r.Relay.SuspectClock(t.Context(), "a test"))
+	run := r.RunJob(admin.JobSweep, nil)
 	if run.Outcome != "failed" || run.Code != "REFUSED" || !strings.Contains(run.Detail, "150 of 150") {
 		t.Errorf("got %+v; want the sweep held", run)
 	}
@@ -131,7 +132,7 @@ func TestHeldSweep(t *testing.T) {
 	if run, err = r.StartJob(t.Context(), q); err != nil {
 		t.Fatal(err)
 	}
-	if run = r.await(run); run.Outcome != "ok" || !strings.HasPrefix(run.Detail, "150 expired") {
+	if run = r.AwaitRun(run); run.Outcome != "ok" || !strings.HasPrefix(run.Detail, "150 expired") {
 		t.Errorf("got %+v; want it done", run)
 	}
 }
@@ -170,7 +171,7 @@ func TestJobNames(t *testing.T) {
 			}
 		})
 		s, err := r.Status(t.Context())
-		noErrors(t, err)
+		testkit.NoError(t, err)
 		var got []string
 		for _, j := range s.Jobs {
 			got = append(got, j.Name)
@@ -189,7 +190,7 @@ func TestRequestedRunsAreLogged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "cli:ann"})
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	lines, err := r.Log(t.Context(), admin.LogFilter{Op: "run-job", Limit: 5})
 	if err != nil || len(lines) != 1 {
 		t.Fatalf("got %+v, %v; want one line", lines, err)
@@ -198,7 +199,7 @@ func TestRequestedRunsAreLogged(t *testing.T) {
 	if got := string(lines[0].Receipt); !strings.Contains(got, `"type":"relay-run-job"`) || !strings.Contains(got, want) {
 		t.Errorf("got %s; want %s", got, want)
 	}
-	if run = r.await(run); run.Outcome != "ok" {
+	if run = r.AwaitRun(run); run.Outcome != "ok" {
 		t.Fatalf("got %+v; want a backup", run)
 	}
 	lines, err = r.Log(t.Context(), admin.LogFilter{Op: "backup", Limit: 5})

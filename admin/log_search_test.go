@@ -10,14 +10,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // loggedOps returns the kinds of the matching entries, oldest first.
 func (r *rig) loggedOps(f admin.LogFilter) string {
-	r.t.Helper()
+	r.T.Helper()
 	f.Limit = 50
-	list, err := r.Log(r.t.Context(), f)
-	noErrors(r.t, err)
+	list, err := r.Log(r.T.Context(), f)
+	testkit.NoError(r.T, err)
 	var ops []string
 	for _, e := range slices.Backward(list) {
 		ops = append(ops, e.Op)
@@ -28,13 +29,13 @@ func (r *rig) loggedOps(f admin.LogFilter) string {
 func TestLogByActor(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.write(func(tx store.Tx) (err error) {
+	r.Update(func(tx store.Tx) (err error) {
 		for i, entry := range []string{
 			`{"actor":"cli:anna"}`, `{"asked_by":"tui:anna"}`, `{"actor":"tcp:192.0.2.7 cli:anna"}`,
 			`{"actor":"token:anna tcp:192.0.2.70 cli:root"}`, `{"actor":"tcp:192.0.2.7 token:anna"}`,
 			`{"actor":"token:annabel tcp:2001:db8::1 cli:joanna","reason":"anna","change":{"actor":"cli:anna"}}`, `{"actor":"cli:uid 7"}`,
 		} {
-			err = errors.Join(err, tx.AppendLog(r.clock(), fmt.Sprint(i), []byte(entry)))
+			err = errors.Join(err, tx.AppendLog(r.Now(), fmt.Sprint(i), []byte(entry)))
 		}
 		return err
 	})
@@ -53,7 +54,7 @@ func TestLogByHost(t *testing.T) {
 	r := newTraceRig(t)
 	r.send(r.alpha, r.beta)
 	_, err := r.Hold(t.Context(), r.first())
-	r.check(err)
+	testkit.NoError(r.T, err)
 	alpha := r.rotate(r.alpha)
 	r.forgetHost(alpha)
 	r.forgetHost(r.gamma)
@@ -80,9 +81,9 @@ func TestLogFiltersReachTheOldestEntry(t *testing.T) {
 	t.Parallel()
 	r := newTraceRig(t)
 	r.revoke(r.alpha)
-	r.write(func(tx store.Tx) (err error) {
+	r.Update(func(tx store.Tx) (err error) {
 		for i := range admin.MaxExamined + 1 {
-			err = errors.Join(err, tx.AppendLog(r.clock(), fmt.Sprint(i%100), []byte("{}")))
+			err = errors.Join(err, tx.AppendLog(r.Now(), fmt.Sprint(i%100), []byte("{}")))
 		}
 		return err
 	})
@@ -98,13 +99,13 @@ func TestLogOfLongReceipts(t *testing.T) {
 	r := newRig(t)
 	const lines = 120
 	long := `{"v":1,"x":"` + strings.Repeat("x", 111_000) + `"}`
-	r.write(func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		for i := range lines {
-			if err := tx.AppendLog(r.clock(), []string{"hold", "release"}[i%2], []byte(long)); err != nil {
+			if err := tx.AppendLog(r.Now(), []string{"hold", "release"}[i%2], []byte(long)); err != nil {
 				return err
 			}
 		}
-		return tx.AppendLog(r.clock(), "discard", []byte(`{"v":1,"x":"`+strings.Repeat("y", 3<<20)+`"}`))
+		return tx.AppendLog(r.Now(), "discard", []byte(`{"v":1,"x":"`+strings.Repeat("y", 3<<20)+`"}`))
 	})
 	l := &measuredLog{Service: r.Local}
 	for _, tt := range []struct {

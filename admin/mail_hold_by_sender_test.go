@@ -17,8 +17,8 @@ func newFlood(t *testing.T, target string) (*rig, admin.SenderMailPlan) {
 	r := newRig(t, withoutSchedules)
 	r.enrol("laptop", target)
 	for i := range 3 {
-		r.write(func(tx store.Tx) error {
-			_, err := putLarge(tx, target, fmt.Sprint("m", i), "laptop", r.clock(), relay.MaxActionBytes/3)
+		r.Update(func(tx store.Tx) error {
+			_, err := putLarge(tx, target, fmt.Sprint("m", i), "laptop", r.Now(), relay.MaxActionBytes/3)
 			return err
 		})
 	}
@@ -57,9 +57,9 @@ func TestSenderMailFollowsAQueueBehindTheCursor(t *testing.T) {
 func TestSenderMailBehindALongQueue(t *testing.T) {
 	r := newRig(t, withoutSchedules)
 	r.enrol("laptop", "desk", "server")
-	r.write(func(tx store.Tx) (err error) {
+	r.Update(func(tx store.Tx) (err error) {
 		for i := 0; i < 10_000 && err == nil; i++ {
-			_, err = put(tx, "desk", fmt.Sprint("m", i), "server", r.clock())
+			_, err = put(tx, "desk", fmt.Sprint("m", i), "server", r.Now())
 		}
 		return err
 	})

@@ -18,12 +18,12 @@ func TestQuarantineFilters(t *testing.T) {
 		if res, err := r.Hold(t.Context(), a); err != nil || res.Done != 1 {
 			t.Fatalf("hold: got %+v, %v", res, err)
 		}
-		r.now.Add(time.Second.Milliseconds())
+		r.Clock.Advance(time.Second)
 	}
 	hold("b0")
 	hold("g1")
 	r.refusedPush("Alpha", "none")
-	r.now.Add(time.Second.Milliseconds())
+	r.Clock.Advance(time.Second)
 	r.refusedPush("beta", "none")
 	for _, tt := range []struct {
 		name string

@@ -61,8 +61,8 @@ func TestQueueFilters(t *testing.T) {
 			t.Errorf("got %+v; want one item, and a name where one is known", s)
 		}
 	}
-	r.write(func(tx store.Tx) error {
-		_, err := putLarge(tx, "gamma", "large", "beta", r.clock(), 1<<20)
+	r.Update(func(tx store.Tx) error {
+		_, err := putLarge(tx, "gamma", "large", "beta", r.Now(), 1<<20)
 		return err
 	})
 	if p, err := r.Queues(t.Context(), admin.QueueFilter{Paging: firstPage, Sort: store.ByBytes}); err != nil || !slices.Equal(queueNames(p), []string{"gamma"}) {

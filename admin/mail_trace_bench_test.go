@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,11 +16,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -62,8 +61,7 @@ func BenchmarkTrace(b *testing.B) {
 }
 
 type traceBench struct {
-	*admin.Local
-	relay    *relay.Relay
+	*admintest.Rig
 	hosts    []wire.PublicKey
 	newID    func(time.Time) string
 	ids      []string // a sample of the stored ones
@@ -71,37 +69,22 @@ type traceBench struct {
 }
 
 func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter string) *traceBench {
-	check := func(err error) {
-		b.Helper()
-		noErrors(b, err)
-	}
-	t := &traceBench{newID: newID}
-	relayKey := wiretest.NewHost("relay").Key
-	o := sqlite.Options{Dir: b.TempDir(), Key: relayKey.Public()}
-	s, err := sqlite.Open(b.Context(), o)
-	check(err)
+	t, relayKey := &traceBench{newID: newID}, admintest.NewKey()
+	var enrolled []store.Enrolment
 	for i := range hosts {
 		t.hosts = append(t.hosts, key(fmt.Sprint(i)))
+		enrolled = append(enrolled, store.Enrolment{Key: t.hosts[i], Name: fmt.Sprint("host-", i)})
 	}
-	check(s.Update(b.Context(), func(tx store.Tx) (err error) {
-		for i, k := range t.hosts {
-			err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: k, Name: fmt.Sprint("host-", i), AuthorizedBy: "host-key", EnrolledAt: time.Now()}))
-		}
-		return err
-	}))
-	check(s.Close())
-	check(t.fill(filepath.Join(o.Dir, sqlite.FileName), alter))
+	file := sqlite.Options{Dir: b.TempDir(), Key: relayKey.Public()}
+	st := admintest.OpenSQLite(b, file)
+	admintest.AddHosts(b, st, time.Now(), enrolled...)
+	testkit.NoError(b, st.Close())
+	testkit.NoError(b, t.fill(filepath.Join(file.Dir, sqlite.FileName), alter))
 
-	s, err = sqlite.Open(b.Context(), o)
-	check(err)
-	l := relay.DefaultLimits()
-	l.PushesPerMinute, l.MaxQueueItems, l.MaxSenderItems, l.MaxQueueBytes, l.MaxSenderBytes = 1e6, 1e7, 1e7, 1e12, 1e12
-	t.relay, err = relay.New(b.Context(), relay.Options{Store: s, Key: relayKey, Limits: l, Authority: authority.HostKey{}})
-	check(err)
-	t.Local, err = admin.NewLocal(admin.Options{Relay: t.relay, Store: s, Key: relayKey, Backups: &backup.Folder{
-		Dir: filepath.Join(o.Dir, "backups"), StoreDir: o.Dir, Key: o.Key, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}})
-	check(err)
-	b.Cleanup(func() { check(errors.Join(t.Close(), s.Close())) })
+	t.Rig = admintest.New(b, admintest.Options{Key: relayKey, Store: admintest.OpenSQLite(b, file), Relay: func(o *relay.Options) {
+		l := &o.Limits
+		l.PushesPerMinute, l.MaxQueueItems, l.MaxSenderItems, l.MaxQueueBytes, l.MaxSenderBytes = 1e6, 1e7, 1e7, 1e12, 1e12
+	}})
 	return t
 }
 
@@ -158,7 +141,7 @@ func comparePushes(b *testing.B, now, before *traceBench, batch int) {
 	for round := range 2 * rounds {
 		i := (round + round/2) % 2
 		began, used := time.Now(), cpuTime(b)
-		noErrors(b, []*traceBench{now, before}[i].push(b, requests, batch))
+		testkit.NoError(b, []*traceBench{now, before}[i].push(b, requests, batch))
 		wall[i], cpu[i] = wall[i]+time.Since(began), cpu[i]+cpuTime(b)-used
 	}
 	b.ReportMetric(0, "ns/op")
@@ -169,7 +152,7 @@ func comparePushes(b *testing.B, now, before *traceBench, batch int) {
 
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
-	noErrors(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+	testkit.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
@@ -191,7 +174,7 @@ func (t *traceBench) push(b *testing.B, requests, batch int) error {
 				Targets: []wire.PushTarget{{Key: to, KeyOK: true, WireOK: true, Wire: bytes.ReplaceAll(envelope, []byte(id), []byte(last))}}}
 		}
 		g.Go(func() error {
-			results, err := t.relay.Push(b.Context(), relay.Caller{Enrolment: store.Enrolment{Key: from}}, items)
+			results, err := t.Relay.Push(b.Context(), relay.Caller{Enrolment: store.Enrolment{Key: from}}, items)
 			if err == nil && results[0].Status != relay.StatusAccepted {
 				err = errors.New(results[0].Status)
 			}

@@ -8,22 +8,23 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // search returns the target and state of each match, which must not depend on the page size.
 func (r *traceRig) search(f admin.MessageFilter) string {
-	r.t.Helper()
+	r.T.Helper()
 	var results []string
 	for _, limit := range []int{1, 2, admin.MaxPage} {
 		var rows []string
 		f.Limit = limit
 		for more := true; more; more = f.After != "" {
-			page, err := r.Messages(r.t.Context(), f)
-			r.check(err)
+			page, err := r.Messages(r.T.Context(), f)
+			testkit.NoError(r.T, err)
 			if page.Looked > admin.MaxExamined {
-				r.t.Errorf("one page examined %d rows", page.Looked)
+				r.T.Errorf("one page examined %d rows", page.Looked)
 			}
 			for _, it := range page.Items {
 				rows = append(rows, it.Target.Name+" "+it.State)
@@ -36,9 +37,9 @@ func (r *traceRig) search(f admin.MessageFilter) string {
 }
 
 func (r *traceRig) forgetHost(h *wiretest.Host) {
-	list, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
+	list, err := r.Relay.ForgetHosts(r.T.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
 	if err != nil || !list[0].Done {
-		r.t.Fatalf("forget: got %+v, %v", list, err)
+		r.T.Fatalf("forget: got %+v, %v", list, err)
 	}
 }
 
@@ -49,7 +50,7 @@ func TestMessagesInEveryState(t *testing.T) {
 		r.draft = from.Draft(to, "hello", "the body")
 		clear(r.sealed)
 		r.send(from, to)
-		return r.clock()
+		return r.Now()
 	}
 	send(r.alpha, r.beta)
 	r.sweepAfter(15)
@@ -58,14 +59,14 @@ func TestMessagesInEveryState(t *testing.T) {
 	r.confirm(r.beta, r.alpha, r.draft.ID)
 	held := send(r.alpha, r.beta)
 	_, err := r.Hold(t.Context(), r.first())
-	r.check(err)
+	testkit.NoError(r.T, err)
 	r.acceptOnly(r.gamma, r.beta)
 	for range 2 {
-		r.now.Add(-1000) // in the millisecond of the held message
+		r.Clock.Advance(-time.Second) // in the millisecond of the held message
 		send(r.alpha, r.gamma)
 	}
 	r.send(r.alpha, r.gamma)
-	retried := r.clock()
+	retried := r.Now()
 	alpha := r.rotate(r.alpha)
 	send(alpha, r.rotate(r.beta))
 	r.ackAll(alpha)
@@ -93,7 +94,7 @@ func TestMessagesBehindABacklog(t *testing.T) {
 	t.Parallel()
 	r := newTraceRig(t)
 	r.send(r.alpha, r.gamma)
-	r.now.Add(1)
+	r.Clock.Advance(time.Millisecond)
 	r.backlog(admin.MaxExamined + 1)
 	if got := r.search(admin.MessageFilter{Sender: "alpha"}); got != "gamma queued" {
 		t.Errorf("got %q; want the oldest message", got)

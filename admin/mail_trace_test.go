@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -31,16 +32,9 @@ func newTraceRig(t *testing.T) *traceRig {
 	return r
 }
 
-func (r *traceRig) check(err error) {
-	r.t.Helper()
-	noErrors(r.t, err)
-}
-
 func (r *traceRig) host(name string) *wiretest.Host {
 	h := wiretest.NewHost(name)
-	r.write(func(tx store.Tx) error {
-		return tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: name, AuthorizedBy: "host-key", EnrolledAt: r.clock()})
-	})
+	r.AddHosts(store.Enrolment{Key: h.Pub(), Name: name})
 	return h
 }
 
@@ -49,11 +43,11 @@ func callerOf(h *wiretest.Host) relay.Caller {
 }
 
 func (r *traceRig) pushItem(from *wiretest.Host, it wire.PushItem) {
-	r.t.Helper()
-	r.now.Add(1000)
+	r.T.Helper()
+	r.Clock.Advance(time.Second)
 	it.IDOK, it.TargetsOK = true, true
-	_, err := r.relay.Push(r.t.Context(), callerOf(from), []wire.PushItem{it})
-	r.check(err)
+	_, err := r.Relay.Push(r.T.Context(), callerOf(from), []wire.PushItem{it})
+	testkit.NoError(r.T, err)
 }
 
 // message is the rig's message, with the same bytes each time.
@@ -74,9 +68,9 @@ func (r *traceRig) send(from *wiretest.Host, to ...*wiretest.Host) {
 }
 
 func (r *traceRig) sendV1() {
-	r.now.Add(1000)
-	_, err := r.relay.PushV1(r.t.Context(), callerOf(r.alpha), [][]byte{r.message(r.alpha, r.beta).Targets[0].Wire})
-	r.check(err)
+	r.Clock.Advance(time.Second)
+	_, err := r.Relay.PushV1(r.T.Context(), callerOf(r.alpha), [][]byte{r.message(r.alpha, r.beta).Targets[0].Wire})
+	testkit.NoError(r.T, err)
 }
 
 func (r *traceRig) confirm(by, to *wiretest.Host, msg string) {
@@ -84,13 +78,15 @@ func (r *traceRig) confirm(by, to *wiretest.Host, msg string) {
 	r.pushItem(by, wire.PushItem{ID: id, Kind: wire.KindReceipt, Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: w, WireOK: true}}})
 }
 
-func (r *traceRig) ackAll(h *wiretest.Host) { r.check(r.relay.AckV1(r.t.Context(), callerOf(h), 1e15)) }
+func (r *traceRig) ackAll(h *wiretest.Host) {
+	testkit.NoError(r.T, r.Relay.AckV1(r.T.Context(), callerOf(h), 1e15))
+}
 
 // backlog queues other items for beta.
 func (r *traceRig) backlog(n int) {
-	r.write(func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		for range n {
-			it := store.Item{Target: r.beta.Pub(), Kind: store.KindEnvelope, ID: wire.NewID(r.clock()), Sender: key("other"), AcceptedAt: r.clock(), Wire: []byte("x")}
+			it := store.Item{Target: r.beta.Pub(), Kind: store.KindEnvelope, ID: wire.NewID(r.Now()), Sender: key("other"), AcceptedAt: r.Now(), Wire: []byte("x")}
 			it.Hash = wire.Hash(it.Wire)
 			if _, err := tx.Insert(it); err != nil {
 				return err
@@ -102,43 +98,41 @@ func (r *traceRig) backlog(n int) {
 
 func (r *traceRig) rotate(h *wiretest.Host) *wiretest.Host {
 	next := wiretest.NewHost(h.Name)
-	_, err := r.relay.Rotate(r.t.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), r.clock()))
-	r.check(err)
+	_, err := r.Relay.Rotate(r.T.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), r.Now()))
+	testkit.NoError(r.T, err)
 	return next
 }
 
 func (r *traceRig) revoke(h *wiretest.Host) {
-	_, err := r.relay.RevokeHost(r.t.Context(), h.Pub(), relay.Action{Actor: "ann"})
-	r.check(err)
+	_, err := r.Relay.RevokeHost(r.T.Context(), h.Pub(), relay.Action{Actor: "ann"})
+	testkit.NoError(r.T, err)
 }
 
 func (r *traceRig) joinAccount(h *wiretest.Host) {
-	r.write(func(tx store.Tx) error {
-		return tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, Account: "acme", AuthorizedBy: "test", EnrolledAt: r.clock()})
-	})
+	r.AddHosts(store.Enrolment{Key: h.Pub(), Name: h.Name, Account: "acme", AuthorizedBy: "test"})
 }
 
 func (r *traceRig) acceptOnly(target, sender *wiretest.Host) {
-	list, sig := wire.MakeSenderList(target.Key, []wire.PublicKey{sender.Pub()}, r.clock())
-	r.check(r.relay.PutSenders(r.t.Context(), callerOf(target), list, sig))
+	list, sig := wire.MakeSenderList(target.Key, []wire.PublicKey{sender.Pub()}, r.Now())
+	testkit.NoError(r.T, r.Relay.PutSenders(r.T.Context(), callerOf(target), list, sig))
 }
 
 func (r *traceRig) limit(change func(*relay.Limits)) {
 	l := relay.DefaultLimits()
 	change(&l)
-	r.relay.SetLimits(l)
+	r.Relay.SetLimits(l)
 }
 
 func (r *traceRig) sweepAfter(days int64) {
-	r.now.Add(days * 24 * time.Hour.Milliseconds())
-	_, err := r.relay.SweepConfirmed(r.t.Context())
-	r.check(err)
+	r.Clock.Advance(time.Duration(days) * 24 * time.Hour)
+	_, err := r.Relay.SweepConfirmed(r.T.Context())
+	testkit.NoError(r.T, err)
 }
 
 func (r *traceRig) trace() admin.Trace {
-	r.t.Helper()
-	t, err := r.Trace(r.t.Context(), admin.TraceQuery{ID: " " + strings.ToLower(r.draft.ID)})
-	r.check(err)
+	r.T.Helper()
+	t, err := r.Trace(r.T.Context(), admin.TraceQuery{ID: " " + strings.ToLower(r.draft.ID)})
+	testkit.NoError(r.T, err)
 	return t
 }
 
@@ -149,19 +143,19 @@ func (r *traceRig) first() admin.ItemAction {
 }
 
 func (r *traceRig) done(res admin.ItemResult, err error) {
-	r.t.Helper()
+	r.T.Helper()
 	if err != nil || !res.Outcomes[0].Done {
-		r.t.Fatalf("got %+v, %v; want it done", res, err)
+		r.T.Fatalf("got %+v, %v; want it done", res, err)
 	}
 }
 
-func (r *traceRig) hold()    { r.done(r.Hold(r.t.Context(), r.first())) }
-func (r *traceRig) release() { r.done(r.Release(r.t.Context(), r.first())) }
-func (r *traceRig) discard() { r.done(r.Discard(r.t.Context(), r.first())) }
+func (r *traceRig) hold()    { r.done(r.Hold(r.T.Context(), r.first())) }
+func (r *traceRig) release() { r.done(r.Release(r.T.Context(), r.first())) }
+func (r *traceRig) discard() { r.done(r.Discard(r.T.Context(), r.first())) }
 
 func (r *traceRig) damage() {
-	testdb.FlipBit(r.t, r.store, r.sealed[[2]*wiretest.Host{r.alpha, r.beta}][:200])
-	r.check(r.relay.QuarantineDamaged(r.t.Context()))
+	testdb.FlipBit(r.T, r.SQLite, r.sealed[[2]*wiretest.Host{r.alpha, r.beta}][:200])
+	testkit.NoError(r.T, r.Relay.QuarantineDamaged(r.T.Context()))
 }
 
 func TestTrace(t *testing.T) {
@@ -182,22 +176,22 @@ func TestTrace(t *testing.T) {
 		{"queued for a revoked host", func(r *traceRig) { sent(r); r.revoke(r.beta) }, "alpha>beta queued", "is revoked and cannot fetch it"},
 		{"queued for a blocked host", func(r *traceRig) {
 			sent(r)
-			_, err := r.relay.Block(r.t.Context(), r.beta.Pub(), time.Time{}, relay.Action{Actor: "ann"})
-			r.check(err)
+			_, err := r.Relay.Block(r.T.Context(), r.beta.Pub(), time.Time{}, relay.Action{Actor: "ann"})
+			testkit.NoError(r.T, err)
 		}, "alpha>beta queued", "is blocked and cannot fetch it"},
 		{"queued for a blocked account", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.BlockAccount, "acme") },
 			"alpha>beta queued", "is blocked and cannot fetch it"},
 		{"the target's account is purged", func(r *traceRig) { sent(r); r.joinAccount(r.beta); r.change(r.PurgeAccount, "acme") },
 			"", "dropped the message undelivered and notified alpha"},
 		{"refused in maintenance mode", func(r *traceRig) {
-			_, _, err := r.relay.SetMaintenance(r.t.Context(), true, relay.Action{Actor: "ann"})
-			r.check(err)
+			_, _, err := r.Relay.SetMaintenance(r.T.Context(), true, relay.Action{Actor: "ann"})
+			testkit.NoError(r.T, err)
 		}, "", "maintenance mode has refused new mail since 2026-10-02T12:00:00"},
 		{"its target is forgotten and returns", func(r *traceRig) {
 			sent(r)
 			r.ackAll(r.beta)
-			_, err := r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
-			r.check(err)
+			_, err := r.Relay.ForgetHosts(r.T.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
+			testkit.NoError(r.T, err)
 			r.joinAccount(r.beta)
 		}, "alpha>beta acked", "was acked by beta"},
 		{"acked", func(r *traceRig) { sent(r); r.ackAll(r.beta) }, "alpha>beta acked", "has sent no receipt"},
@@ -252,8 +246,8 @@ func TestTrace(t *testing.T) {
 		{"a new epoch", func(r *traceRig) {
 			sent(r)
 			r.ackAll(r.beta)
-			_, err := r.RotateEpoch(r.t.Context(), admin.Action{Actor: "ann", Reason: "test"})
-			r.check(err)
+			_, err := r.RotateEpoch(r.T.Context(), admin.Action{Actor: "ann", Reason: "test"})
+			testkit.NoError(r.T, err)
 		}, "alpha>beta acked", "was acked"},
 		{"two targets", func(r *traceRig) { r.send(r.alpha, r.beta, r.gamma); r.ackAll(r.beta) },
 			"alpha>beta acked, alpha>gamma queued", "1 of 2 targets acked it; the message is queued at position 1 for gamma"},
@@ -293,7 +287,7 @@ func TestTrace(t *testing.T) {
 			r.limit(func(l *relay.Limits) { l.PushesPerMinute = 1 })
 			r.refusedPushOf(r.alpha)
 			r.sendV1()
-			r.now.Add(120_000)
+			r.Clock.Advance(2 * time.Minute)
 			r.sendV1()
 		}, "alpha>beta queued", "also rejected: rate"},
 	} {
@@ -328,7 +322,7 @@ func TestTraceOfAnItemDroppedWithoutAReason(t *testing.T) {
 	r := newTraceRig(t)
 	r.send(r.alpha, r.beta)
 	ref := r.first().Items[0]
-	r.write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: ref.Target, Seq: ref.Seq}) })
+	r.Update(func(tx store.Tx) error { return tx.Drop(store.Item{Target: ref.Target, Seq: ref.Seq}) })
 	r.ackAll(r.beta)
 	if got := r.trace(); got.Targets[0].State != store.CopyUnknown || !strings.Contains(got.Diagnosis, "expired or was discarded") {
 		t.Errorf("got %+v; want an unknown state", got)
@@ -367,7 +361,7 @@ func TestRejectionsAreListed(t *testing.T) {
 		for f := tt.filter; f.Limit == 0 || f.After != ""; {
 			f.Limit = 1
 			page, err := r.Rejections(t.Context(), f)
-			r.check(err)
+			testkit.NoError(r.T, err)
 			for _, x := range page.Items {
 				got = append(got, fmt.Sprint(x.From(), " ", x.Kind, " ", x.Count))
 			}
@@ -378,7 +372,7 @@ func TestRejectionsAreListed(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", filter, got, tt.want)
 		}
 	}
-	if o, err := r.Overview(t.Context()); err != nil || o.Rejected != (admin.RejectionSummary{Count: 4, LastAt: r.clock()}) {
+	if o, err := r.Overview(t.Context()); err != nil || o.Rejected != (admin.RejectionSummary{Count: 4, LastAt: r.Now()}) {
 		t.Errorf("overview: got %+v, %v; want 4 rejections, the last now", o.Rejected, err)
 	}
 }

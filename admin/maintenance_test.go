@@ -12,17 +12,17 @@ func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
 	if _, err := r.SetMaintenance(t.Context(), admin.MaintenanceAction{Action: byAnn, On: true}); err != nil {
 		t.Fatal(err)
 	}
-	r.advance(59 * time.Minute)
-	r.run(admin.JobAlerts, nil)
+	r.Clock.Advance(59 * time.Minute)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "within the hour")
-	r.advance(time.Minute)
-	r.run(admin.JobAlerts, nil)
+	r.Clock.Advance(time.Minute)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "after an hour", "maintenance: maintenance mode has refused new mail for over an hour")
 }
 
 func TestCertificateProblemAlertsOnce(t *testing.T) {
 	r := newRig(t, withIdleDispatcher, withoutSchedules, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
-	r.run(admin.JobAlerts, nil)
-	r.run(admin.JobAlerts, nil)
+	r.RunJob(admin.JobAlerts, nil)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "two checks", "certificate: it expires")
 }

@@ -23,7 +23,7 @@ func TestOverviewAndLog(t *testing.T) {
 		o.Refused != 1 || o.Drill != nil || o.Totals.Items != 17 || o.Totals.Held != 0 || len(o.Jobs) == 0 {
 		t.Errorf("got %+v, %v; want the top queues and the totals", o, err)
 	}
-	r.write(func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		for i := range 520 {
 			op, receipt := "sweep", `{"n":1}`
 			if i == 3 {
@@ -32,7 +32,7 @@ func TestOverviewAndLog(t *testing.T) {
 			if i == 5 {
 				op, receipt = "restore", `{"file":"/backups/one.db"}`
 			}
-			if err := tx.AppendLog(r.clock(), op, []byte(receipt)); err != nil {
+			if err := tx.AppendLog(r.Now(), op, []byte(receipt)); err != nil {
 				return err
 			}
 		}

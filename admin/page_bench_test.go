@@ -2,21 +2,18 @@ package admin_test
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -80,7 +77,7 @@ func BenchmarkAdminLists(b *testing.B) {
 			for range max(b.N, 100) {
 				for i, l := range []*admin.Local{small, large} { // alternate, so that machine noise affects both
 					began := time.Now()
-					noErrors(b, call.ask(b.Context(), l))
+					testkit.NoError(b, call.ask(b.Context(), l))
 					of[i] = append(of[i], time.Since(began))
 				}
 			}
@@ -114,43 +111,30 @@ func first[T any](ask func(context.Context, *admin.Local) (admin.Page[T], error)
 // newBenchService returns an admin service for a store with the given numbers of hosts and items.
 func newBenchService(b *testing.B, hosts, items int) *admin.Local {
 	b.Helper()
-	dir := b.TempDir()
-	key, err := wire.GenerateKey()
-	noErrors(b, err)
-	s, err := sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()})
-	noErrors(b, err)
-	noErrors(b, fillStore(b.Context(), s, hosts, items))
-	r, err := relay.New(b.Context(), relay.Options{Store: s, Key: key, Version: "bench", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, RequireApproval: true})
-	noErrors(b, err)
-	log := slog.New(slog.DiscardHandler)
-	l, err := admin.NewLocal(admin.Options{Relay: r, Store: s, Key: key, Version: "bench", BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0",
-		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 7, Version: "bench", Log: log, Now: time.Now}})
-	noErrors(b, err)
-	b.Cleanup(func() {
-		if err := errors.Join(l.Close(), s.Close()); err != nil {
-			b.Error(err)
-		}
-	})
-	return l
+	key := admintest.NewKey()
+	st := admintest.OpenSQLite(b, sqlite.Options{Key: key.Public()})
+	testkit.NoError(b, fillStore(b, st, hosts, items))
+	return admintest.New(b, admintest.Options{
+		Key: key, Store: st,
+		Relay: func(o *relay.Options) { o.RequireApproval = true },
+		Admin: []func(*admin.Options){admintest.WithSchedules},
+	}).Local
 }
 
 // fillStore enrols hosts with sender lists and spreads the items evenly over their queues.
 // 60 items are 1 MiB each. It also holds 60 items and adds 60 denials.
-func fillStore(ctx context.Context, s *sqlite.Store, hosts, items int) error {
-	now := time.Now().UTC().Truncate(time.Millisecond)
-	keys := make([]wire.PublicKey, hosts)
+func fillStore(b *testing.B, s *sqlite.Store, hosts, items int) error {
+	ctx, now := b.Context(), time.Now().UTC().Truncate(time.Millisecond)
+	keys, enrolled := make([]wire.PublicKey, hosts), make([]store.Enrolment, hosts)
 	for i := range keys {
-		if _, err := rand.Read(keys[i][:]); err != nil { // never used to verify signatures
-			return err
-		}
+		enrolled[i].Name = fmt.Sprintf("host-%06d", i)
+		keys[i] = key(enrolled[i].Name)
 	}
 	body := make([]byte, 1200)
 	for at := 0; at < hosts; at += 50 {
+		admintest.AddHosts(b, s, now, enrolled[at:min(at+50, hosts)]...)
 		if err := s.Update(ctx, func(tx store.Tx) error {
 			for i := at; i < min(at+50, hosts); i++ {
-				if err := tx.PutEnrolment(store.Enrolment{Key: keys[i], Name: fmt.Sprintf("host-%06d", i), AuthorizedBy: "host-key", EnrolledAt: now}); err != nil {
-					return err
-				}
 				sender := keys[(i+1)%hosts]
 				if err := tx.PutSenderList(store.SenderList{Target: keys[i], Senders: []wire.PublicKey{sender}, IAT: now, Record: []byte("{}"), Sig: "s"}); err != nil {
 					return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,7 +44,7 @@ func TestPagingWhileRowsChange(t *testing.T) {
 	n := 0
 	for _, l := range r.listers() {
 		before, _, _, err := l.page(t.Context(), admin.Paging{Limit: admin.MaxPage})
-		noErrors(t, err)
+		testkit.NoError(t, err)
 		want := stable(before)
 		if len(want) < 9 {
 			t.Fatalf("%s: got %d stable rows; want some", l.name, len(want))
@@ -108,7 +109,7 @@ func TestBadPaging(t *testing.T) {
 
 // foreignCursors checks that each list rejects the cursors of lists with a different order.
 func (r *rig) foreignCursors() {
-	r.t.Helper()
+	r.T.Helper()
 	quarantine := func(name, kind, target string) lister {
 		return listerOf(name, func(ctx context.Context, p admin.Paging) (admin.Page[admin.Quarantined], error) {
 			f := admin.QuarantineFilter{Paging: p, Kind: kind}
@@ -138,23 +139,23 @@ func (r *rig) foreignCursors() {
 	tried := 0
 	for _, of := range lists {
 		for i, limit := range []int{1, 20} { // 20 gets past the quarantine's 18 held items
-			_, after, _, err := of.page(r.t.Context(), admin.Paging{Limit: limit})
-			noErrors(r.t, err)
+			_, after, _, err := of.page(r.T.Context(), admin.Paging{Limit: limit})
+			testkit.NoError(r.T, err)
 			order := orders[of.name][min(i, len(orders[of.name])-1)]
 			for _, l := range lists {
 				if after == "" || slices.Contains(orders[l.name], order) {
 					continue
 				}
 				tried++
-				rows, _, _, err := l.page(r.t.Context(), admin.Paging{Limit: 5, After: after})
+				rows, _, _, err := l.page(r.T.Context(), admin.Paging{Limit: 5, After: after})
 				if !errors.Is(err, admin.ErrBadRequest) || len(rows) > 0 {
-					r.t.Errorf("%s with a cursor from %s: got %d rows, %v; want a bad request", l.name, of.name, len(rows), err)
+					r.T.Errorf("%s with a cursor from %s: got %d rows, %v; want a bad request", l.name, of.name, len(rows), err)
 				}
 			}
 		}
 	}
 	if tried < 16*15 {
-		r.t.Errorf("got %d pairs; want all lists with the cursors of all others", tried)
+		r.T.Errorf("got %d pairs; want all lists with the cursors of all others", tried)
 	}
 }
 

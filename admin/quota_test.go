@@ -10,13 +10,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (r *rig) setQuota(s relay.QuotaSubject, items int64) admin.QuotaResult {
-	r.t.Helper()
+	r.T.Helper()
 	a := admin.QuotaAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, QuotaSubject: s}
-	result, err := r.SetQuota(r.t.Context(), admin.SetQuotaAction{QuotaAction: a, Quota: relay.Quota{Items: items}})
-	noErrors(r.t, err)
+	result, err := r.SetQuota(r.T.Context(), admin.SetQuotaAction{QuotaAction: a, Quota: relay.Quota{Items: items}})
+	testkit.NoError(r.T, err)
 	return result
 }
 
@@ -27,8 +28,8 @@ func TestQueueFullAlert(t *testing.T) {
 	limit := func(host string, items int64) { r.setQuota(relay.QuotaSubject{Host: key(host)}, items) }
 	check := func(what string, problem bool, alerts ...string) {
 		t.Helper()
-		r.advance(time.Second)
-		r.run(admin.JobAlerts, nil)
+		r.Clock.Advance(time.Second)
+		r.RunJob(admin.JobAlerts, nil)
 		r.wantAlerts(t, what, alerts...)
 		s, err := r.Status(t.Context())
 		if got := strings.Contains(strings.Join(s.Problems, " "), "admin quotas"); err != nil || got != problem {
@@ -38,9 +39,9 @@ func TestQueueFullAlert(t *testing.T) {
 	for i := range 15 {
 		host := fmt.Sprint("h", i)
 		r.enrol(host)
-		r.write(func(tx store.Tx) (err error) {
+		r.Update(func(tx store.Tx) (err error) {
 			for n := 0; err == nil && n < 8; n++ {
-				_, err = put(tx, host, fmt.Sprint(n), "sender", r.clock())
+				_, err = put(tx, host, fmt.Sprint(n), "sender", r.Now())
 			}
 			return err
 		})
@@ -55,7 +56,7 @@ func TestQueueFullAlert(t *testing.T) {
 	check("just below the threshold", false)
 	limit("h0", 10)
 	check("just above it again", true)
-	r.advance(24 * time.Hour)
+	r.Clock.Advance(24 * time.Hour)
 	check("a day later", true, first)
 	limit("h0", 12)
 	check("drained", false)
@@ -74,9 +75,7 @@ func TestQueueFullAlert(t *testing.T) {
 func TestQuotasListAndWarnings(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.write(func(tx store.Tx) error {
-		return tx.PutEnrolment(store.Enrolment{Key: key("a"), Name: "a", Account: "acme", AuthorizedBy: "test", EnrolledAt: r.clock()})
-	})
+	r.AddHosts(store.Enrolment{Key: key("a"), Name: "a", Account: "acme", AuthorizedBy: "test"})
 	r.put("a", "1", "sender")
 	host, account := relay.QuotaSubject{Host: key("a")}, relay.QuotaSubject{Account: "acme"}
 	for _, tt := range []struct {
@@ -113,12 +112,12 @@ func TestHeartbeatAndShutdownRecordStats(t *testing.T) {
 	r := newRig(t)
 	r.enrol("a")
 	r.refusedPush("a", "no such kind")
-	r.run(admin.JobHeartbeat, nil)
-	r.advance(time.Minute)
+	r.RunJob(admin.JobHeartbeat, nil)
+	r.Clock.Advance(time.Minute)
 	r.refusedPush("a", "no such kind")
-	noErrors(t, r.Stopped(t.Context()))
-	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock})
-	report, err := stopped.Stats(t.Context(), r.clock().Add(-time.Hour), 0)
+	testkit.NoError(t, r.Stopped(t.Context()))
+	stopped := relay.Detached(relay.Options{Store: r.Store, Now: r.Now})
+	report, err := stopped.Stats(t.Context(), r.Now().Add(-time.Hour), 0)
 	if total := report.Total; err != nil || total.UpMinutes != 2 || total.Values.Rejected != 2 {
 		t.Errorf("got %+v, %v; want 2 rejected items in 2 minutes", total, err)
 	}

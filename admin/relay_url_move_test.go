@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -20,7 +21,7 @@ func TestInviteLinksUseTheAnnouncedURL(t *testing.T) {
 		_, errMove := r.SetMove(t.Context(), c.action)
 		invite, errInvite := r.CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn})
 		link, errLink := wire.ParseLink(invite.Link)
-		noErrors(t, errMove, errInvite, errLink)
+		testkit.NoError(t, errMove, errInvite, errLink)
 		if link.RelayURL != c.want {
 			t.Errorf("got a link for %s; want %s", link.RelayURL, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
@@ -24,9 +25,9 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 		{"reloaded unchanged", "@daily", "", 20 * time.Minute, []string{"backup-overdue"}},
 		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue"}},
 	} {
-		noErrors(t, r.SetBackupPolicy(step.backup, step.drill, 2))
-		r.advance(step.wait)
-		r.run(admin.JobAlerts, nil)
+		testkit.NoError(t, r.SetBackupPolicy(step.backup, step.drill, 2))
+		r.Clock.Advance(step.wait)
+		r.RunJob(admin.JobAlerts, nil)
 		r.wantAlerts(t, step.name, step.alerts...)
 	}
 }
@@ -34,13 +35,13 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 func TestPruneFollowsBackupPolicy(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	noErrors(t, r.SetBackupPolicy("", "", 1))
+	testkit.NoError(t, r.SetBackupPolicy("", "", 1))
 	if r.SetBackupPolicy("@daily", "never", 5) == nil {
 		t.Error("an invalid schedule: got no error")
 	}
 	for range 2 {
-		r.advance(time.Minute)
-		r.run(admin.JobBackup, nil)
+		r.Clock.Advance(time.Minute)
+		r.RunJob(admin.JobBackup, nil)
 	}
 	if list, err := r.Backups(t.Context()); err != nil || len(list) != 1 {
 		t.Errorf("got %d backups, %v; want 1", len(list), err)

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The leader keeps its term through a quick failover, and must not rely on what it did before.
@@ -20,15 +22,13 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.Start(t)
 	_, url, err := primary.OwnedDatabase(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	forwarder := primary.Forward(t)
-	c, issuer := newCluster(t, forwarder.Via(url)), &fakeIssuer{r: &rig{}}
-	issuer.r.now.Store(time.Now().UnixMilli())
-	_, useBucket := c.bucket()
+	c, issuer := newCluster(t, forwarder.Via(url)), &fakeIssuer{now: testkit.NewClock(time.Now()).Now}
+	bucket := admintest.StartBucket(t)
+	c.changeRelay = func(o *relay.Options) { o.Authority, o.RequireMerge = issuer, true }
 	c.change = func(o *admin.Options) {
-		useBucket(o)
-		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(), Authority: issuer, RequireMerge: true})
-		noErrors(t, err)
+		bucket.Use(o)
 		o.LeaseTime, o.Hosted, o.Issuer = jobs.MaxLeaseTime, true, issuer
 	}
 	a := c.start("a")
@@ -36,7 +36,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	a.awaitReplicas("a*")
 	awaitStatus := func(what string, done func(admin.Status) bool) (s admin.Status) {
 		t.Helper()
-		waitUntil(t, what, func() bool {
+		testkit.WaitUntil(t, what, func() bool {
 			var err error
 			s, err = a.Status(t.Context())
 			return err == nil && done(s)
@@ -45,7 +45,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	}
 	deny := func(want string) {
 		t.Helper()
-		if run := a.run(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != want {
+		if run := a.RunJob(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != want {
 			t.Errorf("got %s: %q; want %q", run.Outcome, run.Detail, want)
 		}
 	}
@@ -58,7 +58,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	standby.Promote(t)
 	forwarder.Switch(standby.Server)
 	awaitStatus("the epoch changes", func(s admin.Status) bool { return s.Epoch != before.Epoch && s.Ready })
-	waitUntil(t, "the lost denial is merged from the bucket", func() bool {
+	testkit.WaitUntil(t, "the lost denial is merged from the bucket", func() bool {
 		var denials int64
 		var waiting string
 		err := a.shared.View(t.Context(), func(r store.Reader) (err error) {
@@ -86,7 +86,7 @@ func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 	a.awaitRenewals(testLease * 3 / 2)
 
 	var failover time.Time
-	noErrors(t, a.shared.Update(t.Context(), func(tx store.Tx) error {
+	testkit.NoError(t, a.shared.Update(t.Context(), func(tx store.Tx) error {
 		failover = time.Now()
 		shared, expired := tx.(store.SharedTx), failover.Add(-time.Second)
 		run, err := tx.StartRun(store.Run{Job: admin.JobVerify, AskedBy: "op", StartedAt: expired, Holder: "b"})
@@ -97,7 +97,7 @@ func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 
 	// b does not return, so it is reported once it has had a lease time to do so. The time is
 	// taken after the read, so a slow machine cannot make a report look early.
-	waitUntil(t, "the replica and its run are reported", func() bool {
+	testkit.WaitUntil(t, "the replica and its run are reported", func() bool {
 		replica := slices.ContainsFunc(a.alerts(), func(a store.Alert) bool { return a.Kind == "crashed" })
 		run := a.shared.View(t.Context(), func(r store.Reader) error {
 			_, err := r.LastRun(admin.JobVerify, store.OutcomeCrashed)

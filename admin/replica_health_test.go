@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // reportingReplicas are replicas that compare their reports and publish what they find.
 type reportingReplicas struct {
-	now  time.Time
-	live []liveReplica
+	clock *testkit.Clock
+	live  []liveReplica
 }
 
 // newReportingReplicas starts one replica for each retention. None has a bucket.
 func newReportingReplicas(retentions ...string) *reportingReplicas {
-	rs := &reportingReplicas{now: time.Unix(1_800_000_000, 0), live: make([]liveReplica, len(retentions))}
+	rs := &reportingReplicas{clock: testkit.NewClock(time.Unix(1_800_000_000, 0)), live: make([]liveReplica, len(retentions))}
 	for i, retention := range retentions {
 		rs.restart(i, retention, false)
 	}
@@ -27,15 +28,15 @@ func newReportingReplicas(retentions ...string) *reportingReplicas {
 
 func (rs *reportingReplicas) restart(i int, retention string, bucket bool) {
 	rs.live[i] = liveReplica{Replica{Name: fmt.Sprint("r", i)},
-		replicaReport{SettingsSince: rs.now, Settings: map[string]string{"retention": retention}, NeedsBucket: !bucket}}
+		replicaReport{SettingsSince: rs.clock.Now(), Settings: map[string]string{"retention": retention}, NeedsBucket: !bucket}}
 }
 
 func (rs *reportingReplicas) checkAfter(d time.Duration) (found []Condition) {
-	rs.now = rs.now.Add(d)
+	rs.clock.Advance(d)
 	for i := range rs.live {
-		rs.live[i].At = rs.now
+		rs.live[i].At = rs.clock.Now()
 	}
-	for _, c := range health.OnlyActive(compareReports(rs.live, rs.now)) {
+	for _, c := range health.OnlyActive(compareReports(rs.live, rs.clock.Now())) {
 		found = append(found, newCondition(c))
 	}
 	for i := range rs.live {

@@ -2,8 +2,6 @@ package admin_test
 
 import (
 	"context"
-	"log/slog"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -11,14 +9,12 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,27 +24,16 @@ const testLease = 3 * time.Second
 
 // cluster starts replicas on one PostgreSQL database.
 type cluster struct {
-	t      *testing.T
-	url    string
-	key    wire.PrivateKey
-	lease  time.Duration        // zero for the default
-	change func(*admin.Options) // may be nil
+	t           *testing.T
+	url         string
+	key         wire.PrivateKey
+	lease       time.Duration        // zero for the default
+	change      func(*admin.Options) // may be nil
+	changeRelay func(*relay.Options) // may be nil
 }
 
 func newCluster(t *testing.T, url string) *cluster {
-	key, err := wire.GenerateKey()
-	noErrors(t, err)
-	return &cluster{t: t, url: url, key: key}
-}
-
-// bucket starts an S3 server, and returns it with the option that uses it.
-func (c *cluster) bucket() (*s3test.Server, func(*admin.Options)) {
-	s3 := s3test.Start(c.t)
-	client := offsite.NewClient(offsite.Config{Endpoint: s3.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
-	return s3, func(o *admin.Options) {
-		o.AllowUnencrypted = true
-		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, c.key.Public())}
-	}
+	return &cluster{t: t, url: url, key: admintest.NewKey()}
 }
 
 // suspendable is a store whose writes can be held, as if its process were suspended.
@@ -71,32 +56,23 @@ type replica struct {
 
 // open returns a process that does not serve yet, like a command.
 func (c *cluster) open(name string) *replica {
-	t, dir := c.t, c.t.TempDir()
-	st := &suspendable{Store: pgtest.Open(t, postgres.Options{URL: c.url, Key: c.key.Public()})}
-	rl, err := relay.New(t.Context(), relay.Options{Store: st, Key: c.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
-	noErrors(t, err)
-	o := admin.Options{Relay: rl, Store: st, Key: c.key, Version: "test", ReplicaName: name, LeaseTime: c.lease,
-		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: c.key.Public(), Keep: 2, Log: slog.New(slog.DiscardHandler), Now: time.Now}}
+	st := &suspendable{Store: pgtest.Open(c.t, postgres.Options{URL: c.url, Key: c.key.Public()})}
+	o := admintest.Options{Key: c.key, Store: st, Relay: c.changeRelay}
+	o.Admin = append(o.Admin, func(o *admin.Options) { o.ReplicaName, o.LeaseTime = name, c.lease })
 	if c.change != nil {
-		c.change(&o)
+		o.Admin = append(o.Admin, c.change)
 	}
-	l, err := admin.NewLocal(o)
-	noErrors(t, err)
-	t.Cleanup(func() { noErrors(t, l.Close()) })
-	return &replica{rig: &rig{Local: l, t: t, relay: rl}, shared: st}
+	return &replica{rig: &rig{Rig: admintest.New(c.t, o)}, shared: st}
 }
 
 func (c *cluster) start(name string) *replica {
 	r := c.open(name)
 	r.Begin()
-	waitUntil(c.t, name+" registers", func() bool { return r.Started(c.t.Context()) == nil })
-	ctx, cancel := context.WithCancel(c.t.Context())
-	done := make(chan error, 1)
-	go func() { done <- r.RunJobs(ctx) }()
+	testkit.WaitUntil(c.t, name+" registers", func() bool { return r.Started(c.t.Context()) == nil })
+	stopJobs := r.RunScheduler()
 	r.stop = sync.OnceFunc(func() {
-		cancel()
-		noErrors(c.t, <-done)
-		waitUntil(c.t, name+" stops", func() bool { return r.Stopped(context.Background()) == nil })
+		stopJobs()
+		testkit.WaitUntil(c.t, name+" stops", func() bool { return r.Stopped(context.Background()) == nil })
 	})
 	c.t.Cleanup(r.stop)
 	return r
@@ -105,15 +81,15 @@ func (c *cluster) start(name string) *replica {
 func (r *replica) suspend() (resume func()) {
 	r.shared.gate.Lock()
 	resume = sync.OnceFunc(r.shared.gate.Unlock)
-	r.t.Cleanup(resume)
+	r.T.Cleanup(resume)
 	return resume
 }
 
 // awaitReplicas waits for a list of live replicas such as "a* b", where * marks the leader.
 func (r *replica) awaitReplicas(oneOf ...string) {
-	r.t.Helper()
-	waitUntil(r.t, "the replicas are "+strings.Join(oneOf, " or "), func() bool {
-		list, err := r.Replicas(r.t.Context())
+	r.T.Helper()
+	testkit.WaitUntil(r.T, "the replicas are "+strings.Join(oneOf, " or "), func() bool {
+		list, err := r.Replicas(r.T.Context())
 		var names []string
 		for _, p := range list {
 			switch {
@@ -130,23 +106,23 @@ func (r *replica) awaitReplicas(oneOf ...string) {
 
 // awaitRenewals waits until r has renewed its entry for d.
 func (r *replica) awaitRenewals(d time.Duration) {
-	r.t.Helper()
+	r.T.Helper()
 	until := time.Now().Add(d)
-	waitUntil(r.t, "the replica has renewed its entry", func() bool {
-		list, _ := r.Replicas(r.t.Context())
+	testkit.WaitUntil(r.T, "the replica has renewed its entry", func() bool {
+		list, _ := r.Replicas(r.T.Context())
 		return slices.ContainsFunc(list, func(p admin.Replica) bool { return p.Self && p.LastSeen.After(until) })
 	})
 }
 
 // alerts returns the stored alerts. No dispatcher removes them.
 func (r *replica) alerts() (list []store.Alert) {
-	r.t.Helper()
-	noErrors(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { list, err = v.Alerts(100); return err }))
+	r.T.Helper()
+	testkit.NoError(r.T, r.shared.View(r.T.Context(), func(v store.Reader) (err error) { list, err = v.Alerts(100); return err }))
 	return list
 }
 
 func (r *replica) lease() (lease store.Lease) {
-	r.t.Helper()
-	noErrors(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { lease, err = v.(store.SharedReader).Lease(); return err }))
+	r.T.Helper()
+	testkit.NoError(r.T, r.shared.View(r.T.Context(), func(v store.Reader) (err error) { lease, err = v.(store.SharedReader).Lease(); return err }))
 	return lease
 }

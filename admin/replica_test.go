@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestReplicasOnSQLite(t *testing.T) {
@@ -23,7 +25,7 @@ func TestReplicasOnSQLite(t *testing.T) {
 	if list, err := r.Replicas(t.Context()); err != nil || len(list) != 0 {
 		t.Errorf("stopped: got %+v, %v; want none", list, err)
 	}
-	noErrors(t, r.Started(t.Context()))
+	testkit.NoError(t, r.Started(t.Context()))
 	lister := admin.AsAPI(admin.ReadOnly(r.Local))
 	if list, err := lister.Replicas(t.Context()); err != nil || len(list) != 1 || list[0].Name != "only" || !list[0].Leader || !list[0].Self {
 		t.Errorf("serving: got %+v, %v; want itself", list, err)
@@ -37,14 +39,14 @@ func TestReplicasHandOver(t *testing.T) {
 	a := c.start("a")
 	a.awaitReplicas("a*")
 	b := c.start("b")
-	waitUntil(t, "status names a leader", func() bool {
+	testkit.WaitUntil(t, "status names a leader", func() bool {
 		s, err := b.Status(t.Context())
 		return err == nil && s.Backend == admin.BackendPostgreSQL && s.Replicas == 2 && s.Leader != nil
 	})
 	if res, err := b.Reload(t.Context(), admin.Action{Actor: "op"}); err != nil || !strings.Contains(res.Warning, "only the replica b") {
 		t.Errorf("reload: got %+v, %v; want a warning", res, err)
 	}
-	if run := b.run(admin.JobDisk, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "unknown") {
+	if run := b.RunJob(admin.JobDisk, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "unknown") {
 		t.Errorf("got %+v; want a disk of unknown size", run)
 	}
 
@@ -81,8 +83,8 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 
 	// A failover rolls the lease back.
 	last := b.lease().Term
-	noErrors(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
-	waitUntil(t, "a replica leads", func() bool { return b.lease().Holder != "" })
+	testkit.NoError(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
+	testkit.WaitUntil(t, "a replica leads", func() bool { return b.lease().Holder != "" })
 	if term := b.lease().Term; term <= last {
 		t.Errorf("got term %d after a rollback; want one above %d", term, last)
 	}
@@ -92,7 +94,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t)
 	_, url, err := server.OwnedDatabase(t.Context())
-	noErrors(t, err)
+	testkit.NoError(t, err)
 	c := newCluster(t, url)
 	c.lease = testLease
 	a, b := c.start("a"), c.start("b")
@@ -134,8 +136,8 @@ func TestReplicasReportMissingLeader(t *testing.T) {
 	c := newCluster(t, pgtest.URL(t))
 	c.lease = testLease
 	r := c.open("a")
-	noErrors(t, r.Started(t.Context())) // without RunJobs it takes no lease
-	waitUntil(t, "the problem is reported", func() bool {
+	testkit.NoError(t, r.Started(t.Context())) // without RunJobs it takes no lease
+	testkit.WaitUntil(t, "the problem is reported", func() bool {
 		return slices.ContainsFunc(r.Problems(t.Context()), func(p string) bool { return strings.Contains(p, "no replica is the leader") })
 	})
 }
@@ -145,8 +147,8 @@ func TestReplicasShareBackups(t *testing.T) {
 	c := newCluster(t, pgtest.URL(t))
 	a, b, command := c.start("a"), c.start("b"), c.open("command")
 	run, err := command.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "op"})
-	noErrors(t, err)
-	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
+	testkit.NoError(t, err)
+	if run = a.AwaitRun(run); run.Outcome != "ok" || len(run.Result) == 0 {
 		t.Fatalf("got %+v; want a backup with its manifest", run)
 	}
 	hasProblems := func(want int) func() bool {
@@ -157,23 +159,23 @@ func TestReplicasShareBackups(t *testing.T) {
 	}
 	// The file is in the command's folder, so no replica can confirm that it still exists.
 	_, err = a.Status(t.Context()) // saves waiting for its next check
-	noErrors(t, err)
-	waitUntil(t, "both replicas report a problem", hasProblems(2))
+	testkit.NoError(t, err)
+	testkit.WaitUntil(t, "both replicas report a problem", hasProblems(2))
 	isOther := func(c admin.Condition) bool { return c.ID != "backup-missing" }
 	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 2 || slices.ContainsFunc(s.Conditions, isOther) {
 		t.Errorf("got backup %+v, problems %q, %v; want a missing backup from each replica", s.Backup, s.Problems, err)
 	}
-	a.run(admin.JobBackup, nil)
+	a.RunJob(admin.JobBackup, nil)
 	s, err := b.Status(t.Context())
 	if err != nil || s.Backup == nil || slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.Replica != "a" }) {
 		t.Fatalf("got backup %+v, problems %q, %v; want a peer's backup", s.Backup, s.Problems, err)
 	}
-	waitUntil(t, "the peer reports its backup", hasProblems(0))
-	noErrors(t, os.Remove(s.Backup.Path))
+	testkit.WaitUntil(t, "the peer reports its backup", hasProblems(0))
+	testkit.NoError(t, os.Remove(s.Backup.Path))
 	_, err = a.Status(t.Context())
-	noErrors(t, err)
-	waitUntil(t, "the peer reports the loss of its backup", hasProblems(1))
-	if run := b.run(admin.JobDrill, nil); run.Outcome != "ok" {
+	testkit.NoError(t, err)
+	testkit.WaitUntil(t, "the peer reports the loss of its backup", hasProblems(1))
+	if run := b.RunJob(admin.JobDrill, nil); run.Outcome != "ok" {
 		t.Errorf("a drill with an empty folder: got %+v", run)
 	}
 }
@@ -181,13 +183,13 @@ func TestReplicasShareBackups(t *testing.T) {
 func TestReplicasShareBucket(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
-	s3, useBucket := c.bucket()
-	c.change = useBucket
+	s3 := admintest.StartBucket(t)
+	c.change = s3.Use
 	command := c.open("command")
 	block := func(host string) {
 		_, err := command.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: admin.Action{Actor: "op", Reason: "test"}, Key: key(host)}})
-		noErrors(t, err)
-		noErrors(t, command.FlushRevocations(t.Context()))
+		testkit.NoError(t, err)
+		testkit.NoError(t, command.FlushRevocations(t.Context()))
 	}
 	block("first")
 	if keys, lease := s3.Keys(), command.lease(); len(keys) != 2 || lease.Holder != "" {
@@ -200,13 +202,13 @@ func TestReplicasShareBucket(t *testing.T) {
 	awaitBucket := func(what string, done func(admin.OffsiteStatus) bool) {
 		t.Helper()
 		for _, r := range []*replica{a, b, command} {
-			waitUntil(t, what, func() bool {
+			testkit.WaitUntil(t, what, func() bool {
 				s, err := r.Status(t.Context())
 				return err == nil && done(*s.Offsite)
 			})
 		}
 	}
-	if run := b.run(admin.JobBackup, nil); run.Outcome != "ok" {
+	if run := b.RunJob(admin.JobBackup, nil); run.Outcome != "ok" {
 		t.Fatalf("got %+v; want an upload", run)
 	}
 	awaitBucket("the backup is reported", func(s admin.OffsiteStatus) bool { return s.Backups == 1 && !s.RevocationsAt.IsZero() })

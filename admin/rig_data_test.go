@@ -10,38 +10,29 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// key derives a host's key from a label. It has no private key.
-func key(label string) wire.PublicKey { return sha256.Sum256([]byte(label)) }
-
-func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
-
-func (r *rig) write(fn func(tx store.Tx) error) {
-	r.t.Helper()
-	noErrors(r.t, r.store.Update(r.t.Context(), fn))
-}
+// key returns the key of the host with the given label.
+var key = admintest.HostKey
 
 // enrol enrols one host per label, with the label as its name.
 func (r *rig) enrol(labels ...string) {
-	r.t.Helper()
-	r.write(func(tx store.Tx) error {
-		for _, l := range labels {
-			if err := tx.PutEnrolment(store.Enrolment{Key: key(l), Name: l, AuthorizedBy: "host-key", EnrolledAt: r.clock()}); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	r.T.Helper()
+	var hosts []store.Enrolment
+	for _, label := range labels {
+		hosts = append(hosts, store.Enrolment{Name: label})
+	}
+	r.AddHosts(hosts...)
 }
 
 // put queues an item and returns its reference.
 func (r *rig) put(target, id, sender string) (ref relay.ItemRef) {
-	r.t.Helper()
-	r.write(func(tx store.Tx) (err error) { ref, err = put(tx, target, id, sender, r.clock()); return err })
+	r.T.Helper()
+	r.Update(func(tx store.Tx) (err error) { ref, err = put(tx, target, id, sender, r.Now()); return err })
 	r.refs[id] = ref
 	return ref
 }
@@ -129,7 +120,7 @@ func queueText(q admin.Queue) string { return fmt.Sprintf("%s %d %d", q.Target.N
 func itemText(it admin.Item) string { return fmt.Sprintf("%s at %d", it.ID, it.Seq) }
 
 // readAll returns all rows of a list, calling between after each page but the last.
-func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []string) {
+func (l lister) readAll(t testing.TB, limit int, between func(n int)) (rows []string) {
 	t.Helper()
 	after := ""
 	for n := range 1000 {
@@ -152,24 +143,24 @@ func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []st
 
 // populate adds "stable" rows, and "moving" rows for changeRows to modify.
 func (r *rig) populate() {
-	r.t.Helper()
+	r.T.Helper()
 	r.enrol("sender", "hub")
 	for i := range 9 {
 		for _, kind := range []string{"stable", "moving"} {
 			host := fmt.Sprintf("%s-%02d", kind, i)
 			r.enrol(host)
 			r.refusedPush(host, "no such kind")
-			r.write(func(tx store.Tx) error {
-				if err := tx.PutSenderList(store.SenderList{Target: key(host), Senders: []wire.PublicKey{key("sender")}, IAT: r.clock(), Record: []byte("{}"), Sig: "s"}); err != nil {
+			r.Update(func(tx store.Tx) error {
+				if err := tx.PutSenderList(store.SenderList{Target: key(host), Senders: []wire.PublicKey{key("sender")}, IAT: r.Now(), Record: []byte("{}"), Sig: "s"}); err != nil {
 					return err
 				}
-				if err := tx.AddDenial(store.Denial{HostFP: key(host).Fingerprint(), Reason: host, Source: "operator", AddedAt: r.clock()}); err != nil {
+				if err := tx.AddDenial(store.Denial{HostFP: key(host).Fingerprint(), Reason: host, Source: "operator", AddedAt: r.Now()}); err != nil {
 					return err
 				}
-				if _, err := put(tx, "hub", host+" to hub", host, r.clock()); err != nil {
+				if _, err := put(tx, "hub", host+" to hub", host, r.Now()); err != nil {
 					return err
 				}
-				if err := tx.PutDelivery(inReview(host, r.clock())); err != nil {
+				if err := tx.PutDelivery(inReview(host, r.Now())); err != nil {
 					return err
 				}
 				for n := range i/3 + 2 { // three queues per depth, each of 1 or 2 MiB
@@ -177,12 +168,12 @@ func (r *rig) populate() {
 					if n == 0 {
 						more = (1 + i/6) << 20
 					}
-					ref, err := putLarge(tx, host, fmt.Sprintf("%s/%d", host, n), "sender", r.clock(), more)
+					ref, err := putLarge(tx, host, fmt.Sprintf("%s/%d", host, n), "sender", r.Now(), more)
 					if err != nil {
 						return err
 					}
 					if n == 0 {
-						if err := tx.Hold(ref.Target, ref.Seq, r.clock(), "test", "test"); err != nil {
+						if err := tx.Hold(ref.Target, ref.Seq, r.Now(), "test", "test"); err != nil {
 							return err
 						}
 					}
@@ -191,7 +182,7 @@ func (r *rig) populate() {
 			})
 		}
 		if i%2 == 0 {
-			r.now.Add(time.Second.Milliseconds())
+			r.Clock.Advance(time.Second)
 		}
 	}
 }
@@ -204,36 +195,34 @@ func inReview(id string, at time.Time) store.Delivery {
 
 // refusedPush makes host push an item that the relay rejects as malformed.
 func (r *rig) refusedPush(host, kind string) {
-	r.t.Helper()
+	r.T.Helper()
 	caller := relay.Caller{Enrolment: store.Enrolment{Key: key(host), Name: host}}
-	res, err := r.relay.Push(r.t.Context(), caller, []wire.PushItem{{ID: "refused-1", IDOK: true, Kind: kind, TargetsOK: true}})
+	res, err := r.Relay.Push(r.T.Context(), caller, []wire.PushItem{{ID: "refused-1", IDOK: true, Kind: kind, TargetsOK: true}})
 	if err != nil || !strings.HasPrefix(res[0].Status, "rejected:") {
-		r.t.Fatalf("got %+v, %v; want it refused", res, err)
+		r.T.Fatalf("got %+v, %v; want it refused", res, err)
 	}
 }
 
 // changeRows adds, removes and reorders "moving" rows.
 func (r *rig) changeRows(n int) {
-	r.t.Helper()
-	r.now.Add(time.Second.Milliseconds())
+	r.T.Helper()
+	r.Clock.Advance(time.Second)
 	grows, shrinks := fmt.Sprintf("moving-%02d", n%9), fmt.Sprintf("moving-%02d", (n+4)%9)
 	fresh := fmt.Sprintf("moving-new-%03d", n)
-	r.write(func(tx store.Tx) error {
-		if err := tx.PutEnrolment(store.Enrolment{Key: key(fresh), Name: fresh, AuthorizedBy: "host-key", EnrolledAt: r.clock()}); err != nil {
-			return err
-		}
+	r.enrol(fresh)
+	r.Update(func(tx store.Tx) error {
 		for i, more := range []int{1 << 20, 0, 0} {
-			if _, err := putLarge(tx, grows, fmt.Sprintf("moving %d %d", n, i), "sender", r.clock(), more); err != nil {
+			if _, err := putLarge(tx, grows, fmt.Sprintf("moving %d %d", n, i), "sender", r.Now(), more); err != nil {
 				return err
 			}
 		}
-		if _, err := put(tx, fresh, "moving "+fresh, "sender", r.clock()); err != nil {
+		if _, err := put(tx, fresh, "moving "+fresh, "sender", r.Now()); err != nil {
 			return err
 		}
-		if _, err := put(tx, "hub", "moving to hub "+fresh, fresh, r.clock()); err != nil {
+		if _, err := put(tx, "hub", "moving to hub "+fresh, fresh, r.Now()); err != nil {
 			return err
 		}
-		if err := tx.PutSenderList(store.SenderList{Target: key(fresh), IAT: r.clock(), Record: []byte("{}"), Sig: "s"}); err != nil {
+		if err := tx.PutSenderList(store.SenderList{Target: key(fresh), IAT: r.Now(), Record: []byte("{}"), Sig: "s"}); err != nil {
 			return err
 		}
 		head, err := tx.Head(key(shrinks))
@@ -265,7 +254,7 @@ func (r *rig) changeRows(n int) {
 				}
 			}
 		}
-		if err := tx.PutDelivery(inReview(fresh, r.clock())); err != nil {
+		if err := tx.PutDelivery(inReview(fresh, r.Now())); err != nil {
 			return err
 		}
 		if d, err := tx.Delivery(shrinks); err == nil {
@@ -274,14 +263,14 @@ func (r *rig) changeRows(n int) {
 				return err
 			}
 		}
-		ref, err := put(tx, grows, fmt.Sprintf("moving held %d", n), "sender", r.clock())
+		ref, err := put(tx, grows, fmt.Sprintf("moving held %d", n), "sender", r.Now())
 		if err != nil {
 			return err
 		}
-		if err := tx.Hold(ref.Target, ref.Seq, r.clock(), "test", "test"); err != nil {
+		if err := tx.Hold(ref.Target, ref.Seq, r.Now(), "test", "test"); err != nil {
 			return err
 		}
-		return tx.AddDenial(store.Denial{HostFP: key(grows).Fingerprint(), Reason: grows, Source: "operator", AddedAt: r.clock()})
+		return tx.AddDenial(store.Denial{HostFP: key(grows).Fingerprint(), Reason: grows, Source: "operator", AddedAt: r.Now()})
 	})
 	r.refusedPush(fresh, "no such kind")
 }
@@ -296,25 +285,17 @@ var firstPage = admin.Paging{Limit: 100}
 // newPopulatedRig returns a rig with a few hosts and items that the filters can distinguish.
 func newPopulatedRig(t *testing.T) *rig {
 	r := newRig(t)
-	r.write(func(tx store.Tx) error {
-		for _, e := range []store.Enrolment{
-			{Name: "Alpha", Account: "acme", Org: "North", OwnerFP: "owner"}, {Name: "beta", Account: "acme"},
-			{Name: "gamma", Account: "Zeta"}, {Name: "delta"}, {Name: "alpha2"},
-		} {
-			e.Key, e.AuthorizedBy, e.EnrolledAt = key(e.Name), "host-key", r.clock()
-			if err := tx.PutEnrolment(e); err != nil {
-				return err
-			}
-		}
-		if err := tx.PutEnrolment(store.Enrolment{Key: key("alpha gone"), Name: "ALPHA", AuthorizedBy: "host-key", EnrolledAt: r.clock()}); err != nil {
-			return err
-		}
-		_, err := tx.Revoke(key("alpha gone"), r.clock())
+	r.AddHosts([]store.Enrolment{
+		{Name: "Alpha", Account: "acme", Org: "North", OwnerFP: "owner"}, {Name: "beta", Account: "acme"},
+		{Name: "gamma", Account: "Zeta"}, {Name: "delta"}, {Name: "alpha2"}, {Name: "ALPHA", Key: key("alpha gone")},
+	}...)
+	r.Update(func(tx store.Tx) error {
+		_, err := tx.Revoke(key("alpha gone"), r.Now())
 		return err
 	})
 	for i := range 4 {
 		r.put("beta", fmt.Sprint("b", i), "Alpha")
-		r.now.Add(time.Second.Milliseconds())
+		r.Clock.Advance(time.Second)
 	}
 	r.put("gamma", "g0", "Alpha")
 	r.put("gamma", "g1", "beta")

@@ -15,7 +15,7 @@ import (
 // queueMail queues an item for host b and returns it with its seq.
 func (r *rig) queueMail(id string) store.Item {
 	it := storetest.Mail(key("b"), key("a"), id, 7000)
-	r.write(func(tx store.Tx) (err error) { it.Seq, err = tx.Insert(it); return err })
+	r.Update(func(tx store.Tx) (err error) { it.Seq, err = tx.Insert(it); return err })
 	return it
 }
 
@@ -25,11 +25,11 @@ func TestBackupsContinueWithDamagedItems(t *testing.T) {
 	r.enrol("a", "b")
 	queued, held := r.queueMail("queued"), r.queueMail("held")
 	r.queueMail("intact")
-	r.write(func(tx store.Tx) error { return tx.Hold(held.Target, held.Seq, r.clock(), "test", "reason") })
-	testdb.FlipBit(t, r.store, queued.Wire)
-	testdb.FlipBit(t, r.store, held.Wire)
+	r.Update(func(tx store.Tx) error { return tx.Hold(held.Target, held.Seq, r.Now(), "test", "reason") })
+	testdb.FlipBit(t, r.SQLite, queued.Wire)
+	testdb.FlipBit(t, r.SQLite, held.Wire)
 	for _, job := range []string{admin.JobBackup, admin.JobDrill, admin.JobBackup} {
-		if run := r.run(job, nil); run.Outcome != store.OutcomeOK {
+		if run := r.RunJob(job, nil); run.Outcome != store.OutcomeOK {
 			t.Fatalf("%s: got %s; want it to pass", job, run.Detail)
 		}
 	}
@@ -43,20 +43,20 @@ func TestBackupsContinueWithDamagedItems(t *testing.T) {
 func TestDamagedPageShowsInStatusAndAlerts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withIdleDispatcher)
-	r.write(func(tx store.Tx) error {
-		return tx.PutEncKey(key("a"), "a", store.EncKey{EncPub: "on the damaged page", At: r.clock()})
+	r.Update(func(tx store.Tx) error {
+		return tx.PutEncKey(key("a"), "a", store.EncKey{EncPub: "on the damaged page", At: r.Now()})
 	})
 	const pageSize = 8192
 	var page int
 	invert := func(file []byte) { file[page] ^= 0xff } // the page type
-	testdb.Damage(t, r.store, func(file []byte) {
+	testdb.Damage(t, r.SQLite, func(file []byte) {
 		page = bytes.Index(file, []byte("on the damaged page")) / pageSize * pageSize
 		invert(file)
 	})
-	defer testdb.Damage(t, r.store, invert) // for the check at the end of the test
-	r.run(admin.JobBackup, nil)
-	r.run(admin.JobAlerts, nil)
-	r.run(admin.JobAlerts, nil)
+	defer testdb.Damage(t, r.SQLite, invert) // for the check at the end of the test
+	r.RunJob(admin.JobBackup, nil)
+	r.RunJob(admin.JobAlerts, nil)
+	r.RunJob(admin.JobAlerts, nil)
 	r.wantAlerts(t, "damage", "backup-failed", "store-damaged: "+relay.DamageProblem)
 	s, err := r.Status(t.Context())
 	if err != nil || !slices.Contains(s.Problems, relay.DamageProblem) || !slices.Contains(s.PublicProblems(), relay.DamageProblem) {

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // queuedListener accepts the connections sent to conns. Sending nil makes Accept fail.
@@ -119,7 +121,10 @@ func TestConnLimiter(t *testing.T) {
 
 func TestOneAddressCannotExhaustConnections(t *testing.T) {
 	t.Parallel()
-	_, address := startListener(t, nil)
+	_, address := startListener(t, func(d *TCPServer) {
+		d.timeouts = defaultTimeouts
+		d.timeouts.header, d.timeouts.idle = time.Hour, time.Hour // so that only the limit closes a connection
+	})
 	var client *Client
 	for range maxAnonymousConns + 2 { // authenticated connections stay open but do not count
 		client = remote(t, "http://"+address, fullToken)
@@ -140,9 +145,9 @@ func TestOneAddressCannotExhaustConnections(t *testing.T) {
 			c.Close()
 		}
 	}()
-	blocked := 0
+	blocked, deadline := 0, time.Now().Add(testkit.Timeout)
 	for _, c := range held[maxAnonymousConns:] { // connections over the address's limit are closed at once
-		if err := c.SetReadDeadline(time.Now().Add(4 * time.Second)); err != nil {
+		if err := c.SetReadDeadline(deadline); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -160,8 +165,7 @@ func TestOneAddressCannotExhaustConnections(t *testing.T) {
 // After too many failed attempts, connections from that address are closed without a response.
 func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	t.Parallel()
-	now := time.Now()
-	_, address := startListener(t, func(d *TCPServer) { d.Now = func() time.Time { return now } })
+	_, address := startListener(t, func(d *TCPServer) { d.Now = testkit.NewClock(time.Now()).Now })
 	for i := range maxFailures {
 		_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "missing or wrong admin token") {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // page is a fake metrics handler.
@@ -128,14 +130,7 @@ func TestOneProfileAtATime(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	first := make(chan error, 1)
 	go func() { first <- At(dir).Profile(ctx, "trace", MaxProfile, io.Discard) }()
-	until := func(on bool) {
-		tick := time.NewTicker(time.Millisecond)
-		defer tick.Stop()
-		for trace.IsEnabled() != on {
-			<-tick.C
-		}
-	}
-	until(true)
+	testkit.WaitUntil(t, "the trace starts", trace.IsEnabled)
 	if status, body := call("GET", "/debug/pprof/trace?seconds=1"); status != 409 || !strings.Contains(body, "REFUSED") {
 		t.Errorf("a second: got %d %.100s; want 409", status, body)
 	}
@@ -143,7 +138,7 @@ func TestOneProfileAtATime(t *testing.T) {
 	if err := <-first; !errors.Is(err, context.Canceled) {
 		t.Errorf("the first: got %v; want context.Canceled", err)
 	}
-	until(false)
+	testkit.WaitUntil(t, "the trace stops", func() bool { return !trace.IsEnabled() })
 }
 
 func TestNoProfilesOverTCP(t *testing.T) {

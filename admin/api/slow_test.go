@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // pipes serves a fake over in-memory pipes, whose deadlines follow synctest's fake clock.
@@ -118,10 +120,10 @@ func TestSlowUnauthenticatedClients(t *testing.T) {
 		for _, body := range []string{"Content-Length: 100", "Content-Length: 200000", "Content-Length: 99999999999", "Transfer-Encoding: chunked", "Content-Length: 100\r\nExpect: 100-continue"} {
 			t.Run(kind.name+", "+body, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					now := time.Now()
-					g := newAuthenticator(&fake{}, &now)
-					for kind.spent && !g.failures.Exhausted("pipe", now) {
-						g.failures.Allow("pipe", now)
+					clock := testkit.NewClock(time.Now())
+					g := newAuthenticator(&fake{}, clock)
+					for kind.spent && !g.failures.Exhausted("pipe", clock.Now()) {
+						g.failures.Allow("pipe", clock.Now())
 					}
 					c := pipesTo(t, g)()
 					response := make(chan string, 1)

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const (
@@ -110,12 +111,12 @@ func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	})
 }
 
-// newAuthenticator returns an authenticator that reads the time from *now.
-func newAuthenticator(f *fake, now *time.Time) *authenticator {
+// newAuthenticator returns an authenticator that reads the time from clock.
+func newAuthenticator(f *fake, clock *testkit.Clock) *authenticator {
 	quiet := slog.New(slog.DiscardHandler)
 	return &authenticator{
 		full: newHandler(f, quiet, defaultTimeouts), readOnly: newHandler(admin.ReadOnly(f), quiet, defaultTimeouts),
-		tokens: func() tokenHashes { return tokenHashes{hashOf(fullToken), hashOf(readOnlyToken)} }, log: quiet, now: func() time.Time { return *now },
+		tokens: func() tokenHashes { return tokenHashes{hashOf(fullToken), hashOf(readOnlyToken)} }, log: quiet, now: clock.Now,
 		failures: ratelimit.New(maxFailures, maxAddresses), logLimit: ratelimit.New(maxLogLines, 1),
 	}
 }
@@ -133,7 +134,7 @@ func bearer(token string) http.Header { return http.Header{"Authorization": {"Be
 
 func TestAuthentication(t *testing.T) {
 	t.Parallel()
-	now := time.Unix(1e9, 0)
+	clock := testkit.NewClock(time.Unix(1e9, 0))
 	for _, tt := range []struct {
 		name   string
 		target string
@@ -163,7 +164,7 @@ func TestAuthentication(t *testing.T) {
 		{"before the host", "/v1/status", http.Header{"Authorization": {"Basic OnRva2Vu"}}, 400},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := try(newAuthenticator(&fake{}, &now), "192.0.2.1:1000", tt.target, tt.header)
+			w := try(newAuthenticator(&fake{}, clock), "192.0.2.1:1000", tt.target, tt.header)
 			if w.Code != tt.want || w.Header().Get("Cache-Control") != "no-store" {
 				t.Errorf("got %d, %v; want %d, not to be stored", w.Code, w.Header(), tt.want)
 			}
@@ -187,8 +188,8 @@ func TestAuthentication(t *testing.T) {
 // Other addresses are unaffected, and successful attempts do not count.
 func TestFailedAttemptsAreLimited(t *testing.T) {
 	t.Parallel()
-	now := time.Unix(1e9, 0)
-	g := newAuthenticator(&fake{}, &now)
+	clock := testkit.NewClock(time.Unix(1e9, 0))
+	g := newAuthenticator(&fake{}, clock)
 	for i := range 50 {
 		if w := try(g, "192.0.2.1:1", "/v1/status", bearer(fullToken)); w.Code != 200 {
 			t.Fatalf("right try %d: got %d; want 200", i, w.Code)
@@ -206,7 +207,7 @@ func TestFailedAttemptsAreLimited(t *testing.T) {
 	if w := try(g, "192.0.2.2:1", "/v1/status", bearer(fullToken)); w.Code != 200 {
 		t.Errorf("another address: got %d; want 200", w.Code)
 	}
-	now = now.Add(time.Minute)
+	clock.Advance(time.Minute)
 	if w := try(g, "192.0.2.1:1", "/v1/status", bearer(fullToken)); w.Code != 200 {
 		t.Errorf("a minute later: got %d; want 200", w.Code)
 	}

@@ -1,28 +1,22 @@
 package jobs
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const childDir = "MBX_JOBS_CHILD" // the store folder of the child process
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(childDir); dir != "" {
-		if err := child(dir); err != nil {
-			fmt.Println("error:", err)
-		}
-		os.Exit(1)
-	}
+	testkit.ChildMain(childDir, child)
 	os.Exit(m.Run())
 }
 
@@ -33,8 +27,7 @@ func child(dir string) error {
 		return err
 	}
 	r, err := New(Options{Store: st, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) {
-		fmt.Println("begun")
-		time.Sleep(time.Hour) // until killed; select{} would be reported as a deadlock
+		testkit.WaitForKill("begun")
 		return "", nil
 	}}}})
 	if err != nil {
@@ -56,34 +49,25 @@ func TestCrashLeavesALease(t *testing.T) {
 		rounds = n
 	}
 	r, w := daily(t)
-	ok(t, "close the runner", r.Close())
+	testkit.Succeeds(t, "close the runner", r.Close())
 	for n := range rounds {
-		ok(t, "close the store", r.store.Close())
-		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), childDir+"="+r.dir)
-		out, err := cmd.StdoutPipe()
-		ok(t, "pipe", err)
-		ok(t, "start the child", cmd.Start())
-		sc := bufio.NewScanner(out)
-		sc.Scan()
-		same(t, "the child", sc.Text(), "begun")
-		ok(t, "kill", cmd.Process.Kill())
-		_ = cmd.Wait() // it was killed
+		testkit.Succeeds(t, "close the store", r.store.Close())
+		testkit.StartChild(t, testkit.Command(childDir+"="+r.dir)).KillAt("begun")
 
 		r.openStore()
 		var orphaned store.Run
-		ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { orphaned, err = rd.LastRun("backup", ""); return err }))
-		r.wall.Store(orphaned.StartedAt.Add(time.Minute).UnixMilli())
+		testkit.Succeeds(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { orphaned, err = rd.LastRun("backup", ""); return err }))
+		r.wall.Set(orphaned.StartedAt.Add(time.Minute))
 		r.boot()
-		same(t, "before the first poll", brief(r.stateOf("backup").Last), fmt.Sprintf("child crashed %q", crashedText))
+		testkit.Equal(t, "before the first poll", brief(r.stateOf("backup").Last), fmt.Sprintf("child crashed %q", crashedText))
 		r.poll()
-		same(t, "a new store's schedule does not ask for it", w.times(), "")
+		testkit.Equal(t, "a new store's schedule does not ask for it", w.times(), "")
 		r.requestRun("backup", "the test")
 		r.poll()
-		same(t, "taken over", r.list("backup")[0].Outcome+" "+r.list("backup")[1].Outcome, "ok crashed")
-		same(t, "rows", len(r.list("backup")), 2*n+2)
+		testkit.Equal(t, "taken over", r.list("backup")[0].Outcome+" "+r.list("backup")[1].Outcome, "ok crashed")
+		testkit.Equal(t, "rows", len(r.list("backup")), 2*n+2)
 		w.times()
-		ok(t, "close the runner", r.Close())
+		testkit.Succeeds(t, "close the runner", r.Close())
 	}
 	r.boot()
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // nextTimes lists the first n times of a schedule after at.
@@ -30,8 +32,8 @@ func TestScheduleForms(t *testing.T) {
 		"CRON_TZ=UTC 0 3 * * *": "0 3 * * *", " tz=utc\t@daily": "0 0 * * *",
 		`TZ="Asia/Kolkata" 0 3 * * 7`: "30 21 * * 6", "CRON_TZ=Asia/Tokyo  @daily": "0 15 * * *",
 	} {
-		ok(t, spec, CheckSchedule(spec))
-		same(t, spec, nextTimes(spec, t0, 10), nextTimes(plain, t0, 10))
+		testkit.Succeeds(t, spec, CheckSchedule(spec))
+		testkit.Equal(t, spec, nextTimes(spec, t0, 10), nextTimes(plain, t0, 10))
 	}
 }
 
@@ -52,7 +54,7 @@ func TestScheduleErrors(t *testing.T) {
 		"TZ= @daily":            `unknown time zone ""`,
 		"TZ=UTC TZ=UTC 3 * * *": `invalid minute "TZ=UTC"`,
 	} {
-		contains(t, spec, fmt.Sprint(CheckSchedule(spec)), want)
+		testkit.Contains(t, spec, fmt.Sprint(CheckSchedule(spec)), want)
 	}
 }
 
@@ -60,10 +62,10 @@ func TestDailyScheduleIsDueOnceEveryLocalDay(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"Europe/Berlin", "America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe"} {
 		zone, err := time.LoadLocation(name)
-		ok(t, name, err)
+		testkit.Succeeds(t, name, err)
 		for _, clock := range []string{"0 0", "45 1", "0 2", "15 2", "0 3", "30 23"} {
 			s, err := parseSchedule("TZ=" + name + " " + clock + " * * *")
-			ok(t, name, err)
+			testkit.Succeeds(t, name, err)
 			at := time.Date(2027, 12, 31, 23, 59, 0, 0, zone)
 			for day := 1; day <= 366; day++ {
 				if at = s.Next(at); at.YearDay() != day {
@@ -80,11 +82,11 @@ func TestZonedJobAcrossDST(t *testing.T) {
 	w := &worker{}
 	w.r = newRig(t, Job{Name: "backup", Cron: "CRON_TZ=Europe/Berlin 30 2 * * *", Do: w.do})
 	w.r.advance(3*day, 30*time.Minute)
-	same(t, "spring", w.times(), "28T01:30 29T01:00 30T00:30")
+	testkit.Equal(t, "spring", w.times(), "28T01:30 29T01:00 30T00:30")
 	w.r.restart(autumn.Sub(w.r.now()))
 	w.r.advance(3*day, 30*time.Minute)
-	same(t, "a missed run, then autumn", w.times(), "23T12:30 24T00:30 25T00:30 26T01:30")
+	testkit.Equal(t, "a missed run, then autumn", w.times(), "23T12:30 24T00:30 25T00:30 26T01:30")
 
 	const hourly = "TZ=Europe/Berlin 30 * * * *"
-	same(t, "the repeated hour", nextTimes(hourly, autumn.Add(36*time.Hour), 3), "10-25T00:30 10-25T01:30 10-25T02:30")
+	testkit.Equal(t, "the repeated hour", nextTimes(hourly, autumn.Add(36*time.Hour), 3), "10-25T00:30 10-25T01:30 10-25T02:30")
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // workQueue names the state row that exists while there is work.
@@ -40,28 +41,28 @@ func TestAsNeeded(t *testing.T) {
 	}}}})
 	f.Store, w.r = r.store, r
 	fill := func() {
-		ok(t, "fill", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(workQueue, []byte("1")) }))
+		testkit.Succeeds(t, "fill", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(workQueue, []byte("1")) }))
 	}
 	r.advance(time.Hour, pollEvery)
-	same(t, "without work", fmt.Sprint(w.times(), len(r.list("empty")), commits.Load()), "0 0")
-	same(t, "schedule", r.stateOf("empty").Schedule, "as needed")
-	same(t, "next", r.stateOf("empty").Next.IsZero(), true)
+	testkit.Equal(t, "without work", fmt.Sprint(w.times(), len(r.list("empty")), commits.Load()), "0 0")
+	testkit.Equal(t, "schedule", r.stateOf("empty").Schedule, "as needed")
+	testkit.Equal(t, "next", r.stateOf("empty").Next.IsZero(), true)
 
 	for n := range 3 {
 		fill()
 		r.advance(time.Minute, pollEvery)
-		same(t, "with work", strings.Count(w.times(), "T"), 1)
-		same(t, "commits", commits.Load(), int64(n+1))
+		testkit.Equal(t, "with work", strings.Count(w.times(), "T"), 1)
+		testkit.Equal(t, "commits", commits.Load(), int64(n+1))
 	}
-	same(t, "rows", r.outcomes("empty"), "ok")
+	testkit.Equal(t, "rows", r.outcomes("empty"), "ok")
 
 	w.fail = errors.New("no room")
 	fill()
 	r.advance(5*time.Minute, pollEvery)
-	same(t, "one that fails is tried each minute", strings.Count(w.times(), "T"), 5)
+	testkit.Equal(t, "one that fails is tried each minute", strings.Count(w.times(), "T"), 5)
 	w.fail = nil
 	r.started(Request{Job: "empty", By: "op"})
-	same(t, "on request", w.times(), r.now().UTC().Format("02T15:04"))
+	testkit.Equal(t, "on request", w.times(), r.now().UTC().Format("02T15:04"))
 	w.fail = errors.New("no room")
 	r.started(Request{Job: "empty", By: "op"})
 	w.fail = nil
@@ -69,7 +70,7 @@ func TestAsNeeded(t *testing.T) {
 	r.restart(time.Second)
 	fill()
 	r.poll()
-	same(t, "after a failure and a restart", strings.Count(w.times(), "T"), 1)
+	testkit.Equal(t, "after a failure and a restart", strings.Count(w.times(), "T"), 1)
 }
 
 func TestFailingDueBlocksNoOtherJob(t *testing.T) {
@@ -81,12 +82,12 @@ func TestFailingDueBlocksNoOtherJob(t *testing.T) {
 		Job{Name: "backup", AtStart: true, Do: other.do})
 	w.r, other.r = r, r
 	r.poll()
-	same(t, "silent", w.times(), "")
-	same(t, "the other", other.times(), "27T12:00")
-	contains(t, "complaint", r.lastPollError, "check whether job silent is due: a row that can't be read")
+	testkit.Equal(t, "silent", w.times(), "")
+	testkit.Equal(t, "the other", other.times(), "27T12:00")
+	testkit.Contains(t, "complaint", r.lastPollError, "check whether job silent is due: a row that can't be read")
 	r.requestRun("silent", "a test")
 	r.poll()
-	same(t, "silent, but wanted", w.times(), "27T12:00")
+	testkit.Equal(t, "silent, but wanted", w.times(), "27T12:00")
 }
 
 // The writes of Options.Recorded are stored exactly once, together with the end of the run.
@@ -114,7 +115,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	f.Store = r.store
 	notified := func() (list []string) {
 		t.Helper()
-		ok(t, "log", r.store.View(ctx, func(rd store.Reader) error {
+		testkit.Succeeds(t, "log", r.store.View(ctx, func(rd store.Reader) error {
 			lines, err := rd.Log("told", 0, 100)
 			for _, l := range lines {
 				list = append(list, strings.Trim(string(l.Receipt), `"`))
@@ -127,33 +128,33 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	r.started(Request{Job: "backup", By: "op"})
 	g.free <- bad
 	r.started(Request{Job: "short", By: "op"})
-	same(t, "recorded", strings.Join(notified(), ", "), "short failed true no room, backup ok true <nil>")
+	testkit.Equal(t, "recorded", strings.Join(notified(), ", "), "short failed true no room, backup ok true <nil>")
 
 	refuse.Store(true)
 	g.free <- nil
 	r.started(Request{Job: "backup", By: "op"})
-	same(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // the outcome comes from memory
-	same(t, "Recorded's writes are rolled back", len(notified()), 2)
+	testkit.Equal(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // the outcome comes from memory
+	testkit.Equal(t, "Recorded's writes are rolled back", len(notified()), 2)
 	refuse.Store(false)
 	r.poll()
-	same(t, "after the retry", len(notified()), 3)
+	testkit.Equal(t, "after the retry", len(notified()), 3)
 
 	run, err := r.Start(ctx, Request{Job: "backup", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	hideCommit.Store(true)
 	g.free <- nil
 	_, err = r.Wait(ctx, run.ID, nil)
-	ok(t, "wait", err)
+	testkit.Succeeds(t, "wait", err)
 	r.poll()
-	same(t, "an end of unknown outcome is recorded once", len(notified()), 4)
+	testkit.Equal(t, "an end of unknown outcome is recorded once", len(notified()), 4)
 
-	ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
+	testkit.Succeeds(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: "another process", StartedAt: t0})
 		return err
 	}))
 	r.restart(time.Minute)
 	r.poll()
-	same(t, "of a crash", notified()[0], "backup crashed true the process exited before the job finished")
+	testkit.Equal(t, "of a crash", notified()[0], "backup crashed true the process exited before the job finished")
 }
 
 // A crash is still reported if the first attempts to record it fail, even if the job runs
@@ -181,7 +182,7 @@ func TestCrashIsReportedOnceRecorded(t *testing.T) {
 	f.Store = r.store
 	for _, n := range []int64{1, 3} {
 		notified.Store(0)
-		ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
+		testkit.Succeeds(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 			_, err := tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: fmt.Sprint("another process ", n), StartedAt: r.now()})
 			return err
 		}))
@@ -189,12 +190,12 @@ func TestCrashIsReportedOnceRecorded(t *testing.T) {
 		refusals.Store(n)
 		for range n {
 			r.poll()
-			contains(t, "complaint", r.lastPollError, "record job runs interrupted by a crash: the disk does not answer")
+			testkit.Contains(t, "complaint", r.lastPollError, "record job runs interrupted by a crash: the disk does not answer")
 		}
 		r.started(Request{Job: "backup", By: "op"})
 		r.poll()
 		r.poll()
-		same(t, fmt.Sprintf("reported after %d failed writes", n), notified.Load(), 1)
+		testkit.Equal(t, fmt.Sprintf("reported after %d failed writes", n), notified.Load(), 1)
 	}
 }
 
@@ -217,5 +218,5 @@ func TestAsNeededWithUnreadableRuns(t *testing.T) {
 	r := newRigWith(t, Options{Store: s, Jobs: []Job{{Name: "alerts", Due: always, Do: w.do}}})
 	s.Store, w.r = r.store, r
 	r.poll()
-	same(t, "runs", strings.Count(w.times(), "T"), 1)
+	testkit.Equal(t, "runs", strings.Count(w.times(), "T"), 1)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Options.Ended is called once for each run, including those that a crash interrupted.
@@ -26,12 +27,12 @@ func TestEndedIsCalled(t *testing.T) {
 	})
 	for _, job := range []string{"good", "bad"} {
 		run, err := r.Start(ctx, Request{Job: job, By: "op"})
-		ok(t, "start", err)
+		testkit.Succeeds(t, "start", err)
 		_, err = r.Wait(ctx, run.ID, nil)
-		ok(t, "wait", err)
+		testkit.Succeeds(t, "wait", err)
 	}
-	same(t, "ends", fmt.Sprint(notified), "[good ok bad failed]")
-	ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
+	testkit.Equal(t, "ends", fmt.Sprint(notified), "[good ok bad failed]")
+	testkit.Succeeds(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: "cut", AskedBy: "op", Holder: "another process", StartedAt: t0})
 		return err
 	}))
@@ -40,7 +41,7 @@ func TestEndedIsCalled(t *testing.T) {
 	r.startDueJobs(ctx)
 	mu.Lock()
 	defer mu.Unlock()
-	same(t, "after the crash", fmt.Sprint(notified), "[good ok bad failed cut crashed]")
+	testkit.Equal(t, "after the crash", fmt.Sprint(notified), "[good ok bad failed cut crashed]")
 }
 
 // The end of a run is committed before the runner releases the job. In between, the state of
@@ -59,6 +60,6 @@ func TestStateRightAfterTheCommit(t *testing.T) {
 			return err
 		}
 		run := r.started(Request{Job: "backup", By: "op"})
-		same(t, "the last run", brief(last), brief(&run))
+		testkit.Equal(t, "the last run", brief(last), brief(&run))
 	}
 }

@@ -2,23 +2,21 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // t0 is when each test starts. The tests use a real store, advance both clocks by hand and
 // poll explicitly, so nothing sleeps.
-
 var t0 = time.Date(2026, 3, 27, 12, 0, 0, 0, time.UTC) // a Friday, two days before summer time begins in Europe
 
 const day = 24 * time.Hour
@@ -29,8 +27,8 @@ type rig struct {
 	dir   string
 	key   wire.PublicKey
 	zone  *time.Location
-	wall  atomic.Int64 // Unix milliseconds
-	mono  atomic.Int64 // nanoseconds
+	wall  testkit.Clock
+	mono  testkit.Clock // the monotonic clock, which shows t0 at a boot
 	store *sqlite.Store
 	o     Options
 	*Runner
@@ -44,54 +42,57 @@ func newRig(t testing.TB, list ...Job) *rig { return newRigWith(t, Options{Jobs:
 func newRigWith(t testing.TB, o Options) *rig {
 	t.Helper()
 	key, err := wire.GenerateKey()
-	ok(t, "key", err)
+	testkit.Succeeds(t, "key", err)
 	r := &rig{t: t, dir: t.TempDir(), key: key.Public(), zone: time.UTC, o: o}
-	r.wall.Store(t0.UnixMilli())
+	r.wall.Set(t0)
 	r.openStore()
 	r.boot()
 	t.Cleanup(func() {
-		ok(t, "close the runner", r.Close())
-		ok(t, "close the store", r.store.Close())
+		testkit.Succeeds(t, "close the runner", r.Close())
+		testkit.Succeeds(t, "close the store", r.store.Close())
 	})
 	return r
 }
 
-func (r *rig) now() time.Time { return time.UnixMilli(r.wall.Load()).In(r.zone) }
+func (r *rig) now() time.Time { return r.wall.Now().In(r.zone) }
+
+// sinceBoot reads the monotonic clock.
+func (r *rig) sinceBoot() time.Duration { return r.mono.Now().Sub(t0) }
 
 func (r *rig) openStore() {
 	r.t.Helper()
 	st, err := testdb.Open(context.Background(), sqlite.Options{Dir: r.dir, Key: r.key, Now: r.now, Free: smallDevice})
-	ok(r.t, "open the store", err)
+	testkit.Succeeds(r.t, "open the store", err)
 	r.store = st
 }
 
 // boot creates a runner and resets the monotonic clock, as a start of the relay does.
 func (r *rig) boot() {
 	r.t.Helper()
-	r.mono.Store(0)
+	r.mono.Set(t0)
 	o := r.o
 	if o.Store == nil {
 		o.Store = r.store
 	}
-	o.Now, o.Since = r.now, func() time.Duration { return time.Duration(r.mono.Load()) }
+	o.Now, o.Since = r.now, r.sinceBoot
 	var err error
 	r.Runner, err = New(o)
-	ok(r.t, "make a runner", err)
+	testkit.Succeeds(r.t, "make a runner", err)
 }
 
 // restart stops the runner and starts a new one after away has passed.
 func (r *rig) restart(away time.Duration) {
 	r.t.Helper()
-	ok(r.t, "close", r.Close())
-	r.wall.Add(away.Milliseconds())
+	testkit.Succeeds(r.t, "close", r.Close())
+	r.wall.Advance(away)
 	r.boot()
 }
 
 // advance moves both clocks forward by the duration by, polling after every step.
 func (r *rig) advance(by, step time.Duration) {
 	for range by / step {
-		r.wall.Add(step.Milliseconds())
-		r.mono.Add(int64(step))
+		r.wall.Advance(step)
+		r.mono.Advance(step)
 		r.poll()
 	}
 }
@@ -102,12 +103,10 @@ func (r *rig) poll() {
 	r.runs.Wait()
 }
 
-func (r *rig) jump(by time.Duration) { r.wall.Add(by.Milliseconds()) }
-
 func (r *rig) stateOf(job string) State {
 	r.t.Helper()
 	list, err := r.States(context.Background())
-	ok(r.t, "states", err)
+	testkit.Succeeds(r.t, "states", err)
 	for _, s := range list {
 		if s.Name == job {
 			return s
@@ -120,7 +119,7 @@ func (r *rig) stateOf(job string) State {
 func (r *rig) list(job string) []Run {
 	r.t.Helper()
 	runs, err := r.Runs(context.Background(), job, 0, 1000)
-	ok(r.t, "runs", err)
+	testkit.Succeeds(r.t, "runs", err)
 	return runs
 }
 
@@ -138,15 +137,15 @@ func (r *rig) outcomes(job string) string {
 func (r *rig) started(q Request) Run {
 	r.t.Helper()
 	run, err := r.Start(context.Background(), q)
-	ok(r.t, "start "+q.Job, err)
+	testkit.Succeeds(r.t, "start "+q.Job, err)
 	run, err = r.Wait(context.Background(), run.ID, nil)
-	ok(r.t, "wait for "+q.Job, err)
+	testkit.Succeeds(r.t, "wait for "+q.Job, err)
 	return run
 }
 
 func (r *rig) requestRun(job, why string) {
 	r.t.Helper()
-	ok(r.t, "want", r.store.Update(context.Background(), func(tx store.Tx) error { return MarkDue(tx, job, why) }))
+	testkit.Succeeds(r.t, "want", r.store.Update(context.Background(), func(tx store.Tx) error { return MarkDue(tx, job, why) }))
 }
 
 // worker is a job that notes when it ran, and fails on demand.
@@ -217,34 +216,6 @@ func (f *flaky) Update(ctx context.Context, fn func(store.Tx) error) error {
 		return err
 	}
 	return f.afterCommit()
-}
-
-func same[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func ok(t testing.TB, what string, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("%s: %v", what, err)
-	}
-}
-
-func is(t testing.TB, what string, got, want error) {
-	t.Helper()
-	if !errors.Is(got, want) {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
-func contains(t testing.TB, what, got, want string) {
-	t.Helper()
-	if !strings.Contains(got, want) {
-		t.Errorf("%s: got %q; want it to contain %q", what, got, want)
-	}
 }
 
 func brief(r *Run) string {

@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 var ctx = context.Background()
@@ -31,23 +32,23 @@ func TestIntervals(t *testing.T) {
 		Job{Name: "by hand", Do: beat.do})
 	beat.r, sweep.r = r, r
 	r.poll()
-	same(t, "at the start", fmt.Sprint(len(beat.at), len(sweep.at)), "0 1")
-	same(t, "next", r.stateOf("sweep").Next, t0.Add(10*time.Minute))
-	same(t, "next run of an unscheduled job", r.stateOf("by hand").Next.IsZero(), true)
+	testkit.Equal(t, "at the start", fmt.Sprint(len(beat.at), len(sweep.at)), "0 1")
+	testkit.Equal(t, "next", r.stateOf("sweep").Next, t0.Add(10*time.Minute))
+	testkit.Equal(t, "next run of an unscheduled job", r.stateOf("by hand").Next.IsZero(), true)
 	r.advance(10*time.Minute, pollEvery)
-	same(t, "after ten minutes", fmt.Sprint(len(beat.at), len(sweep.at)), "20 2")
+	testkit.Equal(t, "after ten minutes", fmt.Sprint(len(beat.at), len(sweep.at)), "20 2")
 	for i, by := range []time.Duration{40 * day, -80 * day} {
-		r.jump(by)
+		r.wall.Advance(by)
 		r.poll()
-		same(t, "a jump starts nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+1), i+2))
+		testkit.Equal(t, "a jump starts nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+1), i+2))
 		r.advance(10*time.Minute, pollEvery)
-		same(t, "and stops nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+2), i+3))
+		testkit.Equal(t, "and stops nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+2), i+3))
 	}
-	r.mono.Add(int64(time.Hour)) // a late poll
+	r.mono.Advance(time.Hour) // a late poll
 	r.poll()
 	r.poll()
-	same(t, "missed intervals are not caught up", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
-	same(t, "schedules", r.stateOf("beat").Schedule+", "+r.stateOf("sweep").Schedule+", "+r.stateOf("by hand").Schedule, "every 30s, every 10m, ")
+	testkit.Equal(t, "missed intervals are not caught up", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
+	testkit.Equal(t, "schedules", r.stateOf("beat").Schedule+", "+r.stateOf("sweep").Schedule+", "+r.stateOf("by hand").Schedule, "every 30s, every 10m, ")
 }
 
 // Run polls at once, then every few seconds, until its context is cancelled.
@@ -68,24 +69,24 @@ func TestRunPollsUntilCancelled(t *testing.T) {
 				return "", ctx.Err()
 			}},
 		}})
-		ok(t, "new", err)
+		testkit.Succeeds(t, "new", err)
 		ctx, cancel := context.WithCancel(ctx)
 		ended := make(chan error)
 		go func() { ended <- run.Run(ctx) }()
 		time.Sleep(time.Second) // synctest's fake clock; the store's writer may need some time to pass
 		synctest.Wait()
-		same(t, "at once", fmt.Sprint(beats.Load(), sweeps.Load()), "0 1")
+		testkit.Equal(t, "at once", fmt.Sprint(beats.Load(), sweeps.Load()), "0 1")
 		time.Sleep(30 * time.Minute) // synctest's fake clock
 		synctest.Wait()
-		same(t, "after half an hour", fmt.Sprint(beats.Load(), sweeps.Load()), "60 4")
+		testkit.Equal(t, "after half an hour", fmt.Sprint(beats.Load(), sweeps.Load()), "60 4")
 		cancel()
-		ok(t, "run", <-ended)
-		same(t, "the running job was cancelled and awaited", stopped.Load(), 1)
+		testkit.Succeeds(t, "run", <-ended)
+		testkit.Equal(t, "the running job was cancelled and awaited", stopped.Load(), 1)
 		runs, err := run.Runs(t.Context(), "long", 0, 10)
-		ok(t, "runs", err)
-		same(t, "its row", brief(&runs[0]), `schedule failed "the relay stopped"`)
+		testkit.Succeeds(t, "runs", err)
+		testkit.Equal(t, "its row", brief(&runs[0]), `schedule failed "the relay stopped"`)
 		_, err = run.Start(t.Context(), Request{Job: "beat", By: "op"})
-		is(t, "a start after the stop", err, ErrStopped)
+		testkit.ErrorIs(t, "a start after the stop", err, ErrStopped)
 	})
 }
 
@@ -94,26 +95,26 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	g := newGate()
 	r := newRig(t, Job{Name: "backup", Cron: "17 3 * * *", Do: g.do}, Job{Name: "sweep", Every: 10 * time.Minute, Do: g.do})
 	byHand, err := r.Start(ctx, Request{Job: "backup", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "backup", By: "another"})
-	is(t, "a second request", err, store.ErrRunning)
-	r.jump(day) // the backup is now due
+	testkit.ErrorIs(t, "a second request", err, store.ErrRunning)
+	r.wall.Advance(day) // the backup is now due
 	r.startDueJobs(ctx)
-	same(t, "rows while it runs", len(r.list("backup")), 1)
-	same(t, "running", brief(r.stateOf("backup").Running), `op  ""`)
+	testkit.Equal(t, "rows while it runs", len(r.list("backup")), 1)
+	testkit.Equal(t, "running", brief(r.stateOf("backup").Running), `op  ""`)
 	_, err = r.Start(ctx, Request{Job: "no such", By: "op"})
-	is(t, "an unknown job", err, ErrNoJob)
-	r.mono.Add(int64(10 * time.Minute))
+	testkit.ErrorIs(t, "an unknown job", err, ErrNoJob)
+	r.mono.Advance(10 * time.Minute)
 	r.startDueJobs(ctx) // the other job still starts
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "sweep", By: "op"})
-	is(t, "a request during a scheduled run", err, store.ErrRunning)
+	testkit.ErrorIs(t, "a request during a scheduled run", err, store.ErrRunning)
 	g.free <- nil
 	g.free <- nil
 	run, err := r.Wait(ctx, byHand.ID, nil)
-	ok(t, "wait", err)
-	same(t, "its end", brief(&run), `op ok "through"`)
+	testkit.Succeeds(t, "wait", err)
+	testkit.Equal(t, "its end", brief(&run), `op ok "through"`)
 	r.runs.Wait()
 
 	// Concurrent requests never produce overlapping runs.
@@ -143,9 +144,9 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	}
 	all.Wait()
 	r.runs.Wait()
-	same(t, "requests handled", let.Load()+refused.Load(), 160)
-	same(t, "rows", int64(len(r.list("job"))), let.Load())
-	same(t, "failed", strings.Count(r.outcomes("job"), "failed"), 0)
+	testkit.Equal(t, "requests handled", let.Load()+refused.Load(), 160)
+	testkit.Equal(t, "rows", int64(len(r.list("job"))), let.Load())
+	testkit.Equal(t, "failed", strings.Count(r.outcomes("job"), "failed"), 0)
 }
 
 // A panic fails the run, and later runs start normally.
@@ -168,19 +169,19 @@ func TestAPanicIsAFailedRun(t *testing.T) {
 	} {
 		how = tt.how
 		run := r.started(Request{Job: "job", By: "op"})
-		same(t, tt.name, run.Outcome, store.OutcomeFailed)
-		contains(t, tt.name, run.Detail, tt.want)
+		testkit.Equal(t, tt.name, run.Outcome, store.OutcomeFailed)
+		testkit.Contains(t, tt.name, run.Detail, tt.want)
 		if strings.Contains(run.Detail, "goroutine") || strings.Contains(run.Detail, ".go:") {
 			t.Errorf("%s: got %q; want no stack in it", tt.name, run.Detail)
 		}
 	}
-	contains(t, "the log has the stack", log.String(), "runner_test.go")
+	testkit.Contains(t, "the log has the stack", log.String(), "runner_test.go")
 	how = func() { panic("by schedule") }
 	r.advance(time.Hour, time.Minute)
-	same(t, "tried again", r.outcomes("job"), "failed failed failed failed")
+	testkit.Equal(t, "tried again", r.outcomes("job"), "failed failed failed failed")
 	how = func() {}
 	r.advance(2*time.Hour, time.Minute)
-	contains(t, "the job can run again", r.outcomes("job"), "failed ok ok ok")
+	testkit.Contains(t, "the job can run again", r.outcomes("job"), "failed ok ok ok")
 }
 
 // Another process's unfinished run is shown as crashed, and does not block a new run.
@@ -189,7 +190,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	g := newGate()
 	r := newRig(t, Job{Name: "backup", Cron: "17 3 * * *", Do: g.do}, Job{Name: "drill", Do: g.do})
 	var orphaned int64
-	ok(t, "a run of another process", r.store.Update(ctx, func(tx store.Tx) (err error) {
+	testkit.Succeeds(t, "a run of another process", r.store.Update(ctx, func(tx store.Tx) (err error) {
 		if _, err = tx.StartRun(store.Run{Job: "drill", AskedBy: "op", Holder: "another", StartedAt: t0}); err != nil {
 			return err
 		}
@@ -197,21 +198,21 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 		return err
 	}))
 	run, err := r.Find(ctx, orphaned)
-	ok(t, "find", err)
-	same(t, "shown", brief(&run), `op crashed "the process exited before the job finished"`)
-	same(t, "last", brief(r.stateOf("backup").Last), brief(&run))
-	same(t, "running", brief(r.stateOf("backup").Running), "none")
+	testkit.Succeeds(t, "find", err)
+	testkit.Equal(t, "shown", brief(&run), `op crashed "the process exited before the job finished"`)
+	testkit.Equal(t, "last", brief(r.stateOf("backup").Last), brief(&run))
+	testkit.Equal(t, "running", brief(r.stateOf("backup").Running), "none")
 	next, err := r.Start(ctx, Request{Job: "backup", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	<-g.began
 	g.free <- nil
 	_, err = r.Wait(ctx, next.ID, nil)
-	ok(t, "wait", err)
-	same(t, "rows", r.outcomes("backup"), "crashed ok")
+	testkit.Succeeds(t, "wait", err)
+	testkit.Equal(t, "rows", r.outcomes("backup"), "crashed ok")
 	r.poll()
 	var row store.Run
-	ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { row, err = rd.LastRun("drill", store.OutcomeCrashed); return err }))
-	same(t, "the scheduler records the other crashed run", row.AskedBy, "op")
+	testkit.Succeeds(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { row, err = rd.LastRun("drill", store.OutcomeCrashed); return err }))
+	testkit.Equal(t, "the scheduler records the other crashed run", row.AskedBy, "op")
 }
 
 // Want makes a job due at the next poll, until a run that started after it succeeds.
@@ -220,33 +221,33 @@ func TestWant(t *testing.T) {
 	r, w := daily(t)
 	r.poll()
 	r.requestRun("backup", "a restore")
-	same(t, "shown", r.stateOf("backup").Wanted, "a restore")
-	same(t, "next", r.stateOf("backup").Next, t0)
+	testkit.Equal(t, "shown", r.stateOf("backup").Wanted, "a restore")
+	testkit.Equal(t, "next", r.stateOf("backup").Next, t0)
 	r.poll()
-	same(t, "ran", w.times(), "27T12:00")
-	same(t, "cleared", r.stateOf("backup").Wanted, "")
+	testkit.Equal(t, "ran", w.times(), "27T12:00")
+	testkit.Equal(t, "cleared", r.stateOf("backup").Wanted, "")
 	r.poll()
-	same(t, "once", w.times(), "")
+	testkit.Equal(t, "once", w.times(), "")
 
 	w.fail = errors.New("no room")
 	r.requestRun("backup", "another")
 	r.advance(4*time.Hour, time.Minute)
-	same(t, "retried with backoff", w.times(), "27T12:01 27T12:06 27T12:21 27T13:21 27T14:21 27T15:21")
+	testkit.Equal(t, "retried with backoff", w.times(), "27T12:01 27T12:06 27T12:21 27T13:21 27T14:21 27T15:21")
 	r.restart(time.Minute)
 	r.poll()
-	same(t, "after a restart too", w.times(), "")
+	testkit.Equal(t, "after a restart too", w.times(), "")
 	r.requestRun("backup", "a newer wish")
 	r.poll()
-	same(t, "a newer request skips the backoff", w.times(), "27T16:01")
+	testkit.Equal(t, "a newer request skips the backoff", w.times(), "27T16:01")
 	w.fail = nil
 	r.started(Request{Job: "backup", By: "op"})
-	same(t, "a manual run clears the request", r.stateOf("backup").Wanted, "")
+	testkit.Equal(t, "a manual run clears the request", r.stateOf("backup").Wanted, "")
 
-	ok(t, "foreign words", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState("job-wanted:backup", []byte(`"?"`)) }))
+	testkit.Succeeds(t, "foreign words", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState("job-wanted:backup", []byte(`"?"`)) }))
 	w.times()
 	r.poll()
-	same(t, "ran", w.times(), "27T16:01")
-	same(t, "cleared", r.stateOf("backup").Wanted, "")
+	testkit.Equal(t, "ran", w.times(), "27T16:01")
+	testkit.Equal(t, "cleared", r.stateOf("backup").Wanted, "")
 }
 
 func TestRequestDuringARunAppliesToTheNext(t *testing.T) {
@@ -261,12 +262,12 @@ func TestRequestDuringARunAppliesToTheNext(t *testing.T) {
 		r.requestRun("job", "second")
 		g.free <- nil
 		r.runs.Wait()
-		same(t, name+": still wanted", r.stateOf("job").Wanted, "second")
+		testkit.Equal(t, name+": still wanted", r.stateOf("job").Wanted, "second")
 		r.startDueJobs(ctx)
 		<-g.began
 		g.free <- nil
 		r.runs.Wait()
-		same(t, name+": granted", r.stateOf("job").Wanted, "")
+		testkit.Equal(t, name+": granted", r.stateOf("job").Wanted, "")
 	}
 }
 
@@ -279,15 +280,15 @@ func TestRowsThatAreKept(t *testing.T) {
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "short", Every: time.Minute, Do: do}, {Name: "long", Every: 5 * time.Minute, Do: do}}})
 	f.Store = r.store
 	r.poll()
-	same(t, "commits at first", commits.Load(), 0)
+	testkit.Equal(t, "commits at first", commits.Load(), 0)
 	r.advance(4*time.Minute, 5*time.Second)
-	same(t, "commits of four short runs", commits.Load(), 4)
-	same(t, "rows", r.outcomes("short"), "ok")
+	testkit.Equal(t, "commits of four short runs", commits.Load(), 4)
+	testkit.Equal(t, "rows", r.outcomes("short"), "ok")
 	r.advance(20*time.Hour, time.Minute)
-	same(t, "rows of the frequent job", len(r.list("short")), 1)
-	same(t, "rows of the infrequent job", len(r.list("long")), 200)
+	testkit.Equal(t, "rows of the frequent job", len(r.list("short")), 1)
+	testkit.Equal(t, "rows of the infrequent job", len(r.list("long")), 200)
 	last := r.stateOf("short").Last
-	same(t, "the last run", last.StartedAt, t0.Add(20*time.Hour+4*time.Minute))
+	testkit.Equal(t, "the last run", last.StartedAt, t0.Add(20*time.Hour+4*time.Minute))
 }
 
 // A job runs even if its row cannot be written, because the sweep is what frees disk space.
@@ -306,19 +307,19 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 	f.Store, w.r = r.store, r
 	full.Store(true)
 	r.poll()
-	same(t, "ran", w.times(), "27T12:00")
-	same(t, "rows", len(r.list("sweep")), 0)
+	testkit.Equal(t, "ran", w.times(), "27T12:00")
+	testkit.Equal(t, "rows", len(r.list("sweep")), 0)
 	r.advance(9*time.Minute, time.Minute)
-	same(t, "not again before its time", w.times(), "")
+	testkit.Equal(t, "not again before its time", w.times(), "")
 	run := r.started(Request{Job: "sweep", By: "op"})
-	same(t, "a request runs too", brief(&run), `op ok "done"`)
-	same(t, "with a temporary ID", run.ID < 0, true)
+	testkit.Equal(t, "a request runs too", brief(&run), `op ok "done"`)
+	testkit.Equal(t, "with a temporary ID", run.ID < 0, true)
 	full.Store(false)
 	r.startDueJobs(ctx)
-	same(t, "rows once there is space", r.outcomes("sweep"), "ok ok")
+	testkit.Equal(t, "rows once there is space", r.outcomes("sweep"), "ok ok")
 	found, err := r.Find(ctx, run.ID)
-	ok(t, "find under the first id", err)
-	same(t, "its id now", found.ID > 0, true)
+	testkit.Succeeds(t, "find under the first id", err)
+	testkit.Equal(t, "its id now", found.ID > 0, true)
 }
 
 // If the commit of a run's start or end has an unknown outcome, the run still has exactly
@@ -341,7 +342,7 @@ func TestUnknownOutcomes(t *testing.T) {
 			if request {
 				_, err := r.Start(ctx, Request{Job: "job", By: "op"})
 				if at == 1 {
-					is(t, name, err, store.ErrUnknownOutcome)
+					testkit.ErrorIs(t, name, err, store.ErrUnknownOutcome)
 				}
 			} else {
 				r.startDueJobs(ctx)
@@ -352,12 +353,12 @@ func TestUnknownOutcomes(t *testing.T) {
 			if request && at == 1 {
 				want = "" // it never ran, and the next run finishes its row
 			}
-			same(t, name, r.outcomes("job"), want)
+			testkit.Equal(t, name, r.outcomes("job"), want)
 			r.started(Request{Job: "job", By: "op"})
 			if want == "" {
 				want = "failed"
 			}
-			same(t, name+": the next", r.outcomes("job"), want+" ok")
+			testkit.Equal(t, name+": the next", r.outcomes("job"), want+" ok")
 		}
 	}
 }
@@ -391,9 +392,9 @@ func TestATask(t *testing.T) {
 	})
 	asked, cancel := context.WithCancel(ctx)
 	run, err := r.Start(asked, Request{Job: "job", By: "op", Args: json.RawMessage("2"), Confirm: true})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	cancel() // the run outlives the request's context
-	same(t, "begun", fmt.Sprint(run.Outcome, run.ID > 0, run.StartedAt.Equal(t0)), "true true")
+	testkit.Equal(t, "begun", fmt.Sprint(run.Outcome, run.ID > 0, run.StartedAt.Equal(t0)), "true true")
 	var seen []string
 	run, err = r.Wait(ctx, run.ID, func(run Run) {
 		if p := run.Progress; p != nil && run.Outcome == "" {
@@ -401,38 +402,38 @@ func TestATask(t *testing.T) {
 			steps <- struct{}{}
 		}
 	})
-	ok(t, "wait", err)
-	same(t, "progress", strings.Join(seen, " "), "copy1 2 copy2 2")
-	same(t, "end", brief(&run), `op ok "all; copied"`)
-	same(t, "result", string(run.Result), fmt.Sprintf(`{"at":"2026-03-27T12:00:00Z","by":"op","confirm":true,"id":%d,"n":2}`, run.ID))
+	testkit.Succeeds(t, "wait", err)
+	testkit.Equal(t, "progress", strings.Join(seen, " "), "copy1 2 copy2 2")
+	testkit.Equal(t, "end", brief(&run), `op ok "all; copied"`)
+	testkit.Equal(t, "result", string(run.Result), fmt.Sprintf(`{"at":"2026-03-27T12:00:00Z","by":"op","confirm":true,"id":%d,"n":2}`, run.ID))
 
 	run = r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
-	same(t, "failed", brief(&run)+run.Code, `op failed "none: refused"REFUSED`)
-	same(t, "a failed run may have a result", strings.Contains(string(run.Result), `"n":0`), true)
+	testkit.Equal(t, "failed", brief(&run)+run.Code, `op failed "none: refused"REFUSED`)
+	testkit.Equal(t, "a failed run may have a result", strings.Contains(string(run.Result), `"n":0`), true)
 
 	late, cancel := context.WithCancel(ctx)
 	cancel()
 	run, err = r.Start(ctx, Request{Job: "job", By: "op", Args: json.RawMessage("1")})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	_, err = r.Wait(late, run.ID, nil)
-	is(t, "a cancelled wait", err, context.Canceled)
+	testkit.ErrorIs(t, "a cancelled wait", err, context.Canceled)
 	steps <- struct{}{}
 	r.runs.Wait()
 	_, err = r.Wait(ctx, 1_000_000, nil)
-	is(t, "wait for an unknown run", err, ErrNoRun)
+	testkit.ErrorIs(t, "wait for an unknown run", err, ErrNoRun)
 	_, err = r.Find(ctx, 1_000_000)
-	is(t, "find an unknown run", err, ErrNoRun)
+	testkit.ErrorIs(t, "find an unknown run", err, ErrNoRun)
 	_, err = r.Runs(ctx, "no such", 0, 10)
-	is(t, "runs of an unknown job", err, ErrNoJob)
+	testkit.ErrorIs(t, "runs of an unknown job", err, ErrNoJob)
 
 	// Only maxFinishedRuns results are kept in memory.
 	for range maxFinishedRuns {
 		r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
 	}
 	found, err := r.Find(ctx, run.ID)
-	ok(t, "find an old run", err)
-	same(t, "an old run", brief(&found)+string(found.Result), `op ok "all; copied"`)
-	same(t, "remembered", len(r.localRuns), maxFinishedRuns)
+	testkit.Succeeds(t, "find an old run", err)
+	testkit.Equal(t, "an old run", brief(&found)+string(found.Result), `op ok "all; copied"`)
+	testkit.Equal(t, "remembered", len(r.localRuns), maxFinishedRuns)
 }
 
 func TestTimeoutsAndStops(t *testing.T) {
@@ -440,18 +441,18 @@ func TestTimeoutsAndStops(t *testing.T) {
 	g := newGate()
 	r := newRig(t, Job{Name: "hasty", Timeout: time.Millisecond, Do: g.do}, Job{Name: "patient", Do: g.do})
 	run := r.started(Request{Job: "hasty", By: "op"})
-	same(t, "too long", brief(&run), `op failed "timed out after 1ms"`)
+	testkit.Equal(t, "too long", brief(&run), `op failed "timed out after 1ms"`)
 	<-g.began
 	run, err := r.Start(ctx, Request{Job: "patient", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	<-g.began
-	ok(t, "close", r.Close())
+	testkit.Succeeds(t, "close", r.Close())
 	run, err = r.Find(ctx, run.ID)
-	ok(t, "find", err)
-	same(t, "stopped", brief(&run), `op failed "the relay stopped"`)
-	same(t, "its row", r.outcomes("patient"), "failed")
+	testkit.Succeeds(t, "find", err)
+	testkit.Equal(t, "stopped", brief(&run), `op failed "the relay stopped"`)
+	testkit.Equal(t, "its row", r.outcomes("patient"), "failed")
 	r.startDueJobs(ctx) // starts nothing after Close
-	ok(t, "close again", r.Close())
+	testkit.Succeeds(t, "close again", r.Close())
 }
 
 func TestDetailsAreBounded(t *testing.T) {
@@ -462,30 +463,30 @@ func TestDetailsAreBounded(t *testing.T) {
 			t.Errorf("%.20q: got %.40q of %d bytes; want one valid line of at most %d", s, got, len(got), maxDetail)
 		}
 	}
-	same(t, "lines", truncateDetail("a\n\nb\r\nc"), "a; b; c")
-	same(t, "a short one", truncateDetail("short"), "short")
+	testkit.Equal(t, "lines", truncateDetail("a\n\nb\r\nc"), "a; b; c")
+	testkit.Equal(t, "a short one", truncateDetail("short"), "short")
 }
 
 // States reads only a few rows per job.
 func TestStatesAreWholeAndFast(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
-	same(t, "of a new store", fmt.Sprintf("%+v", r.stateOf("backup")), fmt.Sprintf("%+v", State{Name: "backup", Schedule: "17 3 * * *", Next: time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC)}))
+	testkit.Equal(t, "of a new store", fmt.Sprintf("%+v", r.stateOf("backup")), fmt.Sprintf("%+v", State{Name: "backup", Schedule: "17 3 * * *", Next: time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC)}))
 	r.started(Request{Job: "backup", By: "op"})
 	w.fail = errors.New("no room")
 	r.started(Request{Job: "backup", By: "op"})
 	s := r.stateOf("backup")
-	same(t, "last", brief(s.Last), `op failed "no room"`)
-	same(t, "last success", brief(s.LastOK), `op ok "done"`)
+	testkit.Equal(t, "last", brief(s.Last), `op failed "no room"`)
+	testkit.Equal(t, "last success", brief(s.LastOK), `op ok "done"`)
 	reads := 0
-	ok(t, "view", r.store.View(ctx, func(rd store.Reader) error {
+	testkit.Succeeds(t, "view", r.store.View(ctx, func(rd store.Reader) error {
 		_, err := r.readRows(&counting{rd, &reads}, "backup")
 		return err
 	}))
-	same(t, "reads for a job", reads, 5)
+	testkit.Equal(t, "reads for a job", reads, 5)
 	b, err := json.Marshal(s)
-	ok(t, "marshal", err)
-	contains(t, "JSON", string(b), `"next":"2026-03-28T03:17:00Z"`)
+	testkit.Succeeds(t, "marshal", err)
+	testkit.Contains(t, "JSON", string(b), `"next":"2026-03-28T03:17:00Z"`)
 }
 
 // counting counts the reads of a Reader, and rejects list queries.

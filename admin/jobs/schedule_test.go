@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestBadSchedulesAreRefusedInOneLine(t *testing.T) {
@@ -24,7 +26,7 @@ func TestBadSchedulesAreRefusedInOneLine(t *testing.T) {
 		}
 	}
 	for _, spec := range []string{"17 3 * * *", "43 4 * * 0", "*/5 0-6,12 1,15 JAN-jun mon", "0 0 29 2 *"} {
-		ok(t, spec, CheckSchedule(spec))
+		testkit.Succeeds(t, spec, CheckSchedule(spec))
 	}
 }
 
@@ -77,13 +79,13 @@ func TestOneRunADayAcrossDST(t *testing.T) {
 	t.Cleanup(func() { time.Local = was })
 	for _, zone := range []string{"Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe", "UTC"} {
 		loc, err := time.LoadLocation(zone)
-		ok(t, zone, err)
+		testkit.Succeeds(t, zone, err)
 		time.Local = loc
 		for _, start := range []time.Time{t0, time.Date(2026, 10, 23, 12, 0, 0, 0, time.UTC), time.Date(2018, 11, 2, 12, 0, 0, 0, time.UTC)} {
 			w := &worker{}
 			w.r = newRig(t, Job{Name: "backup", Cron: "17 3 * * *", Do: w.do})
 			w.r.zone = loc
-			w.r.wall.Store(start.UnixMilli())
+			w.r.wall.Set(start)
 			w.r.boot()
 			w.r.started(Request{Job: "backup", By: "test"})
 			w.times()
@@ -92,7 +94,7 @@ func TestOneRunADayAcrossDST(t *testing.T) {
 			for d := range 7 {
 				want = append(want, start.AddDate(0, 0, d+1).Format("02")+"T03:30")
 			}
-			same(t, zone+" from "+start.Format(time.DateOnly), w.times(), strings.Join(want, " "))
+			testkit.Equal(t, zone+" from "+start.Format(time.DateOnly), w.times(), strings.Join(want, " "))
 		}
 	}
 }
@@ -108,14 +110,14 @@ func TestRestartsEverySixHours(t *testing.T) {
 		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
-	same(t, "runs", w.times(), "28T03:20 29T03:20 30T03:20")
+	testkit.Equal(t, "runs", w.times(), "28T03:20 29T03:20 30T03:20")
 	r.restart(25 * time.Minute) // 15:30, so that the relay is down from 03:00 to 03:30
 	for range 12 {
 		r.poll()
 		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
-	same(t, "runs that were due during downtime", w.times(), "31T03:30 01T03:30 02T03:30")
+	testkit.Equal(t, "runs that were due during downtime", w.times(), "31T03:30 01T03:30 02T03:30")
 }
 
 // Missed runs are caught up with a single run at the start. The next run is at its usual time.
@@ -123,19 +125,19 @@ func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
 	r.poll()
-	same(t, "a new store has no day to catch up", w.times(), "")
+	testkit.Equal(t, "a new store has no day to catch up", w.times(), "")
 	r.restart(20 * time.Hour) // 08:00
-	same(t, "next run in the state", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC))
+	testkit.Equal(t, "next run in the state", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC))
 	r.poll()
-	same(t, "caught up", w.times(), "28T08:00")
+	testkit.Equal(t, "caught up", w.times(), "28T08:00")
 	r.advance(2*time.Hour, 5*time.Minute)
 	r.restart(0)
 	r.poll()
-	same(t, "once", w.times(), "")
+	testkit.Equal(t, "once", w.times(), "")
 	r.restart(5 * day)
 	r.poll()
 	r.advance(day, 10*time.Minute)
-	same(t, "five days missed are one run", w.times(), "02T10:00 03T03:20")
+	testkit.Equal(t, "five days missed are one run", w.times(), "02T10:00 03T03:20")
 }
 
 // A manual run after the scheduled time replaces that day's scheduled run.
@@ -143,15 +145,15 @@ func TestAManualRunCounts(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
 	r.advance(15*time.Hour+20*time.Minute, 10*time.Minute) // 03:20
-	same(t, "scheduled", w.times(), "28T03:20")
+	testkit.Equal(t, "scheduled", w.times(), "28T03:20")
 	r.restart(23 * time.Hour) // 02:20
 	r.started(Request{Job: "backup", By: "op"})
 	r.advance(20*time.Hour, 10*time.Minute)
-	same(t, "before its time, it does not count for it", w.times(), "29T02:20 29T03:20")
+	testkit.Equal(t, "before its time, it does not count for it", w.times(), "29T02:20 29T03:20")
 	r.restart(5 * time.Hour) // 03:20, so the scheduled time passed during downtime
 	r.started(Request{Job: "backup", By: "op"})
 	r.advance(20*time.Hour, 10*time.Minute)
-	same(t, "after its time, it does", w.times(), "30T03:20")
+	testkit.Equal(t, "after its time, it does", w.times(), "30T03:20")
 }
 
 func TestClockJumps(t *testing.T) {
@@ -164,87 +166,87 @@ func TestClockJumps(t *testing.T) {
 		})
 		w.r.poll()
 		w.r.advance(16*time.Hour, time.Minute) // 28T04:00
-		same(t, "the day's run", w.times(), "28T03:17")
+		testkit.Equal(t, "the day's run", w.times(), "28T03:17")
 		return w.r, w, seen
 	}
 	t.Run("+40 days and back", func(t *testing.T) {
 		t.Parallel()
 		r, w, seen := prepare(t)
-		r.jump(40 * day)
+		r.wall.Advance(40 * day)
 		r.poll()
 		r.advance(time.Hour, time.Minute)
-		same(t, "forward: one run, at once", w.times(), "07T04:00")
-		r.jump(-40 * day)
+		testkit.Equal(t, "forward: one run, at once", w.times(), "07T04:00")
+		r.wall.Advance(-40 * day)
 		r.poll()
-		same(t, "next is the coming morning", r.stateOf("backup").Next, time.Date(2026, 3, 29, 3, 17, 0, 0, time.UTC))
+		testkit.Equal(t, "next is the coming morning", r.stateOf("backup").Next, time.Date(2026, 3, 29, 3, 17, 0, 0, time.UTC))
 		r.advance(3*day, time.Minute)
-		same(t, "back: one a day", w.times(), "29T03:17 30T03:17 31T03:17")
-		same(t, "jumps seen", len(*seen), 2)
-		same(t, "the first", (*seen)[0], 40*day)
-		same(t, "the second", (*seen)[1], -40*day)
+		testkit.Equal(t, "back: one a day", w.times(), "29T03:17 30T03:17 31T03:17")
+		testkit.Equal(t, "jumps seen", len(*seen), 2)
+		testkit.Equal(t, "the first", (*seen)[0], 40*day)
+		testkit.Equal(t, "the second", (*seen)[1], -40*day)
 	})
 	t.Run("+40 days, and back while nothing runs", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
-		r.jump(40 * day)
+		r.wall.Advance(40 * day)
 		r.poll()
 		w.times()
 		r.restart(-40 * day)
 		r.poll()
 		r.advance(2*day, time.Minute)
-		same(t, "one a day", w.times(), "29T03:17 30T03:17")
+		testkit.Equal(t, "one a day", w.times(), "29T03:17 30T03:17")
 	})
 	t.Run("-2 h after the day's run", func(t *testing.T) {
 		t.Parallel()
 		r, w, seen := prepare(t)
-		r.jump(-2 * time.Hour) // 28T02:00
+		r.wall.Advance(-2 * time.Hour) // 28T02:00
 		r.poll()
 		r.advance(day+12*time.Hour, time.Minute) // 29T14:00
-		same(t, "not twice that day, and not one lost", w.times(), "29T03:17")
-		same(t, "jumps seen", len(*seen), 1)
+		testkit.Equal(t, "not twice that day, and not one lost", w.times(), "29T03:17")
+		testkit.Equal(t, "jumps seen", len(*seen), 1)
 	})
 	t.Run("-2 h before it", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.advance(23*time.Hour, time.Minute) // 29T03:00
-		r.jump(-2 * time.Hour)
+		r.wall.Advance(-2 * time.Hour)
 		r.poll()
 		r.advance(day, time.Minute)
-		same(t, "runs", w.times(), "29T03:17")
+		testkit.Equal(t, "runs", w.times(), "29T03:17")
 	})
 	t.Run("+2 h over its time", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.advance(22*time.Hour, time.Minute) // 29T02:00
-		r.jump(2 * time.Hour)
+		r.wall.Advance(2 * time.Hour)
 		r.poll()
-		r.jump(-2 * time.Hour)
+		r.wall.Advance(-2 * time.Hour)
 		r.poll()
 		r.advance(day, time.Minute)
-		same(t, "once", w.times(), "29T04:00")
+		testkit.Equal(t, "once", w.times(), "29T04:00")
 	})
 	t.Run("ten minutes is not a jump", func(t *testing.T) {
 		t.Parallel()
 		r, _, seen := prepare(t)
 		for _, by := range []time.Duration{ClockJumpThreshold, -ClockJumpThreshold} {
-			r.jump(by)
+			r.wall.Advance(by)
 			r.poll()
 		}
-		same(t, "jumps seen", len(*seen), 0)
-		r.jump(ClockJumpThreshold + time.Millisecond)
+		testkit.Equal(t, "jumps seen", len(*seen), 0)
+		r.wall.Advance(ClockJumpThreshold + time.Millisecond)
 		_, err := r.Start(context.Background(), Request{Job: "backup", By: "op"}) // Start also checks the clock
-		ok(t, "start", err)
+		testkit.Succeeds(t, "start", err)
 		r.runs.Wait()
-		same(t, "jumps seen", len(*seen), 1)
+		testkit.Equal(t, "jumps seen", len(*seen), 1)
 	})
 	t.Run("all stored times are in the future", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.restart(-100 * day)
 		r.poll()
-		same(t, "runs", w.times(), "18T04:00")
+		testkit.Equal(t, "runs", w.times(), "18T04:00")
 		r.advance(day, time.Minute)
-		same(t, "the next day's run", w.times(), "19T03:17")
+		testkit.Equal(t, "the next day's run", w.times(), "19T03:17")
 	})
 }
 
@@ -254,24 +256,24 @@ func TestAFailingJobBacksOff(t *testing.T) {
 	r, w := daily(t)
 	w.fail = context.DeadlineExceeded
 	r.advance(15*time.Hour+17*time.Minute, time.Minute)
-	same(t, "at its time", w.times(), "28T03:17")
-	same(t, "next", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 22, 0, 0, time.UTC))
+	testkit.Equal(t, "at its time", w.times(), "28T03:17")
+	testkit.Equal(t, "next", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 22, 0, 0, time.UTC))
 	r.advance(4*time.Hour, time.Minute)
-	same(t, "again", w.times(), "28T03:22 28T03:37 28T04:37 28T05:37 28T06:37")
+	testkit.Equal(t, "again", w.times(), "28T03:22 28T03:37 28T04:37 28T05:37 28T06:37")
 	r.restart(5 * time.Minute) // 07:22
 	r.poll()
 	r.advance(20*time.Minute, time.Minute)
-	same(t, "after a restart", w.times(), "28T07:37")
+	testkit.Equal(t, "after a restart", w.times(), "28T07:37")
 	r.restart(-40 * day) // a failure dated in the future counts as happening now
 	r.poll()
-	same(t, "after a jump", w.times(), "")
+	testkit.Equal(t, "after a jump", w.times(), "")
 	r.advance(70*time.Minute, time.Minute)
-	same(t, "an hour later", w.times(), "16T08:42")
-	r.jump(40*day - time.Hour)
+	testkit.Equal(t, "an hour later", w.times(), "16T08:42")
+	r.wall.Advance(40*day - time.Hour)
 	r.poll()
 	w.fail = nil
 	r.advance(2*day, time.Minute)
-	same(t, "well again", w.times(), "28T08:42 29T03:17 30T03:17")
+	testkit.Equal(t, "well again", w.times(), "28T08:42 29T03:17 30T03:17")
 }
 
 func TestSetSchedules(t *testing.T) {
@@ -282,10 +284,10 @@ func TestSetSchedules(t *testing.T) {
 		{"", ""},
 		{"@daily", "29T13:00 30T00:00"}, // the missed run comes first
 	} {
-		ok(t, step.spec, r.SetSchedules(map[string]string{"backup": step.spec}))
-		is(t, "an unknown job", r.SetSchedules(map[string]string{"backup": "@hourly", "other": ""}), ErrNoJob)
+		testkit.Succeeds(t, step.spec, r.SetSchedules(map[string]string{"backup": step.spec}))
+		testkit.ErrorIs(t, "an unknown job", r.SetSchedules(map[string]string{"backup": "@hourly", "other": ""}), ErrNoJob)
 		r.advance(day, time.Hour)
-		same(t, "runs of "+step.spec, w.times(), step.runs)
-		same(t, "schedule", r.stateOf("backup").Schedule, step.spec)
+		testkit.Equal(t, "runs of "+step.spec, w.times(), step.runs)
+		testkit.Equal(t, "schedule", r.stateOf("backup").Schedule, step.spec)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,14 +29,15 @@ type group struct {
 func newGroup(t *testing.T) *group {
 	t.Parallel()
 	g := &group{rig: &rig{t: t, zone: time.UTC}}
-	g.wall.Store(t0.UnixMilli())
+	g.wall.Set(t0)
+	g.mono.Set(t0)
 	g.shared = pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}, Now: g.now})
 	return g
 }
 
 // join starts a process. The result has no store or clocks of its own.
 func (g *group) join(st Store, list ...Job) *rig {
-	r, err := New(Options{Store: st, Jobs: list, LeaseTime: MaxLeaseTime, Now: g.now, Since: func() time.Duration { return time.Duration(g.mono.Load()) },
+	r, err := New(Options{Store: st, Jobs: list, LeaseTime: MaxLeaseTime, Now: g.now, Since: g.sinceBoot,
 		Code: func(error) string { return "CODE" },
 		Recorded: func(_ store.Tx, run Run, _ error) error {
 			g.mu.Lock()
@@ -43,21 +45,21 @@ func (g *group) join(st Store, list ...Job) *rig {
 			g.recorded = append(g.recorded, run.Outcome)
 			return nil
 		}})
-	ok(g.t, "new runner", err)
-	g.t.Cleanup(func() { ok(g.t, "close", r.Close()) })
+	testkit.Succeeds(g.t, "new runner", err)
+	g.t.Cleanup(func() { testkit.Succeeds(g.t, "close", r.Close()) })
 	return &rig{t: g.t, Runner: r}
 }
 
 func (g *group) update(fn func(store.SharedTx) error) {
 	g.t.Helper()
-	ok(g.t, "update", g.shared.Update(context.Background(), func(tx store.Tx) error { return fn(tx.(store.SharedTx)) }))
+	testkit.Succeeds(g.t, "update", g.shared.Update(context.Background(), func(tx store.Tx) error { return fn(tx.(store.SharedTx)) }))
 }
 
 // elect gives r the next term. The previous leader is not notified.
 func (g *group) elect(r *rig, steady bool) (resign func()) {
 	g.term++
 	g.update(func(tx store.SharedTx) error {
-		return tx.SetLease(store.Lease{Holder: r.holder, Term: g.term, Expires: time.Now().Add(time.Minute)})
+		return tx.SetLease(store.Lease{Holder: r.holder, Term: g.term, Expires: time.Now().Add(time.Hour)})
 	})
 	ctx, cancel := context.WithCancel(store.WithTerm(g.t.Context(), g.term))
 	var lead sync.WaitGroup
@@ -67,8 +69,8 @@ func (g *group) elect(r *rig, steady bool) (resign func()) {
 }
 
 func (g *group) advance(d time.Duration) {
-	g.wall.Add(d.Milliseconds())
-	g.mono.Add(int64(d))
+	g.wall.Advance(d)
+	g.mono.Advance(d)
 }
 
 func (g *group) expireClaim(id int64) {
@@ -91,17 +93,17 @@ func TestSharedJobsRunOnceAcrossLeaders(t *testing.T) {
 		b.poll()
 		g.advance(30 * time.Second)
 	}
-	same(t, "cron job", daily.times(), "27T12:01")
-	same(t, "interval job", minutely.times(), "27T12:00 27T12:01 27T12:02")
-	same(t, "job of each replica", local.times(), "27T12:01 27T12:01 27T12:02 27T12:02")
-	same(t, "its rows", len(a.list("beat")), 0)
-	same(t, "its state", brief(b.stateOf("beat").LastOK), `schedule ok "done"`)
-	same(t, "next backup on a follower", b.stateOf("backup").Next, t0.Add(day+time.Minute))
+	testkit.Equal(t, "cron job", daily.times(), "27T12:01")
+	testkit.Equal(t, "interval job", minutely.times(), "27T12:00 27T12:01 27T12:02")
+	testkit.Equal(t, "job of each replica", local.times(), "27T12:01 27T12:01 27T12:02 27T12:02")
+	testkit.Equal(t, "its rows", len(a.list("beat")), 0)
+	testkit.Equal(t, "its state", brief(b.stateOf("beat").LastOK), `schedule ok "done"`)
+	testkit.Equal(t, "next backup on a follower", b.stateOf("backup").Next, t0.Add(day+time.Minute))
 
 	g.advance(day)
 	b.started(Request{Job: "backup", By: "op"})
 	a.poll()
-	same(t, "a follower's run satisfies the schedule", daily.times(), "28T12:02")
+	testkit.Equal(t, "a follower's run satisfies the schedule", daily.times(), "28T12:02")
 }
 
 func TestSharedRunIsVisibleToPeers(t *testing.T) {
@@ -111,23 +113,23 @@ func TestSharedRunIsVisibleToPeers(t *testing.T) {
 	leader, follower, command := g.join(g.shared, job), g.join(g.shared, job), g.join(g.shared, job)
 	g.elect(leader, true)
 	run, err := follower.Start(t.Context(), Request{Job: "disk", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	task := <-gate.began
 	task.Progress("copy", 1, 2)
-	ok(t, "check", task.Check(t.Context()))
+	testkit.Succeeds(t, "check", task.Check(t.Context()))
 
 	g.advance(time.Hour)
 	leader.poll()
 	for _, peer := range []*rig{leader, command} {
 		_, err := peer.Start(t.Context(), Request{Job: "disk", By: "other"})
-		is(t, "a second run", err, store.ErrRunning)
+		testkit.ErrorIs(t, "a second run", err, store.ErrRunning)
 		found, err := peer.Find(t.Context(), run.ID)
 		if err != nil || found.Outcome != "" || found.Progress == nil || *found.Progress != (Progress{"copy", 1, 2}) {
 			t.Errorf("got %+v, %v; want a run with its progress", found, err)
 		}
 		s := peer.stateOf("disk")
-		same(t, "state", brief(s.Running)+", "+brief(s.Last), `op  "", none`)
-		same(t, "list", brief(&peer.list("disk")[0]), `op  ""`)
+		testkit.Equal(t, "state", brief(s.Running)+", "+brief(s.Last), `op  "", none`)
+		testkit.Equal(t, "list", brief(&peer.list("disk")[0]), `op  ""`)
 	}
 
 	task.Result = 42
@@ -135,8 +137,8 @@ func TestSharedRunIsVisibleToPeers(t *testing.T) {
 	follower.runs.Wait()
 	for range 2 { // the second time, a later run has replaced its row
 		found, err := command.Find(t.Context(), run.ID)
-		ok(t, "find", err)
-		same(t, "result", brief(&found)+" "+string(found.Result)+" "+found.Code, `op failed "bad" 42 CODE`)
+		testkit.Succeeds(t, "find", err)
+		testkit.Equal(t, "result", brief(&found)+" "+string(found.Result)+" "+found.Code, `op failed "bad" 42 CODE`)
 		gate.free <- nil
 		leader.started(Request{Job: "disk", By: "other"})
 	}
@@ -153,25 +155,25 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 	task := <-gate.began
 
 	resign := g.elect(b, false)
-	is(t, "check in an old term", task.Check(store.WithTerm(t.Context(), 1)), store.ErrNotLeader)
+	testkit.ErrorIs(t, "check in an old term", task.Check(store.WithTerm(t.Context(), 1)), store.ErrNotLeader)
 	g.expireClaim(task.ID)
 	b.poll()
-	same(t, "after a database outage", brief(b.stateOf("backup").Running), `schedule  ""`)
+	testkit.Equal(t, "after a database outage", brief(b.stateOf("backup").Running), `schedule  ""`)
 	resign()
 
 	g.elect(b, true)
 	b.poll()
 	b.poll()
-	is(t, "check after the takeover", task.Check(t.Context()), ErrStopped)
+	testkit.ErrorIs(t, "check after the takeover", task.Check(t.Context()), ErrStopped)
 	a.runs.Wait()
-	same(t, "runs", a.outcomes("backup"), "crashed")
-	same(t, "recorded", len(g.recorded), 1)
+	testkit.Equal(t, "runs", a.outcomes("backup"), "crashed")
+	testkit.Equal(t, "recorded", len(g.recorded), 1)
 
 	g.advance(5 * time.Minute)
 	gate.free <- nil
 	a.poll()
 	b.poll()
-	same(t, "runs after the retry", b.outcomes("backup"), "crashed ok")
+	testkit.Equal(t, "runs after the retry", b.outcomes("backup"), "crashed ok")
 }
 
 // severable refuses writes while it is cut.
@@ -193,17 +195,17 @@ func TestSharedRequestTakesOverExpiredClaim(t *testing.T) {
 	link := &severable{Shared: g.shared}
 	dead, command := g.join(link, Job{Name: "backup", Do: gate.do}), g.join(g.shared, Job{Name: "backup", Do: (&worker{r: g.rig}).do})
 	run, err := dead.Start(t.Context(), Request{Job: "backup", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	link.cut.Store(true)
 	g.expireClaim(run.ID)
 	command.o.LeaseTime = time.Second
-	same(t, "shown by a command", command.outcomes("backup"), "crashed")
+	testkit.Equal(t, "shown by a command", command.outcomes("backup"), "crashed")
 	command.started(Request{Job: "backup", By: "op"})
 	link.cut.Store(false)
 	gate.free <- nil
 	dead.runs.Wait()
-	same(t, "runs", dead.outcomes("backup"), "crashed ok")
-	same(t, "recorded", len(g.recorded), 2)
+	testkit.Equal(t, "runs", dead.outcomes("backup"), "crashed ok")
+	testkit.Equal(t, "recorded", len(g.recorded), 2)
 }
 
 // observed calls a function after each write.
@@ -223,17 +225,17 @@ func TestSharedRequestAfterOutageKeepsLiveRun(t *testing.T) {
 	job := Job{Name: "backup", Do: gate.do}
 	owner := g.join(g.shared, job)
 	run, err := owner.Start(t.Context(), Request{Job: "backup", By: "op"})
-	ok(t, "start", err)
+	testkit.Succeeds(t, "start", err)
 	task := <-gate.began
 	g.expireClaim(run.ID)
 
 	// The peer reconnects first.
-	peer := g.join(observed{g.shared, func() { ok(t, "renew", task.Check(t.Context())) }}, job)
+	peer := g.join(observed{g.shared, func() { testkit.Succeeds(t, "renew", task.Check(t.Context())) }}, job)
 	_, err = peer.Start(t.Context(), Request{Job: "backup", By: "other"})
-	is(t, "a second run", err, store.ErrRunning)
+	testkit.ErrorIs(t, "a second run", err, store.ErrRunning)
 	gate.free <- nil
 	owner.runs.Wait()
-	same(t, "runs", owner.outcomes("backup"), "ok")
+	testkit.Equal(t, "runs", owner.outcomes("backup"), "ok")
 }
 
 // lossy loses the response to its first commit.
@@ -255,6 +257,6 @@ func TestSharedStartOfUnknownOutcomeIsNoCrash(t *testing.T) {
 	g.elect(r, true)
 	r.poll()
 	r.poll()
-	same(t, "runs", r.outcomes("sweep"), "failed")
-	same(t, "executions", w.times(), "")
+	testkit.Equal(t, "runs", r.outcomes("sweep"), "failed")
+	testkit.Equal(t, "executions", w.times(), "")
 }

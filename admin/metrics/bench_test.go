@@ -16,10 +16,10 @@ func BenchmarkScrape(b *testing.B) {
 	for _, items := range []int{1, 100_000} {
 		b.Run(fmt.Sprint("items=", items), func(b *testing.B) {
 			r := newRig(b)
-			fill(b, r.store, items)
+			fill(b, r.SQLite, items)
 			r.scrape()
 			for b.Loop() {
-				r.advance(time.Second)
+				r.Clock.Advance(time.Second)
 				if status, text := get(r.metrics); status != 200 || len(text) < 1000 {
 					b.Fatalf("got %d", status)
 				}

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func doc(t *testing.T, name string) string {
 	t.Helper()
-	return string(must(os.ReadFile(filepath.Join("..", "..", "docs", name))))
+	return string(testkit.Must(os.ReadFile(filepath.Join("..", "..", "docs", name))))
 }
 
 // families maps each metric in the scrape to its type.

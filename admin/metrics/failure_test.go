@@ -39,7 +39,7 @@ func TestScrapeOfAFullDisk(t *testing.T) {
 func TestScrapeWithoutAStore(t *testing.T) {
 	r := newRig(t)
 	r.populate()
-	if err := r.store.Close(); err != nil {
+	if err := r.SQLite.Close(); err != nil {
 		t.Fatal(err)
 	}
 	s := r.scrape()
@@ -192,7 +192,7 @@ func TestAHundredScrapes(t *testing.T) {
 	})
 	for range 100 {
 		all.Go(func() {
-			r.advance(time.Second)
+			r.Clock.Advance(time.Second)
 			if status, _, text := r.do(nil, "GET", "/metrics", ""); status != 200 || !strings.Contains(text, "\nagentmbx_up 1\n") {
 				t.Errorf("got %d %.100s; want 200 and all of it", status, text)
 			}

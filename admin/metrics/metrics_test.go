@@ -142,7 +142,7 @@ func TestQueuesMakeNoSeries(t *testing.T) {
 	r.populate()
 	r.scrape() // the first scrape adds its own series
 	before := r.scrape().series()
-	fill(t, r.store, 2000)
+	fill(t, r.SQLite, 2000)
 	s := r.scrape()
 	s.is(`agentmbx_items{status="queued"}`, "2004")
 	if after := s.series(); after != before {
@@ -270,9 +270,9 @@ func TestRunsBeginAtZero(t *testing.T) {
 // Alert deliveries are counted by state.
 func TestScrapeOfDeliveries(t *testing.T) {
 	r := newRig(t)
-	if err := r.store.Update(t.Context(), func(tx store.Tx) error {
+	if err := r.SQLite.Update(t.Context(), func(tx store.Tx) error {
 		return tx.PutDelivery(store.Delivery{ID: "a", Channel: "ops", Kind: "crashed", Alerts: 1, State: store.DeliveryReview,
-			CreatedAt: r.clock(), StartedAt: r.clock(), EndedAt: r.clock(), Attempts: 1, Parts: 1})
+			CreatedAt: r.Now(), StartedAt: r.Now(), EndedAt: r.Now(), Attempts: 1, Parts: 1})
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func TestReplicaMetrics(t *testing.T) {
 		want   string
 	}{{nil, "0"}, {&admin.Replica{}, "0"}, {&admin.Replica{Self: true}, "1"}} {
 		r.metrics.Attach(fixedStatus{admin.Status{Backend: admin.BackendPostgreSQL, Replicas: 3, Leader: tt.leader}}, func() relay.Counts { return relay.Counts{} })
-		r.advance(time.Minute)
+		r.Clock.Advance(time.Minute)
 		s := r.scrape()
 		s.is("agentmbx_leader", tt.want, "agentmbx_replicas", "3")
 		if strings.Contains(s.text, "agentmbx_disk_free_bytes") {

@@ -7,43 +7,32 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/metrics"
-	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// rig is a relay with an admin service and a real store, scraped over HTTP. The test
-// controls its clock and its free disk space.
-
+// rig serves an [admintest.Rig] and its metrics over HTTP. The test controls its clock and its
+// free disk space.
 type rig struct {
-	t       testing.TB
-	now     atomic.Int64 // Unix milliseconds
+	*admintest.Rig
 	free    atomic.Int64 // free bytes on the disk
 	quiet   atomic.Bool  // commits are not counted
 	metrics *metrics.Metrics
-	relay   *relay.Relay
-	store   *sqlite.Store
-	service *admin.Local
 	url     string
 	client  *http.Client
 }
@@ -70,37 +59,33 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	if t, is := t.(*testing.T); is {
 		t.Parallel()
 	}
-	r := &rig{t: t, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100, DisableCompression: true}}}
-	r.now.Store(time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC).UnixMilli())
+	r := &rig{client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100, DisableCompression: true}}}
 	r.free.Store(device / 2)
-	limits := relay.DefaultLimits()
-	limits.PushesPerMinute, limits.EnrolPerMinute = 1e9, 1e9
-	log := slog.New(slog.DiscardHandler)
-	r.metrics = metrics.New(metrics.Options{Version: "test", Retention: 14 * 24 * time.Hour, Hosted: true, Now: r.clock})
-	key := must(wire.GenerateKey())
-	dir := t.TempDir()
-	r.store = must(testdb.Open(t.Context(), sqlite.Options{
-		Dir: dir, Key: key.Public(), Now: r.clock, SeqNow: func() int64 { return 0 },
+	clock, key := admintest.NewClock(), admintest.NewKey()
+	r.metrics = metrics.New(metrics.Options{Version: "test", Retention: 14 * 24 * time.Hour, Hosted: true, Now: clock.Now})
+	st := admintest.OpenSQLite(t, sqlite.Options{
+		Key: key.Public(), Now: clock.Now, SeqNow: func() int64 { return 0 },
 		Free: func(string) (int64, int64, error) { return r.free.Load(), device, nil },
 		Committed: func(c sqlite.Commit) {
 			if !r.quiet.Load() {
 				r.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err)
 			}
 		},
-	}))
-	who := issuer{state: relay.IssuerState{Issuer: "https://accounts.example", Keys: []string{"a", "b"}, FetchedAt: r.clock(), Usable: true}}
-	r.relay = must(relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: limits, Authority: authority.HostKey{}, Now: r.clock}))
-	bucket := offsite.NewClient(offsite.Config{Endpoint: s3test.Start(t).URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}).Folder(offsite.Location{Bucket: s3test.Bucket}, key.Public())
-	r.service = must(admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: r.clock,
-		BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0", Issuer: who, Ended: r.metrics.ObserveRun,
-		Offsite: &admin.Offsite{Folder: bucket}, AllowUnencrypted: true,
-		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 2, Version: "test", Log: log, Now: r.clock}}))
-	r.metrics.Attach(r.service, r.relay.Counts)
-	o := server.Options{Relay: r.relay, Metrics: r.metrics, Answered: r.metrics.ObserveRequest}
+	})
+	accounts := issuer{state: relay.IssuerState{Issuer: "https://accounts.example", Keys: []string{"a", "b"}, FetchedAt: clock.Now(), Usable: true}}
+	r.Rig = admintest.New(t, admintest.Options{
+		Clock: clock, Key: key, Store: st,
+		Relay: func(o *relay.Options) { o.Limits.PushesPerMinute, o.Limits.EnrolPerMinute = 1e9, 1e9 },
+		Admin: []func(*admin.Options){admintest.WithSchedules, admintest.StartBucket(t).Use, func(o *admin.Options) {
+			o.Issuer, o.Ended = accounts, r.metrics.ObserveRun
+		}},
+	})
+	r.metrics.Attach(r.Local, r.Relay.Counts)
+	o := server.Options{Relay: r.Relay, Metrics: r.metrics, Answered: r.metrics.ObserveRequest}
 	for _, f := range change {
 		f(&o)
 	}
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	r.url = "http://" + l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	served := make(chan error, 1)
@@ -108,28 +93,17 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	t.Cleanup(func() {
 		r.client.CloseIdleConnections()
 		stop()
-		err := errors.Join(<-served, r.service.Close())
-		if failed := r.store.Close(); !errors.Is(failed, store.ErrClosed) {
-			err = errors.Join(err, failed)
-		}
-		if err != nil {
-			t.Error(err)
-		}
+		testkit.Succeeds(t, "serve", <-served)
 	})
 	return r
 }
 
-func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
-
-// advance moves the clock forward, which can expire the cached metrics page.
-func (r *rig) advance(d time.Duration) { r.now.Add(d.Milliseconds()) }
-
 // do sends a request, signed by from unless that is nil, and returns the response.
 func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, header http.Header, response string) {
-	r.t.Helper()
-	q := must(http.NewRequest(method, r.url+target, strings.NewReader(body)))
+	r.T.Helper()
+	q := testkit.Must(http.NewRequest(method, r.url+target, strings.NewReader(body)))
 	if from != nil {
-		for k, v := range from.Hop(method, target, []byte(body), r.clock()) {
+		for k, v := range from.Hop(method, target, []byte(body), r.Now()) {
 			q.Header.Set(k, v)
 		}
 	}
@@ -137,39 +111,30 @@ func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, 
 }
 
 func (r *rig) send(q *http.Request) (status int, header http.Header, response string) {
-	r.t.Helper()
+	r.T.Helper()
 	res, err := r.client.Do(q)
 	if err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	defer res.Body.Close()
-	return res.StatusCode, res.Header, string(must(io.ReadAll(res.Body)))
+	return res.StatusCode, res.Header, string(testkit.Must(io.ReadAll(res.Body)))
 }
 
 // scrape returns an uncached scrape, and fails the test unless the status is 200.
 func (r *rig) scrape() scraped {
-	r.t.Helper()
-	r.advance(time.Second)
+	r.T.Helper()
+	r.Clock.Advance(time.Second)
 	status, _, text := r.do(nil, "GET", "/metrics", "")
 	if status != 200 {
-		r.t.Fatalf("scrape: got %d %s; want 200", status, text)
+		r.T.Fatalf("scrape: got %d %s; want 200", status, text)
 	}
-	return scraped{r.t, text}
+	return scraped{r.T, text}
 }
 
 func (r *rig) enrol(name string) *wiretest.Host {
-	r.t.Helper()
+	r.T.Helper()
 	h := wiretest.NewHost(name)
-	_, _, text := r.do(nil, "POST", "/v1/relay/challenge", encode(map[string]any{"host": h.Name, "pubkey": h.Pub()}))
-	var c struct{ Challenge string }
-	if err := json.Unmarshal([]byte(text), &c); err != nil {
-		r.t.Fatalf("%v: %s", err, text)
-	}
-	status, _, text := r.do(nil, "POST", "/v1/relay/enrol", encode(map[string]any{"host": h.Name, "pubkey": h.Pub(), "owner_fp": "",
-		"sig": h.Key.Sign(wire.EnrolPayload(c.Challenge, h.Name, h.Pub(), ""))}))
-	if status != 200 {
-		r.t.Fatalf("enrol: got %d %s", status, text)
-	}
+	testkit.Succeeds(r.T, "enrol "+name, r.Enrol(h, name))
 	return h
 }
 
@@ -182,26 +147,14 @@ func mail(from, to *wiretest.Host) string {
 
 // push sends a push and returns the response's status and body.
 func (r *rig) push(from *wiretest.Host, body string) (int, string) {
-	r.t.Helper()
+	r.T.Helper()
 	status, _, text := r.do(from, "POST", "/v2/relay/items", body)
 	return status, text
 }
 
-// ran runs a job and fails the test unless it succeeds.
-func (r *rig) ran(job string) {
-	r.t.Helper()
-	run := must(r.service.StartJob(r.t.Context(), jobs.Request{Job: job, By: "test"}))
-	for tick := time.NewTicker(time.Millisecond); run.Outcome == ""; <-tick.C {
-		run = must(r.service.Run(r.t.Context(), run.ID))
-	}
-	if run.Outcome != "ok" {
-		r.t.Fatalf("%s: got %+v", job, run)
-	}
-}
-
 // populate triggers every kind of event that has a metric.
 func (r *rig) populate() {
-	r.t.Helper()
+	r.T.Helper()
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 3 {
 		r.push(alpha, mail(alpha, beta))
@@ -214,14 +167,12 @@ func (r *rig) populate() {
 	r.do(beta, "GET", "/v2/relay/items?after=9&wait=1", "") // a long poll that times out
 	r.do(beta, "GET", "/v2/relay/items?after=x", "")
 	for _, job := range []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobDeny, admin.JobJWKS} {
-		r.ran(job)
+		r.MustRunJob(job, nil)
 	}
-	if err := r.store.Update(r.t.Context(), func(tx store.Tx) error {
+	r.Update(func(tx store.Tx) error {
 		return tx.AddEvidence(store.Evidence{Org: [16]byte{1}, Aggregate: "alpha", Type: "relay.acked", Class: "metadata",
-			Resource: "session", ResourceID: "alpha", ResourceVersion: 1, At: r.clock(), Payload: "{}"})
-	}); err != nil {
-		r.t.Fatal(err)
-	}
+			Resource: "session", ResourceID: "alpha", ResourceVersion: 1, At: r.Now(), Payload: "{}"})
+	})
 }
 
 // scraped is the text of a scrape.
@@ -267,11 +218,4 @@ func encode(v any) string {
 		panic(err)
 	}
 	return b.String()
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
