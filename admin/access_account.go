@@ -61,11 +61,11 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 		return page, err
 	}
 	text := newSearchText(f.Text)
-	return readList(ctx, l, f.Paging, listAccounts, func(v *snapshot) rowSource[string, Account] {
+	return readList(ctx, l, f.Paging, listAccounts, func(snap *snapshot) rowSource[string, Account] {
 		return rowSource[string, Account]{
 			read: func(after cursor, each func(string) bool) (err error) {
 				for name := after.Name; ; {
-					if name, err = relay.NextAccount(v.Reader, name); err != nil || name == "" || !each(name) {
+					if name, err = relay.NextAccount(snap.Reader, name); err != nil || name == "" || !each(name) {
 						return err
 					}
 				}
@@ -74,7 +74,7 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 				if !text.matchesAny("", name) {
 					return a, false, nil
 				}
-				a, err = v.readAccount(name)
+				a, err = snap.readAccount(name)
 				return a, true, err
 			},
 			cursorOf: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
@@ -82,15 +82,15 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 	})
 }
 
-func (v *snapshot) readAccount(name string) (a Account, err error) {
+func (snap *snapshot) readAccount(name string) (a Account, err error) {
 	a.Name = name
-	if err := relay.AccountEnrolments(v.Reader, name, func(e store.Enrolment) error {
+	if err := relay.AccountEnrolments(snap.Reader, name, func(e store.Enrolment) error {
 		if !e.Live() {
 			a.Revoked++
 			return nil
 		}
 		a.Hosts++
-		seen, err := v.relay.LastSeen(v.Reader, e.Key)
+		seen, err := snap.relay.LastSeen(snap.Reader, e.Key)
 		if seen.After(a.LastSeen) {
 			a.LastSeen = seen
 		}
@@ -98,15 +98,15 @@ func (v *snapshot) readAccount(name string) (a Account, err error) {
 	}); err != nil {
 		return a, err
 	}
-	u, err := v.AccountUsage(name)
+	u, err := snap.AccountUsage(name)
 	if err != nil {
 		return a, err
 	}
 	a.Items, a.Bytes = u.Items, u.Bytes
-	if a.AccountState, err = relay.ReadAccountState(v.Reader, name); err != nil {
+	if a.AccountState, err = relay.ReadAccountState(snap.Reader, name); err != nil {
 		return a, err
 	}
-	a.Progress, err = relay.ReadPurgeProgress(v.Reader, name)
+	a.Progress, err = relay.ReadPurgeProgress(snap.Reader, name)
 	switch {
 	case a.Progress != nil:
 		a.State = AccountPurging
@@ -129,7 +129,7 @@ func (l *Local) readAccount(ctx context.Context, name string) (a Account, err er
 	if err := relay.CheckAccount(name); err != nil {
 		return a, err
 	}
-	err = l.view(ctx, func(v *snapshot) (err error) { a, err = v.readAccount(name); return err })
+	err = l.view(ctx, func(snap *snapshot) (err error) { a, err = snap.readAccount(name); return err })
 	return a, err
 }
 

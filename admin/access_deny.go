@@ -39,16 +39,16 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDenials, func(v *snapshot) rowSource[store.Denial, Denial] {
+	return readList(ctx, l, f.Paging, listDenials, func(snap *snapshot) rowSource[store.Denial, Denial] {
 		return rowSource[store.Denial, Denial]{
 			read: func(after cursor, each func(store.Denial) bool) error {
 				if !after.atStart() && after.N == 0 { // no ID is below 0, and the store would restart the list
 					return nil
 				}
-				return v.Denials(f.HostFP, after.N, each)
+				return snap.Denials(f.HostFP, after.N, each)
 			},
 			render: func(d store.Denial) (Denial, bool, error) {
-				view := v.denialView(d)
+				view := snap.denialView(d)
 				if f.ClientID != "" && f.ClientID != d.ClientID {
 					return view, false, nil
 				}
@@ -62,7 +62,7 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 // isInForce reports whether a denial has not yet expired.
 func isInForce(d store.Denial, now time.Time) bool { return d.Until.IsZero() || d.Until.After(now) }
 
-func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, isInForce(d, v.now)) }
+func (snap *snapshot) denialView(d store.Denial) Denial { return newDenial(d, isInForce(d, snap.now)) }
 
 func newDenial(d store.Denial, inForce bool) Denial {
 	return Denial{ID: d.ID, HostFP: d.HostFP, ClientID: d.ClientID, Reason: d.Reason, Source: d.Source, AddedAt: d.AddedAt, Until: d.Until, InForce: inForce}
@@ -70,9 +70,9 @@ func newDenial(d store.Denial, inForce bool) Denial {
 
 // activeDenial returns the newest denial in force that names the host, its credential or
 // both. It returns nil if there is none.
-func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
+func (snap *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
 	// Most hosts are not denied, which a single read can establish.
-	if _, err := v.Denied(fp, clientID, v.now); errors.Is(err, store.ErrNotFound) {
+	if _, err := snap.Denied(fp, clientID, snap.now); errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -83,10 +83,10 @@ func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
 	}
 	for _, n := range names {
 		examined := 0
-		err := v.DenialsNaming(n[0], n[1], func(d store.Denial) bool {
+		err := snap.DenialsNaming(n[0], n[1], func(d store.Denial) bool {
 			newer := last == nil || d.ID > last.ID
-			if newer && isInForce(d, v.now) {
-				view := v.denialView(d)
+			if newer && isInForce(d, snap.now) {
+				view := snap.denialView(d)
 				last = &view
 				return false
 			}

@@ -105,7 +105,7 @@ func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResul
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
 func (l *Local) planPurge(ctx context.Context, a Account) (relay.PurgeCounts, error) {
-	plan, err := storeio.View(ctx, l.store, func(v store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(v, a.Name) })
+	plan, err := storeio.View(ctx, l.store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
 	if err == nil && plan.Keys == 0 && !a.isListed() {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
 	}
@@ -134,11 +134,11 @@ func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
 	for purged := 0; ; {
 		var account string
 		var progress *relay.PurgeProgress
-		if err := l.store.View(ctx, func(v store.Reader) (err error) {
+		if err := l.store.View(ctx, func(reader store.Reader) (err error) {
 			var due bool
-			account, due, err = relay.NextPurge(v)
+			account, due, err = relay.NextPurge(reader)
 			if due {
-				progress, err = relay.ReadPurgeProgress(v, account)
+				progress, err = relay.ReadPurgeProgress(reader, account)
 			}
 			return err
 		}); err != nil || progress == nil {

@@ -62,9 +62,9 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 	if r.HostResult, err = l.hostResult(ctx, a, was); err != nil {
 		return r, err
 	}
-	err = l.view(ctx, func(v *snapshot) error {
-		peers, errPeers := v.trustingPeers(a.Key)
-		invites, errInvites := v.relay.OpenInvitesOf(v.Reader, a.Key)
+	err = l.view(ctx, func(snap *snapshot) error {
+		peers, errPeers := snap.trustingPeers(a.Key)
+		invites, errInvites := snap.relay.OpenInvitesOf(snap.Reader, a.Key)
 		r.Peers, r.Invites = peers, append([]relay.Invite{}, invites...) // never null in JSON
 		return cmp.Or(errPeers, errInvites)
 	})
@@ -76,29 +76,29 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 
 // trustingPeers returns the live hosts whose sender lists name one of a host's keys. It
 // adds the hosts without a list that are on the host's own list or share queued mail with it.
-func (v *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
-	keys, err := relay.HostKeys(v.Reader, key)
+func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
+	keys, err := relay.HostKeys(snap.Reader, key)
 	if err != nil {
 		return nil, err
 	}
 	var listing, contacts []wire.PublicKey
 	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
 	for _, k := range keys {
-		targets, errListed := capability.ReaderOf(v.Reader).ListedBy(k)
-		own, errOwn := v.SenderList(k)
+		targets, errListed := capability.ReaderOf(snap.Reader).ListedBy(k)
+		own, errOwn := snap.SenderList(k)
 		listing, contacts = append(listing, targets...), append(contacts, own.Senders...)
 		errOwn = translateNotFound(errOwn, nil)
-		errSent := v.SharesOf(k, wire.PublicKey{}, addContact)
-		errReceived := v.Shares(k, wire.PublicKey{}, addContact)
+		errSent := snap.SharesOf(k, wire.PublicKey{}, addContact)
+		errReceived := snap.Shares(k, wire.PublicKey{}, addContact)
 		if err := cmp.Or(errListed, errOwn, errSent, errReceived); err != nil {
 			return nil, err
 		}
 	}
 	peers := []Host{}
 	for i, k := range slices.Concat(listing, contacts) {
-		h, errHost := v.currentHost(k)
-		e, errEnrolment := v.findEnrolment(h.Key)
-		_, hasList, errList := v.SenderCount(h.Key)
+		h, errHost := snap.currentHost(k)
+		e, errEnrolment := snap.findEnrolment(h.Key)
+		_, hasList, errList := snap.SenderCount(h.Key)
 		if err := cmp.Or(errHost, errEnrolment, errList); err != nil {
 			return nil, err
 		}

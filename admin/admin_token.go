@@ -58,10 +58,10 @@ type TokenResult struct {
 // Tokens implements TokenLister.
 func (l *Local) Tokens(ctx context.Context, paging Paging) (Page[relay.AdminToken], error) {
 	type token = relay.AdminToken
-	return readList(ctx, l, paging, listTokens, func(v *snapshot) rowSource[token, token] {
+	return readList(ctx, l, paging, listTokens, func(snap *snapshot) rowSource[token, token] {
 		return rowSource[token, token]{
 			read: func(after cursor, each func(token) bool) error {
-				list, err := v.relay.AdminTokens(v.Reader)
+				list, err := snap.relay.AdminTokens(snap.Reader)
 				last := token{ID: after.Name, TokenGrant: relay.TokenGrant{CreatedAt: after.timestamp()}}
 				eachAfter(list, resumeAfter(after, last), token.Compare, each)
 				return err

@@ -52,16 +52,16 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 		return page, err
 	}
 	text := newSearchText(f.Text)
-	return readList(ctx, l, f.Paging, f.State, func(v *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
+	return readList(ctx, l, f.Paging, f.State, func(snap *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
 		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
 				if f.State == relay.StateUnreviewed {
-					return v.relay.Unreviewed(v.Reader, after.Key, each)
+					return snap.relay.Unreviewed(snap.Reader, after.Key, each)
 				}
 				if f.State != relay.StatePending {
-					return v.relay.FindDecisions(v.Reader, []string{f.State}, after.Key, each)
+					return snap.relay.FindDecisions(snap.Reader, []string{f.State}, after.Key, each)
 				}
-				list, err := v.relay.Pending(v.Reader)
+				list, err := snap.relay.Pending(snap.Reader)
 				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
 				return err
 			},
@@ -100,12 +100,12 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReas
 		return ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}
 	var keys []wire.PublicKey
-	err := l.view(ctx, func(v *snapshot) error {
-		pending, err := l.o.Relay.Pending(v.Reader)
+	err := l.view(ctx, func(snap *snapshot) error {
+		pending, err := l.o.Relay.Pending(snap.Reader)
 		if err != nil {
 			return err
 		}
-		finder := applicantFinder{snapshot: v, texts: a.Hosts, pending: pending}
+		finder := applicantFinder{snapshot: snap, texts: a.Hosts, pending: pending}
 		for _, text := range a.Hosts {
 			key, err := finder.findKey(strings.TrimSpace(text))
 			if err != nil {

@@ -63,19 +63,19 @@ func (l *Local) isAuthorityInUse(r store.Reader, name string) (bool, error) {
 
 // checkAuthority compares this process's setting with the stored authority, and finds hosts
 // that await review.
-func (v *survey) checkAuthority(r store.Reader) error {
-	switch s := v.l.o.Relay.AuthorityState(); {
-	case !v.l.o.Relay.CanEnforce(s.Stored):
-		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it cannot enforce %s, so it enrols no hosts", s.Stored)))
-	case s.Configured.Name != "" && s.Stored.Name != "" && s.Configured.Name != s.Stored.Name:
-		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it has %s, but the relay keeps %s", s.Configured.Name, s.Stored)))
-	case s.Stored.Inferred:
-		v.add(health.AuthorityUnconfirmed.Because("", s.Stored.String()))
-	case s.Configured.Name == "" && s.Stored.Private():
-		v.add(health.AuthorityRemembered.Because("", s.Stored.String()))
+func (s *survey) checkAuthority(r store.Reader) error {
+	switch state := s.l.o.Relay.AuthorityState(); {
+	case !s.l.o.Relay.CanEnforce(state.Stored):
+		s.add(health.AuthorityConflict.Because("", fmt.Sprintf("it cannot enforce %s, so it enrols no hosts", state.Stored)))
+	case state.Configured.Name != "" && state.Stored.Name != "" && state.Configured.Name != state.Stored.Name:
+		s.add(health.AuthorityConflict.Because("", fmt.Sprintf("it has %s, but the relay keeps %s", state.Configured.Name, state.Stored)))
+	case state.Stored.Inferred:
+		s.add(health.AuthorityUnconfirmed.Because("", state.Stored.String()))
+	case state.Configured.Name == "" && state.Stored.Private():
+		s.add(health.AuthorityRemembered.Because("", state.Stored.String()))
 	}
-	return v.l.o.Relay.Unreviewed(r, wire.PublicKey{}, func(relay.JoinRequest) bool {
-		v.add(health.EnrolmentReview.If(true))
+	return s.l.o.Relay.Unreviewed(r, wire.PublicKey{}, func(relay.JoinRequest) bool {
+		s.add(health.EnrolmentReview.If(true))
 		return false
 	})
 }

@@ -45,10 +45,10 @@ const listInvites = "invites"
 // Invites implements ApprovalReader.
 func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Invite], err error) {
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }
-	return readList(ctx, l, paging, listInvites, func(v *snapshot) rowSource[relay.Invite, relay.Invite] {
+	return readList(ctx, l, paging, listInvites, func(snap *snapshot) rowSource[relay.Invite, relay.Invite] {
 		return rowSource[relay.Invite, relay.Invite]{
 			read: func(after cursor, each func(relay.Invite) bool) error {
-				list, err := v.relay.Invites(v.Reader)
+				list, err := snap.relay.Invites(snap.Reader)
 				slices.SortFunc(list, newestFirst)
 				eachAfter(list, resumeAfter(after, relay.Invite{ID: after.Name, CreatedAt: after.timestamp()}), newestFirst, each)
 				return err

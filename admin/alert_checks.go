@@ -62,9 +62,9 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 	if r.AskedBy != jobs.BySchedule && wasRefused(err) {
 		return nil
 	}
-	t := kind.If(r.Outcome != store.OutcomeOK)
-	t.AlertText = failureText(r, err)
-	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(t))
+	condition := kind.If(r.Outcome != store.OutcomeOK)
+	condition.AlertText = failureText(r, err)
+	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(condition))
 }
 
 // wasInterrupted reports whether a run failed because of a shutdown, a change of leader or,
@@ -192,17 +192,17 @@ func (c *alertChecker) ongoingProblems(now time.Time) alerting.Check {
 
 // checkBacklog checks whether the held items and the alerts to review are piling up.
 func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Time) (health.Condition, error) {
-	t := health.Backlog.If(false)
+	condition := health.Backlog.If(false)
 	totals, err := r.Totals()
 	if err != nil {
-		return t, err
+		return condition, err
 	}
 	var growing bool
 	s.Backlog, growing = s.Backlog.Observe(totals.Held+toReview, now)
 	if growing {
-		t.Cause = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts", totals.Held+toReview, totals.Held, toReview)
+		condition.Cause = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts", totals.Held+toReview, totals.Held, toReview)
 	}
-	return t, nil
+	return condition, nil
 }
 
 // checkOverdue returns the condition that a job is overdue. It returns none while the
@@ -231,31 +231,31 @@ const summaryAt = 8 * time.Hour
 // checkDailySummary returns the daily reminder of alert deliveries that the operator must
 // resolve. Deliveries that ended after the latest summary time do not trigger it.
 func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (health.Condition, error) {
-	t := health.Condition{Kind: health.AlertsUnresolved, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
-	if t.RepeatAt.After(now) {
-		t.RepeatAt = t.RepeatAt.Add(-24 * time.Hour)
+	condition := health.Condition{Kind: health.AlertsUnresolved, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
+	if condition.RepeatAt.After(now) {
+		condition.RepeatAt = condition.RepeatAt.Add(-24 * time.Hour)
 	}
 	oldest, err := oldestUnresolved(r)
-	if err != nil || oldest == nil || !oldest.EndedAt.Before(t.RepeatAt) {
-		return t, err
+	if err != nil || oldest == nil || !oldest.EndedAt.Before(condition.RepeatAt) {
+		return condition, err
 	}
-	t.Cause = describeUnresolved(counts, oldest.EndedAt)
-	return t, nil
+	condition.Cause = describeUnresolved(counts, oldest.EndedAt)
+	return condition, nil
 }
 
 // checkPendingHosts returns one condition for all hosts that await approval, so that
 // unenrolled hosts can cause at most one alert a day.
-func (c *alertChecker) checkPendingHosts(v store.Reader) (health.Condition, error) {
-	waiting, err := c.o.Relay.AnyPending(v)
+func (c *alertChecker) checkPendingHosts(reader store.Reader) (health.Condition, error) {
+	waiting, err := c.o.Relay.AnyPending(reader)
 	return pendingCondition(waiting), err
 }
 
 // checkMaintenance reports maintenance mode that may have been left on by mistake.
-func checkMaintenance(v store.Reader, now time.Time) (health.Condition, error) {
-	m, err := relay.ReadMaintenance(v)
-	t := health.Maintenance.If(m != nil && now.Sub(m.Since) >= time.Hour)
-	t.AlertText = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
-	return t, err
+func checkMaintenance(reader store.Reader, now time.Time) (health.Condition, error) {
+	m, err := relay.ReadMaintenance(reader)
+	condition := health.Maintenance.If(m != nil && now.Sub(m.Since) >= time.Hour)
+	condition.AlertText = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
+	return condition, err
 }
 
 // maxAlertedQueues is how many queues are remembered as alerted. While that many are
@@ -280,14 +280,14 @@ func (c *alertChecker) checkQuotas(r store.Reader, s *alerting.State, now time.T
 			fresh = append(fresh, u)
 		}
 	}
-	t := health.QueueFull.When(fullQueuesText(slices.Concat(fresh, old)))
+	condition := health.QueueFull.When(fullQueuesText(slices.Concat(fresh, old)))
 	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
-		next, t.RepeatAt = append(next, u.Name()), now.Add(time.Millisecond)
+		next, condition.RepeatAt = append(next, u.Name()), now.Add(time.Millisecond)
 	}
 	s.FullQueues = slices.Sorted(slices.Values(next))
 	// An alerted queue just below the threshold neither repeats the alert nor ends it.
-	if !t.Active() && len(old) > 0 {
+	if !condition.Active() && len(old) > 0 {
 		return nil, nil
 	}
-	return []health.Condition{t}, nil
+	return []health.Condition{condition}, nil
 }

@@ -100,10 +100,10 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 	if err := checkText("channel", f.Channel); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDeliveries, func(v *snapshot) rowSource[store.Delivery, Delivery] {
+	return readList(ctx, l, f.Paging, listDeliveries, func(snap *snapshot) rowSource[store.Delivery, Delivery] {
 		return rowSource[store.Delivery, Delivery]{
 			read: func(after cursor, each func(store.Delivery) bool) error {
-				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
+				return snap.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
 			},
 			render: func(d store.Delivery) (Delivery, bool, error) {
 				old := d.CreatedAt.Before(f.Since) && d.StartedAt.Before(f.Since) && d.EndedAt.Before(f.Since)
@@ -141,17 +141,17 @@ func deliveryNotFound(id string) error {
 }
 
 func deliveryView(d store.Delivery) Delivery {
-	v := Delivery{
+	view := Delivery{
 		ID: d.ID, Channel: d.Channel, To: d.To, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Alerts: d.Alerts, State: d.State,
 		CreatedAt: d.CreatedAt, NextAt: d.NextAt, StartedAt: d.StartedAt, EndedAt: d.EndedAt,
 		Attempts: d.Attempts, Parts: d.Parts, Confirmed: []int{}, Error: d.Error,
 	}
 	for n := range d.Parts {
 		if d.Confirmed>>n&1 == 1 {
-			v.Confirmed = append(v.Confirmed, n+1)
+			view.Confirmed = append(view.Confirmed, n+1)
 		}
 	}
-	return v
+	return view
 }
 
 // deliveryLogEntry is the relay log entry for an operator's action on an alert delivery.

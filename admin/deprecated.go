@@ -51,7 +51,7 @@ const MaxLook = MaxExamined
 // OfKind is the former name of [ErrorOfKind].
 //
 // Deprecated: Use ErrorOfKind.
-func OfKind(word, text string) error { return ErrorOfKind(word, text) }
+func OfKind(code, text string) error { return ErrorOfKind(code, text) }
 
 // TellOtherKey is the former name of [RecordKeyMismatch].
 //

@@ -18,6 +18,10 @@
 // interfaces, such as [Tracer]. [AsAPI] turns a Service into an API that refuses the calls
 // which the Service lacks.
 //
+// Files are named for their subjects, with the prefixes of package relay: mail, host,
+// admission (who may enrol) and access (taking that away). Each holds its subject's types and
+// the methods of Local. Files named service hold the interfaces.
+//
 // # Lists
 //
 // Lists return a [Page]. Its cursor names a position in an index, not an offset, so

@@ -28,17 +28,17 @@ var (
 func Kind(err error) string {
 	for _, k := range errorKinds {
 		if slices.ContainsFunc(k.errs, func(target error) bool { return errors.Is(err, target) }) {
-			return k.word
+			return k.code
 		}
 	}
 	return ""
 }
 
 // ErrorOfKind is the inverse of [Kind]. It returns an error with the given text that matches
-// the kind that word names.
-func ErrorOfKind(word, text string) error {
+// the kind that code names.
+func ErrorOfKind(code, text string) error {
 	for _, k := range errorKinds {
-		if k.word == word {
+		if k.code == code {
 			return &kindError{k.errs[0], text}
 		}
 	}
@@ -46,7 +46,7 @@ func ErrorOfKind(word, text string) error {
 }
 
 var errorKinds = []struct {
-	word string
+	code string
 	errs []error // the first is the kind's sentinel error
 }{
 	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadAction, backup.ErrEncrypted, delivery.ErrVerdict}},

@@ -32,10 +32,10 @@ const listEvidence = "evidence-poison"
 
 // Evidence implements [Service].
 func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row], err error) {
-	return readList(ctx, l, f, listEvidence, func(v *snapshot) rowSource[store.Evidence, evidence.Row] {
+	return readList(ctx, l, f, listEvidence, func(snap *snapshot) rowSource[store.Evidence, evidence.Row] {
 		return rowSource[store.Evidence, evidence.Row]{
 			read: func(after cursor, each func(store.Evidence) bool) error {
-				list, err := v.PoisonEvidence(after.N, min(f.Limit, rowBatch)+1)
+				list, err := snap.PoisonEvidence(after.N, min(f.Limit, rowBatch)+1)
 				eachAfter(list, nil, nil, each)
 				return err
 			},

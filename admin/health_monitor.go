@@ -100,19 +100,19 @@ func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 }
 
 func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
-	v, err := m.runSurvey(ctx, true, checkedJobs...)
+	s, err := m.runSurvey(ctx, true, checkedJobs...)
 	if err != nil {
 		return health.Survey{}, err
 	}
-	if v.Issuer != nil && v.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way
-		v.found = slices.DeleteFunc(v.found, func(c health.Condition) bool { return c.Kind == health.IssuerUnusable })
+	if s.Issuer != nil && s.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way
+		s.found = slices.DeleteFunc(s.found, func(c health.Condition) bool { return c.Kind == health.IssuerUnusable })
 	}
 	peerHasProblem := func(p liveReplica) bool {
 		return !p.Self && slices.ContainsFunc(p.Conditions, func(c Condition) bool {
 			return c.Replica != "" && c.Severity != SeverityNotice && c.ID != health.HeartbeatURL.ID
 		})
 	}
-	return health.Survey{Found: v.found, Leader: v.isLeader(), PeersHealthy: !slices.ContainsFunc(v.live, peerHasProblem)}, nil
+	return health.Survey{Found: s.found, Leader: s.isLeader(), PeersHealthy: !slices.ContainsFunc(s.live, peerHasProblem)}, nil
 }
 
 // conditionLogEntry is the relay log entry for the beginning or the end of a condition.

@@ -70,19 +70,19 @@ func (s Status) Job(name string) *jobs.State {
 // manifests.
 func (l *Local) Status(ctx context.Context) (Status, error) {
 	l.monitor.Recheck(ctx)
-	v, err := l.runSurvey(ctx, true)
+	s, err := l.runSurvey(ctx, true)
 	if err != nil && !l.o.Relay.Damaged() {
-		return v.Status, err
+		return s.Status, err
 	}
 	if err != nil { // show the cause and the next step instead of an error
-		v.found = []health.Condition{health.StoreDamaged.When(relay.DamageProblem), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
+		s.found = []health.Condition{health.StoreDamaged.When(relay.DamageProblem), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
 	}
 	if l.o.BackupSettings != nil {
-		v.BackupSettings = l.o.BackupSettings()
+		s.BackupSettings = l.o.BackupSettings()
 	}
-	v.Conditions = v.listConditions()
-	v.Problems = ProblemsOf(v.Conditions)
-	return v.Status, nil
+	s.Conditions = s.listConditions()
+	s.Problems = ProblemsOf(s.Conditions)
+	return s.Status, nil
 }
 
 // problemsTimeout is how long Problems waits for a shared store.
@@ -97,11 +97,11 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		defer cancel()
 	}
 	l.monitor.Recheck(ctx)
-	v, err := l.runSurvey(ctx, false, checkedJobs...)
+	s, err := l.runSurvey(ctx, false, checkedJobs...)
 	if err != nil {
-		v.found = []health.Condition{health.StatusUnreadable.If(true)}
+		s.found = []health.Condition{health.StatusUnreadable.If(true)}
 	}
-	for _, c := range append(v.found, l.monitor.Reported()...) {
+	for _, c := range append(s.found, l.monitor.Reported()...) {
 		if c.Severity != health.Notice && !c.Private && !slices.Contains(list, c.Summary) {
 			list = append(list, c.Summary)
 		}

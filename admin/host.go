@@ -27,20 +27,20 @@ func newHost(key wire.PublicKey, e *store.Enrolment) Host {
 }
 
 // hostView returns the name and fingerprint of the host with the given key.
-func (v *snapshot) hostView(key wire.PublicKey) (Host, error) {
-	e, err := v.findEnrolment(key)
+func (snap *snapshot) hostView(key wire.PublicKey) (Host, error) {
+	e, err := snap.findEnrolment(key)
 	return newHost(key, e), err
 }
 
 // currentHost names the host that has or had a key. The zero key is the zero Host.
-func (v *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
+func (snap *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
 	if key.IsZero() {
 		return Host{}, nil
 	}
-	if key, err = relay.CurrentKey(v.Reader, key); err != nil {
+	if key, err = relay.CurrentKey(snap.Reader, key); err != nil {
 		return Host{}, err
 	}
-	return v.hostView(key)
+	return snap.hostView(key)
 }
 
 func checkKey(what string, key wire.PublicKey) error {
@@ -83,13 +83,13 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 	r = HostResult{Changed: changed, DryRun: a.DryRun}
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer stop()
-	err = l.view(ctx, func(v *snapshot) error {
-		h, errHost := v.currentHost(a.Key)
-		e, errEnrolment := v.findEnrolment(h.Key)
+	err = l.view(ctx, func(snap *snapshot) error {
+		h, errHost := snap.currentHost(a.Key)
+		e, errEnrolment := snap.findEnrolment(h.Key)
 		if err := cmp.Or(errHost, errEnrolment); err != nil {
 			return err
 		}
-		r.Enrolment, err = v.detailedView(*cmp.Or(e, &store.Enrolment{Key: h.Key}))
+		r.Enrolment, err = snap.detailedView(*cmp.Or(e, &store.Enrolment{Key: h.Key}))
 		return err
 	})
 	if err != nil && !a.DryRun {

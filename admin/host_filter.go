@@ -18,7 +18,7 @@ type hostSet map[string]bool
 
 // findHostSet returns the hosts that have or had a name, fingerprint or key, or nil for "".
 // Unlike Resolve, it includes hosts that only the relay log remembers.
-func (v *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error) {
+func (snap *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error) {
 	if err := checkText("host", text); err != nil || text == "" {
 		return nil, err
 	}
@@ -28,9 +28,9 @@ func (v *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error
 	if fp, err := wire.ParseFingerprint(text); err == nil { // a denial may name a key that the relay never saw
 		set[fp], match = true, func(h Host) bool { return h.Fingerprint == fp }
 	}
-	live, errLive := v.LiveByName(text, MaxResolved)
-	known, errKnown := v.matchingKeys(text)
-	logged, errLogged := v.loggedKeys(ctx, match)
+	live, errLive := snap.LiveByName(text, MaxResolved)
+	known, errKnown := snap.matchingKeys(text)
+	logged, errLogged := snap.loggedKeys(ctx, match)
 	if err := cmp.Or(errLive, errKnown, errLogged); err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (v *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error
 		if set[key.String()] {
 			continue
 		}
-		keys, err := relay.HostKeys(v.Reader, key)
+		keys, err := relay.HostKeys(snap.Reader, key)
 		if err != nil {
 			return nil, err
 		}
@@ -56,9 +56,9 @@ func (v *snapshot) findHostSet(ctx context.Context, text string) (hostSet, error
 }
 
 // loggedKeys returns the matching hosts in the log entries about keys without an enrolment.
-func (v *snapshot) loggedKeys(ctx context.Context, match func(Host) bool) (keys []wire.PublicKey, err error) {
+func (snap *snapshot) loggedKeys(ctx context.Context, match func(Host) bool) (keys []wire.PublicKey, err error) {
 	for _, op := range []string{"forget", "approve", "reject"} {
-		errScan := v.scanLog(ctx, LogFilter{Op: op, Limit: logBatch}, func(o store.Op) bool {
+		errScan := snap.scanLog(ctx, LogFilter{Op: op, Limit: logBatch}, func(o store.Op) bool {
 			var entry struct{ Change struct{ Hosts []Host } }
 			_ = json.Unmarshal(o.Receipt, &entry) // an entry of another shape names no host
 			for _, h := range entry.Change.Hosts {
@@ -90,11 +90,11 @@ func (s hostSet) occursIn(text []byte) bool {
 
 // resolveFilter replaces a filter's target with its current key, and returns all keys of
 // its sender. Either may be zero.
-func (v *snapshot) resolveFilter(target *wire.PublicKey, sender wire.PublicKey) (senders []wire.PublicKey, err error) {
-	host, err := v.currentHost(*target)
+func (snap *snapshot) resolveFilter(target *wire.PublicKey, sender wire.PublicKey) (senders []wire.PublicKey, err error) {
+	host, err := snap.currentHost(*target)
 	if err != nil {
 		return nil, err
 	}
 	*target = host.Key
-	return relay.HostKeys(v.Reader, sender)
+	return relay.HostKeys(snap.Reader, sender)
 }

@@ -52,17 +52,17 @@ func (e Enrolment) HistoryFields(formatTime func(time.Time) string) (fields [][2
 }
 
 // detailedView is enrolmentView with the host's history, which costs too much for a list.
-func (v *snapshot) detailedView(e store.Enrolment) (Enrolment, error) {
-	view, errView := v.enrolmentView(e)
-	keys, errKeys := relay.HostKeys(v.Reader, e.Key)
+func (snap *snapshot) detailedView(e store.Enrolment) (Enrolment, error) {
+	view, errView := snap.enrolmentView(e)
+	keys, errKeys := relay.HostKeys(snap.Reader, e.Key)
 	if err := cmp.Or(errView, errKeys); err != nil {
 		return view, err
 	}
 	var h HostHistory
 	for i, key := range keys {
-		names, errNames := relay.FormerNames(v.Reader, key)
-		row, errRow := v.findEnrolment(key)
-		errShares := v.SharesOf(key, wire.PublicKey{}, func(_ wire.PublicKey, u store.Usage) bool { h.SentItems += u.Items; return true })
+		names, errNames := relay.FormerNames(snap.Reader, key)
+		row, errRow := snap.findEnrolment(key)
+		errShares := snap.SharesOf(key, wire.PublicKey{}, func(_ wire.PublicKey, u store.Usage) bool { h.SentItems += u.Items; return true })
 		if err := cmp.Or(errNames, errRow, errShares); err != nil {
 			return view, err
 		}

@@ -82,22 +82,22 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	if err := checkText("account", f.Account); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Enrolment], at cursor) error {
+	return readLists(ctx, l, f.Paging, lists, func(snap *snapshot, p *pager[Enrolment], at cursor) error {
 		if f.NotMoved {
 			var err error
-			if v.move, err = relay.ReadMove(v.Reader); err != nil {
+			if snap.move, err = relay.ReadMove(snap.Reader); err != nil {
 				return err
 			}
-			if v.move == nil {
+			if snap.move == nil {
 				return fmt.Errorf("%w: no new URL is announced", ErrNotFound)
 			}
 		}
 		if f.State != StateBlocked {
-			return v.listEnrolments(p, f, at, listEnrolments)
+			return snap.listEnrolments(p, f, at, listEnrolments)
 		}
-		byAccount, err := relay.HasAccountStates(v.Reader)
+		byAccount, err := relay.HasAccountStates(snap.Reader)
 		if err == nil && at.List != listByAccount {
-			err, at = v.listBlocked(p, f, at), cursor{}
+			err, at = snap.listBlocked(p, f, at), cursor{}
 		}
 		switch {
 		case err != nil || !byAccount || p.page.Next != "":
@@ -106,20 +106,20 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 			p.page.Next = cursor{List: listByAccount}.String()
 			return nil
 		}
-		return v.listEnrolments(p, f, at, listByAccount)
+		return snap.listEnrolments(p, f, at, listByAccount)
 	})
 }
 
 // listEnrolments lists hosts by name. If list is listByAccount, it includes only hosts that
 // are blocked solely through their account.
-func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
+func (snap *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[store.Enrolment, Enrolment]{
 		read: func(after cursor, each func(store.Enrolment) bool) error {
-			return v.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
+			return snap.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
 		},
 		render: func(e store.Enrolment) (view Enrolment, ok bool, err error) {
-			view, ok, err = v.matchEnrolment(f, e, text)
+			view, ok, err = snap.matchEnrolment(f, e, text)
 			if ok && list == listByAccount {
 				ok = view.AccountBlocked && view.Denial == nil
 			}
@@ -130,24 +130,24 @@ func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cur
 }
 
 // matchEnrolment returns the view of a host that matches the filter.
-func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text searchText) (view Enrolment, ok bool, err error) {
+func (snap *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text searchText) (view Enrolment, ok bool, err error) {
 	if !f.matchesHost(e, text) {
 		return view, false, nil
 	}
 	if !f.NotSeenSince.IsZero() {
-		idle, err := v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
+		idle, err := snap.relay.IdleSince(snap.Reader, e, f.NotSeenSince)
 		inState := e.Live() || f.State == StateRevoked
 		if err != nil || !idle || !inState {
 			return view, false, err
 		}
 	}
 	if f.NotMoved {
-		moved, err := v.move.HasMoved(v.Reader, e.Key)
+		moved, err := snap.move.HasMoved(snap.Reader, e.Key)
 		if err != nil || moved || !e.Live() {
 			return view, false, err
 		}
 	}
-	view, err = v.enrolmentView(e)
+	view, err = snap.enrolmentView(e)
 	return view, true, err
 }
 
@@ -166,10 +166,10 @@ type blockedHost struct {
 }
 
 // listBlocked lists the hosts that a denial in force names, most recently denied first.
-func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
+func (snap *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
 	text := newSearchText(f.Text)
 	show := rowSource[blockedHost, Enrolment]{
-		render:   func(b blockedHost) (Enrolment, bool, error) { return v.matchEnrolment(f, b.Enrolment, text) },
+		render:   func(b blockedHost) (Enrolment, bool, error) { return snap.matchEnrolment(f, b.Enrolment, text) },
 		cursorOf: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
 	}
 	before := int64(0)
@@ -180,7 +180,7 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 		}
 	}
 	for {
-		denials, more, err := readBatch(rowBatch, func(each func(store.Denial) bool) error { return v.Denials("", before, each) })
+		denials, more, err := readBatch(rowBatch, func(each func(store.Denial) bool) error { return snap.Denials("", before, each) })
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 				p.page.Next = cursor{List: listBlocked, Key: maxKey, N: d.ID + 1}.String() // the next page starts with d
 				return nil
 			}
-			hosts, err := v.hostsBlockedBy(d)
+			hosts, err := snap.hostsBlockedBy(d)
 			if err != nil {
 				return err
 			}
@@ -220,23 +220,23 @@ var maxKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
 
 // hostsBlockedBy returns the hosts that d blocks, ordered by key. It returns none if d has
 // expired, and omits hosts that a newer denial also blocks.
-func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
-	if !isInForce(d, v.now) {
+func (snap *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
+	if !isInForce(d, snap.now) {
 		return nil, nil
 	}
 	var named []store.Enrolment
 	var err error
 	if d.HostFP != "" {
-		named, err = v.ByFingerprint(d.HostFP, MaxPage)
+		named, err = snap.ByFingerprint(d.HostFP, MaxPage)
 	} else {
-		named, err = v.ByClientID(d.ClientID, MaxPage) // a credential usually belongs to one host
+		named, err = snap.ByClientID(d.ClientID, MaxPage) // a credential usually belongs to one host
 	}
 	var hosts []store.Enrolment
 	for _, e := range named {
 		if d.ClientID != "" && d.ClientID != e.ClientID {
 			continue
 		}
-		last, err := v.activeDenial(e.Key.Fingerprint(), e.ClientID)
+		last, err := snap.activeDenial(e.Key.Fingerprint(), e.ClientID)
 		if err != nil {
 			return nil, err
 		}
@@ -248,16 +248,16 @@ func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
 	return hosts, err
 }
 
-func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
+func (snap *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	out := Enrolment{
 		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,
 		ClientID: e.ClientID, EnrolledAt: e.EnrolledAt, RevokedAt: e.RevokedAt,
 	}
-	if v.hosted && e.Live() {
-		out.SessionEnds, out.SessionOver = e.SessionEnds, !e.SessionEnds.After(v.now)
+	if snap.hosted && e.Live() {
+		out.SessionEnds, out.SessionOver = e.SessionEnds, !e.SessionEnds.After(snap.now)
 	}
 	if !e.Live() {
-		current, err := v.currentHost(e.Key)
+		current, err := snap.currentHost(e.Key)
 		if err != nil {
 			return out, err
 		}
@@ -266,25 +266,25 @@ func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 		}
 	}
 	var err error
-	if out.LastSeen, err = v.relay.LastSeen(v.Reader, e.Key); err != nil {
+	if out.LastSeen, err = snap.relay.LastSeen(snap.Reader, e.Key); err != nil {
 		return out, err
 	}
-	if out.Denial, err = v.activeDenial(out.Fingerprint, e.ClientID); err != nil {
+	if out.Denial, err = snap.activeDenial(out.Fingerprint, e.ClientID); err != nil {
 		return out, err
 	}
-	account, err := relay.ReadAccountState(v.Reader, e.Account)
+	account, err := relay.ReadAccountState(snap.Reader, e.Account)
 	if err != nil {
 		return out, err
 	}
 	out.AccountBlocked = account.Block != nil && e.Live()
-	n, listed, err := v.SenderCount(e.Key)
+	n, listed, err := snap.SenderCount(e.Key)
 	if err != nil {
 		return out, err
 	}
 	if listed {
 		out.Senders = &n
 	}
-	u, err := v.QueueUsage(e.Key)
+	u, err := snap.QueueUsage(e.Key)
 	out.Items, out.Bytes = u.Items, u.Bytes
 	return out, err
 }
@@ -294,12 +294,12 @@ func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment,
 	if err := checkKey("key", key); err != nil {
 		return e, err
 	}
-	err = l.view(ctx, func(v *snapshot) error {
-		row, err := v.Reader.Enrolment(key)
+	err = l.view(ctx, func(snap *snapshot) error {
+		row, err := snap.Reader.Enrolment(key)
 		if err != nil {
 			return translateNotFound(err, hostNotFound(key))
 		}
-		e, err = v.detailedView(row)
+		e, err = snap.detailedView(row)
 		return err
 	})
 	return e, err

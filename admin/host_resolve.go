@@ -24,19 +24,19 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 		return nil, err
 	}
 	list = []Enrolment{}
-	err = l.view(ctx, func(v *snapshot) error {
-		found, err := v.resolveHosts(text)
+	err = l.view(ctx, func(snap *snapshot) error {
+		found, err := snap.resolveHosts(text)
 		if err != nil {
 			return err
 		}
 		var applicants []relay.JoinRequest
 		if len(found) > 0 && wire.ValidHostName(text) {
-			if applicants, err = v.relay.Applicants(v.Reader, text); err != nil {
+			if applicants, err = snap.relay.Applicants(snap.Reader, text); err != nil {
 				return err
 			}
 		}
 		for _, e := range found {
-			view, err := v.detailedView(e)
+			view, err := snap.detailedView(e)
 			if err != nil {
 				return err
 			}
@@ -55,16 +55,16 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 // resolveHosts finds hosts by a current or former key, fingerprint or name, live hosts first.
 // It returns each host once, under its current key. If that key is not enrolled, as when
 // the host was forgotten, it returns the former key that matched.
-func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
-	keys, err := v.matchingKeys(text)
+func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
+	keys, err := snap.matchingKeys(text)
 	if err != nil {
 		return nil, err
 	}
 	seen := map[wire.PublicKey]bool{}
 	for _, key := range keys {
-		host, errHost := v.currentHost(key)
-		current, errCurrent := v.findEnrolment(host.Key)
-		matched, errMatched := v.findEnrolment(key)
+		host, errHost := snap.currentHost(key)
+		current, errCurrent := snap.findEnrolment(host.Key)
+		matched, errMatched := snap.findEnrolment(key)
 		if err := cmp.Or(errHost, errCurrent, errMatched); err != nil {
 			return nil, err
 		}
@@ -78,21 +78,21 @@ func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error
 
 // matchingKeys returns the keys that text may mean. A match on a key or fingerprint
 // excludes matches on the name, because a host can choose any name.
-func (v *snapshot) matchingKeys(text string) (keys []wire.PublicKey, err error) {
+func (snap *snapshot) matchingKeys(text string) (keys []wire.PublicKey, err error) {
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		return []wire.PublicKey{key}, nil
 	}
 	var rows []store.Enrolment
 	if fp, err := wire.ParseFingerprint(text); err == nil {
-		if rows, err = v.ByFingerprint(fp, MaxResolved); err != nil {
+		if rows, err = snap.ByFingerprint(fp, MaxResolved); err != nil {
 			return nil, err
 		}
 	}
 	if len(rows) == 0 && wire.ValidHostName(text) {
-		if rows, err = v.enrolmentsNamed(text); err != nil {
+		if rows, err = snap.enrolmentsNamed(text); err != nil {
 			return nil, err
 		}
-		keys, err = relay.RenamedKeys(v.Reader, text)
+		keys, err = relay.RenamedKeys(snap.Reader, text)
 	}
 	for _, e := range rows {
 		keys = append(keys, e.Key)
@@ -109,14 +109,14 @@ func revokedRank(e store.Enrolment) int {
 
 // enrolmentsNamed returns the live and revoked enrolments with a name, or MaxResolved live
 // ones. It relies on Enrolments listing hosts by name.
-func (v *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
-	live, err := v.LiveByName(name, MaxResolved)
+func (snap *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
+	live, err := snap.LiveByName(name, MaxResolved)
 	if err != nil || len(live) == MaxResolved {
 		return live, err
 	}
 	name = wire.FoldName(name)
 	rows, more, err := readBatch(MaxExamined, func(each func(store.Enrolment) bool) error {
-		return v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
+		return snap.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
 	})
 	if more { // one of the rest may belong to another live host
 		return nil, fmt.Errorf("%w: too many keys have had the name %s: give a fingerprint or key", ErrBadRequest, name)

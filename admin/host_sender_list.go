@@ -22,11 +22,11 @@ const listSenders = "sender-lists"
 
 // SenderLists implements [Service].
 func (l *Local) SenderLists(ctx context.Context, paging Paging) (page Page[SenderList], err error) {
-	return readList(ctx, l, paging, listSenders, func(v *snapshot) rowSource[store.SenderList, SenderList] {
+	return readList(ctx, l, paging, listSenders, func(snap *snapshot) rowSource[store.SenderList, SenderList] {
 		return rowSource[store.SenderList, SenderList]{
-			read: func(after cursor, each func(store.SenderList) bool) error { return v.SenderLists(after.Key, each) },
+			read: func(after cursor, each func(store.SenderList) bool) error { return snap.SenderLists(after.Key, each) },
 			render: func(s store.SenderList) (SenderList, bool, error) {
-				h, err := v.hostView(s.Target)
+				h, err := snap.hostView(s.Target)
 				return SenderList{Target: h, Count: len(s.Senders), IAT: s.IAT}, true, err
 			},
 			cursorOf: func(s store.SenderList) cursor { return cursor{List: listSenders, Key: s.Target} },
@@ -39,18 +39,18 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list Sender
 	if err := checkKey("key", key); err != nil {
 		return list, err
 	}
-	err = l.view(ctx, func(v *snapshot) error {
-		target, err := v.currentHost(key)
+	err = l.view(ctx, func(snap *snapshot) error {
+		target, err := snap.currentHost(key)
 		if err != nil {
 			return err
 		}
-		s, err := v.SenderList(target.Key)
+		s, err := snap.SenderList(target.Key)
 		if err != nil {
 			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint()))
 		}
 		list = SenderList{Target: target, Count: len(s.Senders), IAT: s.IAT, Senders: make([]Host, len(s.Senders))}
 		for i, k := range s.Senders {
-			if list.Senders[i], err = v.hostView(k); err != nil {
+			if list.Senders[i], err = snap.hostView(k); err != nil {
 				return err
 			}
 		}

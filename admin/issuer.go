@@ -106,9 +106,9 @@ func (i *issuerSync) listConditions(s Status) (found []health.Condition) {
 		return nil
 	}
 	now := i.o.Now()
-	bad := ""
+	fetchProblem := ""
 	if st.Trouble != "" {
-		bad = "the last fetch failed: " + st.Trouble
+		fetchProblem = "the last fetch failed: " + st.Trouble
 	}
 	switch {
 	case !st.Usable:
@@ -122,8 +122,8 @@ func (i *issuerSync) listConditions(s Status) (found []health.Condition) {
 		text := "new hosts are refused: the keys of the accounts issuer " + what
 		// st.URL is only where a fetch starts, and an issuer that uses discovery never serves
 		// it. Mention it only if the cause is unknown.
-		found = append(found, health.IssuerUnusable.When(text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL)))
-	case bad != "":
+		found = append(found, health.IssuerUnusable.When(text+"; "+cmp.Or(fetchProblem, "check that the relay can reach "+st.URL)))
+	case fetchProblem != "":
 		found = append(found, health.IssuerFailing.When(fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", display.Time(st.TroubleAt), st.Trouble)))
 	}
 	if age, why := i.denyListAge(s); age > maxDenyListAge {

@@ -115,8 +115,8 @@ type Options struct {
 	Faults *fault.Hub
 	// Log receives the log of the admin service and its jobs. Nil means Backups.Log.
 	Log   *slog.Logger
-	Now   func() time.Time // nil means time.Now
-	Since func() time.Duration
+	Now   func() time.Time     // nil means time.Now
+	Since func() time.Duration // reads the monotonic clock; nil means the system's
 }
 
 // Local implements [API] in the process that has the store open. It validates

@@ -16,7 +16,7 @@ import (
 // LogFilter selects entries of the relay log.
 type LogFilter struct {
 	Op     string `json:"op,omitempty"`     // a kind of entry, or "" for all
-	Text   string `json:"text,omitempty"`   // part of the op or the receipt's JSON, in any case
+	Text   string `json:"text,omitempty"`   // part of the op or the entry's JSON, in any case
 	Before int64  `json:"before,omitempty"` // only entries with a lower ID; 0 for all
 	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
 
@@ -36,7 +36,7 @@ type LogFilter struct {
 // MaxLog is the maximum number of log entries or runs that one call returns.
 const MaxLog = 10_000
 
-// LogEntry is an entry in the relay log.
+// LogEntry is an entry in the relay log. Receipt is its content.
 type LogEntry struct {
 	ID      int64           `json:"id"`
 	At      time.Time       `json:"at"`
@@ -44,7 +44,7 @@ type LogEntry struct {
 	Receipt json.RawMessage `json:"receipt"`
 }
 
-// MaxLogBytes is the total size of receipts after which [Service.Log] stops early.
+// MaxLogBytes is the total size of entries after which [Service.Log] stops early.
 const MaxLogBytes = 2 << 20
 
 // logBatch is how many entries are read from the store at a time. It is small because one
@@ -61,13 +61,13 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 		return nil, err
 	}
 	entries := []LogEntry{}
-	err := l.view(ctx, func(v *snapshot) error {
-		hosts, err := v.findHostSet(ctx, f.Host)
+	err := l.view(ctx, func(snap *snapshot) error {
+		hosts, err := snap.findHostSet(ctx, f.Host)
 		if err != nil {
 			return err
 		}
 		size := 0
-		return v.scanLog(ctx, f, func(o store.Op) bool {
+		return snap.scanLog(ctx, f, func(o store.Op) bool {
 			if f.matchesEntry(o) && hosts.occursIn(o.Receipt) {
 				entries = append(entries, LogEntry{ID: o.ID, At: o.At, Op: o.Op, Receipt: o.Receipt})
 				size += len(o.Receipt)
@@ -93,9 +93,9 @@ func (f LogFilter) validate() error {
 
 // scanLog calls each for the entries of kind f.Op between f.Before and f.After, newest
 // first, until it returns false. f.Limit only sizes the first read.
-func (v *snapshot) scanLog(ctx context.Context, f LogFilter, each func(store.Op) bool) error {
+func (snap *snapshot) scanLog(ctx context.Context, f LogFilter, each func(store.Op) bool) error {
 	for n := min(f.Limit, logBatch); ; n = logBatch {
-		batch, err := v.Log(f.Op, f.Before, n)
+		batch, err := snap.Log(f.Op, f.Before, n)
 		if err != nil {
 			return err
 		}

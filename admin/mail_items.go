@@ -60,12 +60,12 @@ func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err e
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
 		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
 	}
-	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *snapshot, p *pager[Item], at cursor) error {
-		senders, err := v.resolveFilter(&f.Target, f.Sender)
+	return readLists(ctx, l, f.Paging, []string{listItems}, func(snap *snapshot, p *pager[Item], at cursor) error {
+		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		if err != nil {
 			return err
 		}
-		return v.listItems(p, f, at, senders...)
+		return snap.listItems(p, f, at, senders...)
 	})
 }
 
@@ -84,7 +84,7 @@ func (f itemFilter) matchesItem(it store.Item) bool {
 
 // listItems adds the items that match filter to the page. senders are all keys of its
 // sender, which default to filter.Sender alone.
-func (v *snapshot) listItems(p *pager[Item], filter ItemFilter, at cursor, senders ...wire.PublicKey) error {
+func (snap *snapshot) listItems(p *pager[Item], filter ItemFilter, at cursor, senders ...wire.PublicKey) error {
 	f := itemFilter{filter, senders}
 	if len(senders) == 0 {
 		f.senders = []wire.PublicKey{f.Sender}
@@ -97,17 +97,17 @@ func (v *snapshot) listItems(p *pager[Item], filter ItemFilter, at cursor, sende
 	case !f.Target.IsZero() && after.Target != f.Target:
 		return fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
 	case f.Sender.IsZero():
-		return v.scanItems(p, f, after, false)
+		return snap.scanItems(p, f, after, false)
 	}
-	return v.listSenderItems(p, f, after)
+	return snap.listSenderItems(p, f, after)
 }
 
 // scanItems adds the items that follow after to the page. If f names a target, it stops at
 // the end of that queue. more means that the caller has further items to list.
-func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
+func (snap *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
 	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
-			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
+			return snap.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
 				inQueue := f.Target.IsZero() || it.Target == f.Target
 				return inQueue && each(it)
 			})
@@ -116,7 +116,7 @@ func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark,
 			if !f.matchesItem(it) {
 				return view, false, nil
 			}
-			view, err = v.itemView(it)
+			view, err = snap.itemView(it)
 			return view, true, err
 		},
 		cursorOf: func(it store.Item) cursor { return cursor{List: listItems, Key: it.Target, N: it.Seq} },
@@ -137,23 +137,23 @@ func (f ItemFilter) matchesItem(it store.Item) bool {
 }
 
 // listSenderItems adds a sender's items to the page, visiting only the queues that hold some.
-func (v *snapshot) listSenderItems(p *pager[Item], f itemFilter, after store.ItemMark) error {
+func (snap *snapshot) listSenderItems(p *pager[Item], f itemFilter, after store.ItemMark) error {
 	one := !f.Target.IsZero()
 	if !after.Target.IsZero() { // resume the cursor's queue, or list the only one
-		if err := v.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
+		if err := snap.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
 			return err
 		}
 	}
 	for {
 		queues, more, err := readBatch(rowBatch, func(each func(share) bool) error {
-			return v.senderQueues(f.senders)(cursor{Key: after.Target}, each)
+			return snap.senderQueues(f.senders)(cursor{Key: after.Target}, each)
 		})
 		if err != nil {
 			return err
 		}
 		for i, s := range queues {
 			after = store.ItemMark{Target: s.key}
-			if err := v.listSenderItemsInQueue(p, f, after, more || i+1 < len(queues)); err != nil || p.isFull() {
+			if err := snap.listSenderItemsInQueue(p, f, after, more || i+1 < len(queues)); err != nil || p.isFull() {
 				return err
 			}
 		}
@@ -165,9 +165,9 @@ func (v *snapshot) listSenderItems(p *pager[Item], f itemFilter, after store.Ite
 
 // listSenderItemsInQueue adds the sender's items in one queue to the page, starting after
 // the given mark. more means that later queues may also hold some.
-func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
+func (snap *snapshot) listSenderItemsInQueue(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
 	f.Target = after.Target
-	found, err := v.hasItemsFrom(f.Target, f.senders)
+	found, err := snap.hasItemsFrom(f.Target, f.senders)
 	if err != nil {
 		return err
 	}
@@ -180,31 +180,31 @@ func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f itemFilter, after st
 		return p.ctx.Err()
 	}
 	if f.ID != "" && len(f.senders) == 1 {
-		if sure, err := v.findByDedup(p, f, after); sure || err != nil {
+		if sure, err := snap.findByDedup(p, f, after); sure || err != nil {
 			if p.isFull() && more {
 				p.page.Next = cursor{List: listItems, Key: after.Target, N: math.MaxInt64}.String()
 			}
 			return err
 		}
 	}
-	return v.scanItems(p, f, after, more)
+	return snap.scanItems(p, f, after, more)
 }
 
 // findByDedup looks up an item by ID in the deduplication table. sure is false if a key
 // rotation merged queues, because the dedup row of one item may then have replaced that of
 // another.
-func (v *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMark) (sure bool, err error) {
-	if former, err := v.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
+func (snap *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMark) (sure bool, err error) {
+	if former, err := snap.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
 		return false, err
 	}
-	d, err := v.Dedup(f.Sender, f.ID, f.Target)
+	d, err := snap.Dedup(f.Sender, f.ID, f.Target)
 	if errors.Is(err, store.ErrNotFound) {
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	it, err := v.Reader.Item(f.Target, d.Seq)
+	it, err := snap.Reader.Item(f.Target, d.Seq)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return true, nil
@@ -213,19 +213,19 @@ func (v *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMar
 	case it.Seq <= after.Seq, !f.matchesItem(it):
 		return true, nil
 	}
-	view, err := v.itemView(it)
+	view, err := snap.itemView(it)
 	if err == nil {
 		p.page.Items = append(p.page.Items, view)
 	}
 	return true, err
 }
 
-func (v *snapshot) itemView(it store.Item) (Item, error) {
-	target, err := v.hostView(it.Target)
+func (snap *snapshot) itemView(it store.Item) (Item, error) {
+	target, err := snap.hostView(it.Target)
 	if err != nil {
 		return Item{}, err
 	}
-	sender, err := v.hostView(it.Sender)
+	sender, err := snap.hostView(it.Sender)
 	if err != nil {
 		return Item{}, err
 	}
@@ -235,8 +235,8 @@ func (v *snapshot) itemView(it store.Item) (Item, error) {
 	}, nil
 }
 
-func (v *snapshot) heldItemView(h store.HeldItem) (Item, error) {
-	it, err := v.itemView(h.Item)
+func (snap *snapshot) heldItemView(h store.HeldItem) (Item, error) {
+	it, err := snap.itemView(h.Item)
 	it.Held = &Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}
 	return it, err
 }
@@ -249,25 +249,25 @@ func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error
 	if ref.Seq < 1 {
 		return it, fmt.Errorf("%w: seq must be at least 1", ErrBadRequest)
 	}
-	err = l.view(ctx, func(v *snapshot) error {
-		it, err = v.findItem(ref)
+	err = l.view(ctx, func(snap *snapshot) error {
+		it, err = snap.findItem(ref)
 		return err
 	})
 	return it, err
 }
 
-func (v *snapshot) findItem(ref relay.ItemRef) (Item, error) {
+func (snap *snapshot) findItem(ref relay.ItemRef) (Item, error) {
 	matchesID := func(id string) bool { return ref.ID == "" || id == ref.ID }
-	q, err := v.Reader.Item(ref.Target, ref.Seq)
+	q, err := snap.Reader.Item(ref.Target, ref.Seq)
 	if err == nil && matchesID(q.ID) {
-		return v.itemView(q)
+		return snap.itemView(q)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err
 	}
-	h, err := v.HeldItem(ref.Target, ref.Seq)
+	h, err := snap.HeldItem(ref.Target, ref.Seq)
 	if err == nil && matchesID(h.ID) {
-		return v.heldItemView(h)
+		return snap.heldItemView(h)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err

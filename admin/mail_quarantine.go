@@ -60,14 +60,14 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 		}
 		refused = slices.SortedFunc(slices.Values(refused), compareRefusals)
 	}
-	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Quarantined], at cursor) error {
-		senders, err := v.resolveFilter(&f.Target, f.Sender)
+	return readLists(ctx, l, f.Paging, lists, func(snap *snapshot, p *pager[Quarantined], at cursor) error {
+		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		if err != nil {
 			return err
 		}
 		match := itemFilter{ItemFilter{Target: f.Target, Sender: f.Sender}, senders}
 		if f.Kind != QuarantineRefused && at.List != listRefused {
-			if err := v.listHeldItems(p, match, at, len(refused) > 0); err != nil || p.isFull() {
+			if err := snap.listHeldItems(p, match, at, len(refused) > 0); err != nil || p.isFull() {
 				return err
 			}
 			at = cursor{}
@@ -77,16 +77,16 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 }
 
 // listHeldItems lists the items in quarantine, most recently held first.
-func (v *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, at cursor, more bool) error {
+func (snap *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, at cursor, more bool) error {
 	return fillPage(p, at, rowSource[store.HeldItem, Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
-			return v.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
+			return snap.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
 		},
 		render: func(h store.HeldItem) (q Quarantined, ok bool, err error) {
 			if !f.matchesItem(h.Item) {
 				return q, false, nil
 			}
-			it, err := v.heldItemView(h)
+			it, err := snap.heldItemView(h)
 			return Quarantined{Kind: QuarantineHeld, Item: &it}, true, err
 		},
 		cursorOf: func(h store.HeldItem) cursor {

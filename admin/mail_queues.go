@@ -65,12 +65,12 @@ type share struct {
 
 // senderQueues returns a rowSource.read for the queues that have items from any of the
 // senders, ordered by key. Each queue comes with the usage of only one of the senders.
-func (v *snapshot) senderQueues(senders []wire.PublicKey) func(cursor, func(share) bool) error {
+func (snap *snapshot) senderQueues(senders []wire.PublicKey) func(cursor, func(share) bool) error {
 	return func(after cursor, each func(share) bool) error {
 		var merged []share
 		for _, sender := range senders {
 			// Callers read at most one batch, and one more row to see whether the list ends.
-			list, _, err := readBatch(rowBatch+1, shareReader(v.SharesOf, sender, after))
+			list, _, err := readBatch(rowBatch+1, shareReader(snap.SharesOf, sender, after))
 			if err != nil {
 				return err
 			}
@@ -91,9 +91,9 @@ func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, 
 }
 
 // hasItemsFrom reports whether target's queue has an item from one of the senders.
-func (v *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicKey) (bool, error) {
+func (snap *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicKey) (bool, error) {
 	for _, sender := range senders {
-		if u, err := v.ShareUsage(target, sender); err != nil || u.Items > 0 {
+		if u, err := snap.ShareUsage(target, sender); err != nil || u.Items > 0 {
 			return err == nil, err
 		}
 	}
@@ -116,27 +116,27 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, []string{list}, func(v *snapshot, p *pager[Queue], at cursor) error {
-		senders, err := v.resolveFilter(&f.Target, f.Sender)
+	return readLists(ctx, l, f.Paging, []string{list}, func(snap *snapshot, p *pager[Queue], at cursor) error {
+		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		switch {
 		case err != nil:
 			return err
 		case !f.Target.IsZero():
-			return v.listOneQueue(p, f, senders)
+			return snap.listOneQueue(p, f, senders)
 		case !f.Sender.IsZero():
-			return v.listSenderQueues(p, f, senders, at)
+			return snap.listSenderQueues(p, f, senders, at)
 		}
-		return v.listQueues(p, f, at)
+		return snap.listQueues(p, f, at)
 	})
 }
 
-func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
+func (snap *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[store.Queue, Queue]{
 		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
-			return v.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
+			return snap.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
 		},
-		render: func(q store.Queue) (Queue, bool, error) { return v.matchQueue(q, text) },
+		render: func(q store.Queue) (Queue, bool, error) { return snap.matchQueue(q, text) },
 		cursorOf: func(q store.Queue) cursor {
 			c := cursor{List: listQueues + string(f.Sort), Key: q.Target}
 			switch f.Sort {
@@ -153,16 +153,16 @@ func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
 }
 
 // listSenderQueues lists the queues that hold items of a sender, in the order of their keys.
-func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, senders []wire.PublicKey, at cursor) error {
+func (snap *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, senders []wire.PublicKey, at cursor) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[share, Queue]{
-		read: v.senderQueues(senders),
+		read: snap.senderQueues(senders),
 		render: func(s share) (q Queue, ok bool, err error) {
-			row, err := v.Queue(s.key)
+			row, err := snap.Queue(s.key)
 			if err != nil {
 				return q, false, err
 			}
-			return v.matchQueue(row, text)
+			return snap.matchQueue(row, text)
 		},
 		cursorOf: func(s share) cursor { return cursor{List: listSenderQueues, Key: s.key} },
 	})
@@ -170,21 +170,21 @@ func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, senders []wi
 
 // listOneQueue lists the queue of f.Target. It includes an empty queue if the queue has
 // ever held an item or its host is enrolled.
-func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.PublicKey) error {
+func (snap *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.PublicKey) error {
 	if f.After != "" { // there is no second page
 		return nil
 	}
 	p.page.Looked++
 	if !f.Sender.IsZero() {
-		if found, err := v.hasItemsFrom(f.Target, senders); !found {
+		if found, err := snap.hasItemsFrom(f.Target, senders); !found {
 			return err
 		}
 	}
-	row, err := v.Queue(f.Target)
+	row, err := snap.Queue(f.Target)
 	if err != nil {
 		return err
 	}
-	e, err := v.findEnrolment(f.Target)
+	e, err := snap.findEnrolment(f.Target)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.P
 		return nil
 	}
 	row.Target = f.Target
-	q, ok, err := v.matchQueue(row, newSearchText(f.Text))
+	q, ok, err := snap.matchQueue(row, newSearchText(f.Text))
 	if ok {
 		p.page.Items = append(p.page.Items, q)
 	}
@@ -200,8 +200,8 @@ func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.P
 }
 
 // matchQueue returns the details of q, and reports whether its target matches text.
-func (v *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bool, err error) {
-	e, err := v.findEnrolment(q.Target)
+func (snap *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bool, err error) {
+	e, err := snap.findEnrolment(q.Target)
 	if err != nil {
 		return view, false, err
 	}
@@ -215,7 +215,7 @@ func (v *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bo
 	if !text.matchesAny(view.Target.Fingerprint, view.Target.Name, view.Account) {
 		return view, false, nil
 	}
-	u, err := v.relay.QuotaUsage(v.Reader, relay.QuotaSubject{Host: q.Target})
+	u, err := snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Host: q.Target})
 	view.Limit, view.Percent = u.Limit, u.Percent
 	return view, err == nil, err
 }
@@ -225,17 +225,17 @@ func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], er
 	if err := checkKey("target", f.Target); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listShares, func(v *snapshot) rowSource[share, Share] {
+	return readList(ctx, l, f.Paging, listShares, func(snap *snapshot) rowSource[share, Share] {
 		return rowSource[share, Share]{
 			read: func(after cursor, each func(share) bool) error {
-				target, err := v.currentHost(f.Target)
+				target, err := snap.currentHost(f.Target)
 				if err != nil {
 					return err
 				}
-				return shareReader(v.Shares, target.Key, after)(each)
+				return shareReader(snap.Shares, target.Key, after)(each)
 			},
 			render: func(s share) (Share, bool, error) {
-				h, err := v.hostView(s.key)
+				h, err := snap.hostView(s.key)
 				return Share{Sender: h, Items: s.Items, Bytes: s.Bytes}, true, err
 			},
 			cursorOf: func(s share) cursor { return cursor{List: listShares, Key: s.key} },

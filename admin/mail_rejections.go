@@ -68,40 +68,40 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 		list[i] = rejectionRow{x, cursor{List: listRejections, At: max(x.LastAt.UnixMilli(), 0), Name: name}}
 	}
 	slices.SortFunc(list, rejectionRow.compare)
-	return readList(ctx, l, f.Paging, listRejections, func(v *snapshot) rowSource[rejectionRow, Rejection] {
+	return readList(ctx, l, f.Paging, listRejections, func(snap *snapshot) rowSource[rejectionRow, Rejection] {
 		return rowSource[rejectionRow, Rejection]{
 			read: func(after cursor, each func(rejectionRow) bool) error {
 				eachAfter(list, resumeAfter(after, rejectionRow{cursor: after}), rejectionRow.compare, each)
 				return nil
 			},
-			render:   func(r rejectionRow) (Rejection, bool, error) { return v.matchRejection(r.Rejection, f) },
+			render:   func(r rejectionRow) (Rejection, bool, error) { return snap.matchRejection(r.Rejection, f) },
 			cursorOf: func(r rejectionRow) cursor { return r.cursor },
 		}
 	})
 }
 
-func (v *snapshot) matchRejection(x relay.Rejection, f RejectionFilter) (view Rejection, ok bool, err error) {
-	if view, err = v.rejectionView(x); err != nil {
+func (snap *snapshot) matchRejection(x relay.Rejection, f RejectionFilter) (view Rejection, ok bool, err error) {
+	if view, err = snap.rejectionView(x); err != nil {
 		return view, false, err
 	}
 	if f.Kind != "" && view.Kind != f.Kind {
 		return view, false, nil
 	}
-	if ok, err = v.matchesFilterKey(f.Sender, x.Sender, ""); !ok {
+	if ok, err = snap.matchesFilterKey(f.Sender, x.Sender, ""); !ok {
 		return view, false, err
 	}
-	ok, err = v.matchesFilterKey(f.Target, x.Target, x.TargetName)
+	ok, err = snap.matchesFilterKey(f.Target, x.Target, x.TargetName)
 	return view, ok, err
 }
 
 // matchesFilterKey reports whether the host that has or had the key filter is the one with
 // the given key or name. The zero filter matches every host.
-func (v *snapshot) matchesFilterKey(filter, key wire.PublicKey, name string) (bool, error) {
+func (snap *snapshot) matchesFilterKey(filter, key wire.PublicKey, name string) (bool, error) {
 	if filter.IsZero() {
 		return true, nil
 	}
-	wanted, errWanted := v.currentHost(filter)
-	host, errHost := v.currentHost(key)
+	wanted, errWanted := snap.currentHost(filter)
+	host, errHost := snap.currentHost(key)
 	if err := cmp.Or(errWanted, errHost); err != nil {
 		return false, err
 	}
@@ -109,19 +109,19 @@ func (v *snapshot) matchesFilterKey(filter, key wire.PublicKey, name string) (bo
 	return host == wanted || hasName, nil
 }
 
-func (v *snapshot) rejectionView(x relay.Rejection) (r Rejection, err error) {
+func (snap *snapshot) rejectionView(x relay.Rejection) (r Rejection, err error) {
 	r = Rejection{Route: Route{TargetName: x.TargetName}, Kind: x.Kind(), Reason: x.Reason, Count: x.Count, FirstAt: x.FirstAt, LastAt: x.LastAt, LastID: x.LastID}
-	if r.Sender, err = v.currentHost(x.Sender); err != nil {
+	if r.Sender, err = snap.currentHost(x.Sender); err != nil {
 		return r, err
 	}
 	if !x.Target.IsZero() {
-		if r.Target, err = v.hostView(x.Target); err != nil {
+		if r.Target, err = snap.hostView(x.Target); err != nil {
 			return r, err
 		}
 	}
 	if !x.Cause.IsZero() {
 		r.Cause = &Host{}
-		*r.Cause, err = v.hostView(x.Cause)
+		*r.Cause, err = snap.hostView(x.Cause)
 	}
 	return r, err
 }

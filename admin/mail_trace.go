@@ -93,7 +93,7 @@ func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
 	if err != nil {
 		return t, err
 	}
-	err = l.view(ctx, func(v *snapshot) error { return v.fillTrace(&t, rejections) })
+	err = l.view(ctx, func(snap *snapshot) error { return snap.fillTrace(&t, rejections) })
 	return t, err
 }
 
@@ -109,8 +109,8 @@ func recipientOf(id, msg string) string {
 	return ""
 }
 
-func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
-	reader := capability.ReaderOf(v.Reader)
+func (snap *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
+	reader := capability.ReaderOf(snap.Reader)
 	copies, errCopies := reader.Copies(t.ID, maxTraced+1)
 	if errors.Is(errCopies, capability.ErrUnsupported) {
 		return errUnsupported
@@ -125,18 +125,18 @@ func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error)
 
 	var items []TracedItem
 	for _, c := range copies {
-		it, err := v.tracedCopy(c, notices)
+		it, err := snap.tracedCopy(c, notices)
 		if err != nil {
 			return err
 		}
 		items = append(items, it)
 	}
 	for _, x := range rejections[:min(len(rejections), maxTraced)] {
-		if items, err = v.addRejection(items, x); err != nil {
+		if items, err = snap.addRejection(items, x); err != nil {
 			return err
 		}
 	}
-	if err := v.addPositions(items); err != nil {
+	if err := snap.addPositions(items); err != nil {
 		return err
 	}
 	slices.SortFunc(items, func(a, b TracedItem) int {
@@ -145,7 +145,7 @@ func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error)
 	})
 	t.Targets, t.Receipts = []TracedItem{}, []TracedItem{}
 	for _, it := range items {
-		it.Detail = it.describeState(v.now)
+		it.Detail = it.describeState(snap.now)
 		if it.ID == t.ID {
 			t.Targets = append(t.Targets, it)
 		} else if it.Recipient = recipientOf(it.ID, t.ID); it.Recipient != "" {
@@ -153,28 +153,28 @@ func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error)
 		}
 	}
 	if len(t.Targets) > 0 {
-		t.Diagnosis = t.diagnoseWorstCopy(v.now)
+		t.Diagnosis = t.diagnoseWorstCopy(snap.now)
 	} else {
-		t.Diagnosis, err = v.diagnoseMissing(*t, notices)
+		t.Diagnosis, err = snap.diagnoseMissing(*t, notices)
 	}
 	return err
 }
 
 // tracedItem fills in the hosts of an item and the state of its target.
-func (v *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
+func (snap *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
 	it.ID = id
-	if it.Sender, err = v.currentHost(sender); err != nil || target.IsZero() {
+	if it.Sender, err = snap.currentHost(sender); err != nil || target.IsZero() {
 		return it, err
 	}
-	if it.Target, err = v.currentHost(target); err != nil {
+	if it.Target, err = snap.currentHost(target); err != nil {
 		return it, err
 	}
 	it.TargetState = targetNotEnrolled
-	e, err := v.findEnrolment(it.Target.Key)
+	e, err := snap.findEnrolment(it.Target.Key)
 	if e == nil {
 		return it, err
 	}
-	host, err := v.enrolmentView(*e)
+	host, err := snap.enrolmentView(*e)
 	it.TargetLastSeen = host.LastSeen
 	switch {
 	case !e.Live():
@@ -195,14 +195,14 @@ const (
 	targetSignedOut   = "signed out"
 )
 
-func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
-	it, err := v.tracedItem(c.ItemID, c.Sender, c.Target)
+func (snap *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
+	it, err := snap.tracedItem(c.ItemID, c.Sender, c.Target)
 	if err != nil {
 		return it, err
 	}
 	it.State, it.AcceptedAt, it.Dropped, it.DroppedAt = c.State, c.AcceptedAt, c.Dropped, c.DroppedAt
 	if c.State == store.CopyQueued || c.State == store.CopyHeld {
-		stored, err := v.findItem(relay.ItemRef{Target: c.Target, Seq: c.Seq})
+		stored, err := snap.findItem(relay.ItemRef{Target: c.Target, Seq: c.Seq})
 		if err != nil {
 			return it, err
 		}
@@ -216,7 +216,7 @@ func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, e
 		if n.ItemID != id || n.AcceptedAt.Before(c.AcceptedAt) {
 			continue
 		}
-		notified, err := v.currentHost(n.Target)
+		notified, err := snap.currentHost(n.Target)
 		if err != nil {
 			return it, err
 		}
@@ -227,17 +227,17 @@ func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, e
 	return it, nil
 }
 
-func (v *snapshot) tracedRejection(x relay.Rejection) (TracedItem, error) {
-	it, errItem := v.tracedItem(x.ItemID, x.Sender, x.Target)
-	view, errView := v.rejectionView(x)
+func (snap *snapshot) tracedRejection(x relay.Rejection) (TracedItem, error) {
+	it, errItem := snap.tracedItem(x.ItemID, x.Sender, x.Target)
+	view, errView := snap.rejectionView(x)
 	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
 	return it, cmp.Or(errItem, errView)
 }
 
 // addRejection attaches a rejection to the items that it is about, or adds one.
 // Rejections must be added newest first.
-func (v *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
-	it, err := v.tracedRejection(x)
+func (snap *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
+	it, err := snap.tracedRejection(x)
 	if err != nil {
 		return nil, err
 	}
@@ -263,7 +263,7 @@ func (r Route) mayHaveTargetOf(other Route) bool {
 }
 
 // addPositions divides maxPosition among the queued items.
-func (v *snapshot) addPositions(items []TracedItem) error {
+func (snap *snapshot) addPositions(items []TracedItem) error {
 	var queued []*TracedItem
 	for i := range items {
 		if items[i].State == store.CopyQueued {
@@ -272,7 +272,7 @@ func (v *snapshot) addPositions(items []TracedItem) error {
 	}
 	for _, it := range queued {
 		limit := max(maxPosition/len(queued), 100)
-		before, err := capability.ReaderOf(v.Reader).QueuedBefore(it.Target.Key, it.Seq, limit)
+		before, err := capability.ReaderOf(snap.Reader).QueuedBefore(it.Target.Key, it.Seq, limit)
 		if err != nil {
 			return err
 		}

@@ -42,31 +42,31 @@ func (l *Local) Messages(ctx context.Context, f MessageFilter) (Page[TracedItem]
 	if err != nil {
 		return Page[TracedItem]{}, err
 	}
-	return readLists(ctx, l, f.Paging, []string{listAccepted, listRejected}, func(v *snapshot, p *pager[TracedItem], at cursor) error {
-		senders, errSender := v.findHostSet(ctx, f.Sender)
-		targets, errTarget := v.findHostSet(ctx, f.Target)
+	return readLists(ctx, l, f.Paging, []string{listAccepted, listRejected}, func(snap *snapshot, p *pager[TracedItem], at cursor) error {
+		senders, errSender := snap.findHostSet(ctx, f.Sender)
+		targets, errTarget := snap.findHostSet(ctx, f.Target)
 		if err := cmp.Or(errSender, errTarget); err != nil {
 			return err
 		}
-		rejected, err := v.rejectedRows(found, f, senders, targets)
+		rejected, err := snap.rejectedRows(found, f, senders, targets)
 		if err != nil {
 			return err
 		}
 		return fillPage(p, at, rowSource[messageRow, TracedItem]{
 			read: func(after cursor, each func(messageRow) bool) error {
-				return mergeMessages(v.Reader, rejected, f, after, each)
+				return mergeMessages(snap.Reader, rejected, f, after, each)
 			},
 			render: func(r messageRow) (it TracedItem, ok bool, err error) {
 				switch c := r.accepted; {
 				case r.cursor.List == listRejected:
-					it, err = v.tracedRejection(r.Rejection)
+					it, err = snap.tracedRejection(r.Rejection)
 				case isMessageID(c.ItemID) && senders.hasKey(c.Sender) && targets.hasKey(c.Target):
-					it, err = v.tracedCopy(c, nil)
+					it, err = snap.tracedCopy(c, nil)
 				default:
 					return it, false, nil
 				}
 				if err == nil {
-					it.Detail = it.describeState(v.now)
+					it.Detail = it.describeState(snap.now)
 				}
 				return it, true, err
 			},
@@ -81,8 +81,8 @@ func isMessageID(id string) bool {
 
 // rejectedRows filters rejections and sorts them by their first attempt, so that a retry
 // does not move one to another page.
-func (v *snapshot) rejectedRows(found []relay.Rejection, f MessageFilter, senders, targets hostSet) (rows []rejectionRow, err error) {
-	hosts, err := v.resolveHosts(strings.TrimSpace(f.Target))
+func (snap *snapshot) rejectedRows(found []relay.Rejection, f MessageFilter, senders, targets hostSet) (rows []rejectionRow, err error) {
+	hosts, err := snap.resolveHosts(strings.TrimSpace(f.Target))
 	names := []string{wire.FoldName(f.Target)} // a v1 push has only its target's name
 	for _, h := range hosts {
 		names = append(names, wire.FoldName(h.Name))

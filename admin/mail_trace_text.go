@@ -61,7 +61,7 @@ func (it TracedItem) lastSeenText(now time.Time) string {
 	return "last seen " + display.Approx(max(now.Sub(it.TargetLastSeen), 0)) + " ago"
 }
 
-func (x Rejection) causeName() string { return Route{Target: *x.Cause}.To() }
+func (r Rejection) causeName() string { return Route{Target: *r.Cause}.To() }
 
 // byUrgency orders states by how much they need the operator.
 var byUrgency = []string{StateRejected, store.CopyHeld, store.CopyExpired, store.CopyDiscarded, store.CopyQueued, store.CopyUnknown, store.CopyAcked}
@@ -194,26 +194,26 @@ func (it TracedItem) explainRejection() string {
 }
 
 // diagnoseMissing is the diagnosis of a message without copies.
-func (v *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
-	horizon := v.relay.DedupHorizon()
+func (snap *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
+	horizon := snap.relay.DedupHorizon()
 	text := fmt.Sprintf("The relay has no record of this ID in the last %d days", horizon/(24*time.Hour))
 	if len(t.Receipts) > 0 {
 		return fmt.Sprintf("%s, but %s pushed a receipt for it, so it probably arrived over the LAN or earlier.", text, t.Receipts[0].From()), nil
 	}
 	if len(notices) > 0 { // a notice outlasts the dedup row of its message
-		sender, err := v.currentHost(notices[0].Target)
+		sender, err := snap.currentHost(notices[0].Target)
 		return fmt.Sprintf("The relay dropped the message undelivered and notified %s at %s; its record has since been purged or pruned.",
 			Route{Sender: sender}.From(), display.Time(notices[0].AcceptedAt)), err
 	}
-	if m, err := relay.ReadMaintenance(v.Reader); err != nil {
+	if m, err := relay.ReadMaintenance(snap.Reader); err != nil {
 		return "", err
 	} else if m != nil {
 		text += ", and maintenance mode has refused new mail since " + display.Time(m.Since)
 		return text + ": senders retry until you run agentmbx relay admin maintenance off.", nil
 	}
-	restores, err := v.Log("restore", 0, 1)
+	restores, err := snap.Log("restore", 0, 1)
 	switch {
-	case len(restores) > 0 && v.now.Sub(restores[0].At) < horizon:
+	case len(restores) > 0 && snap.now.Sub(restores[0].At) < horizon:
 		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", display.Time(restores[0].At))
 	case !wire.ValidID(t.ID):
 		text += ", and a message ID has 26 letters and digits (without one, search by sender, target or time)"

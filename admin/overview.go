@@ -40,34 +40,34 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 	for _, x := range rejections { // newest first
 		o.Rejected = RejectionSummary{o.Rejected.Count + x.Count, rejections[0].LastAt}
 	}
-	err = l.view(ctx, func(v *snapshot) error {
+	err = l.view(ctx, func(snap *snapshot) error {
 		for _, top := range []struct {
 			list *[]Queue
 			by   store.QueueOrder
 		}{{&o.Deepest, store.ByDepth}, {&o.Longest, store.ByOldest}} {
 			p := newPager[Queue](ctx, Paging{Limit: topQueues})
-			if err := v.listQueues(p, QueueFilter{Sort: top.by}, cursor{}); err != nil {
+			if err := snap.listQueues(p, QueueFilter{Sort: top.by}, cursor{}); err != nil {
 				return err
 			}
 			*top.list = p.page.Items
 		}
-		if o.Activity, err = l.o.Relay.TotalActivity(v.Reader); err != nil {
+		if o.Activity, err = l.o.Relay.TotalActivity(snap.Reader); err != nil {
 			return err
 		}
-		o.Drill, err = v.lastDrill()
+		o.Drill, err = snap.lastDrill()
 		return err
 	})
 	return o, err
 }
 
-// lastDrill returns the receipt of the last drill, or nil if it is missing or unreadable.
-func (v *snapshot) lastDrill() (*drill.Receipt, error) {
-	lines, err := v.Log("drill", 0, 1)
-	if err != nil || len(lines) == 0 {
+// lastDrill returns the report of the last drill, or nil if it is missing or unreadable.
+func (snap *snapshot) lastDrill() (*drill.Receipt, error) {
+	entries, err := snap.Log("drill", 0, 1)
+	if err != nil || len(entries) == 0 {
 		return nil, err
 	}
 	var r drill.Receipt
-	if json.Unmarshal(lines[0].Receipt, &r) != nil {
+	if json.Unmarshal(entries[0].Receipt, &r) != nil {
 		return nil, nil
 	}
 	return &r, nil

@@ -93,7 +93,7 @@ func resumeAfter[R any](c cursor, row R) *R {
 
 // readLists validates paging, whose cursor must belong to one of lists, and lets read fill
 // the page from one snapshot.
-func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []string, read func(v *snapshot, p *pager[T], at cursor) error) (Page[T], error) {
+func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []string, read func(snap *snapshot, p *pager[T], at cursor) error) (Page[T], error) {
 	if paging.Limit < 1 || paging.Limit > MaxPage {
 		return Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxPage)
 	}
@@ -102,13 +102,13 @@ func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []stri
 		return Page[T]{}, err
 	}
 	p := newPager[T](ctx, paging)
-	err = l.view(ctx, func(v *snapshot) error { return read(v, p, at) })
+	err = l.view(ctx, func(snap *snapshot) error { return read(snap, p, at) })
 	return p.page, err
 }
 
 // readList is readLists for a page that comes from a single list.
-func readList[R, T any](ctx context.Context, l *Local, paging Paging, list string, source func(v *snapshot) rowSource[R, T]) (Page[T], error) {
-	return readLists(ctx, l, paging, []string{list}, func(v *snapshot, p *pager[T], at cursor) error { return fillPage(p, at, source(v)) })
+func readList[R, T any](ctx context.Context, l *Local, paging Paging, list string, source func(snap *snapshot) rowSource[R, T]) (Page[T], error) {
+	return readLists(ctx, l, paging, []string{list}, func(snap *snapshot, p *pager[T], at cursor) error { return fillPage(p, at, source(snap)) })
 }
 
 // maxText is the longest text to search for, in bytes.
@@ -126,21 +126,21 @@ func checkText(what, text string) error {
 type searchText struct{ text, digits string }
 
 func newSearchText(text string) searchText {
-	n := searchText{text: strings.ToLower(text)}
-	digits := strings.NewReplacer("-", "", ":", "", " ", "").Replace(n.text)
+	s := searchText{text: strings.ToLower(text)}
+	digits := strings.NewReplacer("-", "", ":", "", " ", "").Replace(s.text)
 	if digits != "" && strings.Trim(digits, "0123456789abcdef") == "" {
-		n.digits = digits
+		s.digits = digits
 	}
-	return n
+	return s
 }
 
 // matchesAny reports whether the search text occurs in the fingerprint fp or in one of
 // texts. An empty search text matches everything.
-func (n searchText) matchesAny(fp string, texts ...string) bool {
-	if n.text == "" || slices.ContainsFunc(texts, func(t string) bool { return strings.Contains(strings.ToLower(t), n.text) }) {
+func (s searchText) matchesAny(fp string, texts ...string) bool {
+	if s.text == "" || slices.ContainsFunc(texts, func(t string) bool { return strings.Contains(strings.ToLower(t), s.text) }) {
 		return true
 	}
-	return n.digits != "" && strings.Contains(strings.ReplaceAll(fp, "-", ""), n.digits)
+	return s.digits != "" && strings.Contains(strings.ReplaceAll(fp, "-", ""), s.digits)
 }
 
 // pager fills one page from one or more consecutive lists in the store.
@@ -176,7 +176,7 @@ type rowSource[R, T any] struct {
 // fillPage adds the rows that follow after to the page, until the page is full or the list
 // ends. It reads each batch completely before rendering it, so that no statement runs while
 // another's rows are open.
-func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
+func fillPage[R, T any](p *pager[T], after cursor, source rowSource[R, T]) error {
 	for {
 		if err := p.ctx.Err(); err != nil {
 			return err
@@ -186,22 +186,22 @@ func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 			n = min(n, p.limit) // enough unless a filter drops rows
 		}
 		n = int(min(int64(n), p.maxExamined-p.page.Looked))
-		read, more, err := readBatch(n, func(each func(R) bool) error { return l.read(after, each) })
+		read, more, err := readBatch(n, func(each func(R) bool) error { return source.read(after, each) })
 		if err != nil {
 			return err
 		}
 		for i, r := range read {
-			v, ok, err := l.render(r)
+			item, ok, err := source.render(r)
 			if err != nil {
 				return err
 			}
 			p.page.Looked++
 			if ok {
-				p.page.Items = append(p.page.Items, v)
+				p.page.Items = append(p.page.Items, item)
 			}
 			if p.isFull() {
-				if more || l.more || i+1 < len(read) {
-					p.page.Next = l.cursorOf(r).String()
+				if more || source.more || i+1 < len(read) {
+					p.page.Next = source.cursorOf(r).String()
 				}
 				return nil
 			}
@@ -209,7 +209,7 @@ func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 		if !more {
 			return nil
 		}
-		after = l.cursorOf(read[len(read)-1])
+		after = source.cursorOf(read[len(read)-1])
 	}
 }
 

@@ -41,8 +41,8 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
-	line := reloadLogEntry{logHeader: newLogHeader("config-reload", l.now(), a), OK: err == nil, Applied: applied, NeedRestart: needRestart}
-	if err := l.appendLog(ctx, "config-reload", line); err != nil {
+	entry := reloadLogEntry{logHeader: newLogHeader("config-reload", l.now(), a), OK: err == nil, Applied: applied, NeedRestart: needRestart}
+	if err := l.appendLog(ctx, "config-reload", entry); err != nil {
 		log.Error("cannot record the reload in the relay log", "err", err)
 		res.Warning = fmt.Sprintf("the reload was not recorded in the relay log: %v", err)
 	}

@@ -105,8 +105,8 @@ func (rs *replicaSet) mayBeOutage(r store.Reader) (bool, error) {
 	return rs.serving.Load() && !rs.elector.SteadyIn(in.Epoch), err
 }
 
-func (rs *replicaSet) readReplicas(v store.Reader) ([]Replica, error) {
-	r := capability.ReaderOf(v)
+func (rs *replicaSet) readReplicas(reader store.Reader) ([]Replica, error) {
+	r := capability.ReaderOf(reader)
 	now, err := r.Now()
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (rs *replicaSet) readReplicas(v store.Reader) ([]Replica, error) {
 		_ = json.Unmarshal(e.Value, p) // a malformed entry still has its ID and expiry
 		p.ID, p.Self, p.Live = e.Key, e.Key == rs.id, jobs.Unexpired(e.Expires, now)
 		if !p.Live && err == nil {
-			p.Live, err = rs.mayBeOutage(v)
+			p.Live, err = rs.mayBeOutage(reader)
 		}
 		p.Leader = lease.Holder == e.Key && leader.Held(lease, now)
 	}

@@ -68,11 +68,11 @@ type liveReplica struct {
 }
 
 // checkReplicas adds the replicas of a shared store, their reports and their backups to the survey.
-func (v *survey) checkReplicas(r store.Reader) error {
-	if !v.l.store.IsShared() {
+func (s *survey) checkReplicas(r store.Reader) error {
+	if !s.l.store.IsShared() {
 		return nil
 	}
-	list, err := v.l.replicas.readReplicas(r)
+	list, err := s.l.replicas.readReplicas(r)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (v *survey) checkReplicas(r store.Reader) error {
 	backups := map[string]*backup.Manifest{}
 	for _, p := range list {
 		if p.Leader {
-			v.Leader = &p
+			s.Leader = &p
 		}
 		if !p.Live {
 			continue
@@ -95,52 +95,52 @@ func (v *survey) checkReplicas(r store.Reader) error {
 		}
 		live = append(live, liveReplica{p, report})
 		if p.Self {
-			v.Replica = p.Name
+			s.Replica = p.Name
 		} else {
 			backups[p.ID] = report.Backup
 		}
 	}
-	v.Replicas, v.live = len(live), live
-	if v.Backup, err = v.l.backups.NewestBackup(r, v.folder.Backups, backups); err != nil {
+	s.Replicas, s.live = len(live), live
+	if s.Backup, err = s.l.backups.NewestBackup(r, s.folder.Backups, backups); err != nil {
 		return err
 	}
-	if err := v.completeFromPeers(r); err != nil {
+	if err := s.completeFromPeers(r); err != nil {
 		return err
 	}
-	outage, err := v.l.replicas.mayBeOutage(r)
+	outage, err := s.l.replicas.mayBeOutage(r)
 	if err != nil {
 		return err
 	}
-	v.add(slices.DeleteFunc(compareReports(live, now), func(c health.Condition) bool { return outage && c.Kind == health.ReplicaSilent })...)
-	return v.checkLeader(r, now)
+	s.add(slices.DeleteFunc(compareReports(live, now), func(c health.Condition) bool { return outage && c.Kind == health.ReplicaSilent })...)
+	return s.checkLeader(r, now)
 }
 
 // completeFromPeers adds what a command without the replicas' settings would omit.
-func (v *survey) completeFromPeers(r store.Reader) error {
-	if v.thorough && v.Enrolment == "" && slices.ContainsFunc(v.live, func(p liveReplica) bool { return !p.At.IsZero() }) { // such a replica stores its authority
+func (s *survey) completeFromPeers(r store.Reader) error {
+	if s.thorough && s.Enrolment == "" && slices.ContainsFunc(s.live, func(p liveReplica) bool { return !p.At.IsZero() }) { // such a replica stores its authority
 		a, err := relay.ReadAuthority(r)
 		if err != nil {
 			return err
 		}
-		v.Enrolment = cmp.Or(map[string]string{relay.AuthorityApproval: relay.EnrolByApproval, relay.AuthorityJWKS: relay.EnrolByAccount}[a.Name], relay.EnrolOpen)
+		s.Enrolment = cmp.Or(map[string]string{relay.AuthorityApproval: relay.EnrolByApproval, relay.AuthorityJWKS: relay.EnrolByAccount}[a.Name], relay.EnrolOpen)
 	}
-	if p := v.l.peerWithBucket(v.live); p != nil && !v.l.serving.Load() {
-		status, err := backupjobs.StoredBucketStatus(r, p.Bucket, v.l.now())
-		v.Offsite = &status
+	if p := s.l.peerWithBucket(s.live); p != nil && !s.l.serving.Load() {
+		status, err := backupjobs.StoredBucketStatus(r, p.Bucket, s.l.now())
+		s.Offsite = &status
 		return err
 	}
 	return nil
 }
 
 // checkLeader finds that there has been no leader for too long.
-func (v *survey) checkLeader(r store.Reader, now time.Time) error {
-	o := v.l.o
+func (s *survey) checkLeader(r store.Reader, now time.Time) error {
+	o := s.l.o
 	couldLead := func(p liveReplica) bool { return storeio.Time(o.Now()).Sub(p.StartedAt) > o.LeaseTime }
-	if v.Leader != nil || !slices.ContainsFunc(v.live, couldLead) {
+	if s.Leader != nil || !slices.ContainsFunc(s.live, couldLead) {
 		return nil
 	}
 	lease, err := capability.ReaderOf(r).Lease()
-	v.add(health.NoLeader.If(err == nil && now.Sub(lease.Expires) > o.LeaseTime))
+	s.add(health.NoLeader.If(err == nil && now.Sub(lease.Expires) > o.LeaseTime))
 	return err
 }
 
@@ -214,14 +214,14 @@ func compareSetting(live []liveReplica, name string) health.Condition {
 
 // listConditions returns this process's conditions, followed by those that only other replicas
 // report. A condition of the store takes the earliest start that any replica knows.
-func (v *survey) listConditions() []Condition {
-	list := v.l.exportConditions(v.l.monitor.With(v.found))
+func (s *survey) listConditions() []Condition {
+	list := s.l.exportConditions(s.l.monitor.With(s.found))
 	for i, c := range list {
-		if c.Replica != "" && len(v.live) > 1 && v.l.serving.Load() { // as the others show it
+		if c.Replica != "" && len(s.live) > 1 && s.l.serving.Load() { // as the others show it
 			list[i].Text = "replica " + c.Replica + ": " + c.Text
 		}
 	}
-	for _, p := range v.live {
+	for _, p := range s.live {
 		if p.Self {
 			continue
 		}
@@ -231,7 +231,7 @@ func (v *survey) listConditions() []Condition {
 				list = append(list, c)
 			} else if i := slices.IndexFunc(list, c.SameAs); i >= 0 && c.Since.Before(list[i].Since) {
 				list[i].Since = c.Since
-			} else if i < 0 && v.l.o.Offsite == nil && strings.HasPrefix(c.ID, "bucket-") { // this process cannot check it
+			} else if i < 0 && s.l.o.Offsite == nil && strings.HasPrefix(c.ID, "bucket-") { // this process cannot check it
 				list = append(list, c)
 			}
 		}

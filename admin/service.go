@@ -27,7 +27,7 @@ type ServiceReader interface {
 	// Overview returns the status with recent traffic and the largest and oldest
 	// queues.
 	Overview(ctx context.Context) (Overview, error)
-	// Log returns relay log entries, newest first. It stops early once their receipts
+	// Log returns relay log entries, newest first. It stops early once their contents
 	// exceed MaxLogBytes, so only an empty result marks the end. See LogPage.
 	Log(ctx context.Context, f LogFilter) ([]LogEntry, error)
 

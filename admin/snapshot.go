@@ -21,25 +21,25 @@ type snapshot struct {
 }
 
 // view calls fn with a snapshot of the store. fn must not block on anything but the store.
-func (l *Local) view(ctx context.Context, fn func(v *snapshot) error) error {
+func (l *Local) view(ctx context.Context, fn func(snap *snapshot) error) error {
 	return l.store.View(ctx, func(r store.Reader) error {
 		return fn(&snapshot{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }
 
 // findEnrolment returns the enrolment of key, or nil if there is none.
-func (v *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
-	if e, known := v.hosts[key]; known {
+func (snap *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
+	if e, known := snap.hosts[key]; known {
 		return e, nil
 	}
-	e, err := v.Enrolment(key)
+	e, err := snap.Enrolment(key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		v.hosts[key] = nil
+		snap.hosts[key] = nil
 		return nil, nil
 	case err != nil:
 		return nil, err
 	}
-	v.hosts[key] = &e
+	snap.hosts[key] = &e
 	return &e, nil
 }

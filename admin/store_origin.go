@@ -197,9 +197,9 @@ func findEarlierStore(r store.Reader, in store.Info, traces []StoreTrace) (*Stor
 	return &traces[0], nil
 }
 
-func (v *survey) checkOrigin(r store.Reader) error {
-	o, err := readOrigin(r, v.CreatedAt)
-	v.add(o.condition())
+func (s *survey) checkOrigin(r store.Reader) error {
+	o, err := readOrigin(r, s.CreatedAt)
+	s.add(o.condition())
 	return err
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-func (v *survey) checkRecovery(r store.Reader) error {
+func (s *survey) checkRecovery(r store.Reader) error {
 	c, _, err := degradedRecovery(r)
-	v.add(c)
+	s.add(c)
 	return err
 }
 
@@ -48,10 +48,10 @@ func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err 
 
 // readLogEntries decodes the newest recentRestores entries of a kind, newest first.
 func readLogEntries[T any](r store.Reader, op string) (list []T, err error) {
-	lines, err := r.Log(op, 0, recentRestores)
-	for _, line := range lines {
+	rows, err := r.Log(op, 0, recentRestores)
+	for _, row := range rows {
 		var entry T
-		if json.Unmarshal(line.Receipt, &entry) == nil { // an imported entry may have another form
+		if json.Unmarshal(row.Receipt, &entry) == nil { // an imported entry may have another form
 			list = append(list, entry)
 		}
 	}

@@ -24,17 +24,17 @@ func newRetryListener(l net.Listener, done <-chan struct{}, log *slog.Logger) *r
 	return &retryListener{l, done, log, ratelimit.New(1, 1)}
 }
 
-func (p *retryListener) Accept() (net.Conn, error) {
+func (l *retryListener) Accept() (net.Conn, error) {
 	for failures := 0; ; failures++ {
-		c, err := p.Listener.Accept()
+		c, err := l.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return c, err
 		}
-		if p.logLimit.Allow("", time.Now()) {
-			p.log.Warn("the admin API cannot accept a connection; retrying", "at", p.Addr().String(), "err", err)
+		if l.logLimit.Allow("", time.Now()) {
+			l.log.Warn("the admin API cannot accept a connection; retrying", "at", l.Addr().String(), "err", err)
 		}
 		select {
-		case <-p.done:
+		case <-l.done:
 			return nil, http.ErrServerClosed
 		case <-time.After(backoff.Double(5*time.Millisecond, time.Second, failures)):
 		}

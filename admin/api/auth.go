@@ -56,33 +56,33 @@ var (
 		errorResponse{Error: "missing or wrong admin token: create one on this relay with agentmbx relay admin tokens create", Code: "REFUSED"}, "missing or wrong token", true}
 )
 
-func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	at, token := addressKey(r.RemoteAddr), bearerToken(r.Header["Authorization"])
+func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	addr, token := addressKey(r.RemoteAddr), bearerToken(r.Header["Authorization"])
 	switch {
-	case g.failures.Exhausted(at, g.now()):
+	case auth.failures.Exhausted(addr, auth.now()):
 		w.Header().Set("Retry-After", "60")
-		g.refuseRequest(w, at, lockedOut)
+		auth.refuseRequest(w, addr, lockedOut)
 		return
 	case hasTokenInURL(r):
-		g.refuseRequest(w, at, tokenInURL)
+		auth.refuseRequest(w, addr, tokenInURL)
 		return
 	}
-	grant, failure := g.checkToken(r.Context(), token)
+	grant, failure := auth.checkToken(r.Context(), token)
 	if failure != nil {
-		g.refuseRequest(w, at, failure)
+		auth.refuseRequest(w, addr, failure)
 		return
 	}
 	markAuthenticated(r)
-	h := *g.full
+	h := *auth.full
 	if grant.ReadOnly {
-		h = *g.readOnly
+		h = *auth.readOnly
 	}
 	h.actorPrefix = actorPrefix(r)
 	if grant.Name != "" {
 		h.actorPrefix = grant.ActorPrefix() + h.actorPrefix
 	}
 	h.serveWhileAllowed(w, r, func(ctx context.Context) error {
-		current, failure := g.checkToken(ctx, token)
+		current, failure := auth.checkToken(ctx, token)
 		if failure == nil && current.ReadOnly != grant.ReadOnly {
 			failure = wrongToken
 		}
@@ -94,17 +94,17 @@ func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // refuseRequest counts, logs and responds to a failed attempt. It never logs any part of the token.
-func (g *authenticator) refuseRequest(w http.ResponseWriter, at string, failure *authFailure) {
+func (auth *authenticator) refuseRequest(w http.ResponseWriter, addr string, failure *authFailure) {
 	if failure.counted {
-		g.failures.Allow(at, g.now())
+		auth.failures.Allow(addr, auth.now())
 	}
-	if failure.logged != "" && g.logLimit.Allow("", g.now()) {
-		g.log.Warn("admin API request refused", "from", at, "why", failure.logged)
+	if failure.logged != "" && auth.logLimit.Allow("", auth.now()) {
+		auth.log.Warn("admin API request refused", "from", addr, "why", failure.logged)
 	}
 	// Close the connection soon, even if more of the body is coming, so that an
 	// unauthenticated client cannot hold a connection slot.
 	w.Header().Set("Connection", "close")
-	end, conn := time.Now().Add(g.full.timeouts.refused), http.NewResponseController(w)
+	end, conn := time.Now().Add(auth.full.timeouts.refused), http.NewResponseController(w)
 	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only test writers lack deadlines
 	if failure.status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
@@ -126,8 +126,8 @@ func bearerToken(lines []string) string {
 
 // checkToken returns what a token allows. A configured token has no name, and works without
 // the store. Both configured hashes are always compared, so that timing reveals nothing.
-func (g *authenticator) checkToken(ctx context.Context, token string) (grant relay.TokenGrant, _ *authFailure) {
-	sum, configured := sha256.Sum256([]byte(token)), g.tokens()
+func (auth *authenticator) checkToken(ctx context.Context, token string) (grant relay.TokenGrant, _ *authFailure) {
+	sum, configured := sha256.Sum256([]byte(token)), auth.tokens()
 	full := subtle.ConstantTimeCompare(sum[:], configured.full[:])
 	reading := subtle.ConstantTimeCompare(sum[:], configured.readOnly[:])
 	switch {
@@ -135,12 +135,12 @@ func (g *authenticator) checkToken(ctx context.Context, token string) (grant rel
 		return grant, wrongToken
 	case full == 1 || reading == 1:
 		return relay.TokenGrant{ReadOnly: full == 0}, nil
-	case g.named == nil || !tokenPattern.MatchString(token):
+	case auth.named == nil || !tokenPattern.MatchString(token):
 		return grant, wrongToken
 	}
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	named, err := g.named(ctx, token)
+	named, err := auth.named(ctx, token)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return grant, wrongToken
@@ -200,9 +200,9 @@ func addressKey(remote string) string {
 // actorPrefix returns the client's address as a prefix for the actor. The actor that the
 // client supplies is unverified.
 func actorPrefix(r *http.Request) string {
-	at := r.RemoteAddr
-	if p, err := netip.ParseAddrPort(at); err == nil {
-		at = p.Addr().Unmap().String()
+	addr := r.RemoteAddr
+	if p, err := netip.ParseAddrPort(addr); err == nil {
+		addr = p.Addr().Unmap().String()
 	}
-	return "tcp:" + at + " "
+	return "tcp:" + addr + " "
 }

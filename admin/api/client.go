@@ -167,30 +167,31 @@ const unsignedRequest = "bad relay hop"
 
 // responseError converts an error response to an error.
 func (c *Client) responseError(resp *http.Response, body []byte) error {
-	var p errorResponse
-	if json.Unmarshal(body, &p) != nil || p.Error == "" {
+	var failure errorResponse
+	if json.Unmarshal(body, &failure) != nil || failure.Error == "" {
 		if resp.StatusCode > http.StatusNotImplemented {
 			return fmt.Errorf("%s is not a relay's admin API, or its proxy got no response from the relay: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 		}
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
-	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Error == unsignedRequest
-	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND" // the admin API gives an unknown path no code
+	unsigned := resp.StatusCode == http.StatusUnauthorized && failure.Error == unsignedRequest
+	unknown := resp.StatusCode == http.StatusNotFound && failure.Code == "NOT_FOUND" // the admin API gives an unknown path no code
 	likeMailPort := unsigned || unknown
 	if likeMailPort && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
 	}
-	if p.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
-		p.Error = store.ErrUnknownOutcome.Error()
+	if failure.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
+		failure.Error = store.ErrUnknownOutcome.Error()
 	}
-	return admin.ErrorOfKind(p.Code, p.Error)
+	return admin.ErrorOfKind(failure.Code, failure.Error)
 }
 
 // unreachableError means that the relay could not be reached, or went away during the call.
 type unreachableError struct{ text string }
 
-func (g *unreachableError) Error() string { return g.text }
-func (g *unreachableError) Unwrap() error { return ErrNotRunning }
+func (e *unreachableError) Error() string { return e.text }
+
+func (e *unreachableError) Unwrap() error { return ErrNotRunning }
 
 // isConnectionClosed reports whether the other end closed the connection.
 func isConnectionClosed(err error) bool {

@@ -20,39 +20,39 @@ const (
 type connLimiter struct {
 	net.Listener
 	maxTotal, maxAnonymous int
-	blocked                func(at string) bool // reports whether an address is blocked
+	blocked                func(addr string) bool // reports whether an address is blocked
 
 	mu        sync.Mutex
 	open      int
 	anonymous map[string]int // unauthenticated connections by address
 }
 
-func newConnLimiter(l net.Listener, all, each int, blocked func(at string) bool) *connLimiter {
-	return &connLimiter{Listener: l, maxTotal: all, maxAnonymous: each, blocked: blocked, anonymous: map[string]int{}}
+func newConnLimiter(l net.Listener, maxTotal, maxAnonymous int, blocked func(addr string) bool) *connLimiter {
+	return &connLimiter{Listener: l, maxTotal: maxTotal, maxAnonymous: maxAnonymous, blocked: blocked, anonymous: map[string]int{}}
 }
 
-func (p *connLimiter) Accept() (net.Conn, error) {
+func (l *connLimiter) Accept() (net.Conn, error) {
 	for {
-		c, err := p.Listener.Accept()
+		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		at := addressKey(c.RemoteAddr().String())
-		if !p.blocked(at) && p.acquireSlot(at) {
-			return &limitedConn{Conn: c, limiter: p, address: at}, nil
+		addr := addressKey(c.RemoteAddr().String())
+		if !l.blocked(addr) && l.acquireSlot(addr) {
+			return &limitedConn{Conn: c, limiter: l, address: addr}, nil
 		}
 		_ = c.Close()
 	}
 }
 
-func (p *connLimiter) acquireSlot(at string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.open >= p.maxTotal || p.anonymous[at] >= p.maxAnonymous {
+func (l *connLimiter) acquireSlot(addr string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open >= l.maxTotal || l.anonymous[addr] >= l.maxAnonymous {
 		return false
 	}
-	p.open++
-	p.anonymous[at]++
+	l.open++
+	l.anonymous[addr]++
 	return true
 }
 

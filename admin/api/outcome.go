@@ -55,15 +55,15 @@ func isChange(method, path string, body []byte) bool {
 // isDefiniteFailure reports whether an error response shows that the call failed. A proxy's
 // 5xx does not, because the proxy may have forwarded the request.
 func isDefiniteFailure(status int, body []byte) bool {
-	var p errorResponse
-	_ = json.Unmarshal(body, &p) // p stays empty unless the relay wrote the body
+	var failure errorResponse
+	_ = json.Unmarshal(body, &failure) // it stays empty unless the relay wrote the body
 	switch {
-	case p.Code == codeUnknownOutcome:
+	case failure.Code == codeUnknownOutcome:
 		return false
 	case status == http.StatusInternalServerError:
-		return p.Error != ""
+		return failure.Error != ""
 	case status == http.StatusServiceUnavailable:
-		return p.Code == "UNAVAILABLE"
+		return failure.Code == "UNAVAILABLE"
 	}
 	return status < http.StatusInternalServerError
 }

@@ -19,15 +19,15 @@ import (
 // Remote returns a client for the admin API at a URL. The URL must be https, with a
 // certificate that this system trusts, or http on a loopback address. Errors never quote
 // the URL or the token.
-func Remote(at, token string) (*Client, error) { return RemoteWithRoots(at, token, nil) }
+func Remote(rawURL, token string) (*Client, error) { return RemoteWithRoots(rawURL, token, nil) }
 
 // CheckURL returns the error of [Remote] for a URL, or nil.
-func CheckURL(at string) error {
-	u, err := url.Parse(at)
+func CheckURL(rawURL string) error {
+	u, err := url.Parse(rawURL)
 	if err != nil {
 		return errors.New("invalid URL: use https://HOST:PORT")
 	}
-	if u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(at, "#") {
+	if u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(rawURL, "#") {
 		return errors.New("the URL must not have a user name, query or fragment, because URLs get logged: use --token-file, and replace the token if it was in the URL")
 	}
 	isHTTP := u.Scheme == "https" || u.Scheme == "http"
@@ -41,14 +41,14 @@ func CheckURL(at string) error {
 }
 
 // RemoteWithRoots is like [Remote], but trusts only roots, unless that is nil.
-func RemoteWithRoots(at, token string, roots *x509.CertPool) (*Client, error) {
-	if err := CheckURL(at); err != nil {
+func RemoteWithRoots(rawURL, token string, roots *x509.CertPool) (*Client, error) {
+	if err := CheckURL(rawURL); err != nil {
 		return nil, err
 	}
 	if !validToken(token) {
 		return nil, errors.New("invalid token: must be 16 to 512 printable ASCII characters on one line, without spaces")
 	}
-	base := strings.TrimRight(at, "/")
+	base := strings.TrimRight(rawURL, "/")
 	d := net.Dialer{Timeout: 10 * time.Second}
 	return &Client{base: base, token: token, location: base, http: http.Client{
 		// Do not follow redirects, which would send the token to their target.

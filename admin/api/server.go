@@ -171,16 +171,16 @@ type errorResponse struct {
 func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
 	if err != nil {
-		p := errorResponse{Error: err.Error(), Code: admin.Kind(err)}
-		if refusal, ok := errors.AsType[*relay.Error](err); ok && p.Code == "" {
-			p.Code = refusal.Code
+		failure := errorResponse{Error: err.Error(), Code: admin.Kind(err)}
+		if refusal, ok := errors.AsType[*relay.Error](err); ok && failure.Code == "" {
+			failure.Code = refusal.Code
 		}
-		status = statusOf(err, p.Code)
+		status = statusOf(err, failure.Code)
 		mayBeApplied := errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked) || errors.Is(err, context.Canceled)
-		if p.Code == "" && mayBeApplied {
-			p.Code = codeUnknownOutcome
+		if failure.Code == "" && mayBeApplied {
+			failure.Code = codeUnknownOutcome
 		}
-		v = p
+		v = failure
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
 	writeJSON(w, status, v)

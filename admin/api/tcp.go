@@ -47,22 +47,22 @@ type tokenHashes struct{ full, readOnly TokenHash }
 
 // SetTokens overrides Token and ReadOnlyToken from the next request on, also on open
 // connections. A zero hash matches no token. It is safe to call during Serve.
-func (d *TCPServer) SetTokens(token, readOnlyToken TokenHash) {
-	d.reloadedTokens.Store(tokenHashes{token, readOnlyToken})
+func (srv *TCPServer) SetTokens(token, readOnlyToken TokenHash) {
+	srv.reloadedTokens.Store(tokenHashes{token, readOnlyToken})
 }
 
-func (d *TCPServer) currentTokens() tokenHashes {
-	if t, ok := d.reloadedTokens.Load().(tokenHashes); ok {
+func (srv *TCPServer) currentTokens() tokenHashes {
+	if t, ok := srv.reloadedTokens.Load().(tokenHashes); ok {
 		return t
 	}
-	return tokenHashes{d.Token, d.ReadOnlyToken}
+	return tokenHashes{srv.Token, srv.ReadOnlyToken}
 }
 
-func (d *TCPServer) now() time.Time {
-	if d.Now == nil {
+func (srv *TCPServer) now() time.Time {
+	if srv.Now == nil {
 		return time.Now()
 	}
-	return d.Now()
+	return srv.Now()
 }
 
 // TokenHash is the SHA-256 of a token. The relay never stores the token itself.
@@ -86,52 +86,52 @@ func ParseTokenHash(s string) (h TokenHash, err error) {
 }
 
 // Check validates the configuration without listening.
-func (d *TCPServer) Check() error {
-	_, _, err := d.loadConfig()
+func (srv *TCPServer) Check() error {
+	_, _, err := srv.loadConfig()
 	return err
 }
 
 // loadConfig validates the configuration, resolves the address and loads the certificate.
 // The certificate is nil for plain HTTP.
-func (d *TCPServer) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
+func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
-	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{} && d.NamedTokens == nil:
+	case srv.Token == TokenHash{} && srv.ReadOnlyToken == TokenHash{} && srv.NamedTokens == nil:
 		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
-	case d.Token == d.ReadOnlyToken && d.Token != TokenHash{}:
+	case srv.Token == srv.ReadOnlyToken && srv.Token != TokenHash{}:
 		err = errors.New("MBX_ADMIN_TOKEN_SHA256 and MBX_ADMIN_READONLY_TOKEN_SHA256 are the same: create a separate token for read-only access")
-	case (d.CertFile == "") != (d.KeyFile == ""):
+	case (srv.CertFile == "") != (srv.KeyFile == ""):
 		err = errors.New("set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither")
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if at, err = net.ResolveTCPAddr("tcp", d.Address); err != nil {
+	if addr, err = net.ResolveTCPAddr("tcp", srv.Address); err != nil {
 		return nil, nil, err
 	}
-	if d.CertFile != "" {
-		c, err = certfile.Load(d.CertFile, d.KeyFile, d.Log, d.now)
-	} else if !at.IP.IsLoopback() {
+	if srv.CertFile != "" {
+		c, err = certfile.Load(srv.CertFile, srv.KeyFile, srv.Log, srv.now)
+	} else if !addr.IP.IsLoopback() {
 		err = errors.New("a non-loopback address requires TLS to protect the token: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1")
 	}
-	return at, c, err
+	return addr, c, err
 }
 
-// Listen listens on d.Address.
-func (d *TCPServer) Listen() (net.Listener, error) {
-	at, c, err := d.loadConfig()
+// Listen listens on srv.Address.
+func (srv *TCPServer) Listen() (net.Listener, error) {
+	addr, c, err := srv.loadConfig()
 	if err != nil {
 		return nil, err
 	}
 	network := "tcp"
-	if at.IP.To4() != nil {
+	if addr.IP.To4() != nil {
 		network = "tcp4" // with "tcp", 0.0.0.0 would also listen on IPv6
 	}
-	l, err := net.ListenTCP(network, at)
+	l, err := net.ListenTCP(network, addr)
 	if err != nil {
 		return nil, err
 	}
-	d.failures = ratelimit.New(maxFailures, maxAddresses)
-	blocked := func(at string) bool { return d.failures.Exhausted(at, d.now()) }
+	srv.failures = ratelimit.New(maxFailures, maxAddresses)
+	blocked := func(addr string) bool { return srv.failures.Exhausted(addr, srv.now()) }
 	var bounded net.Listener = newConnLimiter(l, maxConns, maxAnonymousConns, blocked)
 	if c != nil {
 		bounded = tls.NewListener(bounded, c.Config())
@@ -139,17 +139,17 @@ func (d *TCPServer) Listen() (net.Listener, error) {
 	return bounded, nil
 }
 
-// Serve serves the admin API on l, which must come from d.Listen, until ctx is done. It closes l.
-func (d *TCPServer) Serve(ctx context.Context, l net.Listener) error {
-	t := cmp.Or(d.timeouts, defaultTimeouts)
+// Serve serves the admin API on l, which must come from srv.Listen, until ctx is done. It closes l.
+func (srv *TCPServer) Serve(ctx context.Context, l net.Listener) error {
+	t := cmp.Or(srv.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {
-		h := newHandler(s, d.Log, t)
-		h.metrics = d.Metrics
+		h := newHandler(s, srv.Log, t)
+		h.metrics = srv.Metrics
 		return h
 	}
-	g := &authenticator{
-		full: handlerFor(d.Service), readOnly: handlerFor(admin.ReadOnly(d.Service)),
-		tokens: d.currentTokens, named: d.NamedTokens, log: d.Log, now: d.now, failures: d.failures, logLimit: ratelimit.New(maxLogLines, 1),
+	auth := &authenticator{
+		full: handlerFor(srv.Service), readOnly: handlerFor(admin.ReadOnly(srv.Service)),
+		tokens: srv.currentTokens, named: srv.NamedTokens, log: srv.Log, now: srv.now, failures: srv.failures, logLimit: ratelimit.New(maxLogLines, 1),
 	}
-	return serve(ctx, l, g, d.Log, slog.LevelDebug, t)
+	return serve(ctx, l, auth, srv.Log, slog.LevelDebug, t)
 }

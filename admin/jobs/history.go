@@ -25,8 +25,8 @@ func (r *Runner) recordOrphanedRuns(ctx context.Context) error {
 	}
 	wall, _ := r.clocks.readBoth()
 	err := r.o.Store.Update(ctx, func(tx store.Tx) error {
-		for _, l := range orphaned {
-			if err := r.recordCrash(tx, l, wall); err != nil {
+		for _, row := range orphaned {
+			if err := r.recordCrash(tx, row, wall); err != nil {
 				return err
 			}
 		}
@@ -38,8 +38,8 @@ func (r *Runner) recordOrphanedRuns(ctx context.Context) error {
 		r.orphanedRuns = append(orphaned, r.orphanedRuns...)
 		return fmt.Errorf("record job runs interrupted by a crash: %w", err)
 	}
-	for _, l := range orphaned {
-		r.notifyEnded(new(crashedRun(l, wall)))
+	for _, row := range orphaned {
+		r.notifyEnded(new(crashedRun(row, wall)))
 	}
 	return nil
 }
@@ -63,9 +63,9 @@ func (r *Runner) notifyEnded(run *Run) {
 	}
 }
 
-// crashedRun returns l as a run that ended in a crash.
-func crashedRun(l store.Run, at time.Time) Run {
-	return Run{ID: l.ID, Job: l.Job, AskedBy: l.AskedBy, StartedAt: l.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
+// crashedRun returns row as a run that ended in a crash.
+func crashedRun(row store.Run, at time.Time) Run {
+	return Run{ID: row.ID, Job: row.Job, AskedBy: row.AskedBy, StartedAt: row.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
 }
 
 // WasStopped reports whether a shutdown interrupted the run, which says nothing about the job.

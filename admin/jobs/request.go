@@ -26,39 +26,39 @@ func MarkDue(tx store.Tx, job, why string) error {
 
 func requestStateName(job string) string { return "job-wanted:" + job }
 
-func writeRequest(tx store.Tx, job string, w runRequest) error {
-	return storeio.SetStateJSON(tx, requestStateName(job), w)
+func writeRequest(tx store.Tx, job string, request runRequest) error {
+	return storeio.SetStateJSON(tx, requestStateName(job), request)
 }
 
 // readRequest returns the pending request for a job. Its ID is "" if there is none.
-func readRequest(r store.Reader, job string) (w runRequest, err error) {
+func readRequest(r store.Reader, job string) (request runRequest, err error) {
 	value, err := storeio.State(r, requestStateName(job))
 	if err != nil {
-		return w, fmt.Errorf("read the pending request for job %s: %w", job, err)
+		return request, fmt.Errorf("read the pending request for job %s: %w", job, err)
 	}
 	if value == nil {
-		return w, nil
+		return request, nil
 	}
-	if json.Unmarshal(value, &w) == nil && w.ID != "" {
-		return w, nil
+	if json.Unmarshal(value, &request) == nil && request.ID != "" {
+		return request, nil
 	}
 	// A restore writes the request without this package, and stores only the reason.
-	w = runRequest{ID: string(value)}
-	if json.Unmarshal(value, &w.Why) != nil || w.Why == "" {
-		w.Why = "unknown reason"
+	request = runRequest{ID: string(value)}
+	if json.Unmarshal(value, &request.Why) != nil || request.Why == "" {
+		request.Why = "unknown reason"
 	}
-	return w, nil
+	return request, nil
 }
 
 // markRequestTried records that a run has started for the job's pending request, and
 // returns the request's ID.
 func markRequestTried(tx store.Tx, job string) (id string, err error) {
-	w, err := readRequest(tx, job)
-	if err != nil || w.ID == "" || w.Tried {
-		return w.ID, err
+	request, err := readRequest(tx, job)
+	if err != nil || request.ID == "" || request.Tried {
+		return request.ID, err
 	}
-	w.Tried = true
-	return w.ID, writeRequest(tx, job, w)
+	request.Tried = true
+	return request.ID, writeRequest(tx, job, request)
 }
 
 // completeRequest clears the request with the given ID if its run succeeded, and otherwise
@@ -67,15 +67,15 @@ func completeRequest(tx store.Tx, job, id string, ok bool) error {
 	if id == "" {
 		return nil
 	}
-	w, err := readRequest(tx, job)
+	request, err := readRequest(tx, job)
 	switch {
-	case err != nil || w.ID != id:
+	case err != nil || request.ID != id:
 		return err
 	case ok:
 		return tx.SetState(requestStateName(job), nil)
-	case !w.Tried:
-		w.Tried = true
-		return writeRequest(tx, job, w)
+	case !request.Tried:
+		request.Tried = true
+		return writeRequest(tx, job, request)
 	}
 	return nil
 }

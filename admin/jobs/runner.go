@@ -185,9 +185,9 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 	r.mu.Lock()
 	r.startIntervals(mono)
 	for _, j := range r.jobs {
-		a := found[j.Name]
-		mayStart := !r.isLeaderOnly(j) || r.mayStartAsLeader(j, a)
-		if j.running != nil || !mayStart || !r.isDue(j, wall, mono, a) {
+		poll := found[j.Name]
+		mayStart := !r.isLeaderOnly(j) || r.mayStartAsLeader(j, poll)
+		if j.running != nil || !mayStart || !r.isDue(j, wall, mono, poll) {
 			continue
 		}
 		var lead *leadership
@@ -198,7 +198,7 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 		if err != nil { // the runner has stopped
 			break
 		}
-		l.requestID, l.dueRows, l.unstored = a.ID, a.newest, r.shared && j.EachReplica
+		l.requestID, l.dueRows, l.unstored = poll.ID, poll.newest, r.shared && j.EachReplica
 		j.atStart = false
 		j.advanceInterval(mono)
 		due = append(due, l)
@@ -246,14 +246,14 @@ func (j *job) advanceInterval(mono time.Duration) {
 }
 
 // isDue reports whether j should run now.
-func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult) bool {
+func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, poll pollResult) bool {
 	retry := j.failures == 0 || mono >= j.retryAt
-	requestDue := retry || !j.hasTried(a.runRequest)
+	requestDue := retry || !j.hasTried(poll.runRequest)
 	switch {
-	case j.atStart, a.ID != "" && requestDue:
+	case j.atStart, poll.ID != "" && requestDue:
 		return true
 	case j.Due != nil:
-		return a.hasWork && retry
+		return poll.hasWork && retry
 	case j.Every > 0:
 		return mono+pollSlack >= j.nextAt
 	case j.cron == nil || !r.historyLoaded || !retry:
@@ -311,15 +311,15 @@ func (r *Runner) pollStore(ctx context.Context, wall time.Time, mono time.Durati
 	return found, cmp.Or(err, dueErr)
 }
 
-// readWork reads which jobs are wanted or have work. dueErr is the failure of a job's Due.
+// readWork reads which jobs are requested or have work. dueErr is the failure of a job's Due.
 func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]pollResult, dueErr, err error) {
 	found = map[string]pollResult{}
 	for _, j := range r.jobs {
-		w, err := readRequest(rd, j.Name)
+		request, err := readRequest(rd, j.Name)
 		if err != nil {
 			return found, nil, err
 		}
-		found[j.Name] = pollResult{runRequest: w}
+		found[j.Name] = pollResult{runRequest: request}
 	}
 	for _, j := range r.jobs {
 		if j.Due == nil {

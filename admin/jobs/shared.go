@@ -175,10 +175,10 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 	if len(expired) > 0 && lead.steady() {
 		abandoned = append(abandoned, expired...)
 	}
-	for name, a := range found {
-		a.newest = newest[name]
-		if a.newest.read {
-			found[name] = a
+	for name, poll := range found {
+		poll.newest = newest[name]
+		if poll.newest.read {
+			found[name] = poll
 		} else { // an EachReplica job, whose runs are not stored
 			delete(found, name)
 		}
@@ -197,8 +197,8 @@ func (r *Runner) isSettled(poll map[string]pollResult) bool {
 		if j.EachReplica {
 			return false
 		}
-		a := poll[j.Name]
-		return a.hasWork || !r.mayStartAsLeader(j, a)
+		result := poll[j.Name]
+		return result.hasWork || !r.mayStartAsLeader(j, result)
 	})
 }
 
@@ -252,10 +252,10 @@ func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time, steady bool) (*Ru
 	return &run, r.recordCrash(tx, *row, wall)
 }
 
-// mayStartAsLeader reports whether this process is the leader and may start j, given the poll result
-// a. The caller holds r.mu.
-func (r *Runner) mayStartAsLeader(j *job, a pollResult) bool {
-	return r.lead != nil && a.newest.read && a.newest == j.seen && !a.newest.running
+// mayStartAsLeader reports whether this process is the leader and may start j, given the
+// last poll. The caller holds r.mu.
+func (r *Runner) mayStartAsLeader(j *job, poll pollResult) bool {
+	return r.lead != nil && poll.newest.read && poll.newest == j.seen && !poll.newest.running
 }
 
 // errOutdated means that a job's rows changed after the scheduler found it due.

@@ -222,7 +222,7 @@ func (r *Runner) jobState(j *job, found stateRows, wall time.Time, mono time.Dur
 
 // nextRunTime estimates when the scheduler will next start j. It returns the zero time if
 // nothing would start it. The caller must hold r.mu.
-func (r *Runner) nextRunTime(j *job, w runRequest, wall time.Time, mono time.Duration) time.Time {
+func (r *Runner) nextRunTime(j *job, request runRequest, wall time.Time, mono time.Duration) time.Time {
 	retry := wall
 	if j.failures > 0 && j.retryAt > mono {
 		retry = wall.Add(j.retryAt - mono)
@@ -238,9 +238,9 @@ func (r *Runner) nextRunTime(j *job, w runRequest, wall time.Time, mono time.Dur
 	if j.Every > 0 && r.scheduling {
 		at = append(at, wall.Add(j.nextAt-mono))
 	}
-	if w.ID != "" && j.hasTried(w) {
+	if request.ID != "" && j.hasTried(request) {
 		at = append(at, retry)
-	} else if w.ID != "" || j.atStart {
+	} else if request.ID != "" || j.atStart {
 		at = append(at, wall)
 	}
 	if len(at) == 0 {

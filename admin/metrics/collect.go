@@ -74,141 +74,146 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 // emitter sends current metric values to a scrape.
 type emitter struct{ ch chan<- prometheus.Metric }
 
-func (g emitter) emitGauge(d *prometheus.Desc, v float64, labels ...string) {
-	g.ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+func (e emitter) emitGauge(d *prometheus.Desc, v float64, labels ...string) {
+	e.ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 }
 
-func (g emitter) emitBool(d *prometheus.Desc, on bool, labels ...string) {
+func (e emitter) emitBool(d *prometheus.Desc, on bool, labels ...string) {
 	v := 0.0
 	if on {
 		v = 1
 	}
-	g.emitGauge(d, v, labels...)
+	e.emitGauge(d, v, labels...)
 }
 
 // emitTime sends t as a Unix time. It omits a zero time, because 0 would read as a real date.
-func (g emitter) emitTime(d *prometheus.Desc, t time.Time, labels ...string) {
+func (e emitter) emitTime(d *prometheus.Desc, t time.Time, labels ...string) {
 	if !t.IsZero() {
-		g.emitGauge(d, float64(t.UnixMilli())/1000, labels...)
+		e.emitGauge(d, float64(t.UnixMilli())/1000, labels...)
 	}
 }
 
-func (g emitter) emitCounter(d *prometheus.Desc, n int64, labels ...string) {
-	g.ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
+func (e emitter) emitCounter(d *prometheus.Desc, n int64, labels ...string) {
+	e.ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 }
 
-func (g emitter) emitCounts(c relay.Counts) {
-	g.emitCounter(descAccepted, c.Accepted)
-	g.emitCounter(descDuplicates, c.Duplicates)
-	g.emitCounter(descPulled, c.Pulled)
-	g.emitCounter(descAcked, c.Acked)
-	g.emitCounter(descExpired, c.Expired)
-	g.emitCounter(descDiscarded, c.Discarded)
+func (e emitter) emitCounts(c relay.Counts) {
+	e.emitCounter(descAccepted, c.Accepted)
+	e.emitCounter(descDuplicates, c.Duplicates)
+	e.emitCounter(descPulled, c.Pulled)
+	e.emitCounter(descAcked, c.Acked)
+	e.emitCounter(descExpired, c.Expired)
+	e.emitCounter(descDiscarded, c.Discarded)
 	for _, why := range relay.RefusedReasons {
-		g.emitCounter(descRefused, c.Refused[why], why)
+		e.emitCounter(descRefused, c.Refused[why], why)
 	}
 }
 
-func (g emitter) emitStatus(st admin.Status) {
-	g.emitBool(descReady, st.Ready)
-	g.emitGauge(descProblems, float64(len(st.Problems)))
-	g.emitConditions(st.Conditions)
-	g.emitTime(descStart, st.StartedAt)
-	g.emitTime(descCreated, st.CreatedAt)
-	g.emitTime(descHeartbeat, st.Heartbeat)
-	g.emitReplicas(st)
+func (e emitter) emitStatus(st admin.Status) {
+	e.emitBool(descReady, st.Ready)
+	e.emitGauge(descProblems, float64(len(st.Problems)))
+	e.emitConditions(st.Conditions)
+	e.emitTime(descStart, st.StartedAt)
+	e.emitTime(descCreated, st.CreatedAt)
+	e.emitTime(descHeartbeat, st.Heartbeat)
+	e.emitReplicas(st)
 	t := st.Totals
-	g.emitGauge(descItems, float64(t.Items-t.Held), "queued")
-	g.emitGauge(descItems, float64(t.Held), "held")
-	g.emitGauge(descBytes, float64(t.Bytes))
-	g.emitTime(descOldest, st.Oldest)
-	g.emitGauge(descEnrolments, float64(t.Enrolments))
-	g.emitGauge(descPolls, float64(st.LongPolls))
-	g.emitGauge(descDenials, float64(st.Denials))
-	z := st.Store
-	g.emitGauge(descData, float64(z.Data))
-	g.emitGauge(descWAL, float64(z.Log))
-	if z.Disk > 0 { // 0 means unknown
-		g.emitGauge(descFree, float64(z.Free))
-		g.emitGauge(descDisk, float64(z.Disk))
+	e.emitGauge(descItems, float64(t.Items-t.Held), "queued")
+	e.emitGauge(descItems, float64(t.Held), "held")
+	e.emitGauge(descBytes, float64(t.Bytes))
+	e.emitTime(descOldest, st.Oldest)
+	e.emitGauge(descEnrolments, float64(t.Enrolments))
+	e.emitGauge(descPolls, float64(st.LongPolls))
+	e.emitGauge(descDenials, float64(st.Denials))
+	size := st.Store
+	e.emitGauge(descData, float64(size.Data))
+	e.emitGauge(descWAL, float64(size.Log))
+	if size.Disk > 0 { // 0 means unknown
+		e.emitGauge(descFree, float64(size.Free))
+		e.emitGauge(descDisk, float64(size.Disk))
 	}
-	g.emitBool(descLow, z.Low)
-	g.emitBool(descClock, st.Clock != nil)
-	g.emitBool(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
+	e.emitBool(descLow, size.Low)
+	e.emitBool(descClock, st.Clock != nil)
+	e.emitBool(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
 	for _, state := range store.DeliveryStates {
-		g.emitGauge(descDeliveries, float64(st.Deliveries[state]), state)
+		e.emitGauge(descDeliveries, float64(st.Deliveries[state]), state)
 	}
-	g.emitEvidence(st.Evidence)
+	e.emitEvidence(st.Evidence)
 	if b := st.Backup; b != nil {
-		g.emitTime(descBackup, b.Receipt.At)
-		g.emitGauge(descBackupBytes, float64(b.Receipt.Bytes))
+		e.emitTime(descBackup, b.Receipt.At)
+		e.emitGauge(descBackupBytes, float64(b.Receipt.Bytes))
 	}
 }
 
 // emitConditions sends a series for every condition, so that none appears or disappears.
-func (g emitter) emitConditions(active []admin.Condition) {
+func (e emitter) emitConditions(active []admin.Condition) {
 	counts := map[string]int{}
 	for _, c := range active {
 		counts[c.ID]++
 	}
 	for id, severity := range admin.ConditionSeverities() {
-		g.emitGauge(descCondition, float64(counts[id]), id, severity)
+		e.emitGauge(descCondition, float64(counts[id]), id, severity)
 	}
+}
+
+// conditionCache is a Source, such as admin.Local, that knows its conditions without a store.
+type conditionCache interface {
+	KnownConditions() []admin.Condition
 }
 
 // emitKnownConditions sends the conditions of a relay whose status cannot be read.
-func (g emitter) emitKnownConditions(source Source) {
-	if relay, ok := source.(interface{ KnownConditions() []admin.Condition }); ok {
-		g.emitConditions(relay.KnownConditions())
+func (e emitter) emitKnownConditions(source Source) {
+	if cache, ok := source.(conditionCache); ok {
+		e.emitConditions(cache.KnownConditions())
 	}
 }
 
-func (g emitter) emitReplicas(st admin.Status) {
+func (e emitter) emitReplicas(st admin.Status) {
 	if st.Backend != admin.BackendPostgreSQL {
 		st.Replicas, st.Leader = 1, &admin.Replica{Self: true}
 	}
-	g.emitBool(descLeader, st.Leader != nil && st.Leader.Self)
-	g.emitGauge(descReplicas, float64(st.Replicas))
+	e.emitBool(descLeader, st.Leader != nil && st.Leader.Self)
+	e.emitGauge(descReplicas, float64(st.Replicas))
 }
 
-func (g emitter) emitJob(j jobs.State) {
-	g.emitBool(descJobScheduled, j.Schedule != "", j.Name)
-	g.emitBool(descJobRunning, j.Running != nil, j.Name)
+func (e emitter) emitJob(j jobs.State) {
+	e.emitBool(descJobScheduled, j.Schedule != "", j.Name)
+	e.emitBool(descJobRunning, j.Running != nil, j.Name)
 	if r := j.Last; r != nil {
-		g.emitBool(descJobFailed, r.Outcome != store.OutcomeOK, j.Name)
-		g.emitTime(descJobLast, r.StartedAt, j.Name)
-		g.emitGauge(descJobTime, r.FinishedAt.Sub(r.StartedAt).Seconds(), j.Name)
+		e.emitBool(descJobFailed, r.Outcome != store.OutcomeOK, j.Name)
+		e.emitTime(descJobLast, r.StartedAt, j.Name)
+		e.emitGauge(descJobTime, r.FinishedAt.Sub(r.StartedAt).Seconds(), j.Name)
 	}
 	if r := j.LastOK; r != nil {
-		g.emitTime(descJobOK, r.StartedAt, j.Name)
+		e.emitTime(descJobOK, r.StartedAt, j.Name)
 	}
 }
 
-func (g emitter) emitIssuer(s relay.IssuerState) {
-	g.emitGauge(descKeys, float64(len(s.Keys)))
-	g.emitTime(descKeysAt, s.FetchedAt)
-	g.emitBool(descKeysUsable, s.Usable)
-	g.emitBool(descKeysBad, s.Trouble != "")
+func (e emitter) emitIssuer(s relay.IssuerState) {
+	e.emitGauge(descKeys, float64(len(s.Keys)))
+	e.emitTime(descKeysAt, s.FetchedAt)
+	e.emitBool(descKeysUsable, s.Usable)
+	e.emitBool(descKeysBad, s.Trouble != "")
 }
 
-func (g emitter) emitOffsite(s admin.OffsiteStatus) {
-	g.emitGauge(descOffsiteLag, s.Lag)
-	g.emitBool(descOffsiteFailing, s.Error != "")
+func (e emitter) emitOffsite(s admin.OffsiteStatus) {
+	e.emitGauge(descOffsiteLag, s.Lag)
+	e.emitBool(descOffsiteFailing, s.Error != "")
 	if !s.CheckedAt.IsZero() {
-		g.emitGauge(descOffsiteBackups, float64(s.Backups))
+		e.emitGauge(descOffsiteBackups, float64(s.Backups))
 	}
 	if s.Backup != nil {
-		g.emitTime(descOffsiteBackup, s.Backup.Receipt.At)
+		e.emitTime(descOffsiteBackup, s.Backup.Receipt.At)
 	}
 }
 
 // emitEvidence sends the evidence metrics, unless c is nil.
-func (g emitter) emitEvidence(c *evidence.Counts) {
+func (e emitter) emitEvidence(c *evidence.Counts) {
 	if c == nil {
 		return
 	}
 	for _, state := range store.EvidenceStates {
-		g.emitGauge(descEvidence, float64(c.ByState[evidence.State(state)]), state)
+		e.emitGauge(descEvidence, float64(c.ByState[evidence.State(state)]), state)
 	}
-	g.emitTime(descEvidenceOldest, c.Oldest)
+	e.emitTime(descEvidenceOldest, c.Oldest)
 }

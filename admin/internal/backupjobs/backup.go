@@ -38,8 +38,8 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 // hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
 func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
 	defer func() {
-		r, _ := o.result.(backup.Manifest) // zero after a failure
-		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: r.At})
+		manifest, _ := o.result.(backup.Manifest) // zero after a failure
+		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At})
 	}()
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
 	if m.bucket == nil {
@@ -48,23 +48,23 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 	if err := m.bucket.prepareUpload(ctx, t, a); err != nil {
 		return Outcome{}, err
 	}
-	r, retry := m.bucket.unsentBackup(ctx, t)
-	local := Outcome{detail: filepath.Base(r.File)}
+	manifest, retry := m.bucket.unsentBackup(ctx, t)
+	local := Outcome{detail: filepath.Base(manifest.File)}
 	if !retry {
 		if local, err = m.folder.runExclusive(ctx, take); err != nil {
 			return local, err
 		}
-		r = local.result.(backup.Manifest)
+		manifest = local.result.(backup.Manifest)
 	}
-	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, r, local) })
-	m.bucket.noteUpload(r, err)
+	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, manifest, local) })
+	m.bucket.noteUpload(manifest, err)
 	if err == nil {
 		return o, nil
 	}
 	if t.AskedBy != jobs.BySchedule && m.Serving.Load() { // the scheduler retries only its own runs
 		err = errors.Join(err, m.bucket.requestBackup(context.WithoutCancel(ctx), "an upload failed"))
 	}
-	return o, fmt.Errorf("the backup is in %s, but not off-site: %w", r.File, err)
+	return o, fmt.Errorf("the backup is in %s, but not off-site: %w", manifest.File, err)
 }
 
 // backupToFolder takes a backup in the backup folder, which the caller holds, and then
@@ -83,21 +83,21 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 		}
 		m.Log.Warn("a new backup folder was accepted; backups in the previous one are no longer listed", "dir", target.Dir, "asked_by", t.AskedBy)
 	}
-	r, o, err := m.createBackup(ctx, t, a, target)
+	manifest, o, err := m.createBackup(ctx, t, a, target)
 	if err != nil {
 		return o, err
 	}
 	m.folder.markAsKnown()
-	o.detail = filepath.Base(r.File) + ": " + o.detail
-	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, r))
-	done, err := m.currentFolder().PruneAfter(ctx, r)
+	o.detail = filepath.Base(manifest.File) + ": " + o.detail
+	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, manifest))
+	done, err := m.currentFolder().PruneAfter(ctx, manifest)
 	o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
 	if list, err := target.List(ctx); err == nil {
-		r.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
+		manifest.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
 	}
-	o.result = r
-	if r.Warning != "" {
-		o.detail += "; " + r.Warning
+	o.result = manifest
+	if manifest.Warning != "" {
+		o.detail += "; " + manifest.Warning
 	}
 	return o, nil
 }
@@ -119,27 +119,27 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 		} else {
 			defer m.folder.release()
 		}
-		r, o, err := m.createBackup(ctx, t, a, target)
-		o.detail = r.File + ": " + o.detail
+		manifest, o, err := m.createBackup(ctx, t, a, target)
+		o.detail = manifest.File + ": " + o.detail
 		return o, err
 	})
 }
 
 // createBackup takes a backup and logs its manifest. Later failures are only warnings,
 // because the scheduler would otherwise repeat a good backup again and again.
-func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, target *backup.Folder) (r backup.Manifest, o Outcome, err error) {
+func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, target *backup.Folder) (manifest backup.Manifest, o Outcome, err error) {
 	target.Redact = a.Redact
 	m.quarantineDamaged(ctx)
-	if r, err = target.Create(ctx, m.Source, a.File, m.throttleProgress(t.Progress)); err != nil {
+	if manifest, err = target.Create(ctx, m.Source, a.File, m.throttleProgress(t.Progress)); err != nil {
 		m.checkAfterBadCopy(ctx, err)
-		return r, o, err
+		return manifest, o, err
 	}
 	if err := t.Check(ctx); err != nil {
-		return r, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
+		return manifest, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", manifest.File, err)
 	}
-	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %s", r.Items, r.Enrolments, display.Size(r.Bytes))}
-	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{r, t.AskedBy}))
-	return r, o, nil
+	o = Outcome{result: manifest, detail: fmt.Sprintf("%d items, %d hosts, %s", manifest.Items, manifest.Enrolments, display.Size(manifest.Bytes))}
+	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{manifest, t.AskedBy}))
+	return manifest, o, nil
 }
 
 // quarantineDamaged runs before the store is copied: one damaged item would make the

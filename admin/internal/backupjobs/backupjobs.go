@@ -1,4 +1,4 @@
-// Package backupjobs runs a relay's backups, drills and verifications, and looks after the
+// Package backupjobs runs a relay's backups, drills and verifications, and maintains the
 // two places that hold backups.
 //
 // [Manager] has the jobs. It uses a folder, which guards against a backup folder that

@@ -69,27 +69,27 @@ func (b *bucket) checkNotReplaced(ctx context.Context) error {
 // for every retry would push the older ones out of the folder during an outage.
 func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Manifest, bool) {
 	b.mu.Lock()
-	r := b.unsent
+	manifest := b.unsent
 	b.mu.Unlock()
-	if r == nil || t.AskedBy != jobs.BySchedule {
+	if manifest == nil || t.AskedBy != jobs.BySchedule {
 		return backup.Manifest{}, false
 	}
-	next := jobs.NextAfter(b.Policy().Backup.Spec, r.At)
+	next := jobs.NextAfter(b.Policy().Backup.Spec, manifest.At)
 	retry := next.IsZero() || next.After(b.now())
 	if retry && b.Leader != nil { // another replica may have uploaded a newer one
 		j, err := b.BackupState(ctx)
 		if err != nil {
-			return *r, false
+			return *manifest, false
 		}
-		retry = j.LastOK == nil || j.LastOK.StartedAt.Before(r.At)
+		retry = j.LastOK == nil || j.LastOK.StartedAt.Before(manifest.At)
 	}
-	return *r, retry
+	return *manifest, retry
 }
 
 // noteUpload remembers a backup whose upload failed, for a retry, unless its file is gone.
-func (b *bucket) noteUpload(r backup.Manifest, err error) {
+func (b *bucket) noteUpload(manifest backup.Manifest, err error) {
 	b.mu.Lock()
-	b.unsent = &r
+	b.unsent = &manifest
 	if err == nil || errors.Is(err, os.ErrNotExist) {
 		b.unsent = nil
 	}
@@ -99,8 +99,8 @@ func (b *bucket) noteUpload(r backup.Manifest, err error) {
 
 // uploadBackup sends a backup to the bucket and prunes the older ones there. On success it
 // returns o, the outcome of taking the backup, with that of the upload added.
-func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Manifest, o Outcome) (Outcome, error) {
-	file, err := os.Open(r.File)
+func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup.Manifest, o Outcome) (Outcome, error) {
+	file, err := os.Open(manifest.File)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -116,12 +116,12 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Manife
 	if err := t.Check(ctx); err != nil {
 		return Outcome{}, err
 	}
-	sent, err := b.Bucket.Upload(ctx, b.Key, offsite.Local{File: file, Manifest: r, StoreDir: b.Folder.StoreDir, StoreCreated: created}, b.throttleProgress(t.Progress))
+	sent, err := b.Bucket.Upload(ctx, b.Key, offsite.Local{File: file, Manifest: manifest, StoreDir: b.Folder.StoreDir, StoreCreated: created}, b.throttleProgress(t.Progress))
 	if err != nil {
 		return Outcome{}, err
 	}
-	r.Offsite = sent.Path
-	o.result, o.detail = r, o.detail+"; uploaded and checked"
+	manifest.Offsite = sent.Path
+	o.result, o.detail = manifest, o.detail+"; uploaded and checked"
 	o.addWarning(ctx, "the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
 	var done []backup.Decision
 	var notes []string

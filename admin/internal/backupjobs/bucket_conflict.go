@@ -81,9 +81,9 @@ func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err err
 	err = m.store.View(ctx, func(r store.Reader) error {
 		entries, err := r.Log("backup", 0, recentBackups)
 		for _, e := range entries {
-			var line backupLogEntry
-			if json.Unmarshal(e.Receipt, &line) == nil { // an imported entry may have another form
-				sums = append(sums, line.SHA256)
+			var entry backupLogEntry
+			if json.Unmarshal(e.Receipt, &entry) == nil { // an imported entry may have another form
+				sums = append(sums, entry.SHA256)
 			}
 		}
 		return err

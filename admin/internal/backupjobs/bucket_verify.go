@@ -30,13 +30,13 @@ func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backu
 	return m.Bucket.Find(ctx, source)
 }
 
-func (m *Manager) verifyOffsite(ctx context.Context, source string, w backup.VerifyOptions) (backup.Report, error) {
+func (m *Manager) verifyOffsite(ctx context.Context, source string, opts backup.VerifyOptions) (backup.Report, error) {
 	b, err := m.findOffsite(ctx, source)
 	if err != nil {
 		return backup.Report{}, err
 	}
-	w.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
-	report, err := m.Bucket.Verify(ctx, b, w)
+	opts.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	report, err := m.Bucket.Verify(ctx, b, opts)
 	m.markOffsite(ctx, b, report, err)
 	report.MarkCleared = report.Good && m.Bucket.Cleared(ctx, b)
 	return report, err

@@ -44,11 +44,11 @@ type backupRecord struct {
 
 const backupKey = "backup"
 
-func (m *Manager) publishBackup(ctx context.Context, r backup.Manifest) error {
+func (m *Manager) publishBackup(ctx context.Context, manifest backup.Manifest) error {
 	if m.Leader == nil {
 		return nil
 	}
-	return m.writeEntry(ctx, entryBackup, backupKey, backupRecord{r, m.Leader.ID})
+	return m.writeEntry(ctx, entryBackup, backupKey, backupRecord{manifest, m.Leader.ID})
 }
 
 // NewestBackup returns the newest verified backup that is known to exist, given this

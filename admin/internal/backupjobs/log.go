@@ -26,21 +26,21 @@ type (
 )
 
 // appendLog writes an entry to the relay log, together with its evidence event.
-func (e *env) appendLog(ctx context.Context, op string, line any) error {
+func (e *env) appendLog(ctx context.Context, op string, entry any) error {
 	at := e.Now().UTC()
 	return storeio.Record(ctx, e.Store, func(tx store.Tx) error {
-		return errors.Join(storeio.AppendLog(tx, at, op, line), e.addEvidence(tx, at, line))
+		return errors.Join(storeio.AppendLog(tx, at, op, entry), e.addEvidence(tx, at, entry))
 	})
 }
 
 // addEvidence stores the event for the log entry of a backup or a drill, if evidence is on.
-func (e *env) addEvidence(tx store.Tx, at time.Time, line any) error {
+func (e *env) addEvidence(tx store.Tx, at time.Time, entry any) error {
 	if !e.Evidence {
 		return nil
 	}
 	var kind string
 	var facts map[string]any
-	switch r := line.(type) {
+	switch r := entry.(type) {
 	case backupLogEntry:
 		kind = evidence.RelayBackup
 		facts = map[string]any{"sha256": r.SHA256, "bytes": r.Bytes, "items": r.Items, "enrolments": r.Enrolments, "epoch": r.Epoch, "encrypted": r.Encrypted, "asked_by": r.AskedBy}

@@ -62,9 +62,9 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 	return o, nil
 }
 
-func (m *Manager) verifyFile(ctx context.Context, path string, w backup.VerifyOptions) (backup.Report, error) {
-	w.Scratch = m.scratchDir(path)
-	report, err := backup.Verify(ctx, path, w)
+func (m *Manager) verifyFile(ctx context.Context, path string, opts backup.VerifyOptions) (backup.Report, error) {
+	opts.Scratch = m.scratchDir(path)
+	report, err := backup.Verify(ctx, path, opts)
 	if err := m.Folder.RecordVerification(&report, err); err != nil {
 		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
 	}
