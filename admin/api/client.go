@@ -224,3 +224,23 @@ func (c *Client) transportError(caller context.Context, err error) error {
 	}
 	return fmt.Errorf("%s: %w", c.location, err)
 }
+
+// copyResponse copies the response to a request to w.
+func (c *Client) copyResponse(ctx context.Context, method, path string, body []byte, w io.Writer) error {
+	resp, err := c.sendRequest(ctx, method, path, body)
+	if err != nil {
+		return c.transportError(ctx, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		b, err := readResponse(resp)
+		if err != nil {
+			return c.transportError(ctx, err)
+		}
+		return c.responseError(resp, b)
+	}
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		return c.transportError(ctx, err)
+	}
+	return nil
+}

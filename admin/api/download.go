@@ -53,31 +53,11 @@ func (d *downloadWriter) Write(p []byte) (int, error) {
 	return d.w.Write(p)
 }
 
-// DownloadBackup implements admin.Downloader.
+// DownloadBackup implements admin.API.
 func (c *Client) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io.Writer) error {
 	body, err := encodeJSON(a)
 	if err != nil {
 		return err
 	}
 	return c.copyResponse(ctx, http.MethodPost, downloadPath, body, w)
-}
-
-// copyResponse copies the response to a request to w.
-func (c *Client) copyResponse(ctx context.Context, method, path string, body []byte, w io.Writer) error {
-	resp, err := c.sendRequest(ctx, method, path, body)
-	if err != nil {
-		return c.transportError(ctx, err)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		b, err := readResponse(resp)
-		if err != nil {
-			return c.transportError(ctx, err)
-		}
-		return c.responseError(resp, b)
-	}
-	if _, err := io.Copy(w, resp.Body); err != nil {
-		return c.transportError(ctx, err)
-	}
-	return nil
 }

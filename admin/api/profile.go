@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -22,36 +21,12 @@ import (
 var ProfileKinds = []string{"cpu", "heap", "allocs", "goroutine", "stacks", "threadcreate", "trace"}
 
 const (
-	metricsPath  = "/metrics"
 	profilesPath = "/debug/pprof/"
 
 	// DefaultProfile and MaxProfile are the default and maximum duration of a CPU profile or trace.
 	DefaultProfile = 10 * time.Second
 	MaxProfile     = 5 * time.Minute
 )
-
-// serveNonJSON serves the endpoints outside the route table: metrics, downloads, file
-// comparison and profiles. It reports whether it handled the request.
-func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-	kind, profile := strings.CutPrefix(r.URL.Path, profilesPath)
-	switch {
-	case reads && r.URL.Path == metricsPath && h.metrics != nil:
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
-		h.metrics.ServeHTTP(w, r)
-	case reads && r.URL.Path == metricsPath:
-		writeJSON(w, http.StatusNotFound, errorResponse{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
-	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
-		h.serveDownload(w, r)
-	case r.Method == http.MethodPost && r.URL.Path == sameFilePath && h.onSocket:
-		h.serveSameFile(w, r)
-	case r.Method == http.MethodGet && profile && h.onSocket:
-		h.serveProfile(w, r, kind)
-	default:
-		return false
-	}
-	return true
-}
 
 // serveProfile writes a profile of this process. It uses the paths that go tool pprof expects.
 func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind string) {
@@ -108,11 +83,4 @@ func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length t
 func (c *Client) Profile(ctx context.Context, kind string, length time.Duration, w io.Writer) error {
 	q := url.Values{"seconds": {strconv.Itoa(int(length / time.Second))}}
 	return c.copyResponse(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)
-}
-
-// Metrics returns the relay's metrics in the Prometheus text format.
-func (c *Client) Metrics(ctx context.Context) ([]byte, error) {
-	var text bytes.Buffer
-	err := c.copyResponse(ctx, http.MethodGet, metricsPath, nil, &text)
-	return text.Bytes(), err
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	exact "github.com/go-json-experiment/json"
@@ -220,4 +221,24 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_, _ = w.Write(doc) // fails only if the client has gone
+}
+
+// serveNonJSON serves the endpoints outside the route table: metrics, downloads, file
+// comparison and profiles. It reports whether it handled the request.
+func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	kind, profile := strings.CutPrefix(r.URL.Path, profilesPath)
+	switch {
+	case reads && r.URL.Path == metricsPath:
+		h.serveMetrics(w, r)
+	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
+		h.serveDownload(w, r)
+	case r.Method == http.MethodPost && r.URL.Path == sameFilePath && h.onSocket:
+		h.serveSameFile(w, r)
+	case r.Method == http.MethodGet && profile && h.onSocket:
+		h.serveProfile(w, r, kind)
+	default:
+		return false
+	}
+	return true
 }
