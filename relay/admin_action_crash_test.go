@@ -1,13 +1,11 @@
 package relay_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -29,10 +27,7 @@ import (
 const crashChild = "MBX_ADMIN_CRASH_CHILD" // names the store's folder
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(crashChild); dir != "" {
-		fmt.Fprintln(os.Stderr, runCrashWorker(dir))
-		os.Exit(1)
-	}
+	testkit.ChildMain(crashChild, runCrashWorker)
 	os.Exit(m.Run())
 }
 
@@ -251,38 +246,15 @@ func TestCrashDuringAdminActions(t *testing.T) {
 	output := &crashLog{map[string]string{}, map[string]int64{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for round := range rounds {
 		stopAt := 1 + rnd.IntN(500)
-		killedAfter(t, dir, stopAt, output)
+		for _, line := range testkit.StartChild(t, testkit.Command(crashChild+"="+dir)).KillAfter(stopAt) {
+			output.parseLine(line)
+		}
 		output.verify(t, dir)
 		if t.Failed() {
 			t.Fatalf("round %d of %d, killed after %d lines", round+1, rounds, stopAt)
 		}
 	}
 	t.Logf("%d rounds, %d items, %d discarded, %d held, %d finished", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.finished))
-}
-
-// killedAfter runs a child, kills it after n lines of output, and parses all of its output.
-func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	child := exec.CommandContext(ctx, os.Args[0])
-	child.Env = append(os.Environ(), crashChild+"="+dir)
-	var stderr strings.Builder
-	child.Stderr = &stderr
-	out, err := child.StdoutPipe()
-	testkit.Succeeds(t, "pipe", err)
-	testkit.Succeeds(t, "start", child.Start())
-	lines := 0
-	for sc := bufio.NewScanner(out); sc.Scan(); { // read to EOF, because every line printed before the kill counts
-		output.parseLine(sc.Text())
-		if lines++; lines == n {
-			testkit.Succeeds(t, "kill", child.Process.Kill()) // SIGKILL: no defers, no Close
-		}
-	}
-	_ = child.Wait() // "signal: killed"
-	if lines < n {
-		t.Fatalf("the child printed %d lines; want %d; stderr: %s", lines, n, stderr.String())
-	}
 }
 
 // verify checks the store of a killed relay against the log.

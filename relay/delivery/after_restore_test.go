@@ -33,7 +33,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	o.open()
 	o.start()
 	o.runFor(time.Minute, 5*time.Second)
-	wantEqual(t, "arrived before", len(c.arrived), 451)
+	testkit.Equal(t, "arrived before", len(c.arrived), 451)
 
 	testkit.NoError(t, o.real.Close())
 	testkit.NoError(t, os.WriteFile(file, copied, 0o600))
@@ -43,7 +43,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	o.clock.Advance(time.Hour) // the relay starts later
 	o.start()
 	o.runFor(3*time.Hour, time.Minute)
-	wantEqual(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
+	testkit.Equal(t, "arrived in all", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "453 453")
 	n := map[string]int{}
 	for _, d := range o.list() {
 		n[d.State]++
@@ -51,7 +51,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 			t.Errorf("got %+v; want when it was due, and why", d)
 		}
 	}
-	wantEqual(t, "what became of them", n, "map[delivered:2 needs-review:451]")
+	testkit.Equal(t, "what became of them", fmt.Sprint(n), "map[delivered:2 needs-review:451]")
 	if log := o.log.take(); !strings.Contains(log, "the store is an older copy; its pending alerts may already have been sent") {
 		t.Errorf("log: got %s; want a word of it", log)
 	}

@@ -1,11 +1,9 @@
 package delivery_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -19,19 +17,15 @@ import (
 const crashChild = "MBX_DELIVERY_CHILD" // the store's folder, the webhook URL and the point at which to wait for the kill
 
 func TestMain(m *testing.M) {
-	if v := os.Getenv(crashChild); v != "" {
+	testkit.ChildMain(crashChild, func(v string) error {
 		f := strings.Split(v, "|")
-		fmt.Println("error:", sendUntilKilled(f[0], f[1], f[2]))
-		os.Exit(1)
-	}
+		return sendUntilKilled(f[0], f[1], f[2])
+	})
 	os.Exit(m.Run())
 }
 
-// awaitKill notifies the parent that the child has reached its kill point, and blocks.
-func awaitKill() {
-	fmt.Println("here")
-	time.Sleep(time.Hour) // an empty select would end the process with a deadlock
-}
+// reached is what the child prints at its kill point.
+const reached = "here"
 
 // killableChannel is a channel that waits to be killed before or after it sends a given part.
 type killableChannel struct {
@@ -41,18 +35,18 @@ type killableChannel struct {
 
 func (c killableChannel) Split(m delivery.Message) []string {
 	if c.at == "before the marker" {
-		awaitKill()
+		testkit.WaitForKill(reached)
 	}
 	return c.Channel.Split(m)
 }
 
 func (c killableChannel) Send(ctx context.Context, m delivery.Message, part int, text string) error {
 	if c.at == "before "+text {
-		awaitKill()
+		testkit.WaitForKill(reached)
 	}
 	err := c.Channel.Send(ctx, m, part, text)
 	if c.at == "after "+text {
-		awaitKill()
+		testkit.WaitForKill(reached)
 	}
 	return err
 }
@@ -74,7 +68,7 @@ func sendUntilKilled(dir, url, at string) error {
 	if _, err := c.Pass(ctx); err != nil {
 		return err
 	}
-	awaitKill()
+	testkit.WaitForKill(reached)
 	return nil
 }
 
@@ -104,53 +98,35 @@ func TestCrashAtEachBoundary(t *testing.T) {
 			o := newRig(t, to(s.newChannel(t)))
 			o.alert("backup-failed", "backup", "p1 p2")
 			testkit.NoError(t, o.real.Close())
-			if part, ok := strings.CutPrefix(tt.at, "in "); ok {
+			part, inSend := strings.CutPrefix(tt.at, "in ")
+			if inSend {
 				s.to[part] = "taken, then silence"
 			}
-			killAt(t, s, o.dir, tt.at)
-			wantEqual(t, "arrived when it was killed", s.count(), tt.arrived)
+			child := testkit.StartChild(t, testkit.Command(crashChild+"="+o.dir+"|"+s.URL+"|"+tt.at))
+			if inSend {
+				testkit.Receive(t, "the server to take the part", s.silent)
+			} else {
+				child.WaitForLine(reached)
+			}
+			child.KillAndWait()
+			testkit.Equal(t, "arrived when it was killed", s.count(), tt.arrived)
 
 			o.open()
 			o.clock.Advance(time.Minute)
 			found := o.start()
 			d := o.onlyDelivery()
-			wantEqual(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
+			testkit.Equal(t, "found", fmt.Sprintf("%s %b", d.State, d.Confirmed), fmt.Sprintf("%s %b", tt.state, tt.confirmed))
 			o.runFor(25*time.Hour, time.Hour)
 			switch tt.state {
 			case store.DeliveryPending:
-				wantEqual(t, "arrived a day later", s.count(), "p1×1 p2×1")
+				testkit.Equal(t, "arrived a day later", s.count(), "p1×1 p2×1")
 			case store.DeliveryReview:
-				wantEqual(t, "arrived a day later", s.count(), tt.arrived)
-				wantEqual(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
-				wantEqual(t, "since when it was on its way", d.StartedAt, noon)
+				testkit.Equal(t, "arrived a day later", s.count(), tt.arrived)
+				testkit.Equal(t, "backlog", fmt.Sprint(found.Found, found.Review, found.Failed, found.Since.Equal(noon.Add(time.Minute))), "1 1 0 true")
+				testkit.EqualPrinted(t, "since when it was on its way", d.StartedAt, noon)
 			default:
-				wantEqual(t, "arrived a day later", s.count(), tt.arrived)
+				testkit.Equal(t, "arrived a day later", s.count(), tt.arrived)
 			}
 		})
 	}
-}
-
-// killAt runs a child process and kills it when it reaches the point at.
-func killAt(t *testing.T, s *server, dir, at string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	child := exec.CommandContext(ctx, os.Args[0])
-	child.Env = append(os.Environ(), crashChild+"="+dir+"|"+s.URL+"|"+at)
-	out, err := child.StdoutPipe()
-	testkit.NoError(t, err)
-	testkit.NoError(t, child.Start())
-	output := make(chan string, 1)
-	go func() {
-		sc := bufio.NewScanner(out)
-		sc.Scan()
-		output <- sc.Text()
-	}()
-	select {
-	case line := <-output:
-		wantEqual(t, "the child", line, "here")
-	case <-s.silent: // the server has the part and does not respond
-	}
-	testkit.NoError(t, child.Process.Kill()) // SIGKILL, so no deferred call runs
-	_ = child.Wait()
 }

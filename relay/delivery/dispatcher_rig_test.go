@@ -251,11 +251,4 @@ type singlePart struct{ *fakeChannel }
 
 func (singlePart) Split(m delivery.Message) []string { return []string{m.Text} }
 
-func wantEqual(t testing.TB, what string, got, want any) {
-	t.Helper()
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
-
 func to(channels ...delivery.Channel) delivery.Settings { return delivery.Settings{Channels: channels} }

@@ -42,21 +42,21 @@ func TestRetries(t *testing.T) {
 	o.pass()
 	o.runFor(5*time.Minute, 5*time.Second)
 	o.runFor(115*time.Minute, 30*time.Second)
-	wantEqual(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
+	testkit.Equal(t, "waits", gaps(c.times), "5s 25s 2m0s 10m0s 10m0s 40m0s 10m0s 10m0s 10m0s 10m0s 10m0s")
 	o.runFor(21*time.Hour+50*time.Minute, 5*time.Minute)
-	wantEqual(t, "state before it is a day old", o.onlyDelivery().State, store.DeliveryPending)
+	testkit.Equal(t, "state before it is a day old", o.onlyDelivery().State, store.DeliveryPending)
 	o.runFor(30*time.Minute, time.Minute)
 	d := o.onlyDelivery()
-	wantEqual(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
+	testkit.Equal(t, "state after a day", d.State+": "+d.Error, "failed: connection refused")
 	if old := d.EndedAt.Sub(d.CreatedAt); old < 24*time.Hour || old > 24*time.Hour+10*time.Minute {
 		t.Errorf("given up: got it %s old; want a day", old)
 	}
 	o.runFor(60*24*time.Hour, 6*time.Hour)
-	wantEqual(t, "state after two months", o.onlyDelivery().State, store.DeliveryFailed)
+	testkit.Equal(t, "state after two months", o.onlyDelivery().State, store.DeliveryFailed)
 	c.cues = nil
 	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	wantEqual(t, "after a resend", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
+	testkit.Equal(t, "after a resend", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
 
 // An alert that is already a day old at its first attempt, because the relay was down, is
@@ -69,7 +69,7 @@ func TestHeldForADayIsStillTried(t *testing.T) {
 	o.clock.Advance(48 * time.Hour)
 	o.pass()
 	o.runFor(time.Hour, 5*time.Second)
-	wantEqual(t, "arrived", c.count(), "word×1")
+	testkit.Equal(t, "arrived", c.count(), "word×1")
 }
 
 // If a service always asks for an hour's wait, most of a long queue never gets an attempt.
@@ -83,13 +83,13 @@ func TestQueueFailsAfterADayOfErrors(t *testing.T) {
 	o.pass()
 	o.runFor(23*time.Hour, 10*time.Minute)
 	n := o.countBy(byState)
-	wantEqual(t, "before they are a day old", n, "map[pending:100]")
+	testkit.Equal(t, "before they are a day old", fmt.Sprint(n), "map[pending:100]")
 	o.runFor(3*time.Hour, 10*time.Minute)
 	n = o.countBy(byStateAndError)
-	wantEqual(t, "after a day", n, "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
+	testkit.Equal(t, "after a day", fmt.Sprint(n), "map[failed: the channel has accepted no alerts for a day:99 pending: too many requests:1]")
 	o.runFor(10*time.Hour, 10*time.Minute)
 	n = o.countBy(byStateAndError)
-	wantEqual(t, "half a day later", n, "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
+	testkit.Equal(t, "half a day later", fmt.Sprint(n), "map[failed: the channel has accepted no alerts for a day:99 failed: too many requests:1]")
 }
 
 // Deliveries that waited while the machine was suspended do not fail because of errors from
@@ -114,7 +114,7 @@ func TestQueueIsTriedAfterASleep(t *testing.T) {
 		c.cues = c.cues[:tt.again]
 		o.pass()
 		o.runFor(5*time.Hour, 10*time.Minute)
-		wantEqual(t, tt.name, len(c.arrived), 5)
+		testkit.Equal(t, tt.name, len(c.arrived), 5)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		o.alert("deny-list", fmt.Sprint(i), fmt.Sprint("p", i))
 	}
 	o.pass()
-	wantEqual(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
+	testkit.Equal(t, "arrived at the other one", well.count(), "p0×1 p1×1 p2×1")
 	counts := func() string {
 		n := map[string]int{}
 		for _, d := range o.list() {
@@ -146,14 +146,14 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 		}
 		return fmt.Sprint(n)
 	}
-	wantEqual(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
+	testkit.Equal(t, "at the hanging one", counts(), "map[needs-review:1 pending:2]")
 	well.hook = nil
 	o.addAlerts(20, hostSubject)
 	o.runFor(time.Hour, 5*time.Second)
-	wantEqual(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
+	testkit.Equal(t, "at the hanging one an hour later", counts(), "map[needs-review:9 pending:14]")
 	hanging.cues = nil
 	o.runFor(time.Hour, 5*time.Second)
-	wantEqual(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
+	testkit.Equal(t, "once it is well", counts(), "map[delivered:14 needs-review:9]")
 }
 
 // An alert that is raised while one channel hangs reaches the others promptly, in the same pass.
@@ -169,14 +169,14 @@ func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
 			time.AfterFunc(after, func() { o.alert("store-full", after.String(), "urgent") })
 		}
 		o.pass()
-		wantEqual(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
-		wantEqual(t, "arrived at the hanging one", hanging.count(), "word×1")
+		testkit.Equal(t, "the pass took", time.Since(begun).Round(time.Second), 15*time.Second)
+		testkit.Equal(t, "arrived at the hanging one", hanging.count(), "word×1")
 		for i, at := range well.times {
 			if late := at.Sub(begun) - []time.Duration{time.Second, 7 * time.Second}[i]; late > 2*time.Second {
 				t.Errorf("an urgent alert came %s late; want 2s at most", late)
 			}
 		}
-		wantEqual(t, "arrived at the other one", well.count(), "urgent×2")
+		testkit.Equal(t, "arrived at the other one", well.count(), "urgent×2")
 	})
 }
 
@@ -193,7 +193,7 @@ func TestSlowFailureSkipsChannelForThePass(t *testing.T) {
 		c.now, c.hook = o.clock.Now, func(string) { o.clock.Advance(tt.took) }
 		o.addAlerts(5, hostSubject)
 		o.pass()
-		wantEqual(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
+		testkit.Equal(t, fmt.Sprint("attempts of ", tt.took), len(c.times), tt.want)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestSendingStateIsStoredBeforeEachPart(t *testing.T) {
 	o.alert("backup-failed", "", "p1 p2 p3")
 	o.pass()
 	o.runFor(5*time.Second, 5*time.Second)
-	wantEqual(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
+	testkit.Equal(t, "seen", strings.Join(seen, "\n"), `p1: sending since 00, attempt 1, 3 parts, 0 confirmed
 p2: sending since 00, attempt 1, 3 parts, 1 confirmed
 p2: sending since 05, attempt 2, 3 parts, 1 confirmed
 p3: sending since 05, attempt 2, 3 parts, 11 confirmed`)
@@ -236,7 +236,7 @@ func TestWorstPartDecides(t *testing.T) {
 		o := newRig(t, s)
 		o.alert("backup-failed", "", "p1 p2 p3")
 		o.pass()
-		wantEqual(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.onlyDelivery().State, o.onlyDelivery().Confirmed), tt.want)
+		testkit.Equal(t, fmt.Sprint(tt.parts), fmt.Sprintf("%s %b", o.onlyDelivery().State, o.onlyDelivery().Confirmed), tt.want)
 	}
 }
 
@@ -260,7 +260,7 @@ func TestTwoPassesSendOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	wantEqual(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
+	testkit.Equal(t, "arrived", fmt.Sprint(len(c.arrived), strings.Count(c.count(), "×1")), "40 40")
 }
 
 // A second pass waits for the running one until its context ends.
@@ -277,7 +277,7 @@ func TestOnePassAtATime(t *testing.T) {
 	}
 	o.alert("backup-failed", "", "word")
 	o.pass()
-	wantEqual(t, "arrived", c.count(), "word×1")
+	testkit.Equal(t, "arrived", c.count(), "word×1")
 }
 
 // At shutdown, the part in flight may finish, so that it does not need review. The next
@@ -290,10 +290,10 @@ func TestStopLetsAPartArrive(t *testing.T) {
 	o.alert("backup-failed", "", "p1 p2")
 	_, _ = o.Pass(ctx)
 	d := o.onlyDelivery()
-	wantEqual(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
+	testkit.Equal(t, "after the stop", fmt.Sprintf("%s %s %b", c.count(), d.State, d.Confirmed), "p1×1 pending 1")
 	o.start()
 	o.runFor(time.Minute, 5*time.Second)
-	wantEqual(t, "after the next start", c.count()+" "+o.onlyDelivery().State, "p1×1 p2×1 delivered")
+	testkit.Equal(t, "after the next start", c.count()+" "+o.onlyDelivery().State, "p1×1 p2×1 delivered")
 }
 
 // stuckChannel is a channel whose Send blocks until its context ends.
@@ -319,9 +319,9 @@ func TestHangingSendTimesOut(t *testing.T) {
 			}
 			begun := time.Now()
 			_, _ = o.Pass(ctx)
-			wantEqual(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
+			testkit.Equal(t, fmt.Sprint("took, stopped ", stops), time.Since(begun).Round(time.Second), want)
 			d := o.onlyDelivery()
-			wantEqual(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
+			testkit.Equal(t, "then", d.State+": "+d.Error, "needs-review: the channel did not report whether the alert arrived")
 		})
 	}
 }
@@ -337,17 +337,17 @@ func TestRemovedChannel(t *testing.T) {
 	o.start()
 	o.alert("backup-failed", "", "word") // there is no channel to route it to
 	o.pass()
-	wantEqual(t, "alerts left", o.unrouted(), false)
+	testkit.Equal(t, "alerts left", o.unrouted(), false)
 	d := o.onlyDelivery()
-	wantEqual(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
+	testkit.Equal(t, "then", d.State+": "+d.Error, "failed: the channel was removed from the settings")
 	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.runFor(2*time.Hour, time.Minute)
-	wantEqual(t, "after a resend", o.onlyDelivery().State, store.DeliveryFailed)
+	testkit.Equal(t, "after a resend", o.onlyDelivery().State, store.DeliveryFailed)
 	o.set = to(c)
 	o.start()
 	testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 	o.pass()
-	wantEqual(t, "once it is back", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
+	testkit.Equal(t, "once it is back", o.onlyDelivery().State+" "+c.count(), "delivered word×1")
 }
 
 // A faulty channel cannot crash the relay, and its panic or error text is never shown.
@@ -369,7 +369,7 @@ func TestFaultyChannel(t *testing.T) {
 			o.alert("backup-failed", "", "word")
 			o.pass()
 			d := o.onlyDelivery()
-			wantEqual(t, "then", d.State+": "+d.Error, tt.want)
+			testkit.Equal(t, "then", d.State+": "+d.Error, tt.want)
 			if log := o.log.take(); strings.Contains(log, marker) || !strings.Contains(log, d.ID) {
 				t.Errorf("log: got %s; want the delivery, and nothing of the secret", log)
 			}
@@ -397,7 +397,7 @@ func TestChangedSplitFailsDelivery(t *testing.T) {
 	o.start()
 	o.runFor(time.Minute, 5*time.Second)
 	d := o.onlyDelivery()
-	wantEqual(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
+	testkit.Equal(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
 }
 
 // A clock that jumps in either direction causes no duplicates and loses no alerts.
@@ -428,10 +428,10 @@ func TestWrongClock(t *testing.T) {
 			o.clock.Advance(tt.then)
 			o.alert("deny-list", "newer", "newer")
 			o.runFor(3*time.Hour, time.Minute)
-			wantEqual(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
+			testkit.Equal(t, "arrived", c.count(), "again×1 fine×1 in doubt×1 newer×1 new×1 refused×1")
 			n := o.countBy(byState)
 			n[store.DeliveryDelivered] = 0 // these may have been pruned
-			wantEqual(t, "what waits", n, "map[delivered:0 failed:1 needs-review:1]")
+			testkit.Equal(t, "what waits", fmt.Sprint(n), "map[delivered:0 failed:1 needs-review:1]")
 		})
 	}
 }
@@ -446,9 +446,9 @@ func TestFinishedDeliveriesArePruned(t *testing.T) {
 	o.alert("backup-failed", "2", "word")
 	o.pass()
 	o.runFor(29*24*time.Hour, 24*time.Hour)
-	wantEqual(t, "after 29 days", len(o.list()), 2)
+	testkit.Equal(t, "after 29 days", len(o.list()), 2)
 	o.runFor(3*24*time.Hour, 24*time.Hour)
-	wantEqual(t, "after 32 days", o.onlyDelivery().State, store.DeliveryReview)
+	testkit.Equal(t, "after 32 days", o.onlyDelivery().State, store.DeliveryReview)
 }
 
 // A pass is due when an alert or a delivery is waiting, and once an hour.
@@ -460,7 +460,7 @@ func TestDue(t *testing.T) {
 		t.Helper()
 		testkit.NoError(t, o.real.View(t.Context(), func(r store.Reader) error {
 			got, err := o.Due(r, o.clock.Now())
-			wantEqual(t, "due "+what, got, want)
+			testkit.Equal(t, "due "+what, got, want)
 			return err
 		}))
 	}
@@ -488,8 +488,8 @@ func TestTest(t *testing.T) {
 	d, err := o.Test(t.Context(), "ops", "ann")
 	testkit.NoError(t, err)
 	o.pass()
-	wantEqual(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
-	wantEqual(t, "the delivery", o.onlyDelivery().ID+o.onlyDelivery().State, d.ID+store.DeliveryDelivered)
+	testkit.Equal(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
+	testkit.Equal(t, "the delivery", o.onlyDelivery().ID+o.onlyDelivery().State, d.ID+store.DeliveryDelivered)
 	if _, err := o.Test(t.Context(), "pager", "ann"); !errors.Is(err, delivery.ErrNoChannel) {
 		t.Errorf("test of another channel: got %v; want ErrNoChannel", err)
 	}

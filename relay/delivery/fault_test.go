@@ -105,11 +105,11 @@ func TestNothingIsSentAfterUnknownCommit(t *testing.T) {
 		if !errors.Is(err, store.ErrUnknownOutcome) {
 			t.Errorf("%s: got %v after %d commits; want ErrUnknownOutcome of the marker", how, err, f.n)
 		}
-		wantEqual(t, how+": sent", c.count(), "")
+		testkit.Equal(t, how+": sent", c.count(), "")
 		testkit.NoError(t, o.checkSendingIsLocked(o.onlyDelivery()))
 		o.pass()
 		d := o.onlyDelivery()
-		wantEqual(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
+		testkit.Equal(t, how+": after the next pass", fmt.Sprint(c.count(), " ", d.State, " ", d.Attempts), "p1×1 delivered 1")
 	}
 }
 

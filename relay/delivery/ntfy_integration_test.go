@@ -80,8 +80,8 @@ func TestIntegrationNtfyText(t *testing.T) {
 					if d.Parts > 1 {
 						title += fmt.Sprintf(" (%d/%d)", i+1, d.Parts)
 					}
-					wantEqual(t, topic+": title", m.Title, title)
-					wantEqual(t, topic+": priority", m.Priority, 4)
+					testkit.Equal(t, topic+": title", m.Title, title)
+					testkit.Equal(t, topic+": priority", m.Priority, 4)
 				}
 			}
 
@@ -129,7 +129,7 @@ func TestIntegrationNtfyAuthentication(t *testing.T) {
 		checkSafeError(t, ch, err)
 	}
 	_, got := s.messages("alerts")
-	wantEqual(t, "published", got, "token;password;")
+	testkit.Equal(t, "published", got, "token;password;")
 }
 
 // TestIntegrationNtfyRateLimit hits the limit in the middle of a message.
@@ -143,5 +143,5 @@ func TestIntegrationNtfyRateLimit(t *testing.T) {
 	if d.State != store.DeliveryPending || d.Confirmed != 0b11 || !strings.Contains(d.Error, "429 Too Many Requests: limit reached") {
 		t.Errorf("got %s with parts %b confirmed: %s; want pending with two confirmed, and ntfy's reason", d.State, d.Confirmed, d.Error)
 	}
-	wantEqual(t, "next attempt", d.NextAt.Sub(o.clock.Now()), 5*time.Second)
+	testkit.Equal(t, "next attempt", d.NextAt.Sub(o.clock.Now()), 5*time.Second)
 }

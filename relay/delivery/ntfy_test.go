@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // numbered returns n bytes without spaces in which a lost or repeated byte is detectable.
@@ -72,7 +73,7 @@ func TestNtfyResumesHalfSentDeliveries(t *testing.T) {
 				o.start()
 				o.runFor(10*time.Minute, 10*time.Minute)
 			}
-			wantEqual(t, "state", o.onlyDelivery().State, store.DeliveryDelivered)
+			testkit.Equal(t, "state", o.onlyDelivery().State, store.DeliveryDelivered)
 			var got, want string
 			for i, body := range p.bodies {
 				if len(body) > 4095 || !utf8.ValidString(body) {
@@ -107,5 +108,5 @@ func TestNtfySendsAllTextToANewTopic(t *testing.T) {
 	o := newRig(t, to(topic(next)))
 	o.storeHalfSent(topic("old"), []string{numbered("a", 4096), "end"}, 0b1)
 	o.pass()
-	wantEqual(t, "text", strings.Join(p.bodies, ""), o.onlyDelivery().Text)
+	testkit.Equal(t, "text", strings.Join(p.bodies, ""), o.onlyDelivery().Text)
 }

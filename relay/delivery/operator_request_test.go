@@ -73,7 +73,7 @@ func TestManyResendsAreNotLostAtOnce(t *testing.T) {
 		testkit.NoError(t, o.resolve(fmt.Sprint(i), delivery.AsResend))
 	}
 	o.runFor(time.Minute, 2*time.Second)
-	wantEqual(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
+	testkit.Equal(t, "tried within a minute and a half", len(c.times), 3) // 5 s and 25 s apart
 }
 
 // An alert that a rule held for more than a day is sent when due, even if its channel has

@@ -159,8 +159,8 @@ func TestOutcomes(t *testing.T) {
 					if restarted {
 						s.to = map[string]string{"p1": "refused", "p2": "refused", "p3": "refused"}
 						o.pass()
-						wantEqual(t, "state before the restart", o.onlyDelivery().State, store.DeliveryPending)
-						wantEqual(t, "arrived before the restart", s.count(), "")
+						testkit.Equal(t, "state before the restart", o.onlyDelivery().State, store.DeliveryPending)
+						testkit.Equal(t, "arrived before the restart", s.count(), "")
 						s.to = map[string]string{}
 						o.clock.Advance(time.Minute)
 						o.start()
@@ -173,8 +173,8 @@ func TestOutcomes(t *testing.T) {
 						want = tt.best
 					}
 					d := o.onlyDelivery()
-					wantEqual(t, "state", d.State, tt.state)
-					wantEqual(t, "arrived", s.count(), want)
+					testkit.Equal(t, "state", d.State, tt.state)
+					testkit.Equal(t, "arrived", s.count(), want)
 					if text := d.Error + o.log.take(); strings.Contains(text, marker) {
 						t.Errorf("error and log: got %s; want no secret in them", text)
 					}
@@ -183,11 +183,11 @@ func TestOutcomes(t *testing.T) {
 					}
 					o.start()
 					o.runFor(25*time.Hour, time.Hour)
-					wantEqual(t, "arrived after another restart and a day", s.count(), want)
+					testkit.Equal(t, "arrived after another restart and a day", s.count(), want)
 					testkit.NoError(t, o.resolve(d.ID, delivery.AsResend))
 					o.runFor(25*time.Hour, time.Hour)
-					wantEqual(t, "state after a resend", o.onlyDelivery().State, store.DeliveryDelivered)
-					wantEqual(t, "arrived after a resend", s.count(), tt.resolved)
+					testkit.Equal(t, "state after a resend", o.onlyDelivery().State, store.DeliveryDelivered)
+					testkit.Equal(t, "arrived after a resend", s.count(), tt.resolved)
 				})
 			}
 		}

@@ -17,8 +17,8 @@ func TestSetSettingsDuringSend(t *testing.T) {
 	o.alert("disk-low", "", "a b")
 	o.alert("crashed", "", "c")
 	o.runFor(time.Minute, 5*time.Second)
-	wantEqual(t, "old channel", old.count(), "a×1 b×1")
-	wantEqual(t, "new channel", next.count(), "c×1")
+	testkit.Equal(t, "old channel", old.count(), "a×1 b×1")
+	testkit.Equal(t, "new channel", next.count(), "c×1")
 }
 
 func TestSetSettingsFromAndToNone(t *testing.T) {
@@ -28,16 +28,16 @@ func TestSetSettingsFromAndToNone(t *testing.T) {
 	o.SetSettings(to(ops))
 	o.alert("disk-low", "", "a")
 	o.pass()
-	wantEqual(t, "after one attempt", o.onlyDelivery().State, store.DeliveryPending)
+	testkit.Equal(t, "after one attempt", o.onlyDelivery().State, store.DeliveryPending)
 
 	o.SetSettings(to())
 	o.runFor(time.Second, time.Second)
-	wantEqual(t, "without its channel", o.onlyDelivery().State, store.DeliveryFailed)
+	testkit.Equal(t, "without its channel", o.onlyDelivery().State, store.DeliveryFailed)
 
 	o.SetSettings(to(ops))
 	testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 	o.runFor(time.Minute, 5*time.Second)
-	wantEqual(t, "resent", ops.count(), "a×1")
+	testkit.Equal(t, "resent", ops.count(), "a×1")
 }
 
 func TestSetSettingsKeepsBackoffOfSameDestination(t *testing.T) {
@@ -49,8 +49,8 @@ func TestSetSettingsKeepsBackoffOfSameDestination(t *testing.T) {
 	o.pass()
 	o.SetSettings(to(ops))
 	o.pass()
-	wantEqual(t, "same destination", ops.count(), "")
+	testkit.Equal(t, "same destination", ops.count(), "")
 	o.SetSettings(to(moved))
 	o.pass()
-	wantEqual(t, "new destination", moved.count(), "b×1")
+	testkit.Equal(t, "new destination", moved.count(), "b×1")
 }

@@ -55,10 +55,10 @@ func TestSharedStoreSends(t *testing.T) {
 			testkit.NoError(t, err)
 			testkit.NoError(t, st.View(ctx, func(r store.Reader) error {
 				counts, err := r.DeliveryCounts()
-				wantEqual(t, tt.state+" deliveries", counts[tt.state], 1)
+				testkit.Equal(t, tt.state+" deliveries", counts[tt.state], 1)
 				return err
 			}))
-			wantEqual(t, "arrived", ch.count(), tt.arrived)
+			testkit.Equal(t, "arrived", ch.count(), tt.arrived)
 		})
 	}
 }

@@ -31,7 +31,7 @@ func TestNewDestinationGetsAllParts(t *testing.T) {
 				o := newRig(t, to(before))
 				o.alert("backup-failed", "", "p1 p2 p3")
 				o.pass()
-				wantEqual(t, "at first", before.count(), "p1×1")
+				testkit.Equal(t, "at first", before.count(), "p1×1")
 				o.set = to(after)
 				o.start()
 				if tt.how != refused {
@@ -39,7 +39,7 @@ func TestNewDestinationGetsAllParts(t *testing.T) {
 				}
 				o.runFor(time.Minute, 5*time.Second)
 				d := o.onlyDelivery()
-				wantEqual(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
+				testkit.Equal(t, "then", fmt.Sprintf("%s %b %s", d.State, d.Confirmed, after.count()), "delivered 111 "+want)
 			})
 		}
 	}
@@ -52,7 +52,7 @@ func TestNewDestinationGetsAllParts(t *testing.T) {
 	o.start()
 	testkit.NoError(t, o.resolve(o.onlyDelivery().ID, delivery.AsResend))
 	o.pass()
-	wantEqual(t, "as one part", o.onlyDelivery().State+" "+after.count(), "delivered p1 p2×1")
+	testkit.Equal(t, "as one part", o.onlyDelivery().State+" "+after.count(), "delivered p1 p2×1")
 }
 
 // A channel's mark changes with its destination, but not with its other settings.
@@ -88,10 +88,10 @@ func TestSecondVerdict(t *testing.T) {
 			if tried {
 				o.pass()
 			}
-			wantEqual(t, "sent again", o.onlyDelivery().State, store.DeliveryPending)
+			testkit.Equal(t, "sent again", o.onlyDelivery().State, store.DeliveryPending)
 			testkit.NoError(t, o.resolve(o.onlyDelivery().ID, as))
 			o.runFor(time.Hour, time.Minute)
-			wantEqual(t, fmt.Sprintf("%s, tried %v", as, tried), o.onlyDelivery().State+" "+c.count(), state+" word×1")
+			testkit.Equal(t, fmt.Sprintf("%s, tried %v", as, tried), o.onlyDelivery().State+" "+c.count(), state+" word×1")
 		}
 	}
 
@@ -127,8 +127,8 @@ func TestPartlyDeliveredPart(t *testing.T) {
 		for _, d := range o.list() {
 			got = append(got, d.State+": "+d.Error)
 		}
-		wantEqual(t, tt.name, strings.Join(got, ", "), tt.want)
+		testkit.Equal(t, tt.name, strings.Join(got, ", "), tt.want)
 		o.runFor(time.Hour, 5*time.Second)
-		wantEqual(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
+		testkit.Equal(t, tt.name+", an hour later", c.count(), "p1×1 p2×1 p3×1")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Each verdict is tried in each state, followed by two days of passes. The second of the
@@ -56,11 +57,11 @@ func TestResolve(t *testing.T) {
 			}
 			if tt.err == nil && tt.as == delivery.AsResend {
 				d := o.onlyDelivery()
-				wantEqual(t, "resent", fmt.Sprintf("%s %d %q %v %v %b", d.State, d.Attempts, d.Error, d.StartedAt.IsZero(), d.NextAt.Equal(noon), d.Confirmed), `pending 0 "" true true 10`)
+				testkit.Equal(t, "resent", fmt.Sprintf("%s %d %q %v %v %b", d.State, d.Attempts, d.Error, d.StartedAt.IsZero(), d.NextAt.Equal(noon), d.Confirmed), `pending 0 "" true true 10`)
 			}
 			o.pass()
 			o.runFor(48*time.Hour, time.Hour)
-			wantEqual(t, "two days later", strings.TrimSpace(o.onlyDelivery().State+" "+c.count()), tt.then)
+			testkit.Equal(t, "two days later", strings.TrimSpace(o.onlyDelivery().State+" "+c.count()), tt.then)
 			if tt.as == delivery.AsResend && tt.err == nil {
 				if err := o.resolve("A", delivery.AsResend); !errors.Is(err, delivery.ErrResolved) {
 					t.Errorf("a second resend: got %v; want ErrResolved", err)
@@ -94,7 +95,7 @@ func TestEachStartLogsTheBacklog(t *testing.T) {
 	o.log.take()
 	for range 2 {
 		o.clock.Advance(time.Hour)
-		wantEqual(t, "backlog", fmt.Sprint(o.start()), fmt.Sprint(delivery.Backlog{Review: 1, Failed: 1, Since: noon}))
+		testkit.Equal(t, "backlog", fmt.Sprint(o.start()), fmt.Sprint(delivery.Backlog{Review: 1, Failed: 1, Since: noon}))
 		want("a start", "needs_review=1 failed=1 since=2026-10-02T12:00:00Z found_now=0")
 	}
 	o.update(func(tx store.Tx) error {
@@ -105,7 +106,7 @@ func TestEachStartLogsTheBacklog(t *testing.T) {
 	want("a start after a crash", "needs_review=2 failed=1 since=2026-10-02T12:00:00Z found_now=1")
 	for _, d := range o.list() {
 		if d.ID == "A" {
-			wantEqual(t, "what was on its way", fmt.Sprintf("%s since %s, %b: %s", d.State, d.StartedAt.Format("15:04:05"), d.Confirmed, d.Error), "needs-review since 12:00:01, 1: the relay stopped while sending this alert")
+			testkit.Equal(t, "what was on its way", fmt.Sprintf("%s since %s, %b: %s", d.State, d.StartedAt.Format("15:04:05"), d.Confirmed, d.Error), "needs-review since 12:00:01, 1: the relay stopped while sending this alert")
 		}
 	}
 }

@@ -68,7 +68,7 @@ func TestRules(t *testing.T) {
 				got = append(got, d.Channel+" "+d.StartedAt.Format("01-02 15:04"))
 			}
 			slices.Sort(got)
-			wantEqual(t, "sent", strings.Join(got, ", "), tt.want)
+			testkit.Equal(t, "sent", strings.Join(got, ", "), tt.want)
 		})
 	}
 }
@@ -93,7 +93,7 @@ func TestRepeatsAreGrouped(t *testing.T) {
 		first, rest, _ := strings.Cut(text, "\n")
 		got = append(got, fmt.Sprintf("%s %s (%d lines)", c.times[i].UTC().Format("15:04"), first, strings.Count(rest, "\n")+min(len(rest), 1)))
 	}
-	wantEqual(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
+	testkit.Equal(t, "told", strings.Join(got, "\n"), `12:00 no room (0 lines)
 12:00 another subject (0 lines)
 13:00 5 alerts since 2026-10-02 12:10 UTC: (5 lines)
 14:00 6 alerts since 2026-10-02 13:00 UTC: (6 lines)
@@ -126,7 +126,7 @@ func TestFailedDeliveryShortensRepeat(t *testing.T) {
 		if d.State == store.DeliveryDelivered {
 			d.NextAt = d.StartedAt
 		}
-		wantEqual(t, tt.name, d.NextAt.Sub(noon), tt.want)
+		testkit.Equal(t, tt.name, d.NextAt.Sub(noon), tt.want)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestLateAlertHasTimestamp(t *testing.T) {
 	o.alert("summary", "", "away for long")
 	o.clock.Advance(24 * time.Hour)
 	o.pass()
-	wantEqual(t, "told", strings.Join(c.arrived, "\n"), `no room
+	testkit.Equal(t, "told", strings.Join(c.arrived, "\n"), `no room
 2 alerts since 2026-10-02 12:20 UTC:
 2026-10-02 12:20 no room
 2026-10-02 12:40 no room
@@ -160,9 +160,9 @@ func TestRepeatJoinsOnlyUntriedDelivery(t *testing.T) {
 	o.pass()
 	o.alert("disk-low", "", "q1 q2")
 	o.runFor(10*time.Second, 5*time.Second)
-	wantEqual(t, "arrived", c.count(), "p1×1 p2×1")
+	testkit.Equal(t, "arrived", c.count(), "p1×1 p2×1")
 	o.runFor(2*time.Hour, time.Minute)
-	wantEqual(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
+	testkit.Equal(t, "arrived later", c.count(), "p1×1 p2×1 q1×1 q2×1")
 }
 
 // A retry that falls in a quiet period waits for its end.
@@ -174,7 +174,7 @@ func TestRetriesAreQuiet(t *testing.T) {
 	o.clock.Set(at("2026-10-02 21:59").Add(59 * time.Second))
 	o.alert("summary", "", "word")
 	o.pass()
-	wantEqual(t, "next", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	testkit.Equal(t, "next", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
 }
 
 // Quiet periods do not delay tests and resends, even across retries and restarts.
@@ -204,9 +204,9 @@ func TestOperatorRequestsIgnoreQuiet(t *testing.T) {
 				o.start()
 				o.runFor(15*time.Minute, time.Second)
 				d := o.onlyDelivery()
-				wantEqual(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
+				testkit.Equal(t, "a quarter of an hour later", fmt.Sprintf("%s after %d attempts in %v", d.State, d.Attempts, d.StartedAt.Sub(asked)), "delivered after 5 attempts in 12m30s")
 				if !test {
-					wantEqual(t, "arrived", c.count(), "p1×1 p2×1")
+					testkit.Equal(t, "arrived", c.count(), "p1×1 p2×1")
 				}
 			})
 		}
@@ -249,8 +249,8 @@ func TestDeliveryWithoutRuleIsDiscarded(t *testing.T) {
 			o.start()
 			o.runFor(10*time.Hour, 5*time.Second)
 			d := to("gone")
-			wantEqual(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
-			wantEqual(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
+			testkit.Equal(t, "to the channel", strings.TrimSpace(d.State+": "+d.Error+" "+gone.count()), tt.want)
+			testkit.Equal(t, "to the one that the rule names", to("stays").State+" "+stays.count(), "delivered word×1")
 		})
 	}
 }
@@ -266,9 +266,9 @@ func TestQuietHoldsOverdueDelivery(t *testing.T) {
 	})
 	o.clock.Set(at("2026-10-03 02:00"))
 	o.pass()
-	wantEqual(t, "arrived", c.count(), "")
-	wantEqual(t, "due", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
+	testkit.Equal(t, "arrived", c.count(), "")
+	testkit.Equal(t, "due", o.onlyDelivery().NextAt.Format("01-02 15:04"), "10-03 07:00")
 	o.clock.Set(at("2026-10-03 07:00"))
 	o.pass()
-	wantEqual(t, "arrived in the morning", c.count(), "word×1")
+	testkit.Equal(t, "arrived in the morning", c.count(), "word×1")
 }

@@ -19,12 +19,12 @@ func TestParseSettings(t *testing.T) {
 	s, err := delivery.ParseSettings([]byte(`{"channels":{"ops":`+hook+`,"mail":{"type":"smtp","host":"mail.example","from":"relay@example.com","to":["ops@example.com"]}},
 		"rules":[{"kinds":["backup-failed","drill-failed"],"channels":["ops"],"quiet":"22:00-07:00","repeat":"90m"},{}],"best_effort":true}`), delivery.ChannelOptions{})
 	testkit.NoError(t, err)
-	wantEqual(t, "channels", s.Channels[0].Name()+" "+s.Channels[1].Name(), "mail ops")
-	wantEqual(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {Repeat: time.Hour}})
-	wantEqual(t, "best effort", s.BestEffort, true)
+	testkit.Equal(t, "channels", s.Channels[0].Name()+" "+s.Channels[1].Name(), "mail ops")
+	testkit.EqualPrinted(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {Repeat: time.Hour}})
+	testkit.Equal(t, "best effort", s.BestEffort, true)
 	for _, none := range []string{"", "{}", `{"channels":null,"rules":null}`, `{"channels":[],"rules":{}}`} {
 		s, err := delivery.ParseSettings([]byte(none), delivery.ChannelOptions{})
-		wantEqual(t, none, fmt.Sprint(len(s.Channels), len(s.Rules), err), "0 0 <nil>")
+		testkit.Equal(t, none, fmt.Sprint(len(s.Channels), len(s.Rules), err), "0 0 <nil>")
 	}
 }
 
@@ -120,9 +120,9 @@ func TestSettingsInOrdinaryForms(t *testing.T) {
 		"mail":{"type":"SMTP","host":"mail.example ","port":"587","encryption":"STARTTLS","from":"r@example.com","to":"a@example.com, b@example.com"}},
 		"rules":{"kinds":"Backup_Failed","channels":"OPS","quiet":"22:00 – 7:00 UTC","repeat":"2 days"}}`), delivery.ChannelOptions{})
 	testkit.NoError(t, err)
-	wantEqual(t, "destinations", s.Channels[0].To()+"; "+s.Channels[1].To(), "a@example.com, b@example.com; hooks.example")
-	wantEqual(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 48 * time.Hour}})
-	wantEqual(t, "best effort", s.BestEffort, true)
+	testkit.Equal(t, "destinations", s.Channels[0].To()+"; "+s.Channels[1].To(), "a@example.com, b@example.com; hooks.example")
+	testkit.EqualPrinted(t, "rules", s.Rules, []delivery.Rule{{Kinds: []string{"backup-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 48 * time.Hour}})
+	testkit.Equal(t, "best effort", s.BestEffort, true)
 }
 
 func TestSettingsReportEveryError(t *testing.T) {
@@ -134,5 +134,5 @@ func TestSettingsReportEveryError(t *testing.T) {
 		place, _, _ := strings.Cut(err.Error(), ": ")
 		places = append(places, place)
 	}
-	wantEqual(t, "errors", places, []string{`unknown key "typo"`, "channel Ops", "channel ops", "rule 2", "rule 3"})
+	testkit.EqualSlices(t, "errors", places, []string{`unknown key "typo"`, "channel Ops", "channel ops", "rule 2", "rule 3"})
 }

@@ -66,17 +66,17 @@ func TestIntegrationMailpit(t *testing.T) {
 			testkit.NoError(t, s.send(tt.encryption, marker, m))
 			var list struct{ Total int }
 			s.api("messages", &list)
-			wantEqual(t, "messages", list.Total, 1)
+			testkit.Equal(t, "messages", list.Total, 1)
 			var got struct {
 				Subject, Text, MessageID, Username string
 				To                                 []struct{ Address string }
 			}
 			s.api("message/latest", &got)
-			wantEqual(t, "subject", got.Subject, "relay.example.org: backup-failed "+m.Subject)
-			wantEqual(t, "text", strings.ReplaceAll(got.Text, "\r\n", "\n"), m.Text+"\n")
-			wantEqual(t, "Message-ID", got.MessageID, m.ID+".1@example.org")
-			wantEqual(t, "user", got.Username, "relay")
-			wantEqual(t, "recipients", got.To, "[{ann@example.org} {bob@example.org}]")
+			testkit.Equal(t, "subject", got.Subject, "relay.example.org: backup-failed "+m.Subject)
+			testkit.Equal(t, "text", strings.ReplaceAll(got.Text, "\r\n", "\n"), m.Text+"\n")
+			testkit.Equal(t, "Message-ID", got.MessageID, m.ID+".1@example.org")
+			testkit.Equal(t, "user", got.Username, "relay")
+			testkit.Equal(t, "recipients", fmt.Sprint(got.To), "[{ann@example.org} {bob@example.org}]")
 		})
 	}
 }

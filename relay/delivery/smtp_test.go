@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const mailSettings = `{"type":"smtp","host":"127.0.0.1","port":%s,"encryption":%q,"user":"relay","password":"` + marker + `","from":"relay@example.org","to":["ann@example.org","bob@example.org"]}`
@@ -184,15 +185,15 @@ func TestOneRejectedRecipient(t *testing.T) {
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
 		o := newRig(t, to(ch))
 		o.alert("backup-failed", "", "x")
-		wantEqual(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
+		testkit.Equal(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
 		reported := "the mail server rejected ann@example.org: " + tt.said
 		d := o.onlyDelivery()
-		wantEqual(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+reported)
+		testkit.Equal(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+reported)
 		if log := o.log.take(); !strings.Contains(log, "alert delivered to only some recipients") || !strings.Contains(log, reported) || strings.Contains(log, marker) {
 			t.Errorf("log: got %s; want the address that was refused", log)
 		}
 		_, body, _ := strings.Cut(s.received()[0], "\r\n\r\n")
 		got, _ := io.ReadAll(quotedprintable.NewReader(strings.NewReader(body)))
-		wantEqual(t, "the mail", string(got), "x\r\n\r\nT"+reported[1:]+"\r\n")
+		testkit.Equal(t, "the mail", string(got), "x\r\n\r\nT"+reported[1:]+"\r\n")
 	}
 }

@@ -83,9 +83,9 @@ func TestStormOfOneSubject(t *testing.T) {
 	}
 	o.runFor(time.Hour, 10*time.Minute)
 	all := o.list()
-	wantEqual(t, "deliveries", len(all), 2)
-	wantEqual(t, "alerts in the second", all[1].Alerts, n)
-	wantEqual(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
+	testkit.Equal(t, "deliveries", len(all), 2)
+	testkit.Equal(t, "alerts in the second", all[1].Alerts, int64(n))
+	testkit.Equal(t, "its text", all[1].Text, fmt.Sprintf(`%d alerts since 2026-10-02 12:00 UTC, the first 9 and the last:
 2026-10-02 12:00 host 0 is denied
 2026-10-02 12:00 host 1 is denied
 2026-10-02 12:00 host 2 is denied
@@ -96,7 +96,7 @@ func TestStormOfOneSubject(t *testing.T) {
 2026-10-02 12:00 host 7 is denied
 2026-10-02 12:00 host 8 is denied
 2026-10-02 12:00 host %d is denied`, n, n-1))
-	wantEqual(t, "arrived", len(c.arrived), 2)
+	testkit.Equal(t, "arrived", len(c.arrived), 2)
 }
 
 // Each subject gets its own delivery until 10,000 are pending. After that, one delivery
@@ -117,11 +117,11 @@ func TestStormOfManySubjects(t *testing.T) {
 		o.pass()
 	}
 	all := o.list()
-	wantEqual(t, "deliveries", len(all), 10_001)
+	testkit.Equal(t, "deliveries", len(all), 10_001)
 	most := slices.MaxFunc(all, func(a, b store.Delivery) int { return cmp.Compare(a.Alerts, b.Alerts) })
-	wantEqual(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
-	wantEqual(t, "most deliveries in one transaction", w.most, 200)
-	wantEqual(t, "arrived at a channel that asked for an hour", c.count(), "")
+	testkit.Equal(t, "the largest one", fmt.Sprintf("%q %d", most.Subject, most.Alerts), `"" 1000`)
+	testkit.Equal(t, "most deliveries in one transaction", w.most, 200)
+	testkit.Equal(t, "arrived at a channel that asked for an hour", c.count(), "")
 }
 
 // A backlog arrives in order and without duplicates, at 100 deliveries per channel and pass.
@@ -142,7 +142,7 @@ func TestBacklogDrains(t *testing.T) {
 	o.addAlerts(n, hostSubject)
 	for i := range (n + 99) / 100 {
 		o.pass()
-		wantEqual(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
+		testkit.Equal(t, fmt.Sprint("arrived after pass ", i+1), len(chats[0].arrived), min(100*(i+1), n))
 		o.clock.Advance(5 * time.Second)
 	}
 	for _, c := range chats {

@@ -1,10 +1,7 @@
 package host
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -14,8 +11,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,12 +48,12 @@ func (a *crashTrigger) Update(ctx context.Context, fn func(store.Tx) error) erro
 	err := a.Store.Update(ctx, func(tx store.Tx) error {
 		err := fn(tx)
 		if err == nil && a.At == call+":committing" {
-			die()
+			testkit.KillSelf()
 		}
 		return err
 	})
 	if err == nil && a.At == call+":committed" {
-		die()
+		testkit.KillSelf()
 	}
 	return err
 }
@@ -72,7 +67,7 @@ func (a *crashTrigger) wrapHandler(next http.Handler) http.Handler {
 		a.call.Store(&call)
 		if call != "" && a.At == call+":answering" {
 			next.ServeHTTP(httptest.NewRecorder(), in)
-			die()
+			testkit.KillSelf()
 		}
 		next.ServeHTTP(out, in)
 	})
@@ -116,14 +111,8 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.w.t.Helper()
 	r.Stop()
 	task := childTask{Do: "relay", Relayed: relayTask{Dir: r.Dir, Key: r.Key.Seed(), Now: r.w.clock.Now().UnixMilli(), At: point, By: by.Key().String()}}
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(testkit.Must(json.Marshal(task))))
-	cmd.Stderr = os.Stderr
-	stdin, stdout := testkit.Must(cmd.StdinPipe()), testkit.Must(cmd.StdoutPipe())
-	testkit.NoError(r.w.t, cmd.Start())
-	line, err := bufio.NewReader(stdout).ReadString('\n')
-	testkit.NoError(r.w.t, err)
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(strings.TrimSpace(line))))
+	child := task.start(r.w.t)
+	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(child.ReadLine())))
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	proxy.ErrorHandler = func(out http.ResponseWriter, _ *http.Request, _ error) {
 		if c, _, err := out.(http.Hijacker).Hijack(); err == nil {
@@ -136,11 +125,9 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 
 	during()
 
-	testkit.NoError(r.w.t, stdin.Close())
-	err = cmd.Wait()
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != -1 {
-		r.w.t.Errorf("the relay at %s: got %v; want it killed there", point, err)
+	child.CloseStdin()
+	if _, killed := child.Wait(); !killed {
+		r.w.t.Errorf("the relay at %s: it exited; want it killed there", point)
 	}
 	r.Start()
 }

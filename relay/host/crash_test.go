@@ -1,15 +1,13 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,30 +37,23 @@ type childTask struct {
 }
 
 func TestMain(m *testing.M) {
-	v := os.Getenv(crashChildEnv)
-	if v == "" {
-		os.Exit(m.Run())
-	}
-	var task childTask
-	err := json.Unmarshal([]byte(v), &task)
-	if err == nil && task.Do == "relay" {
-		err = task.Relayed.run()
-	} else if err == nil {
-		err = task.run()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
+	testkit.ChildMain(crashChildEnv, func(v string) error {
+		var task childTask
+		if err := json.Unmarshal([]byte(v), &task); err != nil {
+			return err
+		}
+		if task.Do == "relay" {
+			return task.Relayed.run()
+		}
+		return task.run()
+	})
+	os.Exit(m.Run())
 }
 
-// die kills this process without closing files or running deferred calls.
-func die() {
-	if p, err := os.FindProcess(os.Getpid()); err == nil {
-		_ = p.Kill()
-	}
-	time.Sleep(time.Hour) // wait for the signal; select{} could exit with a deadlock error
+// start starts a child process that performs the task.
+func (c childTask) start(t testing.TB) *testkit.Child {
+	t.Helper()
+	return testkit.StartChild(t, testkit.Command(crashChildEnv+"="+string(testkit.Must(json.Marshal(c)))))
 }
 
 // run performs the task on the home and prints the result as JSON.
@@ -74,7 +65,7 @@ func (c childTask) run() error {
 	}
 	h.crashPoint = func(point string) {
 		if point == c.At {
-			die()
+			testkit.KillSelf()
 		}
 	}
 	if c.Group > 0 {
@@ -102,20 +93,13 @@ func (h *testHost) child(c childTask, out any) {
 		h.lan.port.Store(port)
 		testkit.NoError(h.w.t, h.db.Check(context.Background()))
 	}()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(testkit.Must(json.Marshal(c))))
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
-	var exit *exec.ExitError
-	killed := errors.As(err, &exit) && exit.ExitCode() == -1
+	lines, killed := c.start(h.w.t).Wait()
+	output := strings.Join(lines, "\n")
 	switch {
-	case c.At != "" && !killed:
-		h.w.t.Errorf("crash point %s: got %v with output %s%s; want the child killed", c.At, err, stdout.String(), stderr.String())
-	case c.At == "" && err != nil:
-		h.w.t.Errorf("%s in a child: %v\n%s", c.Do, err, stderr.String())
-	case c.At == "":
-		testkit.NoError(h.w.t, json.Unmarshal(stdout.Bytes(), out))
+	case killed != (c.At != ""):
+		h.w.t.Errorf("crash point %q: got killed %t with output %s; want %t", c.At, killed, output, !killed)
+	case !killed:
+		testkit.NoError(h.w.t, json.Unmarshal([]byte(output), out))
 	}
 }
 

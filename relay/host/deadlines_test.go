@@ -23,7 +23,7 @@ func TestSleepIsNotAFailure(t *testing.T) {
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 	testkit.Equal(t, "did", beta.confirmation(got, "reviewer@alpha").Did, "merged")
-	sameList(t, "alerts", alpha.alerts("builder"))
+	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)
 }
 
 func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
@@ -38,7 +38,7 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	testkit.Must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
 	runRounds(alpha)
 	wantConfirmedOnce(alpha, beta, msg)
-	sameList(t, "alerts", alpha.alerts("builder"))
+	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)
 }
 
 func TestHostThatRunsDailyGivesUpWithTheCause(t *testing.T) {

@@ -79,7 +79,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	r := alpha.tick()
 	testkit.Equal(t, "sent", r.LAN.Sent, 1)
 	testkit.Equal(t, "failed", r.LAN.Failed, 0)
-	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
+	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), []string{"delivered"})
 	testkit.Equal(t, "alpha shows", alpha.routeState(s.ID), "handed-over")
 
 	rr := beta.tick().Receipts
@@ -94,7 +94,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.Equal(t, "body", m.Body, "at this")
 	_, err = beta.Ack(ctx, "reviewer", s.ID, "fine", "merged it")
 	testkit.NoError(t, err)
-	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "read", "acked")
+	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), []string{"read", "acked"})
 	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 2)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
 	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock.Now(), Note: "fine", Did: "merged it"})
@@ -108,7 +108,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.NoError(t, err)
 	_, err = beta.Ack(ctx, "helper", local.ID, "", "")
 	testkit.NoError(t, err)
-	sameList(t, "beta's pending receipts for local mail", beta.pendingReceipts())
+	testkit.EqualSlices(t, "beta's pending receipts for local mail", beta.pendingReceipts(), nil)
 
 	bare, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"helper"}, Subject: "whoever"})
 	testkit.NoError(t, err)
@@ -116,17 +116,6 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.Equal(t, "before it reports", alpha.confirmation(bare.ID, "helper@beta").State, "")
 	beta.tick()
 	testkit.Equal(t, "once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
-}
-
-func sameList(t *testing.T, what string, got []string, want ...string) {
-	t.Helper()
-	if len(got) != len(want) {
-		t.Errorf("%s: got %v; want %v", what, got, want)
-		return
-	}
-	for i := range got {
-		testkit.Equal(t, what, got[i], want[i])
-	}
 }
 
 func TestReceiptVerification(t *testing.T) {
@@ -169,7 +158,7 @@ func TestReceiptVerification(t *testing.T) {
 	} {
 		results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, [][]byte{tc.raw})
 		testkit.NoError(t, err)
-		sameList(t, tc.name, results, tc.want)
+		testkit.EqualSlices(t, tc.name, results, []string{tc.want})
 	}
 	c := alpha.confirmation(msg, "reviewer@beta")
 	testkit.Equal(t, "in the end", c.State+" "+c.Note, "acked done")
@@ -208,7 +197,7 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 	beta.Host.opts.RelayURL = "" // a relay would take the receipt
 	beta.tickHourlyFor(73 * time.Hour)
 	beta.tick()
-	sameList(t, "after 73 h", beta.pendingReceipts())
+	testkit.EqualSlices(t, "after 73 h", beta.pendingReceipts(), nil)
 	testkit.Equal(t, "audited", beta.auditCount("receipt.expired"), 1)
 	testkit.Equal(t, "alpha shows", alpha.routeState(msg), "handed-over")
 }
@@ -225,7 +214,7 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	step := func(what string, do func() error, owes []string, shows string) {
 		t.Helper()
 		testkit.NoError(t, do())
-		sameList(t, what+": pending receipts", beta.pendingReceipts(), owes...)
+		testkit.EqualSlices(t, what+": pending receipts", beta.pendingReceipts(), owes)
 		beta.tick()
 		testkit.Equal(t, what+": alpha shows", alpha.confirmation(msg, "reviewer@beta").State, shows)
 	}
@@ -265,10 +254,10 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	}))
 	results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, all)
 	testkit.NoError(t, err)
-	sameList(t, "results", results, "accepted", "stale", "stale")
+	testkit.EqualSlices(t, "results", results, []string{"accepted", "stale", "stale"})
 	testkit.Equal(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
 	testkit.Equal(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
-	sameList(t, "beta's pending receipts", beta.pendingReceipts())
+	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), nil)
 }
 
 // A duplicate message gets a new receipt, whose bytes then stay the same.
@@ -340,7 +329,7 @@ func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	alpha.relayPassOnly()
 	testkit.Equal(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
 	testkit.Equal(t, "a duplicate at beta", beta.relayPassOnly().Duplicates, 1)
-	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
+	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), []string{"delivered"})
 	testkit.Equal(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 	alpha.relayPassOnly()
 	testkit.Equal(t, "settled", alpha.sentState(msg), "settled")

@@ -39,7 +39,7 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 			sign(w, alpha, beta)
 			runRounds(alpha, beta)
 			wantConfirmedOnce(alpha, beta, msg)
-			sameList(t, "alerts", alpha.alerts("builder"))
+			testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)
 		})
 	}
 }
@@ -109,7 +109,7 @@ func TestConflictIsNotUndelivered(t *testing.T) {
 	alpha.wantHealthy()
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
-	sameList(t, "alerts", alpha.alerts("builder"))
+	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)
 }
 
 func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
@@ -143,7 +143,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	beta.lanUp.Store(false)
 	alpha.tickHourlyFor(80 * time.Hour)
 	testkit.Equal(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
-	sameList(t, "alerts", alpha.alerts("builder"))
+	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)
 	beta.lanUp.Store(true)
 	w.clock.Advance(hostdb.MaxResend)
 	runRounds(alpha, beta)

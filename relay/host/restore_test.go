@@ -339,7 +339,7 @@ func TestRecoveryStory(t *testing.T) {
 	beta.openTestSession() // sends the new key and sender list to the relay
 	results, err := alpha.Rotate(context.Background(), beta.records())
 	testkit.NoError(t, err)
-	sameList(t, "the LAN record", results, "rotated")
+	testkit.EqualSlices(t, "the LAN record", results, []string{"rotated"})
 	first, key := w.relay.adRecord(beta), beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
 	w.clock.Advance(time.Second)

@@ -80,7 +80,7 @@ func TestOwnRotationWithMailQueued(t *testing.T) {
 
 	results, err := beta.Rotate(ctx, alpha.records())
 	testkit.NoError(t, err)
-	sameList(t, "the LAN record", results, "rotated")
+	testkit.EqualSlices(t, "the LAN record", results, []string{"rotated"})
 	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
 	testkit.Equal(t, "inbox", beta.inbox(), 1)
 }
@@ -300,7 +300,7 @@ func TestPeerRotationVerification(t *testing.T) {
 	} {
 		results, err := alpha.Rotate(ctx, [][]byte{tc.record})
 		testkit.NoError(t, err)
-		sameList(t, tc.name, results, tc.want)
+		testkit.EqualSlices(t, tc.name, results, []string{tc.want})
 	}
 	testkit.Equal(t, "audited", alpha.auditCount("peer.rotated"), 3)
 	testkit.Equal(t, "retired", alpha.count("retired_keys"), 3)

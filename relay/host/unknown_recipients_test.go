@@ -49,13 +49,13 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	msg := alpha.sendBytes(1, "reveiwer").ID
 	runRounds(alpha)
-	sameList(t, "early alerts", alpha.alerts("builder"))
+	testkit.EqualSlices(t, "early alerts", alpha.alerts("builder"), nil)
 	w.clock.Advance(2 * hostdb.NameWait)
 	alpha.tick()
 	testkit.Equal(t, "state", alpha.routeState(msg), "unconfirmed")
 	beta.tick()
 	testkit.Equal(t, "state after a late report", alpha.routeState(msg), "unconfirmed")
-	sameList(t, "alerts", alpha.alerts("builder"), "Undelivered/unconfirmed to reveiwer: s")
+	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), []string{"Undelivered/unconfirmed to reveiwer: s"})
 }
 
 func TestOlderSenderGetsNoReport(t *testing.T) {

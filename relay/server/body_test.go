@@ -192,7 +192,7 @@ func TestClientThatNeverReads(t *testing.T) {
 	fill(r, alpha, beta, 5)
 	for _, target := range []string{"/v2/relay/items?after=0", "/v1/relay/messages?after=0"} {
 		c := r.dial()
-		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.NoError(t, c.(*net.TCPConn).SetReadBuffer(4096))
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", target, nil)))
 		path, _, _ := strings.Cut(target, "?")
 		testkit.WaitUntil(t, "the handler has ended", func() bool {
@@ -219,7 +219,7 @@ func TestUnreadPullsAreBounded(t *testing.T) {
 	fill(r, alpha, gamma, 1)
 	for range 40 {
 		c := r.dial()
-		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.NoError(t, c.(*net.TCPConn).SetReadBuffer(4096))
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 	}
 	testkit.WaitUntil(t, "all but four were refused", func() bool {

@@ -56,7 +56,7 @@ func TestGeneratedParkedPolls(t *testing.T) {
 			clients := make([]*rawClient, 40)
 			for i := range clients {
 				c := &rawClient{host: r.enrol(fmt.Sprint("host-", i)), Conn: r.dial()}
-				testkit.Must(0, c.SetDeadline(time.Now().Add(100*time.Second)))
+				testkit.NoError(t, c.SetDeadline(time.Now().Add(100*time.Second)))
 				if secure {
 					c.Conn = tls.Client(c.Conn, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
 				}
@@ -204,7 +204,7 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, noRates, times(server.Timeouts{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
 			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
-			testkit.Must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+			testkit.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 			testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
 			testkit.WaitUntil(t, "the upload has its memory", func() bool { return !r.server.CanUpload(size) })
 			testkit.WaitUntil(t, "another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })

@@ -135,7 +135,7 @@ func TestFrontIsBounded(t *testing.T) {
 		}
 		f := newFront(t, times)
 		c := testkit.Must(net.Dial("tcp", f.Addr))
-		testkit.Must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
+		testkit.NoError(t, c.SetDeadline(time.Now().Add(15*time.Second)))
 		testkit.Must(io.WriteString(c, head))
 		text, err := io.ReadAll(c) // ends when the front closes it
 		if err != nil {

@@ -80,7 +80,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	r.call(h, "POST", "/v1/relay/enc-key", v1Key).wantStatus(200)
 	r.call(h, "POST", "/v2/relay/pairing/offers", offer).wantStatus(200)
 	_, _, err := r.Relay.SetMove(r.t.Context(), "https://relay.example", relay.Action{Actor: "test", Reason: "test"})
-	testkit.Must(0, err)
+	testkit.NoError(r.t, err)
 
 	get := func(query ...string) []sample { return []sample{{query: strings.Join(query, "&"), body: fixed(m{})}} }
 	return map[string][]sample{

@@ -77,15 +77,15 @@ func withUnknownFields(body m) m {
 // has quotas.
 func (r *rig) storedBytes() func() int {
 	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(r.Dir, sqlite.FileName)+"?mode=ro"))
-	r.t.Cleanup(func() { testkit.Must(0, db.Close()) })
+	r.t.Cleanup(func() { testkit.NoError(r.t, db.Close()) })
 	var sum string
-	testkit.Must(0, db.QueryRow(`SELECT group_concat(format('(SELECT total(%s) FROM "%s")', sizes, name), '+') FROM (
+	testkit.NoError(r.t, db.QueryRow(`SELECT group_concat(format('(SELECT total(%s) FROM "%s")', sizes, name), '+') FROM (
 		SELECT t.name, group_concat(format('ifnull(octet_length("%s"), 0)', c.name), '+') AS sizes
 		FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND c.name <> 'wire' GROUP BY t.name)`).Scan(&sum))
 	query := testkit.Must(db.Prepare("SELECT CAST(" + sum + " AS INTEGER)"))
 	return func() (n int) {
-		testkit.Must(0, r.Relay.WriteHeartbeat(r.t.Context())) // saves the rejections
-		testkit.Must(0, query.QueryRow().Scan(&n))
+		testkit.NoError(r.t, r.Relay.WriteHeartbeat(r.t.Context())) // saves the rejections
+		testkit.NoError(r.t, query.QueryRow().Scan(&n))
 		return n
 	}
 }

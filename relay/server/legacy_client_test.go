@@ -108,7 +108,7 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 	if s.database == "" {
 		s.shutDown()
 		saved := s.t.TempDir()
-		testkit.Must(0, os.CopyFS(saved, os.DirFS(s.Dir)))
+		testkit.NoError(s.t, os.CopyFS(saved, os.DirFS(s.Dir)))
 		s.start()
 		return func() {
 			s.shutDown()
@@ -119,12 +119,12 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 	}
 	var list store.SenderList
 	var state []byte
-	testkit.Must(0, s.stores[0].View(ctx, func(v store.Reader) error {
+	testkit.NoError(s.t, s.stores[0].View(ctx, func(v store.Reader) error {
 		list, state = testkit.Must(v.SenderList(h.Pub())), testkit.Must(v.State(h.stateRow()))
 		return nil
 	}))
 	return func() {
-		testkit.Must(0, s.stores[0].Update(ctx, func(tx store.Tx) error {
+		testkit.NoError(s.t, s.stores[0].Update(ctx, func(tx store.Tx) error {
 			testkit.Must(0, tx.PutSenderList(list))
 			return tx.SetState(h.stateRow(), state)
 		}))

@@ -136,7 +136,7 @@ func TestLegacyBacklogGetsThrough(t *testing.T) {
 func (s *site) announcePush(h *legacyHost, length int) {
 	c := s.dial()
 	testkit.Must(io.WriteString(c, s.rawHead(h.Host, "POST", "/v2/relay/items", nil, fmt.Sprint("Content-Length: ", length))))
-	testkit.Must(0, c.(*net.TCPConn).CloseWrite())
+	testkit.NoError(s.t, c.(*net.TCPConn).CloseWrite())
 	testkit.Must(c.Read(make([]byte, 1)))
 }
 
@@ -198,7 +198,7 @@ func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
 			s.run(5, waiting...)
 		}
 		_, invite, err := s.Relay.CreateInvite(t.Context(), 1, time.Hour, byOperator)
-		testkit.Must(0, err)
+		testkit.NoError(t, err)
 		s.newHost("invited").tryEnrol(invite).wantStatus(200)
 		testkit.Equal(t, "enrolments of a waiting host", waiting[5].enrolments, 0)
 	})

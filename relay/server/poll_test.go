@@ -150,7 +150,7 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 	r.wantLongPolls(1)
 	for range 4 { // all the pages that one host may hold
 		c := r.dial()
-		testkit.Must(0, c.(*net.TCPConn).SetReadBuffer(4096))
+		testkit.NoError(t, c.(*net.TCPConn).SetReadBuffer(4096))
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 		testkit.Equal(t, "status", testkit.Must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
 		defer c.Close()

@@ -64,7 +64,7 @@ func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
 	list, _ := wire.MakeSenderList(h.Key, senders, t0)
 	newer, _ := wire.MakeSenderList(h.Key, senders, t0.Add(time.Second))
 	const size = 4 << 20
-	testkit.Must(0, r.Store.Update(t.Context(), func(tx store.Tx) error {
+	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
 		ad, list := padRecord(ad, size), padRecord(list, size)
 		return cmp.Or(tx.PutEncAd(h.Pub(), store.EncAd{Record: ad, Sig: h.Key.Sign(ad), At: t0}),
 			tx.PutSenderList(store.SenderList{Target: h.Pub(), Senders: senders, IAT: t0, Record: list, Sig: h.Key.Sign(list)}))
@@ -87,7 +87,7 @@ func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
 func TestLookupPagesOversizedRotations(t *testing.T) {
 	r := newRig(t)
 	h, first := r.enrol("alpha"), r.enrol("beta").Pub()
-	testkit.Must(0, r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
+	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i, old := byte(1), first; i < 10 && err == nil; i, old = i+1, (wire.PublicKey{i}) {
 			_, err = tx.Rotate(store.Rotation{Old: old, New: wire.PublicKey{i}, Name: "beta", Record: padRecord([]byte(`{"v":1}`), 32<<10), At: t0})
 		}

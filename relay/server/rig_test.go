@@ -413,7 +413,7 @@ func (r *rig) dial() net.Conn {
 	r.t.Helper()
 	c := testkit.Must(net.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	testkit.Must(0, c.SetDeadline(time.Now().Add(15*time.Second)))
+	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(15*time.Second)))
 	return c
 }
 

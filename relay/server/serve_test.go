@@ -78,14 +78,14 @@ func TestHealth(t *testing.T) {
 	r.Clock.Advance(3 * relay.HeartbeatInterval)
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-	testkit.Must(0, r.Relay.WriteHeartbeat(t.Context()))
+	testkit.NoError(t, r.Relay.WriteHeartbeat(t.Context()))
 	r.call(nil, "GET", "/readyz?x=1", nil).wantStatus(200)
 }
 
 func TestClosedStore(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	testkit.Must(0, r.Store.Close())
+	testkit.NoError(t, r.Store.Close())
 	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["the store cannot be read: check the relay's log"]}`)
 	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	r.call(alpha, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "STOPPING")

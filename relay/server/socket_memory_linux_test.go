@@ -47,7 +47,7 @@ func (r *rig) dialSlowReader() net.Conn {
 	}}
 	c := testkit.Must(dialer.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	testkit.Must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(time.Minute)))
 	return c
 }
 
@@ -120,7 +120,7 @@ func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
 	alpha := r.enrol("alpha")
 	fill(r, alpha, alpha, 8)
 	c := r.dial()
-	testkit.Must(0, c.SetDeadline(time.Now().Add(2*time.Minute)))
+	testkit.NoError(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
 	body, client := padded(4<<20), &rawClient{host: alpha, reader: bufio.NewReader(c)}
 	upload := r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprint("Content-Length: ", len(body))) + string(body)
 	testkit.Must(io.WriteString(c, upload))
@@ -130,7 +130,7 @@ func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
 	testkit.Must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil)))
 	uploads := []byte(strings.Repeat(upload, 4))
 	testkit.Must(c.Write(uploads[:32<<10]))
-	testkit.Must(0, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
+	testkit.NoError(t, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
 	if _, err := c.Write(uploads[32<<10:]); !os.IsTimeout(err) {
 		t.Fatalf("got %v; want the upload to block", err)
 	}

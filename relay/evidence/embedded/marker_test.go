@@ -13,13 +13,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func (r *fileRig) wantLost(when string, want bool) {
 	r.Helper()
 	s, err := sink.OpenSQLite(r.Context(), r.path)
-	r.must(nil, err)
+	testkit.NoError(r.TB, err)
 	defer s.Close()
 	now := time.Now
 	if r.options.Now != nil {
@@ -41,9 +42,9 @@ func (r *fileRig) rebuild(dryRun bool, want int64) {
 func (r *fileRig) projectWithoutMarker() {
 	r.Helper()
 	s, err := sink.OpenSQLite(r.Context(), r.path)
-	r.must(nil, err)
+	testkit.NoError(r.TB, err)
 	defer s.Close()
-	r.must(evidence.New(evidence.Options{Outbox: embedded.New(r.Store), Sink: s}).Once(r.Context()))
+	testkit.Must(evidence.New(evidence.Options{Outbox: embedded.New(r.Store), Sink: s}).Once(r.Context()))
 }
 
 func TestLostFileIsReportedUntilRebuild(t *testing.T) {
@@ -70,12 +71,12 @@ func TestLostFileIsReportedUntilRebuild(t *testing.T) {
 				r.send(host, 2)
 				project()
 				older, err := os.ReadFile(r.path)
-				r.must(nil, err)
+				testkit.NoError(r.TB, err)
 				r.send(host, 2)
 				project()
 				r.wantLost("intact", false)
 
-				r.must(nil, damage(r.path, older))
+				testkit.NoError(r.TB, damage(r.path, older))
 				r.wantLost("before a pass", true)
 				r.send(host, 1)
 				r.pass()
@@ -89,7 +90,7 @@ func TestLostFileIsReportedUntilRebuild(t *testing.T) {
 				r.pass()
 				r.wantLost("after its pass", false)
 				r.wantHistory(host, 5)
-				r.must(nil, os.Remove(r.path))
+				testkit.NoError(r.TB, os.Remove(r.path))
 				r.wantLost("deleted again", true)
 			})
 		}
@@ -99,7 +100,7 @@ func TestLostFileIsReportedUntilRebuild(t *testing.T) {
 func TestFileDeletedDuringPass(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
-	*r.interpose() = func() { r.must(nil, os.Remove(r.path)) }
+	*r.interpose() = func() { testkit.NoError(r.TB, os.Remove(r.path)) }
 	r.send(r.Enrol("host"), 1)
 	r.pass()
 	r.wantLost("after the first pass", true)
@@ -109,18 +110,20 @@ func TestExpiryPurgeAndNewSinkAreNoLoss(t *testing.T) {
 	t.Parallel()
 	r := newFileRig(t)
 	host, other := r.Enrol("host"), r.Enrol("other")
-	save := func(s embedded.Setting, at time.Time) { r.must(nil, embedded.SaveSetting(t.Context(), r.Store, s, at)) }
+	save := func(s embedded.Setting, at time.Time) {
+		testkit.NoError(r.TB, embedded.SaveSetting(t.Context(), r.Store, s, at))
+	}
 	save(embedded.Setting{On: true}, time.Now())
 	r.send(other, 1)
 	r.projectWithoutMarker()
-	r.must(nil, os.Remove(r.path))
+	testkit.NoError(r.TB, os.Remove(r.path))
 	save(embedded.Setting{On: true, File: true}, time.Now())
 	r.wantLost("after a change of sink", false)
 
 	r.send(host, 1)
 	r.pass()
-	r.must(r.Relay.StartPurge(t.Context(), "host", operator))
-	r.must(r.Relay.ContinuePurge(t.Context(), "host"))
+	testkit.Must(r.Relay.StartPurge(t.Context(), "host", operator))
+	testkit.Must(r.Relay.ContinuePurge(t.Context(), "host"))
 	r.projectWithoutMarker() // as if the relay crashed before it moved the marker
 	r.wantLost("after a purge", false)
 
@@ -136,11 +139,11 @@ func TestExpiryPurgeAndNewSinkAreNoLoss(t *testing.T) {
 // tombstone does to a host what version 0.6 did when it found a pending event after a revocation.
 func (r *fileRig) tombstone(h *wiretest.Host) {
 	r.Helper()
-	r.must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator))
+	testkit.Must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator))
 	s, err := sink.OpenSQLite(r.Context(), r.path)
-	r.must(nil, err)
+	testkit.NoError(r.TB, err)
 	defer s.Close()
-	r.must(evidence.New(evidence.Options{Outbox: revokedIsDeleted{embedded.New(r.Store), h}, Sink: s}).Once(r.Context()))
+	testkit.Must(evidence.New(evidence.Options{Outbox: revokedIsDeleted{embedded.New(r.Store), h}, Sink: s}).Once(r.Context()))
 }
 
 type revokedIsDeleted struct {
@@ -162,8 +165,8 @@ func TestReleasedTombstoneIsRemoved(t *testing.T) {
 	r.send(revoked, 5)
 	r.send(purged, 2)
 	r.projectWithoutMarker()
-	r.must(r.Relay.StartPurge(t.Context(), "purged", operator))
-	r.must(r.Relay.ContinuePurge(t.Context(), "purged"))
+	testkit.Must(r.Relay.StartPurge(t.Context(), "purged", operator))
+	testkit.Must(r.Relay.ContinuePurge(t.Context(), "purged"))
 	r.send(revoked, 1)
 	r.tombstone(revoked)
 
@@ -173,8 +176,8 @@ func TestReleasedTombstoneIsRemoved(t *testing.T) {
 	r.wantLost("after the repair", false)
 
 	// A rebuild does not bring the purged host back either.
-	r.must(nil, os.Remove(r.path))
-	r.must(embedded.Rebuild(t.Context(), r.Store, time.Now(), false, func(store.Tx, int64) error { return nil }))
+	testkit.NoError(r.TB, os.Remove(r.path))
+	testkit.Must(embedded.Rebuild(t.Context(), r.Store, time.Now(), false, func(store.Tx, int64) error { return nil }))
 	r.pass()
 	r.wantHistory(revoked, 6)
 	r.wantHistory(purged, 0)
@@ -194,13 +197,13 @@ func TestOldCopyDoesNotUndoPurge(t *testing.T) {
 			r.send(other, 3)
 			r.pass()
 			backup, err := os.ReadFile(r.path)
-			r.must(nil, err)
-			r.must(r.Relay.StartPurge(t.Context(), "purged", operator))
-			r.must(r.Relay.ContinuePurge(t.Context(), "purged"))
+			testkit.NoError(r.TB, err)
+			testkit.Must(r.Relay.StartPurge(t.Context(), "purged", operator))
+			testkit.Must(r.Relay.ContinuePurge(t.Context(), "purged"))
 			r.pass()
-			r.must(embedded.New(r.Store).Prune(t.Context(), time.Now().Add(time.Hour), 100)) // as after 7 days
+			testkit.Must(embedded.New(r.Store).Prune(t.Context(), time.Now().Add(time.Hour), 100)) // as after 7 days
 
-			r.must(nil, os.WriteFile(r.path, backup, 0o600))
+			testkit.NoError(r.TB, os.WriteFile(r.path, backup, 0o600))
 			then(r)
 			r.pass()
 			r.wantHistory(purged, 0)

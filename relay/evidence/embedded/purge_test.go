@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -30,37 +31,31 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 	r := newRig(t, withEvidence, func(o *relay.Options) { o.Authority = nameIsAccount{} })
 	path := filepath.Join(t.TempDir(), "projected.db")
 	p := embedded.NewProjector(embedded.Options{Store: r.Store, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, path) }})
-	check := func(_ any, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	by := relay.Action{Actor: "test"}
 	sender, purged, expired := r.Enrol("sender"), r.Enrol("purged"), r.Enrol("forgotten")
 	r.push(sender, mail(sender, purged, "projected"))
-	check(p.Pass(t.Context()))
+	testkit.Must(p.Pass(t.Context()))
 	r.push(sender, mail(sender, purged, "pending"), mail(sender, expired, "pending"))
-	check(nil, r.Relay.AckV1(t.Context(), relaytest.Caller(expired), 1e18))
-	check(r.Relay.ForgetHosts(t.Context(), []wire.PublicKey{expired.Pub()}, time.Time{}, by))
-	check(r.Relay.StartPurge(t.Context(), "purged", by))
-	check(r.Relay.ContinuePurge(t.Context(), "purged"))
+	testkit.NoError(t, r.Relay.AckV1(t.Context(), relaytest.Caller(expired), 1e18))
+	testkit.Must(r.Relay.ForgetHosts(t.Context(), []wire.PublicKey{expired.Pub()}, time.Time{}, by))
+	testkit.Must(r.Relay.StartPurge(t.Context(), "purged", by))
+	testkit.Must(r.Relay.ContinuePurge(t.Context(), "purged"))
 	if detail, err := p.Pass(t.Context()); err != nil || strings.Contains(detail, "poison") {
 		t.Errorf("got %q, %v; want no poison", detail, err)
 	}
-	check(nil, p.Close())
+	testkit.NoError(t, p.Close())
 
 	db, err := sql.Open("sqlite", "file:"+path+"?mode=ro")
-	check(nil, err)
+	testkit.NoError(t, err)
 	defer db.Close()
 	for key, want := range map[wire.PublicKey]int{purged.Pub(): 0, expired.Pub(): 2} {
 		var got int
-		check(nil, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = ?", key.String()).Scan(&got))
+		testkit.NoError(t, db.QueryRow("SELECT count(*) FROM projected WHERE resource_id = ?", key.String()).Scan(&got))
 		if got != want {
 			t.Errorf("got %d projected events; want %d", got, want)
 		}
 	}
-	check(nil, r.Store.View(t.Context(), func(v store.Reader) error {
+	testkit.NoError(t, r.Store.View(t.Context(), func(v store.Reader) error {
 		counts, err := v.EvidenceCounts()
 		alerts, alertsErr := v.Alerts(1)
 		if n := counts.ByState[store.EvidencePoison] + counts.ByState[store.EvidencePending]; n > 0 || len(alerts) > 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -31,24 +32,17 @@ func newFileRig(t *testing.T) *fileRig {
 	r := &fileRig{rig: newRig(t, withEvidence, func(o *relay.Options) { o.Authority = nameIsAccount{} }), path: filepath.Join(t.TempDir(), "evidence.db")}
 	r.options = embedded.Options{Store: r.Store, Inside: true, Open: func(ctx context.Context) (evidence.Sink, error) { return sink.OpenSQLite(ctx, r.path) }}
 	r.restart()
-	t.Cleanup(func() { r.must(nil, r.projector.Close()) })
+	t.Cleanup(func() { testkit.NoError(r.TB, r.projector.Close()) })
 	r.sender = r.Enrol("sender")
 	return r
 }
 
-func (r *fileRig) must(_ any, err error) {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
-}
-
 func (r *fileRig) restart() {
-	r.must(nil, r.projector.Close())
+	testkit.NoError(r.TB, r.projector.Close())
 	r.projector = embedded.NewProjector(r.options)
 }
 
-func (r *fileRig) pass() { r.Helper(); r.must(r.projector.Pass(r.Context())) }
+func (r *fileRig) pass() { r.Helper(); testkit.Must(r.projector.Pass(r.Context())) }
 
 func (r *fileRig) send(to *wiretest.Host, n int) {
 	for range n {
@@ -60,7 +54,7 @@ func (r *fileRig) send(to *wiretest.Host, n int) {
 func (r *fileRig) wantHistory(h *wiretest.Host, want int) {
 	r.Helper()
 	s, err := sink.ReadSQLite(r.Context(), r.path)
-	r.must(nil, err)
+	testkit.NoError(r.TB, err)
 	defer s.Close()
 	if list, err := s.Query(r.Context(), sink.Filter{Session: h.Pub().String()}, 10_000); err != nil || len(list) != want {
 		r.Errorf("%s: got %d events, %v; want %d", h.Name, len(list), err, want)
@@ -99,17 +93,17 @@ func (r *fileRig) interpose() *func() {
 
 func TestOnlyPurgeRemovesHistory(t *testing.T) {
 	t.Parallel()
-	revoke := func(r *fileRig, h *wiretest.Host) { r.must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator)) }
+	revoke := func(r *fileRig, h *wiretest.Host) { testkit.Must(r.Relay.RevokeHost(r.Context(), h.Pub(), operator)) }
 	rotate := func(r *fileRig, h *wiretest.Host) *wiretest.Host {
 		next := wiretest.NewHost(h.Name)
-		r.must(r.Relay.Rotate(r.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), time.Now())))
+		testkit.Must(r.Relay.Rotate(r.Context(), wire.MakeRotation(h.Key, next.Key, h.Name, next.Enc.Public(), time.Now())))
 		return next
 	}
 	for name, change := range map[string]func(*fileRig, *wiretest.Host){
 		"revoke":             revoke,
 		"rotate":             func(r *fileRig, h *wiretest.Host) { rotate(r, h) },
 		"rotate then revoke": func(r *fileRig, h *wiretest.Host) { revoke(r, rotate(r, h)) },
-		"block the account":  func(r *fileRig, h *wiretest.Host) { r.must(r.Relay.BlockAccount(r.Context(), h.Name, operator)) },
+		"block the account":  func(r *fileRig, h *wiretest.Host) { testkit.Must(r.Relay.BlockAccount(r.Context(), h.Name, operator)) },
 	} {
 		for _, when := range []string{"idle", "pending", "in flight"} {
 			t.Run(fmt.Sprint(name, "/", when), func(t *testing.T) {
@@ -133,8 +127,8 @@ func TestOnlyPurgeRemovesHistory(t *testing.T) {
 				r.pass()
 				r.wantHistory(host, 6)
 
-				r.must(r.Relay.StartPurge(t.Context(), "host", operator))
-				r.must(r.Relay.ContinuePurge(t.Context(), "host"))
+				testkit.Must(r.Relay.StartPurge(t.Context(), "host", operator))
+				testkit.Must(r.Relay.ContinuePurge(t.Context(), "host"))
 				r.pass()
 				r.wantHistory(host, 0)
 			})
@@ -148,8 +142,8 @@ func TestRejectedHostKeepsHistory(t *testing.T) {
 	r := newFileRig(t)
 	host := r.Enrol("host")
 	r.send(host, 2)
-	r.must(nil, r.Store.Update(t.Context(), func(tx store.Tx) error {
-		r.must(nil, tx.(store.AccountTx).RemoveEnrolment(host.Pub()))
+	testkit.NoError(r.TB, r.Store.Update(t.Context(), func(tx store.Tx) error {
+		testkit.NoError(r.TB, tx.(store.AccountTx).RemoveEnrolment(host.Pub()))
 		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
 	}))
 	r.pass()

@@ -1,12 +1,10 @@
 package file
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,15 +15,13 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const crashChild = "MBX_CRASH_CHILD" // the path of the outbox
 
 func TestMain(m *testing.M) {
-	if path := os.Getenv(crashChild); path != "" {
-		fmt.Fprintln(os.Stderr, workForEver(path))
-		os.Exit(1)
-	}
+	testkit.ChildMain(crashChild, workForEver)
 	os.Exit(m.Run())
 }
 
@@ -103,9 +99,9 @@ func TestCrashKill(t *testing.T) {
 		var mu sync.Mutex
 		var both sync.WaitGroup
 		for range 2 {
-			stopAt := 1 + rand.IntN(300)
+			child, stopAt := testkit.StartChild(t, testkit.Command(crashChild+"="+path)), 1+rand.IntN(300)
 			both.Go(func() {
-				lines := killedAfter(t, path, stopAt)
+				lines := child.KillAfter(stopAt)
 				mu.Lock()
 				defer mu.Unlock()
 				for _, line := range lines {
@@ -130,36 +126,6 @@ func TestCrashKill(t *testing.T) {
 
 // rank orders an event's steps, which the two processes may report out of order.
 var rank = map[string]int{"put": 1, "claim": 2, "deliver": 3}
-
-// killedAfter runs a child, kills it after n lines and returns all of its output.
-func killedAfter(t *testing.T, path string, n int) (lines []string) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	child := exec.CommandContext(ctx, os.Args[0])
-	child.Env = append(os.Environ(), crashChild+"="+path)
-	var stderr strings.Builder
-	child.Stderr = &stderr
-	out, err := child.StdoutPipe()
-	if err == nil {
-		err = child.Start()
-	}
-	if err != nil {
-		t.Error(err)
-		return nil
-	}
-	for sc := bufio.NewScanner(out); sc.Scan(); { // read to the end, because every line printed before the kill counts
-		if lines = append(lines, sc.Text()); len(lines) == n {
-			if err := child.Process.Kill(); err != nil { // SIGKILL, so no deferred call runs
-				t.Error(err)
-			}
-		}
-	}
-	_ = child.Wait() // "signal: killed"
-	if len(lines) < n {
-		t.Errorf("the child said %d lines; want %d; stderr: %s", len(lines), n, stderr.String())
-	}
-	return lines
-}
 
 // verifyCrashed checks that each event has reached at least its reported step, and that the
 // file is consistent.

@@ -1,11 +1,9 @@
 package sink_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -22,17 +20,8 @@ import (
 const crashChild = "MBX_CRASH_CHILD" // folder|sink|step to stop at|number of batches before it
 
 func TestMain(m *testing.M) {
-	if v := os.Getenv(crashChild); v != "" {
-		fmt.Fprintln(os.Stderr, projectUntil(strings.Split(v, "|")))
-		os.Exit(1)
-	}
-	if path := os.Getenv(lockChild); path != "" {
-		if err := printLockState(path); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
+	testkit.ChildMain(crashChild, func(v string) error { return projectUntil(strings.Split(v, "|")) })
+	testkit.ChildMain(lockChild, printLockState)
 	os.Exit(m.Run())
 }
 
@@ -79,8 +68,7 @@ type stopped struct {
 
 func (s *stopped) reached(step string) {
 	if step == s.at && s.after <= 0 {
-		fmt.Println(step)
-		time.Sleep(time.Hour) // an empty select would end the process with a deadlock
+		testkit.WaitForKill(step)
 	}
 }
 
@@ -171,7 +159,8 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 		for i, step := range crashSteps {
 			put("s", 20)
 			put(deleted, 3)
-			killedAt(t, dir, name, step, (round+i)%3)
+			task := fmt.Sprintf("%s=%s|%s|%s|%d", crashChild, dir, name, step, (round+i)%3)
+			testkit.StartChild(t, testkit.Command(task)).KillAt(step)
 		}
 		testkit.NoError(t, box.Tombstone(ctx, org, deleted))
 		put(deleted, 1) // the sink learns of the deletion from this event
@@ -200,23 +189,6 @@ func testCrash(t *testing.T, dir, name string, shown func() []evidence.Event) {
 	}
 	if want := 20 * len(crashSteps) * rounds; len(seen) != want {
 		t.Errorf("got %d events at the sink; want %d", len(seen), want)
-	}
-}
-
-// killedAt runs a relay in a child process and kills it when it reaches step.
-func killedAt(t *testing.T, dir, name, step string, after int) {
-	t.Helper()
-	child := exec.Command(os.Args[0])
-	child.Env = append(os.Environ(), fmt.Sprintf("%s=%s|%s|%s|%d", crashChild, dir, name, step, after))
-	child.Stderr = os.Stderr
-	out, err := child.StdoutPipe()
-	testkit.NoError(t, err)
-	testkit.NoError(t, child.Start())
-	line, err := bufio.NewReader(out).ReadString('\n')
-	_ = child.Process.Kill()
-	_ = child.Wait() // reports the kill
-	if err != nil || line != step+"\n" {
-		t.Fatalf("got %q, %v; want the relay to come to %s", line, err, step)
 	}
 }
 

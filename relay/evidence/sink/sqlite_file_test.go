@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -69,9 +68,7 @@ func TestSQLiteKeepsOtherLocks(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "evidence.db")
 			open(t, path)
 			openSQLite(t, path).Close()
-			child := exec.Command(os.Args[0])
-			child.Env = append(os.Environ(), lockChild+"="+path)
-			if out, err := child.Output(); err != nil || string(out) != "true\n" {
+			if out, err := testkit.Command(lockChild + "=" + path).Output(); err != nil || string(out) != "true\n" {
 				t.Errorf("another process finds a lock: got %q, %v; want true", out, err)
 			}
 		})

@@ -1,12 +1,14 @@
 package lan
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -210,7 +212,7 @@ func TestListsArriveRaw(t *testing.T) {
 		t.Error(err)
 	}
 	for _, got := range r.node.lists {
-		if !equalLists(got, list) {
+		if !slices.EqualFunc(got, list, bytes.Equal) {
 			t.Errorf("got %s; want %s", got, list)
 		}
 	}

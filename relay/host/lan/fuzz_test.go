@@ -3,6 +3,7 @@ package lan
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -29,7 +30,7 @@ func FuzzBodies(f *testing.F) {
 			}
 			// Parsing the elements again must give the same list.
 			again := []byte(`{"envelopes":[` + string(bytes.Join(list, []byte{','})) + `]}`)
-			if got, err := parseList(again, "envelopes", 8); err != nil || !equalLists(got, list) {
+			if got, err := parseList(again, "envelopes", 8); err != nil || !slices.EqualFunc(got, list, bytes.Equal) {
 				t.Fatalf("%q: got %q, %v; want %q", again, got, err, list)
 			}
 		}

@@ -1,7 +1,6 @@
 package lan
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -234,16 +233,4 @@ func (r *rig) dial(text string) net.Conn {
 		r.Fatal(err)
 	}
 	return conn
-}
-
-func equalLists(a, b [][]byte) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for i := range a {
-		if !bytes.Equal(a[i], b[i]) {
-			return false
-		}
-	}
-	return true
 }

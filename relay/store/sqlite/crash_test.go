@@ -1,13 +1,11 @@
 package sqlite
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,16 +16,16 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const crashChild = "MBX_CRASH_CHILD" // the store's folder, "|", and a label for the round
 
 func TestMain(m *testing.M) {
-	if v := os.Getenv(crashChild); v != "" {
+	testkit.ChildMain(crashChild, func(v string) error {
 		dir, round, _ := strings.Cut(v, "|")
-		fmt.Fprintln(os.Stderr, writeForever(dir, round))
-		os.Exit(1)
-	}
+		return writeForever(dir, round)
+	})
 	os.Exit(m.Run())
 }
 
@@ -176,7 +174,7 @@ func TestCrashKill(t *testing.T) {
 	for round := range rounds {
 		stopAt := 1 + rnd.IntN(400)
 		acked := map[string]int64{}
-		for _, line := range killedAfter(t, dir, fmt.Sprint("r", round), stopAt) {
+		for _, line := range startWriter(t, dir, fmt.Sprint("r", round)).KillAfter(stopAt) {
 			f := strings.Fields(line)
 			if len(f) == 0 || f[len(f)-1] != "." {
 				continue // the kill truncated this line
@@ -214,34 +212,10 @@ func atoi(t *testing.T, s string) int64 {
 	return n
 }
 
-// killedAfter runs a child, kills it after n lines of output, and returns all its output.
-func killedAfter(t *testing.T, dir, round string, n int) (lines []string) {
+// startWriter starts a child process that runs writeForever.
+func startWriter(t *testing.T, dir, round string) *testkit.Child {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	child := exec.CommandContext(ctx, os.Args[0])
-	child.Env = append(os.Environ(), crashChild+"="+dir+"|"+round)
-	var stderr strings.Builder
-	child.Stderr = &stderr
-	out, err := child.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
-	for sc := bufio.NewScanner(out); sc.Scan(); { // read to the end: every line printed before the kill counts
-		if lines = append(lines, sc.Text()); len(lines) == n {
-			if err := child.Process.Kill(); err != nil { // SIGKILL: no defers, no Close
-				t.Error(err)
-			}
-		}
-	}
-	_ = child.Wait() // "signal: killed"
-	if len(lines) < n {
-		t.Fatalf("the child printed %d lines; want %d; stderr: %s", len(lines), n, stderr.String())
-	}
-	return lines
+	return testkit.StartChild(t, testkit.Command(crashChild+"="+dir+"|"+round))
 }
 
 // verifyCrashed opens the store of a killed process. Each confirmed item must be stored
@@ -302,7 +276,7 @@ func verifyCrashed(t *testing.T, dir, when string, puts []stored, lists []string
 func TestKilledWriterLeavesItsWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	killedAfter(t, dir, "one", 1)
+	startWriter(t, dir, "one").KillAfter(1)
 	st, err := os.Stat(filepath.Join(dir, FileName+"-wal"))
 	if err != nil || st.Size() == 0 {
 		t.Fatalf("WAL: got %v, %v; the test needs one that is not empty", st, err)

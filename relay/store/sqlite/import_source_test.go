@@ -1,20 +1,16 @@
 package sqlite
 
 import (
-	"bufio"
 	"database/sql"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const (
@@ -36,38 +32,17 @@ func TestTypeScriptRelayChild(t *testing.T) {
 	if _, err := db.Exec("UPDATE acked SET acked_through = 1795161602000; DELETE FROM items WHERE seq = 1795161602000"); err != nil {
 		t.Fatal(err)
 	}
-	fmt.Println("open")
-	time.Sleep(time.Hour) // wait to be killed; select{} would exit with a deadlock
+	testkit.WaitForKill("open")
 }
 
-// startChild runs a helper test in a child process and waits until it prints line.
-func startChild(t *testing.T, test, env, line string) (kill func()) {
+// startHelper runs a helper test in a child process and waits until it prints line.
+func startHelper(t *testing.T, test, line string, env ...string) *testkit.Child {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run", "^"+test+"$")
-	cmd.Env = append(os.Environ(), env)
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	kill = sync.OnceFunc(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if how, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || how.Signal() != syscall.SIGKILL {
-			t.Errorf("%s: got %v; want it there until it is killed", test, cmd.ProcessState)
-		}
-	})
-	t.Cleanup(kill)
-	sc := bufio.NewScanner(out)
-	for sc.Scan() {
-		if sc.Text() == line {
-			return kill
-		}
-	}
-	t.Fatalf("the child ended without printing %q", line)
-	return nil
+	cmd := testkit.Command(env...)
+	cmd.Args = append(cmd.Args, "-test.run=^"+test+"$")
+	child := testkit.StartChild(t, cmd)
+	child.WaitForLine(line)
+	return child
 }
 
 // A running relay's store is refused even with --force. A killed relay's store is read with
@@ -75,14 +50,14 @@ func startChild(t *testing.T, test, env, line string) (kill func()) {
 func TestImportWithAWAL(t *testing.T) {
 	t.Parallel()
 	file, dir := newTSStore(t), t.TempDir()
-	kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open")
+	running := startHelper(t, "TestTypeScriptRelayChild", "open", tsChild+"="+file)
 	o := importOptions(t, file, dir)
 	o.Force = true
 	if _, err := importInto(t, o); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "stop that relay first") {
 		t.Errorf("got %v; want ErrInUse, and what to do", err)
 	}
 	wantOnly(t, dir, "relay.lock")
-	kill()
+	running.KillAndWait()
 	before := map[string]string{}
 	for _, name := range dirEntries(t, filepath.Dir(file)) {
 		before[name] = string(readFile(t, filepath.Join(filepath.Dir(file), name)))
@@ -139,8 +114,7 @@ func TestImportChild(t *testing.T) {
 	o := importOptions(t, file, dir)
 	o.step = func(name string) {
 		if name == stop {
-			fmt.Println("at the step")
-			time.Sleep(time.Hour) // wait to be killed; select{} would exit with a deadlock
+			testkit.WaitForKill("at the step")
 		}
 	}
 	_, err := importInto(t, o)
@@ -156,11 +130,10 @@ func TestCrashImport(t *testing.T) {
 	t.Parallel()
 	for range tortureRounds(t) {
 		file := newTSStore(t)
-		kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open") // leaves a WAL, which must be copied too
-		kill()
+		startHelper(t, "TestTypeScriptRelayChild", "open", tsChild+"="+file).KillAndWait() // leaves a WAL, which must be copied too
 		for _, step := range importSteps {
 			dir := t.TempDir()
-			startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|"+step, "at the step")()
+			startHelper(t, "TestImportChild", "at the step", impChild+"="+file+"|"+dir+"|"+step).KillAndWait()
 			exists, err := Exists(dir)
 			if err != nil || exists != (step == "renamed") {
 				t.Errorf("killed at %q: a store is there: %t, %v", step, exists, err)
@@ -188,7 +161,7 @@ func TestCrashImport(t *testing.T) {
 		}
 		// Open must neither create an empty store nor remove the interrupted import's files.
 		dir := t.TempDir()
-		startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|rows copied", "at the step")()
+		startHelper(t, "TestImportChild", "at the step", impChild+"="+file+"|"+dir+"|rows copied").KillAndWait()
 		if s, err := Open(t.Context(), testOptions(dir)); !errors.Is(err, ErrInterrupted) {
 			t.Errorf("got %v, %v; want ErrInterrupted", s, err)
 		}

@@ -1,18 +1,18 @@
 package sqlite
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestLockChild is a helper process. It locks the given folder, prints "locked", and holds
@@ -33,35 +33,10 @@ func TestLockChild(t *testing.T) {
 	}
 }
 
-// lockChild starts a process and waits until it holds the lock of dir. Calling kill, or the
-// end of the test, kills the process and waits for it.
-func lockChild(t *testing.T, dir string) (pid int, kill func()) {
+// lockChild starts a process and waits until it holds the lock of dir.
+func lockChild(t *testing.T, dir string) *testkit.Child {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestLockChild$")
-	cmd.Env = append(os.Environ(), "MBX_LOCK_CHILD_DIR="+dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
-	if _, err := cmd.StdinPipe(); err != nil { // kept open, because the child exits on EOF
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	kill = func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
-	t.Cleanup(kill)
-	sc := bufio.NewScanner(out)
-	for sc.Scan() {
-		if sc.Text() == "locked" {
-			return cmd.Process.Pid, kill
-		}
-	}
-	t.Fatal("the child ended without the lock")
-	return 0, nil
+	return startHelper(t, "TestLockChild", "locked", "MBX_LOCK_CHILD_DIR="+dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
 }
 
 func mustLock(t *testing.T, dir string) *Lock {
@@ -82,7 +57,8 @@ func mustRelease(t *testing.T, l *Lock) {
 
 func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	dir := t.TempDir()
-	pid, kill := lockChild(t, dir)
+	child := lockChild(t, dir)
+	pid := child.PID()
 
 	var reported []Holder
 	began := time.Now()
@@ -90,7 +66,7 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	l, err := AcquireLock(t.Context(), dir, 30*time.Second, func(h Holder) {
 		reported = append(reported, h)
 		killed = time.Now()
-		kill() // SIGKILL, now that AcquireLock is waiting
+		child.KillAndWait() // now that AcquireLock is waiting
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +86,7 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 
 func TestLockTimesOut(t *testing.T) {
 	dir := t.TempDir()
-	pid, _ := lockChild(t, dir)
+	pid := lockChild(t, dir).PID()
 	host, _ := os.Hostname()
 
 	for _, wait := range []time.Duration{0, 250 * time.Millisecond} {
