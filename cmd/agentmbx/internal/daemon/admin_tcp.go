@@ -100,7 +100,7 @@ func (d *adminServer) setTokens(s config.AdminSettings) {
 	}
 }
 
-func (d *adminServer) listen(svc admin.Service, r *relay.Relay) (err error) {
+func (d *adminServer) listen(svc admin.API, r *relay.Relay) (err error) {
 	if d.tcp == nil {
 		return nil
 	}

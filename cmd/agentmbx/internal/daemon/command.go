@@ -22,7 +22,7 @@ import (
 // WithService runs fn with the Service of the store in the settings. That is the relay
 // on the admin socket, or else the store itself. Replicas elsewhere may
 // be serving a database meanwhile.
-func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.Service) error) error {
+func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(admin.API) error) error {
 	location := storage.Locate(s)
 	running, err := location.FindRelay(ctx)
 	if err != nil {

@@ -32,7 +32,7 @@ tokens, and is case-sensitive.`,
 func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.AccountFilter
 	cmd.Flags().StringVar(&f.Text, "text", "", "only accounts whose name contains this `text`")
-	return onInterface(e, cmd, admin.Reading[admin.AccountReader]).List("after", func(ctx context.Context, reader admin.AccountReader, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Account]{
 			One: "account", Many: "accounts",
 			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
@@ -41,7 +41,7 @@ func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Account], error) {
 				f.Paging = p
-				return reader.Accounts(ctx, f)
+				return svc.Accounts(ctx, f)
 			},
 		}, nil
 	})
@@ -64,8 +64,8 @@ To list its hosts, run "agentmbx relay admin hosts --account ACCOUNT".`,
 		Example: `  agentmbx relay admin accounts show acme`,
 		Args:    accountArg,
 	}
-	return onInterface(e, cmd, admin.Reading[admin.AccountReader]).Report(func(ctx context.Context, reader admin.AccountReader, args []string) (*cmdutil.Result, error) {
-		a, err := reader.Account(ctx, args[0])
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		a, err := svc.Account(ctx, args[0])
 		return cmdutil.Render(a, printAccount), err
 	})
 }
@@ -80,12 +80,12 @@ func printAccount(e cmdutil.Streams, a admin.Account) error {
 // accountCommand completes a command that changes an account. run returns the result
 // and its text.
 func accountCommand(e cmdutil.Streams, cmd *cobra.Command, needsReason bool,
-	run func(context.Context, admin.AccountWriter, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
+	run func(context.Context, admin.API, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
 ) *cobra.Command {
 	cmd.Args = accountArg
 	f := cmdutil.BindAction(cmd, needsReason)
-	return onInterface(e, cmd, admin.Writing[admin.AccountWriter]).Action(f, func(ctx context.Context, w admin.AccountWriter, args []string) (*cmdutil.Result, error) {
-		r, text, err := run(ctx, w, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		r, text, err := run(ctx, svc, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
 		return cmdutil.Lines(r, text...), err
 	})
 }
@@ -98,11 +98,11 @@ func newAccountBlock(e cmdutil.Streams) *cobra.Command {
 new keys for the account. Mail for its hosts is still accepted and queued. The hosts
 receive the reason. An account can be blocked before it has a host.`,
 		Example: `  agentmbx relay admin accounts block acme --reason "unpaid" --yes`,
-	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+	}, true, func(ctx context.Context, svc admin.API, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
 		if err := f.Confirm(e, "block account "+a.Account); err != nil {
 			return r, nil, err
 		}
-		r, err = w.BlockAccount(ctx, a)
+		r, err = svc.BlockAccount(ctx, a)
 		line := fmt.Sprintf("%s account %s with %s", f.Would("blocked", "block"), a.Account, display.Plural(r.Account.Hosts, "host"))
 		if !r.Changed {
 			line = fmt.Sprintf("account %s is already blocked", a.Account)
@@ -120,11 +120,11 @@ func newAccountUnblock(e cmdutil.Streams) *cobra.Command {
 		Long: `Unblock the hosts of an account. A purged account can then enrol new
 keys; its old keys stay revoked. The exit code is 4 if the account is not blocked.`,
 		Example: `  agentmbx relay admin accounts unblock acme --yes`,
-	}, false, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+	}, false, func(ctx context.Context, svc admin.API, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
 		if err := f.Confirm(e, "unblock account "+a.Account); err != nil {
 			return r, nil, err
 		}
-		if r, err = w.UnblockAccount(ctx, a); err == nil && !r.Changed {
+		if r, err = svc.UnblockAccount(ctx, a); err == nil && !r.Changed {
 			err = errkind.NotFound(fmt.Errorf("account %s is not blocked: see agentmbx relay admin accounts", a.Account))
 		}
 		return r, []string{f.Would("unblocked", "unblock") + " account " + a.Account}, err
@@ -143,10 +143,10 @@ Other mail keeps flowing. The relay finishes a purge that was interrupted, and r
 it after a restore. To confirm, type the account's name or pass --yes.`,
 		Example: `  agentmbx relay admin accounts purge acme --reason "account closed" --dry-run
   agentmbx relay admin accounts purge acme --reason "account closed" --yes`,
-	}, true, func(ctx context.Context, w admin.AccountWriter, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
+	}, true, func(ctx context.Context, svc admin.API, f *cmdutil.ActionFlags, a admin.AccountAction) (r admin.AccountResult, text []string, err error) {
 		dry := a
 		dry.DryRun = true
-		if r, err = w.PurgeAccount(ctx, dry); err != nil {
+		if r, err = svc.PurgeAccount(ctx, dry); err != nil {
 			return r, nil, err
 		}
 		if !r.Changed && r.Account.Progress == nil {
@@ -160,7 +160,7 @@ it after a restore. To confirm, type the account's name or pass --yes.`,
 		if err := f.Confirm(e, plan, a.Account); err != nil {
 			return r, nil, err
 		}
-		if r, err = followPurge(ctx, e, w, a); err != nil {
+		if r, err = followPurge(ctx, e, svc, a); err != nil {
 			return r, nil, err
 		}
 		line := "purged account " + a.Account
@@ -172,11 +172,11 @@ it after a restore. To confirm, type the account's name or pass --yes.`,
 }
 
 // followPurge runs a purge to its end and shows its progress.
-func followPurge(ctx context.Context, e cmdutil.Streams, w admin.AccountWriter, a admin.AccountAction) (r admin.AccountResult, err error) {
+func followPurge(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.AccountAction) (r admin.AccountResult, err error) {
 	show, finish := cmdutil.ProgressBar(e, "purge")
 	defer finish()
 	for calls := 0; ; calls++ {
-		if r, err = w.PurgeAccount(ctx, a); err != nil && (calls > 0 || admin.Kind(err) == "") {
+		if r, err = svc.PurgeAccount(ctx, a); err != nil && (calls > 0 || admin.Kind(err) == "") {
 			return r, fmt.Errorf("%w; a running relay finishes a purge that has started, or you can repeat this command", err)
 		}
 		p := r.Account.Progress

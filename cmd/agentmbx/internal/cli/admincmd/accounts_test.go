@@ -12,7 +12,7 @@ import (
 
 // singleHostService is an admin service that returns one enrolment or an error.
 type singleHostService struct {
-	admin.Service
+	admin.API
 	e   admin.Enrolment
 	err error
 }

@@ -2,7 +2,6 @@
 package admincmd
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -28,23 +27,8 @@ func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
 
 // onRelay returns the builder of a command that works on the admin service. settings
 // names further settings that get flags.
-func onRelay(e cmdutil.Streams, cmd *cobra.Command, settings ...string) cmdutil.Builder[admin.Service] {
+func onRelay(e cmdutil.Streams, cmd *cobra.Command, settings ...string) cmdutil.Builder[admin.API] {
 	return connect.Bind(cmd, settings...).Builder(e)
-}
-
-// onInterface is like onRelay, for a command that works on the optional interface that get
-// obtains, usually with admin.Reading or admin.Writing.
-func onInterface[S any](e cmdutil.Streams, cmd *cobra.Command, get func(admin.Service) (S, error)) cmdutil.Builder[S] {
-	service := onRelay(e, cmd)
-	return cmdutil.Builder[S]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(S) error) error {
-		return service.Open(ctx, func(svc admin.Service) error {
-			on, err := get(svc)
-			if err != nil {
-				return err
-			}
-			return fn(on)
-		})
-	}}
 }
 
 // applyEach applies a change to each item, and stops at the first error.

@@ -37,8 +37,7 @@ required. They are served: approve or revoke each.`,
 	var f admin.JoinFilter
 	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved, rejected or unreviewed")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
-		reader, err := admin.Reading[admin.ApprovalReader](svc)
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		list := cmdutil.List[relay.JoinRequest]{
 			One: f.State + " host", Many: f.State + " hosts",
 			Heading: "HOST\tFINGERPRINT\tDECIDED\tBY\tREASON",
@@ -47,7 +46,7 @@ required. They are served: approve or revoke each.`,
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.JoinRequest], error) {
 				f.Paging = p
-				return reader.JoinRequests(ctx, f)
+				return svc.JoinRequests(ctx, f)
 			},
 		}
 		if f.State == relay.StatePending {
@@ -56,7 +55,7 @@ required. They are served: approve or revoke each.`,
 		} else if f.State == relay.StateUnreviewed {
 			list.Heading = "HOST\tFINGERPRINT\tENROLLED\tKEPT BY\tREASON"
 		}
-		return list, err
+		return list, nil
 	})
 }
 
@@ -90,7 +89,7 @@ of a host that enrolled without approval.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin hosts approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
   agentmbx relay admin hosts approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
 	}
-	return bindDecision(e, cmd, "approve", relay.StateApproved, admin.ApprovalWriter.Approve)
+	return bindDecision(e, cmd, "approve", relay.StateApproved, admin.API.Approve)
 }
 
 func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
@@ -103,21 +102,18 @@ The reason is logged and is not sent to the host. For an enrolled host, use bloc
 revoke.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin hosts reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
 	}
-	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.ApprovalWriter.Reject)
+	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.API.Reject)
 }
 
 // bindDecision makes cmd approve or reject its arguments.
 func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
-	decide func(admin.ApprovalWriter, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error),
+	decide func(admin.API, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error),
 ) *cobra.Command {
 	cmd.Args = cmdutil.NArgs(1, -1, "the fingerprint, name or key of a host")
 	f := cmdutil.BindAction(cmd, state == relay.StateRejected)
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		w, err := approvalWriter(ctx, e, svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		warnUnlessApproval(ctx, e, svc)
 		names := map[wire.PublicKey]string{}
 		if piped.hosts != nil {
 			args, names = piped.hosts, piped.names
@@ -126,7 +122,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 		for _, arg := range args {
 			a.Hosts = append(a.Hosts, input.Trim(arg))
 		}
-		r, err := decide(w, ctx, a)
+		r, err := decide(svc, ctx, a)
 		if err == nil && !f.DryRun {
 			// Act on the keys and names that were shown: the pending list may change meanwhile.
 			a.Hosts, a.DryRun = nil, false
@@ -138,7 +134,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 			if err := f.Ask(e); err != nil {
 				return nil, err
 			}
-			r, err = decide(w, ctx, a)
+			r, err = decide(svc, ctx, a)
 		}
 		var lines []string
 		for _, h := range r.Hosts {
@@ -153,7 +149,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 }
 
 // explainPending replaces the error for a host that was not found if it is pending or approved.
-func explainPending(ctx context.Context, svc admin.Service, host string, err error) error {
+func explainPending(ctx context.Context, svc admin.API, host string, err error) error {
 	if errkind.Of(err) != errkind.KindNotFound {
 		return err
 	}
@@ -165,17 +161,13 @@ func explainPending(ctx context.Context, svc admin.Service, host string, err err
 
 // findApproved returns the approved key with a name or fingerprint that no enrolled host has.
 // If there is none, it returns notFound, or says that the host is pending.
-func findApproved(ctx context.Context, svc admin.Service, host string, notFound error) (key wire.PublicKey, err error) {
-	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
-	if unsupported != nil {
-		return key, notFound
-	}
+func findApproved(ctx context.Context, svc admin.API, host string, notFound error) (key wire.PublicKey, err error) {
 	var found []relay.JoinRequest
 	for _, state := range []string{relay.StatePending, relay.StateApproved} {
 		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: host}
 		cursors := cmdutil.Cursors{}
 		for more := true; more; more = f.After != "" {
-			page, err := reader.JoinRequests(ctx, f)
+			page, err := svc.JoinRequests(ctx, f)
 			if err := cmp.Or(err, cursors.Follow(f.After, page.Next)); err != nil {
 				return key, errkind.FromAdmin(err)
 			}
@@ -200,18 +192,9 @@ func applicantLabel(h relay.Decision) string {
 	return cmdutil.Printable(hostLabel(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
 }
 
-// approvalWriter returns svc's admin.ApprovalWriter, and warns if approval is not required.
-func approvalWriter(ctx context.Context, e cmdutil.Streams, svc admin.Service) (admin.ApprovalWriter, error) {
-	w, err := admin.Writing[admin.ApprovalWriter](svc)
-	if err == nil {
-		warnUnlessApproval(ctx, e, svc)
-	}
-	return w, err
-}
-
 // warnUnlessApproval warns if a running relay does not require approval. The authority
 // of a stopped relay is unknown. If the status fails, the command's own call reports why.
-func warnUnlessApproval(ctx context.Context, e cmdutil.Streams, svc admin.Service) {
+func warnUnlessApproval(ctx context.Context, e cmdutil.Streams, svc admin.API) {
 	if !connect.Running(svc) {
 		return
 	}

@@ -31,7 +31,7 @@ var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or -
 type hostsAction struct {
 	verb, past string
 	batch      int // hosts in one call of apply
-	find       func(context.Context, cmdutil.Streams, admin.Service, string) (admin.Enrolment, error)
+	find       func(context.Context, cmdutil.Streams, admin.API, string) (admin.Enrolment, error)
 	apply      func([]admin.Host) ([]relay.HostOutcome, error)
 	sentMail   func(items int64) // if set, adds the mail that the hosts have sent to the plan
 }
@@ -53,7 +53,7 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.
 }
 
 // run finds all hosts before it changes any.
-func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
+func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
 	result := admin.HostsResult{DryRun: f.DryRun}
 	hosts, sentItems, err := a.resolveHosts(ctx, e, svc, texts, &result)
 	if err != nil {
@@ -90,7 +90,7 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 
 // resolveHosts returns each host once, and the number of items that they have sent. It adds
 // the unknown hosts to result.
-func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, sentItems int64, err error) {
+func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.API, texts []string, result *admin.HostsResult) (hosts []admin.Host, sentItems int64, err error) {
 	show, finish := cmdutil.ProgressBar(e, a.verb)
 	defer finish()
 	seen := map[wire.PublicKey]bool{}
@@ -204,11 +204,7 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 	var since time.Time
 	bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		forgetter, err := admin.Writing[admin.Forgetter](svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {
 			args = piped.hosts
 		}
@@ -218,7 +214,7 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 				for _, h := range hosts {
 					a.Keys = append(a.Keys, h.Key)
 				}
-				r, err := forgetter.Forget(ctx, a)
+				r, err := svc.Forget(ctx, a)
 				return r.Outcomes, err
 			},
 		}.run(ctx, e, svc, f, args)

@@ -20,8 +20,8 @@ fails, a running relay still lists what it knows.`,
 		Example: `  agentmbx relay admin conditions
   agentmbx relay admin conditions --json`,
 	}, newAcknowledge(e))
-	return onInterface(e, cmd, admin.Reading[admin.ConditionLister]).Report(func(ctx context.Context, lister admin.ConditionLister, _ []string) (*cmdutil.Result, error) {
-		list, err := lister.Conditions(ctx)
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		list, err := svc.Conditions(ctx)
 		return cmdutil.Render(list, printConditions), err
 	})
 }
@@ -53,7 +53,7 @@ be acknowledged.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	return onInterface(e, cmd, admin.Writing[admin.Acknowledger]).Action(f, func(ctx context.Context, svc admin.Acknowledger, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		a := admin.AcknowledgeAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
 		r, err := svc.Acknowledge(ctx, a)
 		if err == nil && !f.DryRun {

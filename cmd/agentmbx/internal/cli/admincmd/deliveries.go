@@ -48,7 +48,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.State, "state", "", "list only deliveries in this `state`: "+strings.Join(store.DeliveryStates, ", "))
 	cmd.Flags().StringVar(&f.Channel, "channel", "", "list only deliveries to the channel with this exact `name`")
 	cmdutil.BindSince(cmd, "deliveries created, tried or ended", &f.Since)
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Delivery]{
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
@@ -85,7 +85,7 @@ check whether the recipient received it at about the time of the last attempt.`,
   agentmbx relay admin alerts show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a delivery"),
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		d, err := svc.Delivery(ctx, args[0])
 		return cmdutil.Render(d, printDelivery), err
 	})
@@ -152,7 +152,7 @@ keeps the changes made before it.`,
 		}
 		return nil
 	})
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, ids []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, ids []string) (*cmdutil.Result, error) {
 		if err := f.Confirm(e, fmt.Sprintf("resolve %s as %s", display.PluralOf(len(ids), "delivery", "deliveries"), as)); err != nil {
 			return nil, err
 		}
@@ -189,7 +189,7 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
 	}
 	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check that the channel exists without sending")
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		r, err := svc.TestChannel(ctx, admin.ChannelAction{Action: *action, Channel: args[0], DryRun: *dryRun})
 		if err == nil && !*dryRun {
 			r.Delivery, err = followDelivery(ctx, svc, r.Delivery)
@@ -199,7 +199,7 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
 }
 
 // followDelivery polls d until it has been attempted or channelTestTimeout passes.
-func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (admin.Delivery, error) {
+func followDelivery(ctx context.Context, svc admin.API, d admin.Delivery) (admin.Delivery, error) {
 	timeout := time.NewTimer(channelTestTimeout)
 	defer timeout.Stop()
 	tick := time.NewTicker(connect.PollInterval)

@@ -39,7 +39,7 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.All, "over", false, "include expired denials")
 	cmd.Flags().StringVar(&host, "host", "", "only denials of this `host`")
 	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		if host != "" {
 			h, err := findDenialHost(ctx, e, svc, host)
 			if err != nil {
@@ -90,7 +90,7 @@ host, prefer "agentmbx relay admin hosts block".`,
 		}
 		return nil
 	})
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (_ *cmdutil.Result, err error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (_ *cmdutil.Result, err error) {
 		var h admin.Host
 		if host != "" {
 			if h, err = findDenialHost(ctx, e, svc, host); err != nil {
@@ -131,7 +131,7 @@ func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
 	}
 	f := cmdutil.BindAction(cmd, false)
 	ids := cmdutil.IDArgs(cmd, "a denial: see agentmbx relay admin deny")
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		id := (*ids)[0]
 		if err := f.Confirm(e, fmt.Sprintf("remove denial %d", id)); err != nil {
 			return nil, err
@@ -140,7 +140,7 @@ func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
 	})
 }
 
-func removeDenials(ctx context.Context, svc admin.Service, f *cmdutil.ActionFlags, denials []admin.Denial) (*cmdutil.Result, error) {
+func removeDenials(ctx context.Context, svc admin.API, f *cmdutil.ActionFlags, denials []admin.Denial) (*cmdutil.Result, error) {
 	done, err := applyEach(denials, func(d admin.Denial) (admin.Denial, error) {
 		return svc.Unblock(ctx, admin.UnblockAction{Action: f.Action(), ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt, DryRun: f.DryRun})
 	})

@@ -44,14 +44,14 @@ Over TCP this requires the full token. The download is recorded in the relay log
 		}
 		return cmp.Or(cmdutil.CheckOutputFile(args[1], "name a file for the backup"), err)
 	})
-	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		m, err := downloadBackup(ctx, e, svc, admin.DownloadAction{Action: *action, Name: args[0]}, file)
 		return cmdutil.Textf(m, "downloaded %s: %s, SHA-256 checked\n", cmdutil.Printable(m.File), display.Size(m.Bytes)), err
 	})
 }
 
 // downloadBackup returns the manifest that it wrote beside the file.
-func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DownloadAction, file string) (m backup.Manifest, err error) {
+func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DownloadAction, file string) (m backup.Manifest, err error) {
 	list, err := svc.Backups(ctx)
 	if err != nil {
 		return m, err
@@ -69,7 +69,7 @@ func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a
 		show, finish := cmdutil.ProgressBar(e, "download")
 		defer finish()
 		progress := &progressWriter{show: show, total: m.Bytes}
-		err := svc.(admin.Downloader).DownloadBackup(ctx, a, io.MultiWriter(w, progress))
+		err := svc.DownloadBackup(ctx, a, io.MultiWriter(w, progress))
 		if err != nil && progress.done > 0 {
 			return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, entry.Path)
 		}

@@ -45,7 +45,7 @@ type drillEntry struct {
 func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var since time.Time
 	cmdutil.BindSince(cmd, "drills", &since)
-	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[drillEntry]{
 			One: "drill", Many: "drills",
 			Heading: "ID\tAT\tRESULT\tRPO\tRTO\tBACKUP\tFAULT",
@@ -67,7 +67,7 @@ func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-func fetchDrills(ctx context.Context, svc admin.Service, since time.Time, before int64, limit int) (found []drillEntry, more bool, err error) {
+func fetchDrills(ctx context.Context, svc admin.API, since time.Time, before int64, limit int) (found []drillEntry, more bool, err error) {
 	lines, more, err := admin.LogPage(ctx, svc, admin.LogFilter{Op: admin.JobDrill, Since: since, Before: before, Limit: limit})
 	if err != nil {
 		return nil, false, err

@@ -46,7 +46,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
 	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Enrolment]{
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
@@ -78,7 +78,7 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
   agentmbx relay admin hosts show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		h, err := findHost(ctx, svc, args[0])
 		return cmdutil.Render(h, printEnrolment), explainPending(ctx, svc, args[0], err)
 	})
@@ -160,7 +160,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 	discard := cmd.Flags().Bool("discard", false, "also delete all queued and held mail that the host has sent")
 	cmd.MarkFlagsMutuallyExclusive("hold", "discard")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		switch {
 		case (*hold || *discard) && piped.hosts != nil:
 			return nil, errkind.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
@@ -241,7 +241,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) error {
 		h, err := findDenialHost(ctx, e, svc, args[0])
 		if err != nil {
 			return err
@@ -269,7 +269,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 }
 
 // notBlockedError explains what else keeps out a host that has no denial of its own.
-func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error {
+func notBlockedError(ctx context.Context, svc admin.API, h admin.Host) error {
 	d, err := clientDenial(ctx, svc, h)
 	if err != nil {
 		return err
@@ -284,7 +284,7 @@ func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error
 }
 
 // clientDenial returns the denial that blocks h by its client ID alone, or nil.
-func clientDenial(ctx context.Context, svc admin.Service, h admin.Host) (*admin.Denial, error) {
+func clientDenial(ctx context.Context, svc admin.API, h admin.Host) (*admin.Denial, error) {
 	if h.Key.IsZero() {
 		return nil, nil // the host has not enrolled
 	}

@@ -35,7 +35,7 @@ attempt. They stay in the store until you requeue or discard them.`,
 }
 
 func listEvidence(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[evidence.Row]{
 			One: "event", Many: "events",
 			Heading: "ID\tTYPE\tABOUT\tAT\tATTEMPTS\tREASON",
@@ -61,11 +61,11 @@ the relay and put it back first.`,
 		Example: `  agentmbx relay admin evidence rebuild --reason "evidence.db was deleted" --yes`,
 	}
 	f := cmdutil.BindAction(cmd, false)
-	return onInterface(e, cmd, admin.Writing[admin.EvidenceRebuilder]).Action(f, func(ctx context.Context, rebuilder admin.EvidenceRebuilder, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		if err := f.Confirm(e, "project recent evidence again and accept the loss of older events"); err != nil {
 			return nil, err
 		}
-		r, err := rebuilder.RebuildEvidence(ctx, admin.RebuildAction{Action: f.Action(), DryRun: f.DryRun})
+		r, err := svc.RebuildEvidence(ctx, admin.RebuildAction{Action: f.Action(), DryRun: f.DryRun})
 		return cmdutil.Lines(r, f.Would("queued", "queue")+" "+display.Plural(r.Replayed, "event")), err
 	})
 }
@@ -89,7 +89,7 @@ changes stay.`,
 	}
 	f := cmdutil.BindAction(cmd, as == admin.EvidenceDiscard)
 	ids := cmdutil.IDsOrAll(cmd, "an event: see agentmbx relay admin evidence list", "event IDs", "select every poison event")
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (_ *cmdutil.Result, err error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (_ *cmdutil.Result, err error) {
 		if len(*ids) == 0 {
 			if *ids, err = poisonEventIDs(ctx, svc); err != nil {
 				return nil, err
@@ -111,7 +111,7 @@ changes stay.`,
 }
 
 // poisonEventIDs returns the IDs of all poison events.
-func poisonEventIDs(ctx context.Context, svc admin.Service) (ids []int64, err error) {
+func poisonEventIDs(ctx context.Context, svc admin.API) (ids []int64, err error) {
 	cursors := cmdutil.Cursors{}
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)

@@ -28,11 +28,11 @@ var (
 )
 
 // findHost finds a host to show. It reports nothing, because the host's history follows.
-func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
+func findHost(ctx context.Context, svc admin.API, text string) (admin.Enrolment, error) {
 	return hostFinder{}.find(ctx, cmdutil.Streams{Err: io.Discard}, svc, text)
 }
 
-func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (h admin.Enrolment, err error) {
+func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (h admin.Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return h, errkind.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
 	}
@@ -79,7 +79,7 @@ func fingerprintOf(text string) string {
 
 // findKey resolves the host of a filter. A literal key need not be enrolled, and empty text
 // yields the zero key.
-func findKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (wire.PublicKey, error) {
+func findKey(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (wire.PublicKey, error) {
 	if text == "" {
 		return wire.PublicKey{}, nil
 	}
@@ -88,7 +88,7 @@ func findKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text str
 }
 
 // findOrKey is like find but also accepts a key that is not enrolled.
-func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
+func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Enrolment, error) {
 	h, err := f.find(ctx, e, svc, text)
 	if key, bad := wire.ParsePublicKey(text); bad == nil && errkind.Of(err) == errkind.KindNotFound {
 		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
@@ -98,7 +98,7 @@ func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.
 
 // findDenialHost resolves the host of a denial. A key or fingerprint need not be enrolled,
 // because a host can be blocked before it enrols.
-func findDenialHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Host, error) {
+func findDenialHost(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Host, error) {
 	h, err := findHostToChange(ctx, e, svc, text)
 	if fp := fingerprintOf(text); fp != "" && errkind.Of(err) == errkind.KindNotFound {
 		return admin.Host{Fingerprint: fp}, nil

@@ -35,14 +35,14 @@ A restore closes an invite if its latest uses may have been lost.`,
 }
 
 func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	return onInterface(e, cmd, admin.Reading[admin.ApprovalReader]).List("after", func(ctx context.Context, reader admin.ApprovalReader, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[relay.Invite]{
 			One: "invite", Many: "invites",
 			Heading: "ID\tSTATE\tUSES\tEXPIRES\tREASON",
 			Cells: func(i relay.Invite) []string {
 				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), cmp.Or(i.Reason, "-")}
 			},
-			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return reader.Invites(ctx, p) },
+			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return svc.Invites(ctx, p) },
 		}, nil
 	})
 }
@@ -85,12 +85,9 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		a = admin.CreateInviteAction{Action: f.Action(), Uses: int(n), ExpiresIn: int64(life / time.Second), DryRun: f.DryRun}
 		return nil
 	})
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		w, err := approvalWriter(ctx, e, svc)
-		if err != nil {
-			return nil, err
-		}
-		r, err := w.CreateInvite(ctx, a)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		warnUnlessApproval(ctx, e, svc)
+		r, err := svc.CreateInvite(ctx, a)
 		if err != nil {
 			return nil, err
 		}
@@ -127,24 +124,21 @@ enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of an invite"),
 	}
 	f := cmdutil.BindAction(cmd, true)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		w, err := approvalWriter(ctx, e, svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		warnUnlessApproval(ctx, e, svc)
 		a := admin.RevokeInviteAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
 		if invite, err := wire.ParseInvite(a.ID); err == nil {
 			a.ID = invite.ID()
 		} else if link, err := wire.ParseLink(a.ID); err == nil && link.Invite != nil {
 			a.ID = link.Invite.ID()
 		}
-		r, err := w.RevokeInvite(ctx, a)
+		r, err := svc.RevokeInvite(ctx, a)
 		if err == nil && !f.DryRun {
 			if err := f.Confirm(e, "revoke invite "+r.Invite.ID); err != nil {
 				return nil, err
 			}
 			a.DryRun = false
-			r, err = w.RevokeInvite(ctx, a)
+			r, err = svc.RevokeInvite(ctx, a)
 		}
 		text := fmt.Sprintf("%s invite %s, used by %s", f.Would("revoked", "revoke"), r.Invite.ID, display.Plural(r.Invite.Uses, "host"))
 		if !r.Changed {

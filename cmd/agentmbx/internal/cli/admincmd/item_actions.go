@@ -25,7 +25,7 @@ type itemAction struct {
 	senderOp    relay.MailOp // the change that --sender makes
 	selects     string       // the state of the items that it changes
 	needsReason bool         // --reason is required
-	apply       func(admin.Service, context.Context, admin.ItemAction) (admin.ItemResult, error)
+	apply       func(admin.API, context.Context, admin.ItemAction) (admin.ItemResult, error)
 }
 
 var (
@@ -34,21 +34,21 @@ var (
 		short: "Move queued items to the quarantine",
 		long: `Move queued items to the quarantine. Held items are not delivered until you release
 them. They still count against the quota and still expire.`,
-		apply: admin.Service.Hold, senderOp: relay.MailHold, selects: "queued",
+		apply: admin.API.Hold, senderOp: relay.MailHold, selects: "queued",
 	}
 	releaseAction = itemAction{
 		verb: "release", past: "released",
 		short: "Return held items to the end of their queues",
 		long: `Return held items to the end of their queues. Each item gets a new SEQ, which is
 printed.`,
-		apply: admin.Service.Release, senderOp: relay.MailRelease, selects: "held",
+		apply: admin.API.Release, senderOp: relay.MailRelease, selects: "held",
 	}
 	discardAction = itemAction{
 		verb: "discard", past: "discarded", confirmWord: "discard", needsReason: true,
 		short: "Delete held items permanently and notify their senders",
 		long: `Delete held items permanently. Each sender is notified that its mail was discarded.
 Only held items can be discarded.`,
-		apply: admin.Service.Discard, senderOp: relay.MailDiscardHeld, selects: "held",
+		apply: admin.API.Discard, senderOp: relay.MailDiscardHeld, selects: "held",
 	}
 )
 
@@ -114,7 +114,7 @@ result in a real run.
 		refs, err = readRefs(e.In)
 		return err
 	})
-	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) (err error) {
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) (err error) {
 		if len(args) == 0 {
 			r, err := changeSenderMail(ctx, e, svc, f, d, *sender, admin.SenderMailPlan{Op: d.senderOp})
 			return cmp.Or(err, r.Write(e, f.JSON))
@@ -137,7 +137,7 @@ type itemsOutput struct {
 	batches  int
 }
 
-func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
+func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
 	result := itemsOutput{ItemResult: admin.ItemResult{Outcomes: append([]relay.Outcome{}, gone...), Failed: len(gone), DryRun: f.DryRun}}
 	slices.SortFunc(refs, relay.ItemRef.Compare) // preserves mail order across batches
 	var failed error
@@ -176,7 +176,7 @@ func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs
 }
 
 // applyInBatches applies d to refs, at most relay.MaxItems per call.
-func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
+func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.API, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
 	show, finish := cmdutil.ProgressBar(e, d.verb)
 	defer finish()
 	total := len(refs)

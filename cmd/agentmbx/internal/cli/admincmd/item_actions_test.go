@@ -21,9 +21,9 @@ import (
 
 // serviceStub is an admin service with scripted results.
 type serviceStub struct {
-	admin.Service // nil, so other methods panic
-	resolve       []admin.Enrolment
-	hold          func(admin.ItemAction) (admin.ItemResult, error)
+	admin.API // nil, so other methods panic
+	resolve   []admin.Enrolment
+	hold      func(admin.ItemAction) (admin.ItemResult, error)
 }
 
 func (d serviceStub) Resolve(context.Context, string) ([]admin.Enrolment, error) {

@@ -54,7 +54,7 @@ func parseSeq(text string) (int64, error) {
 
 // resolveRefs resolves TARGET SEQ pairs to references that include each item's ID. Items
 // that do not exist are returned in gone.
-func resolveRefs(ctx context.Context, e cmdutil.Streams, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
+func resolveRefs(ctx context.Context, e cmdutil.Streams, svc admin.API, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
 	keys := map[string]wire.PublicKey{}
 	for i := 0; i+1 < len(args); i += 2 {
 		key, known := keys[args[i]]

@@ -58,7 +58,7 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			fmt.Fprintln(e.Err, "only queued items are listed; for any other state, run agentmbx relay admin trace ID")
 		}
 	}
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if filter.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err
 		}
@@ -98,7 +98,7 @@ The exit code is 4 if the item does not exist.`,
   agentmbx relay admin items show 1f3a-09bc-77d0-e214 17 --json`,
 		Args: refPairArgs,
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		key, keyErr := findKey(ctx, e, svc, args[0])
 		seq, err := parseSeq(args[1])
 		if err := cmp.Or(keyErr, err); err != nil {

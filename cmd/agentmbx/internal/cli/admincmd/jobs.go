@@ -27,16 +27,16 @@ run on their schedule only while the relay is running.`,
   agentmbx relay admin jobs runs backup
   agentmbx relay admin jobs run backup`,
 	}, newAdminJobsRun(e), newAdminJobsRuns(e))
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		list, err := svc.Jobs(ctx)
 		return cmdutil.Render(list, func(e cmdutil.Streams, list []jobs.State) error { return printJobs(ctx, e.Out, svc, list) }), err
 	})
 }
 
-func printJobs(ctx context.Context, out io.Writer, svc admin.Service, list []jobs.State) error {
+func printJobs(ctx context.Context, out io.Writer, svc admin.API, list []jobs.State) error {
 	running := connect.Running(svc)
 	if !running { // replicas may run elsewhere
-		replicas, err := admin.ListReplicas(ctx, svc)
+		replicas, err := svc.Replicas(ctx)
 		if err != nil {
 			return err
 		}
@@ -85,10 +85,10 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 	}
 	confirm := cmd.Flags().Bool("confirm", false, "run the job even if a safety check is holding it")
 	dryRun := cmdutil.DryRunFlag(cmd)
-	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		q := jobs.Request{Job: args[0], By: cmdutil.Actor(), Confirm: *confirm}
 		if *dryRun {
-			return connect.DryRun(ctx, svc, admin.Planner.PlanJob, q)
+			return connect.DryRun(ctx, svc, admin.API.PlanJob, q)
 		}
 		run, err := connect.FollowJob(ctx, e, svc, q)
 		switch {
@@ -112,7 +112,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 	}
 	var since time.Time
 	cmdutil.BindSince(cmd, "runs", &since)
-	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, args []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.API, args []string) (cmdutil.Pager, error) {
 		var job string
 		if len(args) > 0 {
 			job = args[0]

@@ -38,7 +38,7 @@ with 5. The mode stays on across restarts and restores until you turn it off.`,
 		Short:   "Accept new mail again",
 		Example: `  agentmbx relay admin maintenance off --yes`,
 	}))
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		s, err := svc.Status(ctx)
 		return cmdutil.Render(maintenanceOutput{s.Maintenance, s.Totals.Items - s.Totals.Held}, printMaintenance), err
 	})
@@ -55,11 +55,11 @@ func printMaintenance(e cmdutil.Streams, f maintenanceOutput) error {
 // newSetMaintenance completes cmd, which is named "on" or "off".
 func newSetMaintenance(e cmdutil.Streams, on bool, cmd *cobra.Command) *cobra.Command {
 	f := cmdutil.BindAction(cmd, on)
-	return onInterface(e, cmd, admin.Writing[admin.MaintenanceSetter]).Action(f, func(ctx context.Context, setter admin.MaintenanceSetter, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		if err := f.Confirm(e, "turn maintenance mode "+cmd.Name()); err != nil {
 			return nil, err
 		}
-		r, err := setter.SetMaintenance(ctx, admin.MaintenanceAction{Action: f.Action(), On: on, DryRun: f.DryRun})
+		r, err := svc.SetMaintenance(ctx, admin.MaintenanceAction{Action: f.Action(), On: on, DryRun: f.DryRun})
 		if !r.Changed {
 			return cmdutil.Lines(r, "maintenance mode is already "+cmd.Name()), err
 		}

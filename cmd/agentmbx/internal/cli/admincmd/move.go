@@ -29,7 +29,7 @@ before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
 		Short:   "Stop announcing a new URL",
 		Example: `  agentmbx relay admin move withdraw --yes`,
 	}))
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		s, err := svc.Status(ctx)
 		text := "no new URL is announced"
 		if s.Move != nil {
@@ -41,12 +41,12 @@ before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
 
 func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Command {
 	f := cmdutil.BindAction(cmd, !withdraw)
-	return onInterface(e, cmd, admin.Writing[admin.MoveSetter]).Action(f, func(ctx context.Context, setter admin.MoveSetter, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		a := admin.MoveAction{Action: f.Action(), Withdraw: withdraw, DryRun: true}
 		if !withdraw {
 			a.URL = input.Trim(args[0])
 		}
-		r, err := setter.SetMove(ctx, a)
+		r, err := svc.SetMove(ctx, a)
 		if r.DryRun = f.DryRun; err != nil || !r.Changed {
 			return cmdutil.Lines(r, "nothing to change"), err
 		}
@@ -58,7 +58,7 @@ func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Com
 			return nil, err
 		}
 		a.DryRun = f.DryRun
-		r, err = setter.SetMove(ctx, a)
+		r, err = svc.SetMove(ctx, a)
 		return cmdutil.Lines(r, f.Would(past, verb)+what), err
 	})
 }

@@ -26,7 +26,7 @@ check, use "agentmbx relay status".`,
 		Example: `  agentmbx relay admin overview --store-dir ./data
   agentmbx relay admin overview --json`,
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		v, err := svc.Overview(ctx)
 		return cmdutil.Render(v, func(e cmdutil.Streams, v admin.Overview) error { return printOverview(e, v, connect.Running(svc)) }), err
 	})

@@ -43,7 +43,7 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only entries of this `kind`: held or refused")
 	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only entries from this `host`")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err
 		}
@@ -100,7 +100,7 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 	}
 	f := cmdutil.BindAction(cmd, false)
 	ids := cmdutil.IDsOrAll(cmd, "a refused push: see agentmbx relay admin quarantine", "the IDs of refused pushes", "dismiss every refused push")
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		requested := len(*ids)
 		what, of := "all refused pushes", ""
 		if requested > 0 {

@@ -38,7 +38,7 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.Text, "text", "", "only queues whose host name, fingerprint or account contains this `text`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only queues with mail from this `host`, sorted by key")
 	cmd.MarkFlagsMutuallyExclusive("sort", "sender")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {
 			return nil, err
 		}
@@ -80,7 +80,7 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum `number` of senders to list")
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		q, err := findQueue(ctx, e, svc, args[0])
 		if err != nil {
 			return nil, err
@@ -101,7 +101,7 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 }
 
 // findQueue returns a host's queue, even if it is empty.
-func findQueue(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (q admin.Queue, err error) {
+func findQueue(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (q admin.Queue, err error) {
 	key, err := findKey(ctx, e, svc, text)
 	if err != nil {
 		return q, err

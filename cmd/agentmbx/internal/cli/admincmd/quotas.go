@@ -40,7 +40,7 @@ the queues that are nearly full, with their usage.`,
 
 // quotaSubject resolves the HOST argument or the --account flag. It also returns a name
 // for messages.
-func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.Service, args []string, account string) (s relay.QuotaSubject, name string, err error) {
+func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.API, args []string, account string) (s relay.QuotaSubject, name string, err error) {
 	if len(args) == 0 {
 		return relay.QuotaSubject{Account: account}, "account " + cmdutil.Printable(account), nil
 	}
@@ -65,16 +65,12 @@ func bindQuotaSubject(cmd *cobra.Command, required bool) (account *string) {
 
 func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	account := bindQuotaSubject(cmd, false)
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		lister, err := admin.Reading[admin.QuotaLister](svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		subject, _, err := quotaSubject(ctx, e, svc, args, *account)
 		if err != nil {
 			return nil, err
 		}
-		q, err := lister.Quotas(ctx, subject)
+		q, err := svc.Quotas(ctx, subject)
 		return cmdutil.Render(q, printQuotas), err
 	})
 }
@@ -188,11 +184,7 @@ func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits fu
 		limits, err = parseLimits()
 		return err
 	})
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		setter, err := admin.Writing[admin.QuotaSetter](svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		subject, name, err := quotaSubject(ctx, e, svc, args, *account)
 		if err != nil {
 			return nil, err
@@ -203,9 +195,9 @@ func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits fu
 		a := admin.QuotaAction{Action: f.Action(), QuotaSubject: subject, DryRun: f.DryRun}
 		var r admin.QuotaResult
 		if set {
-			r, err = setter.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
+			r, err = svc.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
 		} else {
-			r, err = setter.UnsetQuota(ctx, a)
+			r, err = svc.UnsetQuota(ctx, a)
 		}
 		return cmdutil.Render(r, func(e cmdutil.Streams, r admin.QuotaResult) error {
 			return printQuotaResult(e, f.Would(cmd.Name(), cmd.Name()), r)

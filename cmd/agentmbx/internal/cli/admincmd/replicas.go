@@ -20,8 +20,8 @@ list. A relay on SQLite is a single process.`,
 		Example: `  agentmbx relay admin replicas
   agentmbx relay admin replicas --url https://relay.example:7375 --token-file admin.token --json`,
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		list, err := admin.ListReplicas(ctx, svc)
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		list, err := svc.Replicas(ctx)
 		return cmdutil.Render(list, printReplicas), err
 	})
 }

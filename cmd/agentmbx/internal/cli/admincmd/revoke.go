@@ -32,7 +32,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
 	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers and open invites, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {
 			return r.revokeList(ctx, svc, piped.hosts)
 		}
@@ -48,7 +48,7 @@ type revocation struct {
 }
 
 // findHost counts revoked hosts with --stolen, which changes them too.
-func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
+func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Enrolment, error) {
 	h, err := hostFinder{applicants: true, revoked: r.stolen}.find(ctx, e, svc, text)
 	key, notKey := wire.ParsePublicKey(text)
 	notFound := errkind.Of(err) == errkind.KindNotFound
@@ -67,7 +67,7 @@ func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.S
 	return h, err
 }
 
-func (r revocation) revokeOne(ctx context.Context, svc admin.Service, text string) (*cmdutil.Result, error) {
+func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (*cmdutil.Result, error) {
 	h, err := r.findHost(ctx, r.e, svc, text)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (r revocation) revokeOne(ctx context.Context, svc admin.Service, text strin
 }
 
 // revokeList prints the notes on stderr, because stdout has the table or its JSON.
-func (r revocation) revokeList(ctx context.Context, svc admin.Service, hosts []string) (*cmdutil.Result, error) {
+func (r revocation) revokeList(ctx context.Context, svc admin.API, hosts []string) (*cmdutil.Result, error) {
 	apply := oneByOne(func(key wire.PublicKey) (admin.HostResult, error) {
 		result, notes, err := r.revokeKey(ctx, svc, key)
 		for _, note := range notes {
@@ -108,7 +108,7 @@ func (r revocation) planSentMail(items int64) {
 }
 
 // revokeKey revokes one host. With --stolen, it returns notes on its mail, invites and peers.
-func (r revocation) revokeKey(ctx context.Context, svc admin.Service, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
+func (r revocation) revokeKey(ctx context.Context, svc admin.API, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
 	a := admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}
 	if !r.stolen {
 		result.HostResult, err = svc.Revoke(ctx, a)
@@ -118,11 +118,7 @@ func (r revocation) revokeKey(ctx context.Context, svc admin.Service, key wire.P
 		}
 		return result, nil, err
 	}
-	revoker, err := admin.Writing[admin.StolenRevoker](svc)
-	if err == nil {
-		result, err = revoker.RevokeStolen(ctx, a)
-	}
-	if err != nil {
+	if result, err = svc.RevokeStolen(ctx, a); err != nil {
 		return result, nil, err
 	}
 	held := fmt.Sprintf("%s %s that it sent: see agentmbx relay admin quarantine", r.flags.Would("held", "hold"), display.Plural(result.Held, "item"))

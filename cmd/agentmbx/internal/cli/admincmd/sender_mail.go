@@ -17,7 +17,7 @@ type blockMailOutput struct {
 }
 
 // changeSenderMail counts a sender's mail, asks once, and carries out p. d supplies the wording.
-func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, d itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
+func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, d itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
 	// A revoked host may still have mail, so its name must not select a live namesake.
 	h, err := hostFinder{applicants: true, revoked: !p.Block}.findOrKey(ctx, e, svc, sender)
 	if err != nil {

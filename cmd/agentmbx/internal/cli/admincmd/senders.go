@@ -28,7 +28,7 @@ relay accepts mail for it only from the senders on that list.`,
 }
 
 func listSenders(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.SenderList]{
 			One: "sender list", Many: "sender lists",
 			Heading: "HOST\tFINGERPRINT\tSENDERS\tISSUED",
@@ -49,7 +49,7 @@ published a sender list.`,
 		Example: `  agentmbx relay admin senders show laptop --json`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		key, err := findKey(ctx, e, svc, args[0])
 		if err != nil {
 			return nil, err

@@ -37,8 +37,8 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
 		f, err = statsFilter(since, step, time.Now())
 		return err
 	})
-	return onInterface(e, cmd, admin.Reading[admin.StatsReader]).Report(func(ctx context.Context, reader admin.StatsReader, _ []string) (*cmdutil.Result, error) {
-		report, err := reader.Stats(ctx, f)
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		report, err := svc.Stats(ctx, f)
 		return cmdutil.Render(report, printStats), err
 	})
 }

@@ -34,14 +34,14 @@ are configured by a setting are not listed.`,
 }
 
 func listTokens(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	return onInterface(e, cmd, admin.Reading[admin.TokenLister]).List("after", func(ctx context.Context, lister admin.TokenLister, _ []string) (cmdutil.Pager, error) {
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[relay.AdminToken]{
 			One: "token", Many: "tokens",
 			Heading: "NAME\tACCESS\tSTATE\tEXPIRES\tLAST USED\tCREATED BY",
 			Cells: func(t relay.AdminToken) []string {
 				return []string{t.Name, t.Permission(), t.State, timeOrNever(t.ExpiresAt), timeOrNever(t.LastUsedAt), t.CreatedBy}
 			},
-			Page: func(p admin.Paging) (admin.Page[relay.AdminToken], error) { return lister.Tokens(ctx, p) },
+			Page: func(p admin.Paging) (admin.Page[relay.AdminToken], error) { return svc.Tokens(ctx, p) },
 		}, nil
 	})
 }
@@ -77,8 +77,8 @@ including the creation of further tokens.`,
 		}
 		return err
 	})
-	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, _ []string) (*cmdutil.Result, error) {
-		r, err := w.CreateToken(ctx, a)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		r, err := svc.CreateToken(ctx, a)
 		text := fmt.Sprintf("%s the token %s with %s access (expires: %s)", f.Would("created", "create"), r.Name, r.Permission(), timeOrNever(r.ExpiresAt))
 		if err != nil || f.DryRun {
 			return cmdutil.Lines(r, text), err
@@ -92,7 +92,7 @@ including the creation of further tokens.`,
 		}
 		if err := saveToken(*file, r.Token); err != nil {
 			a.Reason = "its file could not be written"
-			_, revokeErr := w.RevokeToken(ctx, admin.RevokeTokenAction{Action: a.Action, Name: r.Name}) // frees the name
+			_, revokeErr := svc.RevokeToken(ctx, admin.RevokeTokenAction{Action: a.Action, Name: r.Name}) // frees the name
 			return nil, errors.Join(err, revokeErr)
 		}
 		r.Token = ""
@@ -124,16 +124,16 @@ what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a token"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
-		r, err := w.RevokeToken(ctx, a)
+		r, err := svc.RevokeToken(ctx, a)
 		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
 		if r.DryRun = f.DryRun; err == nil && r.Changed && !f.DryRun {
 			if err := f.Confirm(e, "revoke"+what); err != nil {
 				return nil, err
 			}
 			a.DryRun = false
-			r, err = w.RevokeToken(ctx, a)
+			r, err = svc.RevokeToken(ctx, a)
 		}
 		lines := []string{f.Would("revoked", "revoke") + what}
 		if !r.Changed {

@@ -54,15 +54,11 @@ The relay remembers a message for the retention plus 7 days, and about the last
 		}
 		return nil
 	})
-	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) error {
 		if len(args) == 0 {
 			return printMessages(ctx, e, svc, f, listing)
 		}
-		tracer, err := admin.Reading[admin.Tracer](svc)
-		if err != nil {
-			return err
-		}
-		t, err := tracer.Trace(ctx, admin.TraceQuery{ID: args[0]})
+		t, err := svc.Trace(ctx, admin.TraceQuery{ID: args[0]})
 		if err != nil {
 			return err
 		}
@@ -74,11 +70,7 @@ The relay remembers a message for the retention plus 7 days, and about the last
 	})
 }
 
-func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.Service, f admin.MessageFilter, listing *cmdutil.Listing) error {
-	lister, err := admin.Reading[admin.MessageLister](svc)
-	if err != nil {
-		return err
-	}
+func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.MessageFilter, listing *cmdutil.Listing) error {
 	const reportEvery = 500_000 // the total is unknown, so there is no progress bar
 	var searched int64
 	return cmdutil.PrintList(e, listing, cmdutil.List[admin.TracedItem]{
@@ -93,7 +85,7 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.Service, f 
 		},
 		Page: func(p admin.Paging) (admin.Page[admin.TracedItem], error) {
 			f.Paging = p
-			page, err := lister.Messages(ctx, f)
+			page, err := svc.Messages(ctx, f)
 			searched += page.Looked
 			if searched%reportEvery < page.Looked {
 				fmt.Fprintf(e.Err, "searched %s records so far; --since and --until shorten the search\n", display.Count(searched))
@@ -167,11 +159,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&target, "target", "", "only pushes to this `host`")
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
 	cmdutil.BindSince(cmd, "entries with a rejection", &f.Since)
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
-		lister, err := admin.Reading[admin.RejectionLister](svc)
-		if err != nil {
-			return nil, err
-		}
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {
 			return nil, err
 		}
@@ -186,7 +174,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
 				f.Paging = p
-				return lister.Rejections(ctx, f)
+				return svc.Rejections(ctx, f)
 			},
 		}, nil
 	})

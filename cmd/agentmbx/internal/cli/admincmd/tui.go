@@ -42,7 +42,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 	if err != nil {
 		return err
 	}
-	return at.With(ctx, e, func(svc admin.Service) error {
+	return at.With(ctx, e, func(svc admin.API) error {
 		t := o.forService(svc)
 		t.Where, t.Context = where, at.Context()
 		_, t.ASCII = tui.Terminal(os.Getenv)

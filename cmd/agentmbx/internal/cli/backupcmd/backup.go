@@ -81,13 +81,13 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		return err
 	})
-	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		if a.File != "" && at.Remote() {
 			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
 		}
 		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.age_recipient")
 		if *dryRun {
-			return connect.DryRun(ctx, svc, admin.Planner.PlanJob, backupRequest(a, newFolder))
+			return connect.DryRun(ctx, svc, admin.API.PlanJob, backupRequest(a, newFolder))
 		}
 		var m backup.Manifest
 		s, err := at.LocalSettings()
@@ -129,7 +129,7 @@ func backupRequest(a admin.BackupArgs, newFolder bool) jobs.Request {
 }
 
 // takeBackup runs a backup job. a.File is a path as svc sees it.
-func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Manifest, err error) {
+func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs, newFolder bool) (r backup.Manifest, err error) {
 	run, err := connect.QueueJob(ctx, e, svc, backupRequest(a, newFolder))
 	if err == nil && json.Unmarshal(run.Result, &r) != nil {
 		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)

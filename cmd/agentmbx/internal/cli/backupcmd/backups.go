@@ -46,7 +46,7 @@ func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				}
 			}
 		}
-		err := at.With(ctx, e, func(svc admin.Service) (err error) {
+		err := at.With(ctx, e, func(svc admin.API) (err error) {
 			noteIgnoredSettings(ctx, e, svc, at, "backup.dir")
 			list, err = svc.Backups(ctx)
 			return errkind.FromAdmin(err)
@@ -69,7 +69,7 @@ func backupListResult(list []backup.Entry) *cmdutil.Result {
 
 // noteIgnoredSettings notes which of the settings in keys the command was given, but a running
 // relay has other values for.
-func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.Service, at *connect.Target, keys ...string) {
+func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.API, at *connect.Target, keys ...string) {
 	s, err := at.LocalSettings()
 	if err != nil || !connect.Running(svc) || len(at.Settings.Given(keys...)) == 0 {
 		return
@@ -143,7 +143,7 @@ this relay's backups are removed, and never the newest verified one.`,
 	at := connect.Bind(cmd, "backup-dir")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.keep")
 		list, err := svc.PruneBackups(ctx, *dryRun, *action)
 		p := pruneOutput{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}

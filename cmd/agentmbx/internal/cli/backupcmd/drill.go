@@ -71,7 +71,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		if at.Remote() {
 			noteRemoteFile(e, at, a.File)
-			return at.With(ctx, e, func(svc admin.Service) error {
+			return at.With(ctx, e, func(svc admin.API) error {
 				list, err := svc.Backups(ctx)
 				if name := cmp.Or(args...); err != nil && name == filepath.Base(name) { // a path needs no listing
 					return errkind.FromAdmin(err)
@@ -107,7 +107,7 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
 		return drillWithoutStore(ctx, e, s, a, asJSON)
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+	return daemon.WithService(ctx, e, s, func(svc admin.API) error {
 		if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
 			return err
 		} else if ok {
@@ -118,7 +118,7 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 }
 
 // drillViaService asks the admin service to drill a backup and prints the result.
-func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) error {
+func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, asJSON bool) error {
 	job := admin.JobDrill
 	if a.File != "" {
 		job = admin.JobDrillFile

@@ -73,7 +73,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		}
 		if asJob || at.Remote() {
 			noteRemoteFile(e, at, args[0])
-			return at.With(ctx, e, func(svc admin.Service) error {
+			return at.With(ctx, e, func(svc admin.API) error {
 				if ok, err := connect.CanRead(ctx, svc, args[0]); err != nil {
 					return err
 				} else if ok {
@@ -100,13 +100,13 @@ func noteRemoteFile(e cmdutil.Streams, at *connect.Target, file string) {
 }
 
 // verifyViaService asks the admin service to verify a backup and prints the result.
-func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
+func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.VerifyArgs, asJSON bool) error {
 	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", printReport, asJSON)
 }
 
 // runReportingJob runs a job with args, and prints its report even if the job failed. noun
 // names the report in an error.
-func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.Service, job string, args any, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
+func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.API, job string, args any, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
 	encoded, err := json.Marshal(args)
 	if err != nil {
 		return err

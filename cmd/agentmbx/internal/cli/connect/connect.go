@@ -66,7 +66,7 @@ func (d *Target) LocalSettings() (config.Settings, error) {
 
 // With runs fn with the admin service of the running relay or, if none is running, with
 // one that holds the store's lock.
-func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Service) error) error {
+func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.API) error) error {
 	c, err := d.remoteClient()
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Serv
 	if err != nil {
 		return err
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+	return daemon.WithService(ctx, e, s, func(svc admin.API) error {
 		name := s.StoreName()
 		if storage.Locate(s).Shared() && d.cmd.Flag("yes") != nil { // the key tells databases apart
 			if st, err := svc.Status(ctx); err == nil { // otherwise fn reports the cause
@@ -91,9 +91,9 @@ func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Serv
 }
 
 // Builder returns the builder of a command that works on the target's admin service.
-func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.Service] {
-	return cmdutil.Builder[admin.Service]{Streams: e, Cmd: d.cmd, Open: func(ctx context.Context, fn func(admin.Service) error) error {
-		return d.With(ctx, e, func(svc admin.Service) error {
+func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
+	return cmdutil.Builder[admin.API]{Streams: e, Cmd: d.cmd, Open: func(ctx context.Context, fn func(admin.API) error) error {
+		return d.With(ctx, e, func(svc admin.API) error {
 			err := fn(svc)
 			if errkind.IsSet(err) {
 				return err
@@ -116,7 +116,7 @@ func (d *Target) SettingsBuilder(e cmdutil.Streams) cmdutil.Builder[config.Setti
 }
 
 // Running reports whether svc is a running relay, and not a store that this process opened.
-func Running(svc admin.Service) bool {
+func Running(svc admin.API) bool {
 	_, ok := svc.(*api.Client)
 	return ok
 }
@@ -124,7 +124,7 @@ func Running(svc admin.Service) bool {
 // Relay is a connection that outlasts restarts of the relay. While none responds, calls
 // return api.ErrNotRunning or, on a database, store.ErrUnavailable.
 type Relay struct {
-	Service  admin.Service
+	Service  admin.API
 	Where    string // the store's name or the URL, for display
 	StoreDir string // "" for a remote relay
 }
@@ -146,7 +146,7 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 	if !storage.Locate(s).Shared() {
 		return fn(Relay{api.At(s.StoreDir), s.StoreDir, s.StoreDir})
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.Service) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
+	return daemon.WithService(ctx, e, s, func(svc admin.API) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
 }
 
 // Location names the relay's URL or its store.

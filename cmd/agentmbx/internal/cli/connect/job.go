@@ -18,7 +18,7 @@ const PollInterval = 100 * time.Millisecond
 
 // QueueJob is like [FollowJob], but first waits for a run of the job that is in progress, on
 // any replica. It then starts its own, because that run may have begun before a recent change.
-func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
+func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Request) (jobs.Run, error) {
 	for seen := time.Unix(0, 0); ; {
 		run, err := FollowJob(ctx, e, svc, q)
 		if run.ID != 0 || admin.Kind(err) != "REFUSED" {
@@ -57,7 +57,7 @@ func latestRun(st admin.Status, job string) (last *jobs.Run) {
 }
 
 // awaitRun shows the progress of a run until it ends.
-func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.Service, run jobs.Run, title string) (jobs.Run, error) {
+func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.API, run jobs.Run, title string) (jobs.Run, error) {
 	show, finish := cmdutil.ProgressBar(e, title)
 	defer finish()
 	for run.Outcome == "" {
@@ -77,20 +77,16 @@ func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.Service, run job
 	return run, nil
 }
 
-// DryRun returns the result of one of the dry runs of [admin.Planner].
-func DryRun[Q any](ctx context.Context, svc admin.Service, plan func(admin.Planner, context.Context, Q) (admin.Plan, error), q Q) (*cmdutil.Result, error) {
-	planner, err := admin.Writing[admin.Planner](svc)
-	if err != nil {
-		return nil, err
-	}
-	p, err := plan(planner, ctx, q)
+// DryRun returns the result of one of the admin API's Plan calls.
+func DryRun[Q any](ctx context.Context, svc admin.API, plan func(admin.API, context.Context, Q) (admin.Plan, error), q Q) (*cmdutil.Result, error) {
+	p, err := plan(svc, ctx, q)
 	return cmdutil.Lines(p, "would "+p.Effect), err
 }
 
 // FollowJob starts a job and shows its progress until it finishes. A failed run is returned
 // as an error with the matching exit code. If ctx ends, a job in a running relay continues,
 // but one in this process is cancelled.
-func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
+func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Request) (jobs.Run, error) {
 	q.By = cmdutil.Actor()
 	if err := attachIdentity(ctx, svc, &q); err != nil {
 		return jobs.Run{}, err

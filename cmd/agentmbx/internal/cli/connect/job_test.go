@@ -41,7 +41,7 @@ func TestJobRequiresRunningRelay(t *testing.T) {
 			if err := st.Close(); err != nil {
 				t.Fatal(err)
 			}
-			err = daemon.WithService(t.Context(), e, s, func(svc admin.Service) error {
+			err = daemon.WithService(t.Context(), e, s, func(svc admin.API) error {
 				_, err := FollowJob(t.Context(), e, svc, jobs.Request{Job: admin.JobSweep})
 				return err
 			})
@@ -85,7 +85,7 @@ func TestQueueJobWaitsForAnotherReplica(t *testing.T) {
 	q := jobs.Request{Job: admin.JobBackup, By: "other"}
 	first, err := other.Start(t.Context(), q)
 	check(err)
-	check(daemon.WithService(t.Context(), e, s, func(svc admin.Service) error {
+	check(daemon.WithService(t.Context(), e, s, func(svc admin.API) error {
 		ctx, interrupt := context.WithCancel(t.Context())
 		if _, err := QueueJob(ctx, cmdutil.Streams{Err: cancelOnWrite(interrupt)}, svc, q); fmt.Sprint(err) != "interrupted: your backup job was not started" {
 			t.Errorf("got %v; want an interrupted wait", err)

@@ -25,7 +25,7 @@ var LogOps = []string{
 }
 
 // logOp returns the kind of log entry that the value of --op selects.
-func logOp(ctx context.Context, svc admin.Service, op string) (string, error) {
+func logOp(ctx context.Context, svc admin.API, op string) (string, error) {
 	return cmdutil.Filter("--op", op, LogOps, func() (bool, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
 		return len(entries) > 0 && entries[0].Op == op, errkind.FromAdmin(err)
@@ -56,7 +56,7 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 			}
 			return target.followLog(ctx, e, f, listing.JSON || listing.JSONLines)
 		}
-		return target.With(ctx, e, func(svc admin.Service) (err error) {
+		return target.With(ctx, e, func(svc admin.API) (err error) {
 			if f.Op, err = logOp(ctx, svc, f.Op); err != nil {
 				return err
 			}
@@ -66,7 +66,7 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 	return cmd
 }
 
-func printLog(ctx context.Context, e cmdutil.Streams, svc admin.Service, f admin.LogFilter, listing *cmdutil.Listing) error {
+func printLog(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.LogFilter, listing *cmdutil.Listing) error {
 	return cmdutil.PrintList(e, listing, cmdutil.List[admin.LogEntry]{
 		One: "line", Many: "lines",
 		Heading: "ID\tAT\tOP\tBY\tSUMMARY",

@@ -87,7 +87,7 @@ func printLogEntry(out io.Writer, l admin.LogEntry, asJSON bool) error {
 
 // logTail reads each entry of a growing log once.
 type logTail struct {
-	svc     admin.Service
+	svc     admin.API
 	filter  admin.LogFilter
 	started bool
 	last    admin.LogEntry // newest entry at the previous call, even if filtered out

@@ -11,7 +11,7 @@ import (
 
 // logStub serves a log two entries at a time, as a relay does with large entries.
 type logStub struct {
-	admin.Service
+	admin.API
 	entries []admin.LogEntry // oldest first
 }
 

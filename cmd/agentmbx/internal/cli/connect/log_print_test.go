@@ -16,7 +16,7 @@ import (
 
 // longLog is an admin service whose log holds entries, newest first.
 type longLog struct {
-	admin.Service
+	admin.API
 	entries []admin.LogEntry
 }
 

@@ -22,14 +22,14 @@ const maxIdentityFile = 32 << 10
 
 // Socket returns svc's client if svc is a relay on the admin socket. Such a relay may see
 // other files than this process does.
-func Socket(svc admin.Service) (*api.Client, bool) {
+func Socket(svc admin.API) (*api.Client, bool) {
 	c, ok := svc.(*api.Client)
 	return c, ok && c.OverSocket()
 }
 
 // CanRead reports whether svc can be given the name, URL or absolute path of a backup. If
 // not, the command must read it. Over TCP, a path names a file on the relay's machine.
-func CanRead(ctx context.Context, svc admin.Service, path string) (bool, error) {
+func CanRead(ctx context.Context, svc admin.API, path string) (bool, error) {
 	c, ok := Socket(svc)
 	if !ok || !filepath.IsAbs(path) {
 		return true, nil
@@ -45,7 +45,7 @@ func CanRead(ctx context.Context, svc admin.Service, path string) (bool, error) 
 
 // attachIdentity adds to q the age identity file that its arguments name, if the relay
 // cannot read that file itself.
-func attachIdentity(ctx context.Context, svc admin.Service, q *jobs.Request) error {
+func attachIdentity(ctx context.Context, svc admin.API, q *jobs.Request) error {
 	var a struct{ Identity string }
 	c, ok := Socket(svc)
 	if !ok || json.Unmarshal(q.Args, &a) != nil || a.Identity == "" {

@@ -199,7 +199,7 @@ func keyFacts(s config.Settings) (k railway.KeyFacts) {
 
 // readDatabase takes the facts from this replica or, if it is not serving, from the database.
 func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *railway.Facts) {
-	err := daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+	err := daemon.WithService(ctx, e, s, func(svc admin.API) error {
 		readRelayStatus(ctx, svc, f)
 		return nil
 	})
@@ -210,7 +210,7 @@ func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *
 }
 
 // readRelayStatus takes the facts from the relay's status.
-func readRelayStatus(ctx context.Context, c admin.Service, f *railway.Facts) {
+func readRelayStatus(ctx context.Context, c admin.API, f *railway.Facts) {
 	st, err := c.Status(ctx)
 	if err != nil {
 		f.Relay.Err = err

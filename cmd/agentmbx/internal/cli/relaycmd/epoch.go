@@ -27,9 +27,9 @@ On PostgreSQL the new epoch applies to every replica.`,
 	}
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	dryRun := cmdutil.DryRunFlag(cmd)
-	return connect.Bind(cmd).Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	return connect.Bind(cmd).Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		if *dryRun {
-			return connect.DryRun(ctx, svc, admin.Planner.PlanEpoch, *action)
+			return connect.DryRun(ctx, svc, admin.API.PlanEpoch, *action)
 		}
 		epoch, err := svc.RotateEpoch(ctx, *action)
 		return cmdutil.Lines(map[string]string{"epoch": epoch}, "epoch "+epoch), err

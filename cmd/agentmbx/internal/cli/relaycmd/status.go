@@ -78,11 +78,11 @@ type StatusOutput struct {
 }
 
 // readFrom fills f from a running relay or from a database.
-func (f *StatusOutput) readFrom(ctx context.Context, svc admin.Service) error {
+func (f *StatusOutput) readFrom(ctx context.Context, svc admin.API) error {
 	st, err := svc.Status(ctx)
 	shared := st.Backend == admin.BackendPostgreSQL
 	if err == nil && shared {
-		f.Replicas, err = admin.ListReplicas(ctx, svc)
+		f.Replicas, err = svc.Replicas(ctx)
 	}
 	if err != nil {
 		return errkind.Unhealthy(fmt.Errorf("read the relay's status: %w", err))
@@ -117,7 +117,7 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 	fromSocket := false
 	switch {
 	case storage.Locate(s).Shared():
-		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+		err = daemon.WithService(ctx, e, s, func(svc admin.API) error {
 			fromSocket = connect.Running(svc)
 			return f.readFrom(ctx, svc)
 		})

@@ -78,7 +78,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
 	b.addJSON("client-version.json", "version and commit of this command", buildinfo.Read(), nil)
 	running := false
-	read := func(svc admin.Service) error {
+	read := func(svc admin.API) error {
 		running = connect.Running(svc)
 		return b.collectFrom(ctx, e, svc)
 	}
@@ -106,16 +106,12 @@ func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Tar
 }
 
 // collectFrom reads the parts that svc provides. It stops early if a relay fails the first two requests.
-func (b *bundle) collectFrom(ctx context.Context, e cmdutil.Streams, svc admin.Service) error {
+func (b *bundle) collectFrom(ctx context.Context, e cmdutil.Streams, svc admin.API) error {
 	show, finish := cmdutil.ProgressBar(e, "support bundle")
 	defer finish()
 	show("process", 0, 0)
 	d, processErr := readPart(ctx, func(ctx context.Context) (admin.Diagnostics, error) {
-		process, err := admin.Writing[admin.Diagnoser](svc)
-		if err != nil {
-			return admin.Diagnostics{}, err
-		}
-		return process.Diagnostics(ctx, admin.Action{Actor: cmdutil.Actor()})
+		return svc.Diagnostics(ctx, admin.Action{Actor: cmdutil.Actor()})
 	})
 	if errors.Is(processErr, admin.ErrRefused) {
 		processErr = fmt.Errorf("this part requires full access (%w)", processErr)
