@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -65,15 +66,10 @@ func printError(w io.Writer, text string, timeout time.Duration) {
 		fmt.Fprintln(w, text)
 		return
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		fmt.Fprintln(w, text)
-	}()
-	select {
-	case <-done:
-	case <-time.After(timeout):
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	write := func(context.Context) (int, error) { return fmt.Fprintln(w, text) }
+	_, _ = fault.Isolate(ctx, nil, write).Wait(ctx, 0) // there is nowhere left to report a failure
 }
 
 // errorLine formats err as one line for stderr. The line is JSON if an admin command was

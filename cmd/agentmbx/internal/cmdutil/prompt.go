@@ -10,6 +10,7 @@ import (
 	"github.com/charmbracelet/x/term"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
@@ -23,24 +24,15 @@ func Prompt(ctx context.Context, e Streams, question string, secret bool) (strin
 	}
 	defer term.Restore(fd, state) // after an interrupt, the read below has not turned the echo back on
 	fmt.Fprint(e.Err, question+": ")
-	var line []byte
-	done := make(chan error, 1)
-	go func() { // a read from a terminal cannot be cancelled
-		var err error
-		if secret {
-			line, err = term.ReadPassword(fd)
-			fmt.Fprintln(e.Err)
-		} else {
-			line, err = bufio.NewReader(e.In).ReadBytes('\n')
+	read := func(context.Context) ([]byte, error) { // a read from a terminal cannot be cancelled
+		if !secret {
+			return bufio.NewReader(e.In).ReadBytes('\n')
 		}
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		if err == nil {
-			return input.Trim(string(line)), nil
-		}
-	case <-ctx.Done():
+		defer fmt.Fprintln(e.Err)
+		return term.ReadPassword(fd)
+	}
+	if line, err := fault.Isolate(ctx, nil, read).Wait(ctx, 0); err == nil {
+		return input.Trim(string(line)), nil
 	}
 	fmt.Fprintln(e.Err)
 	return "", errkind.Refused(errors.New("the question was not answered, so nothing was done"))

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+
+	"github.com/agentmbx/agentmbx/relay/fault"
 )
 
 var errInterrupted = errors.New("interrupted")
@@ -31,19 +33,11 @@ func (r *interruptibleReader) Read(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, errInterrupted
 	}
-	var n int
-	done := make(chan error, 1)
-	go func() { // a read from an inherited terminal or pipe cannot be cancelled
-		var err error
-		n, err = r.in.Read(r.buffer[:min(len(p), len(r.buffer))])
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		if r.ctx.Err() == nil { // Ctrl-C also ends the pipe's writer, so the input may be incomplete
-			return copy(p, r.buffer[:n]), err
-		}
-	case <-r.ctx.Done():
+	buffer := r.buffer[:min(len(p), len(r.buffer))]
+	// A read from an inherited terminal or pipe cannot be cancelled.
+	n, err := fault.Isolate(r.ctx, nil, func(context.Context) (int, error) { return r.in.Read(buffer) }).Wait(r.ctx, 0)
+	if r.ctx.Err() != nil { // Ctrl-C also ends the pipe's writer, so the input may be incomplete
+		return 0, errInterrupted
 	}
-	return 0, errInterrupted
+	return copy(p, buffer[:n]), err
 }
