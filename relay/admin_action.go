@@ -19,7 +19,7 @@ const MaxItems = 500
 var ErrBadAction = errors.New("bad request")
 
 // runAdminAction runs fn in one transaction. fn fills in the log entry, which is written
-// if fn returns true.
+// if fn returns true. op must be listed in logOps.
 func (r *Relay) runAdminAction(ctx context.Context, op string, act Action, fn func(tx *txn, entry *actionEntry) (done bool, err error)) error {
 	now := r.now()
 	var done bool

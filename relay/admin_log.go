@@ -2,12 +2,36 @@ package relay
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// logOps lists every kind of entry in the relay log. Add each new kind here: commands complete
+// these, and refuse to filter by another until the log has an entry of that kind.
+var logOps = []string{
+	// Access and admission.
+	"account-purged", "approve", "authority", "block", "block-account", "deny", "forget", "invite-create",
+	"invite-revoke", "invite-use", "merge", "purge-account", "reject", "revoke", "rotate", "token-create",
+	"token-revoke", "unblock", "unblock-account",
+	// Mail and quotas.
+	"discard", "dismiss-refused", "hold", "release", "set-quota", "sweep", "sweep-confirmed", "sweep-held",
+	"unset-quota",
+	// The state of the relay.
+	"clock-jump", "clock-settled", "maintenance", "move", "rotate-epoch",
+	// Written by package admin.
+	"acknowledge", "backup", "backup-download", "backup-prune", "backup-upload", "condition-begin",
+	"condition-end", "config-reload", "crash", "drill", "rebuild-evidence", "resolve-delivery",
+	"resolve-evidence", "run-job", "start", "stop", "test-channel",
+	// Written while the relay is stopped.
+	"import", "rekey", "restore",
+}
+
+// LogOps returns the kinds of entry in the relay log, sorted.
+func LogOps() []string { return slices.Sorted(slices.Values(logOps)) }
 
 // actionEntry is the relay log entry of an admin action.
 type actionEntry struct {

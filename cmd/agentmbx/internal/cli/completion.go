@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/admincmd"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
@@ -63,9 +62,9 @@ var choices = map[string]map[string][]string{
 		"trust-proxy": {"xff", "cloudflare", "real-ip"},
 	},
 	"agentmbx accounts dev":               {"alg": {"EdDSA", "ES256"}},
-	"agentmbx relay log":                  {"op": connect.LogOps},
+	"agentmbx relay log":                  {"op": relay.LogOps()},
 	"agentmbx relay migrate":              {"to": {"postgres", "postgresql", "sqlite"}},
-	"agentmbx relay admin log":            {"op": connect.LogOps},
+	"agentmbx relay admin log":            {"op": relay.LogOps()},
 	"agentmbx relay admin jobs run":       {"": jobNames},
 	"agentmbx relay admin jobs runs":      {"": jobNames},
 	"agentmbx relay admin alerts":         {"state": store.DeliveryStates},

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/clidoc"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
+	"github.com/agentmbx/agentmbx/relay"
 )
 
 // Each result ends with cobra's directive: :4 for only the listed words, :0 for files and
@@ -26,8 +26,8 @@ func TestComplete(t *testing.T) {
 		{"relay admin jobs run ", strings.Join(jobNames, " ") + " :4"},
 		{"relay admin jobs run backup ", ":4"},
 		{"relay admin jobs runs ", strings.Join(jobNames, " ") + " :4"},
-		{"relay log --op ", strings.Join(connect.LogOps, " ") + " :4"},
-		{"relay admin log --op ", strings.Join(connect.LogOps, " ") + " :4"},
+		{"relay log --op ", strings.Join(relay.LogOps(), " ") + " :4"},
+		{"relay admin log --op ", strings.Join(relay.LogOps(), " ") + " :4"},
 		{"relay admin hosts list --state ", "all live revoked blocked :4"},
 		{"relay admin hosts --state ", "all live revoked blocked :4"},
 		{"relay admin items --kind ", "envelope receipt expired :4"},

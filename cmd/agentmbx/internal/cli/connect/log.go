@@ -11,22 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// LogOps are the kinds of entry in the relay log.
-var LogOps = []string{
-	"account-purged", "acknowledge", "approve", "authority", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
-	"clock-jump", "clock-settled", "condition-begin", "condition-end", "config-reload", "crash", "deny", "discard", "dismiss-refused",
-	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "merge", "move", "purge-account", "rebuild-evidence",
-	"reject", "rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate", "rotate-epoch", "run-job", "set-quota",
-	"start", "stop", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "token-create", "token-revoke", "unblock", "unblock-account", "unset-quota",
-}
-
 // logOp returns the kind of log entry that the value of --op selects.
 func logOp(ctx context.Context, svc admin.API, op string) (string, error) {
-	return cmdutil.Filter("--op", op, LogOps, func() (bool, error) {
+	return cmdutil.Filter("--op", op, relay.LogOps(), func() (bool, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
 		return len(entries) > 0 && entries[0].Op == op, errkind.FromAdmin(err)
 	})
