@@ -55,7 +55,9 @@ func errorTimeout(cmd *cobra.Command, err error) time.Duration {
 	switch {
 	case errors.Is(err, tui.ErrLost):
 		return 300 * time.Millisecond
-	case cmd != nil && (cmd.Name() == "serve" || cmd.Name() == "daemon"):
+	case cmd == nil:
+		return 0
+	case cmd.Name() == "serve", cmd.Name() == "daemon":
 		return 5 * time.Second
 	}
 	return 0

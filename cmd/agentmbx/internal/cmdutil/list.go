@@ -70,7 +70,11 @@ type Cursors map[[sha256.Size]byte]bool
 
 // Follow records a page, and returns an error if the listing loops or does not end.
 func (c Cursors) Follow(from, next string) error {
-	if c[sha256.Sum256([]byte(from))] = true; next != "" && (c[sha256.Sum256([]byte(next))] || len(c) >= maxPages) {
+	c[sha256.Sum256([]byte(from))] = true
+	if next == "" {
+		return nil
+	}
+	if c[sha256.Sum256([]byte(next))] || len(c) >= maxPages {
 		return fmt.Errorf("the relay keeps returning the same page, or more than %d pages", maxPages)
 	}
 	return nil
@@ -98,7 +102,8 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 			return err
 		}
 		out.scanned += page.Looked
-		done := from == "" || !f.All && out.n >= f.Limit
+		atLimit := !f.All && out.n >= f.Limit
+		done := from == "" || atLimit
 		if done {
 			out.End(from)
 		}
@@ -222,10 +227,13 @@ func (r *Rows[T]) Flush(out io.Writer) error {
 // printSummary prints the row count and the cursor of the next page. It prints nothing for
 // --json, whose document includes the cursor.
 func (r *Rows[T]) printSummary(e Streams, cursor, next string) error {
-	if r.JSON || r.Bare && next == "" {
+	if r.JSON {
 		return nil
 	}
 	if r.Bare {
+		if next == "" {
+			return nil
+		}
 		return NoteOlder(e, "entries")
 	}
 	text := r.countText()

@@ -121,7 +121,8 @@ var errLogStalled = errors.New("its reader has stopped reading")
 // Check returns an error if the last write failed, or if the stream takes no more.
 func (w *LogWriter) Check(context.Context) error {
 	written, err := w.waitForQueue(logStall)
-	if !written || err == nil && isFull(w.stream) {
+	switch {
+	case !written, err == nil && isFull(w.stream):
 		err = errLogStalled
 	}
 	if err != nil {

@@ -20,7 +20,11 @@ func BadValue(name, value string, err error) error {
 // Duration parses the value of a flag as a duration that is not negative.
 func Duration(flag, value string, allowZero bool) (time.Duration, error) {
 	d, err := input.Duration(value, 0)
-	if err == nil && (d < 0 || d == 0 && !allowZero) {
+	isAllowed := d > 0
+	if allowZero {
+		isAllowed = d >= 0
+	}
+	if err == nil && !isAllowed {
 		err = errors.New("must be a positive duration")
 	}
 	if err != nil {

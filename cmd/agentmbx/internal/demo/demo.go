@@ -222,7 +222,8 @@ func (d *demo) printDetail(format string, args ...any) {
 // showProgress shows a progress line if stderr is a terminal. Without --json, stdout must
 // be one too.
 func (d *demo) showProgress(format string, args ...any) {
-	if !cmdutil.IsTerminal(d.Err) || !d.json && !cmdutil.IsTerminal(d.Out) {
+	textIsRedirected := !d.json && !cmdutil.IsTerminal(d.Out)
+	if textIsRedirected || !cmdutil.IsTerminal(d.Err) {
 		return
 	}
 	fmt.Fprintf(d.Err, "\r   %-60s", fmt.Sprintf(format, args...))

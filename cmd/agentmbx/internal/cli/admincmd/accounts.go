@@ -176,7 +176,9 @@ func followPurge(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 	show, finish := cmdutil.ProgressBar(e, "purge")
 	defer finish()
 	for calls := 0; ; calls++ {
-		if r, err = svc.PurgeAccount(ctx, a); err != nil && (calls > 0 || admin.Kind(err) == "") {
+		r, err = svc.PurgeAccount(ctx, a)
+		mayHaveStarted := calls > 0 || admin.Kind(err) == "" // a refusal of the first call changes nothing
+		if err != nil && mayHaveStarted {
 			return r, fmt.Errorf("%w; a running relay finishes a purge that has started, or you can repeat this command", err)
 		}
 		p := r.Account.Progress

@@ -159,8 +159,8 @@ func explainPending(ctx context.Context, svc admin.API, host string, err error) 
 	return errkind.NotFound(fmt.Errorf("%s is approved, but has not enrolled: revoke or reject it to keep it out", cmdutil.QuoteValue(host)))
 }
 
-// findApproved returns the approved key with a name or fingerprint that no enrolled host has.
-// If there is none, it returns notFound, or says that the host is pending.
+// findApproved looks up host, a name or a fingerprint, among the keys that are approved but have
+// not enrolled. The error says so if the host is still pending, and is notFound if it is unknown.
 func findApproved(ctx context.Context, svc admin.API, host string, notFound error) (key wire.PublicKey, err error) {
 	var found []relay.JoinRequest
 	for _, state := range []string{relay.StatePending, relay.StateApproved} {
@@ -168,7 +168,8 @@ func findApproved(ctx context.Context, svc admin.API, host string, notFound erro
 		cursors := cmdutil.Cursors{}
 		for more := true; more; more = f.After != "" {
 			page, err := svc.JoinRequests(ctx, f)
-			if err := cmp.Or(err, cursors.Follow(f.After, page.Next)); err != nil {
+			loopErr := cursors.Follow(f.After, page.Next)
+			if err := cmp.Or(err, loopErr); err != nil {
 				return key, errkind.FromAdmin(err)
 			}
 			found, f.After = append(found, page.Items...), page.Next

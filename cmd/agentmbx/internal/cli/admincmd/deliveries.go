@@ -204,7 +204,7 @@ func followDelivery(ctx context.Context, svc admin.API, d admin.Delivery) (admin
 	defer timeout.Stop()
 	tick := time.NewTicker(connect.PollInterval)
 	defer tick.Stop()
-	for d.State == store.DeliverySending || d.State == store.DeliveryPending && d.Attempts == 0 {
+	for awaitsResult(d) {
 		select {
 		case <-ctx.Done():
 			return d, fmt.Errorf("interrupted: the relay will still send the test; see: agentmbx relay admin alerts show %s", d.ID)
@@ -241,4 +241,12 @@ func channelTestResult(r admin.DeliveryResult) *cmdutil.Result {
 		result = "was discarded"
 	}
 	return cmdutil.Lines(r).FailWith(errkind.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin alerts show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
+}
+
+// awaitsResult reports whether an alert delivery is being sent, or has not been tried yet.
+func awaitsResult(d admin.Delivery) bool {
+	if d.State == store.DeliveryPending {
+		return d.Attempts == 0
+	}
+	return d.State == store.DeliverySending
 }

@@ -42,7 +42,8 @@ Over TCP this requires the full token. The download is recorded in the relay log
 		if file, err = config.ParsePath(args[1]); err != nil {
 			err = cmdutil.BadValue("FILE", args[1], err)
 		}
-		return cmp.Or(cmdutil.CheckOutputFile(args[1], "name a file for the backup"), err)
+		outputErr := cmdutil.CheckOutputFile(args[1], "name a file for the backup")
+		return cmp.Or(outputErr, err)
 	})
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		m, err := downloadBackup(ctx, e, svc, admin.DownloadAction{Action: *action, Name: args[0]}, file)

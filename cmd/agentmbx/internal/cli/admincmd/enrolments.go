@@ -161,8 +161,9 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 	cmd.MarkFlagsMutuallyExclusive("hold", "discard")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		changesMail := *hold || *discard
 		switch {
-		case (*hold || *discard) && piped.hosts != nil:
+		case changesMail && piped.hosts != nil:
 			return nil, errkind.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
 		case *hold:
 			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], admin.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
@@ -257,7 +258,8 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 			return err
 		}
 		r, err := removeDenials(ctx, svc, f, page.Items)
-		if err = cmp.Or(err, r.Write(e, f.JSON)); err != nil || f.DryRun {
+		writeErr := r.Write(e, f.JSON) // a partial result is printed too
+		if err = cmp.Or(err, writeErr); err != nil || f.DryRun {
 			return err
 		}
 		d, err := clientDenial(ctx, svc, h)

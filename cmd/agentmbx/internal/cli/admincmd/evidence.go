@@ -115,7 +115,8 @@ func poisonEventIDs(ctx context.Context, svc admin.API) (ids []int64, err error)
 	cursors := cmdutil.Cursors{}
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)
-		if err := cmp.Or(err, cursors.Follow(p.After, page.Next)); err != nil {
+		loopErr := cursors.Follow(p.After, page.Next)
+		if err := cmp.Or(err, loopErr); err != nil {
 			return nil, errkind.FromAdmin(err)
 		}
 		for _, r := range page.Items {

@@ -117,7 +117,8 @@ result in a real run.
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) (err error) {
 		if len(args) == 0 {
 			r, err := changeSenderMail(ctx, e, svc, f, d, *sender, admin.SenderMailPlan{Op: d.senderOp})
-			return cmp.Or(err, r.Write(e, f.JSON))
+			writeErr := r.Write(e, f.JSON) // a partial result is printed too
+			return cmp.Or(err, writeErr)
 		}
 		var gone []relay.Outcome
 		if args[0] != "-" {
@@ -156,7 +157,9 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, d item
 	if failed != nil && len(result.Outcomes) == 0 {
 		return failed
 	}
-	return cmp.Or(printItemResult(e, d, f, result, total), failed, itemResultError(result.ItemResult, d.past))
+	printErr := printItemResult(e, d, f, result, total)
+	itemErr := itemResultError(result.ItemResult, d.past)
+	return cmp.Or(printErr, failed, itemErr)
 }
 
 // printItemPlan prints the number of affected items and lists the first few.

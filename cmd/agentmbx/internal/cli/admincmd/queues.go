@@ -88,7 +88,8 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 		f := queueOutput{Queue: q, Senders: []admin.Share{}}
 		for cursors := (cmdutil.Cursors{}); len(f.Senders) < *limit; {
 			page, err := svc.Shares(ctx, admin.ShareFilter{Paging: admin.Paging{After: f.Next, Limit: *limit - len(f.Senders)}, Target: q.Target.Key})
-			if err := cmp.Or(err, cursors.Follow(f.Next, page.Next)); err != nil {
+			loopErr := cursors.Follow(f.Next, page.Next)
+			if err := cmp.Or(err, loopErr); err != nil {
 				return nil, err
 			}
 			f.Senders, f.Next = append(f.Senders, page.Items...), page.Next

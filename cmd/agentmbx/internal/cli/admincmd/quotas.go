@@ -55,7 +55,9 @@ func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.API, args []
 func bindQuotaSubject(cmd *cobra.Command, required bool) (account *string) {
 	account = cmd.Flags().String("account", "", "select this `account` instead of a host")
 	cmdutil.Check(cmd, func(args []string) error {
-		if len(args) > 0 && *account != "" || required && len(args) == 0 && *account == "" {
+		hasBoth := len(args) > 0 && *account != ""
+		isMissing := required && len(args) == 0 && *account == ""
+		if hasBoth || isMissing {
 			return errkind.Usage(fmt.Errorf("give either a HOST or --account: see %s -h", cmd.CommandPath()))
 		}
 		return nil

@@ -111,7 +111,9 @@ func resolveDestination(file string) (string, error) {
 		return "", err
 	}
 	path, err := filepath.Abs(file)
-	if info, statErr := os.Stat(path); statErr == nil && info.IsDir() || strings.HasSuffix(file, "/") {
+	info, statErr := os.Stat(path)
+	isFolder := statErr == nil && info.IsDir()
+	if isFolder || strings.HasSuffix(file, "/") {
 		path += "/"
 	}
 	return path, err
@@ -155,7 +157,8 @@ func printManifest(e cmdutil.Streams, r backup.Manifest) error {
 	if r.Redacted {
 		fmt.Fprintf(w, "redacted\tyes: alerts were omitted\n")
 	}
-	if r.Redacted && (r.Items > 0 || r.Version != cmdutil.Version) { // the running relay may be older than this command
+	mayHaveSubjects := r.Items > 0 || r.Version != cmdutil.Version // the running relay may be older than this command
+	if r.Redacted && mayHaveSubjects {
 		fmt.Fprintf(w, "WARNING\tthe relay has version %s: before 0.8.0, a redacted backup still contains the subjects of mail\n", cmdutil.Printable(r.Version))
 	} else if r.Redacted {
 		fmt.Fprintf(w, "also omitted\tall mail and receipts, with their subjects, tags and notes\n")

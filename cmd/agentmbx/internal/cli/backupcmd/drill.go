@@ -104,7 +104,10 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	if !exists {
 		a.File = cmp.Or(a.File, s.BackupURL)
 	}
-	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
+	_, owned := owningRelay(ctx, s, a.File)
+	outlivedStore := !exists && a.File != ""
+	isForeignURL := offsite.IsURL(a.File) && !owned
+	if outlivedStore || isForeignURL {
 		return drillWithoutStore(ctx, e, s, a, asJSON)
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.API) error {

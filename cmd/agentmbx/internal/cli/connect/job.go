@@ -27,8 +27,11 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Requ
 		// The admin API has one code for all refusals, so ask whether a run caused this one.
 		st, statusErr := svc.Status(ctx)
 		other := latestRun(st, q.Job)
-		if statusErr != nil || st.ReadOnly || other == nil || other.Outcome != "" && other.StartedAt.Equal(seen) {
+		if statusErr != nil || st.ReadOnly || other == nil {
 			return run, errors.Join(err, statusErr)
+		}
+		if other.Outcome != "" && other.StartedAt.Equal(seen) { // it had ended before this refusal
+			return run, err
 		}
 		seen = other.StartedAt
 		if other.Outcome == "" && other.ID > 0 {
@@ -41,15 +44,16 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Requ
 	}
 }
 
-// latestRun returns the running or else the last run of a job, or nil. It includes the job's
-// variant for files, under which the relay runs a redacted backup.
+// latestRun returns the running or else the last run of a job, or nil. It also looks at the
+// job named job+"-file", because the relay runs a redacted backup as "backup-file".
 func latestRun(st admin.Status, job string) (last *jobs.Run) {
 	for _, j := range st.Jobs {
 		switch {
 		case j.Name != job && j.Name != job+"-file":
 		case j.Running != nil:
 			return j.Running
-		case j.Last != nil && (last == nil || j.Last.ID > last.ID):
+		case j.Last == nil:
+		case last == nil || j.Last.ID > last.ID:
 			last = j.Last
 		}
 	}

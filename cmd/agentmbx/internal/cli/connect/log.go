@@ -38,7 +38,9 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		f.Actor, f.Host = input.Trim(f.Actor), input.Trim(f.Host)
-		if flags.Changed("actor") && f.Actor == "" || flags.Changed("host") && f.Host == "" {
+		emptyActor := flags.Changed("actor") && f.Actor == ""
+		emptyHost := flags.Changed("host") && f.Host == ""
+		if emptyActor || emptyHost {
 			return errkind.Usage(errors.New("--actor or --host is empty: give it a value or omit it"))
 		}
 		if *follow {

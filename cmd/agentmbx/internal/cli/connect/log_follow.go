@@ -97,8 +97,11 @@ type logTail struct {
 func (t *logTail) nextEntries(ctx context.Context) (entries []admin.LogEntry, err error) {
 	f := t.filter
 	newest, err := t.entryBefore(ctx, 0)
-	if err != nil || t.started && sameEntry(newest, t.last) {
+	if err != nil {
 		return nil, err
+	}
+	if t.started && sameEntry(newest, t.last) {
+		return nil, nil
 	}
 	if !t.started {
 		if f.Op, err = logOp(ctx, t.svc, f.Op); err != nil {

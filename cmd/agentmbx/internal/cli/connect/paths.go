@@ -27,8 +27,9 @@ func Socket(svc admin.API) (*api.Client, bool) {
 	return c, ok && c.OverSocket()
 }
 
-// CanRead reports whether svc can be given the name, URL or absolute path of a backup. If
-// not, the command must read it. Over TCP, a path names a file on the relay's machine.
+// CanRead reports whether svc can read the backup with this name, URL or absolute path. It
+// returns false if a relay on the admin socket does not see the same file, as in a container.
+// Over TCP, a path always names a file on the relay's machine.
 func CanRead(ctx context.Context, svc admin.API, path string) (bool, error) {
 	c, ok := Socket(svc)
 	if !ok || !filepath.IsAbs(path) {

@@ -132,7 +132,7 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		return c, "", nil
 	case len(given) > 1:
 		return c, "", errkind.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
-	case len(given) == 1 && (given[0] == "store-dir" || given[0] == "config"):
+	case slices.Contains(given, "store-dir"), slices.Contains(given, "config"):
 		return c, "", nil
 	case len(given) == 1:
 		name, url, from = flagValue(cmd, "context"), flagValue(cmd, "url"), "--"+given[0]
@@ -165,7 +165,8 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 // may rely on that for the commands that read the variable in 0.7.0.
 func overridesURLVariable(cmd *cobra.Command) bool {
 	released := cmd.Name() == "reload" || slices.Contains(strings.Fields(cmd.CommandPath()), "admin")
-	return released && (cmd.Flags().Changed("config") || cmd.Flags().Changed("backup-dir"))
+	hasLocalFlag := cmd.Flags().Changed("config") || cmd.Flags().Changed("backup-dir")
+	return released && hasLocalFlag
 }
 
 // selectCurrent is the last step of selectRelay. A script may rely on a variable that locates

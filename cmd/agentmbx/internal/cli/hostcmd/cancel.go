@@ -47,7 +47,9 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	cmdutil.Check(cmd, func(ids []string) error {
-		if *all == (len(ids) > 0 || *to != "") || cmd.Flags().Changed("to") && *to == "" {
+		hasSelection := len(ids) > 0 || *to != ""
+		emptyTo := cmd.Flags().Changed("to") && *to == ""
+		if *all == hasSelection || emptyTo {
 			return errkind.Usage(errors.New("pass message IDs or --to ADDRESS, or --all alone"))
 		}
 		return nil
@@ -84,7 +86,9 @@ func selectWaiting(ctx context.Context, h *host.Host, ids []string, to string) (
 	}
 	isTo := func(name string) bool { return to == "" || strings.EqualFold(name, to) }
 	mail = slices.DeleteFunc(mail, func(w host.Waiting) bool {
-		return len(ids) > 0 && !slices.Contains(ids, w.ID) || !isTo(w.Host) && !slices.ContainsFunc(w.To, isTo)
+		matchesID := len(ids) == 0 || slices.Contains(ids, w.ID)
+		matchesAddress := isTo(w.Host) || slices.ContainsFunc(w.To, isTo)
+		return !matchesID || !matchesAddress
 	})
 	for _, id := range ids {
 		if !slices.ContainsFunc(mail, func(w host.Waiting) bool { return w.ID == id }) {

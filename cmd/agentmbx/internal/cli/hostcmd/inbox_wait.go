@@ -17,8 +17,9 @@ const inboxCheckInterval = 100 * time.Millisecond
 // waitForMail calls list until it returns messages. It returns none, and no error, once
 // timeout has passed, unless that is 0. It warns whenever it finds that the daemon is not running.
 func waitForMail(ctx context.Context, e cmdutil.Streams, h *host.Host, timeout time.Duration, list func() ([]host.Message, error)) (msgs []host.Message, err error) {
-	warned := false
-	for started := time.Now(); err == nil && len(msgs) == 0 && (timeout == 0 || time.Since(started) < timeout); {
+	started, warned := time.Now(), false
+	hasTimeLeft := func() bool { return timeout == 0 || time.Since(started) < timeout }
+	for err == nil && len(msgs) == 0 && hasTimeLeft() {
 		var runs bool
 		if runs, _, err = h.DaemonRuns(ctx); err != nil {
 			break

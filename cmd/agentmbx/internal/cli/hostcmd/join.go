@@ -178,7 +178,10 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	if errors.Is(err, host.ErrAwaitingApproval) {
 		fmt.Fprintf(e.Err, "%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin hosts approve %[2]s\n", self.Host, self.Fingerprint)
 		// The relay may restart during a long wait.
-		for (errors.Is(err, host.ErrAwaitingApproval) || errors.Is(err, host.ErrRelayUnusable)) && (timeout == nil || time.Since(started) < *timeout) {
+		for errors.Is(err, host.ErrAwaitingApproval) || errors.Is(err, host.ErrRelayUnusable) {
+			if timeout != nil && time.Since(started) >= *timeout {
+				break
+			}
 			if backoff.Sleep(ctx, approvalPoll) != nil {
 				break
 			}
@@ -211,7 +214,8 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 }
 
 func checkLANArgs(cmd *cobra.Command, args []string, own string) error {
-	if len(args) > 2 || len(args[0]) > 100 && !strings.Contains(args[0], ".") { // may be the end of a link, so it is not quoted
+	mayBeEndOfLink := len(args[0]) > 100 && !strings.Contains(args[0], ".")
+	if len(args) > 2 || mayBeEndOfLink { // a link is secret, so the error does not quote it
 		return errkind.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))
 	}
 	if strings.Contains(args[0], "://") {

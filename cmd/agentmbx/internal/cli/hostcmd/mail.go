@@ -64,7 +64,8 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		if len(args) == 1 {
 			page.Mailbox = args[0]
 		}
-		if (page.Mailbox == "list" || page.Mailbox == "ls") && errkind.Of(checkMailboxExists(ctx, h, page.Mailbox)) == errkind.KindNotFound {
+		isListAlias := page.Mailbox == "list" || page.Mailbox == "ls"
+		if isListAlias && errkind.Of(checkMailboxExists(ctx, h, page.Mailbox)) == errkind.KindNotFound {
 			page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
 		}
 		list := func() ([]host.Message, error) { return h.Inbox(ctx, page.Mailbox, after, all, *limit+1) }
@@ -167,7 +168,8 @@ A message can be acked only once: a second ack changes nothing.`,
 			return nil, err
 		}
 		m, err := h.Ack(ctx, box, args[0], *note, *did)
-		if err == nil && (m.Note != *note || m.Did != *did) {
+		keptEarlierAck := m.Note != *note || m.Did != *did
+		if err == nil && keptEarlierAck {
 			fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
 		}
 		return cmdutil.Textf(ackOutput{m.ID, m.Mailbox, m.State, m.Note, m.Did}, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err

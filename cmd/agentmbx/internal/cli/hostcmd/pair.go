@@ -77,7 +77,7 @@ or --invite, standard output has only the link.`,
 		hasInvite := cmd.Flags().Changed("invite")
 		c.relayOnly = c.relayOnly || hasInvite
 		switch {
-		case c.relayOnly && c.lanOnly, c.cancel && (c.relayOnly || c.lanOnly):
+		case c.relayOnly && c.lanOnly, c.cancel && c.relayOnly, c.cancel && c.lanOnly:
 			return errkind.Usage(errors.New("use only one of --lan, --cancel, and --relay or --invite"))
 		case cmd.Flags().Changed("ttl") && c.ttl == 0:
 			c.ttl = -1 // refused like any other lifetime that is too short
@@ -101,7 +101,8 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	}
 	c.out = pairOutput{Addrs: []string{}, Daemon: runs}
 	wantLink := !c.lanOnly && h.RelayURL() != ""
-	if c.relayOnly || wantLink && c.ttl > host.MaxTokenLife {
+	outlivesToken := wantLink && c.ttl > host.MaxTokenLife
+	if c.relayOnly || outlivesToken {
 		if err := c.createLink(ctx, h); err != nil {
 			return nil, err
 		}

@@ -107,7 +107,10 @@ var MailKinds = []string{"message", "request", "reply", "status", "decision", "a
 
 // sendError names --subject if that is why the host rejected the message.
 func sendError(d host.Draft, err error) error {
-	if errors.Is(err, host.ErrBadMail) && (wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl)) {
+	if !errors.Is(err, host.ErrBadMail) {
+		return err
+	}
+	if wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl) {
 		return errkind.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
 	}
 	return err

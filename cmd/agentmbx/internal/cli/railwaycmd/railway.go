@@ -222,10 +222,13 @@ func checkSecretFiles(o railway.VarOptions) error {
 		return nil
 	}
 	identity, err := os.ReadFile(o.IdentityFile)
-	if err == nil && (!utf8.Valid(identity) || bytes.ContainsRune(identity, 0)) {
+	if err != nil {
+		return err
+	}
+	if !utf8.Valid(identity) || bytes.ContainsRune(identity, 0) {
 		return errkind.Usage(fmt.Errorf(unusable, o.IdentityFile))
 	}
-	return err
+	return nil
 }
 
 // recipientOf returns the recipient of the first age identity in file.

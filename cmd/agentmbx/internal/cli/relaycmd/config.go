@@ -113,12 +113,13 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
 		result.Warnings = config.VariableWarnings()
+		isPrivate := s.Accounts.Approval() || s.Accounts.Hosted()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
 			if !known {
 				warning = "unless the store remembers a private authority, " + warning
 			}
 			result.Warnings = append(result.Warnings, warning)
-		} else if !r.AuthorityIsSet() && (s.Accounts.Approval() || s.Accounts.Hosted()) {
+		} else if !r.AuthorityIsSet() && isPrivate {
 			result.Warnings = append(result.Warnings, "MBX_RELAY_AUTHORITY is not set, so the relay enforces "+s.Accounts.Authority+", which its store remembers")
 		}
 		for _, warning := range result.Warnings {

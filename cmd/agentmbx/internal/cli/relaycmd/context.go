@@ -82,7 +82,8 @@ it with "relay context list --health".`,
 				*path, err = config.ParsePath(*path)
 			}
 		}
-		if err = cmp.Or(err, c.Check()); err != nil {
+		checkErr := c.Check()
+		if err = cmp.Or(err, checkErr); err != nil {
 			return "", errkind.Usage(fmt.Errorf("%w; see %s -h", err, cmd.CommandPath()))
 		}
 		if _, err := all.Find(name); err == nil {

@@ -54,7 +54,8 @@ func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 // ask repeats a question until check accepts the answer. It returns "" without asking if
 // there is no terminal, or if --public-url was given and the answer is not a secret.
 func (q *questions) ask(ctx context.Context, question string, secret bool, check func(string) (string, error)) (string, error) {
-	for cmdutil.Interactive(q.e.In) && (secret || !q.cmd.Flags().Changed("public-url")) {
+	mayAsk := secret || !q.cmd.Flags().Changed("public-url")
+	for mayAsk && cmdutil.Interactive(q.e.In) {
 		answer, err := cmdutil.Prompt(ctx, q.e, question, secret)
 		if err != nil || answer == "" || check == nil {
 			return answer, err
@@ -98,9 +99,10 @@ func (q *questions) askBucket(ctx context.Context) (err error) {
 			if answer, err = q.ask(ctx, b.question, b.flag == "", check); err != nil {
 				return err
 			}
-			if i == 0 && answer == "" && (q.cmd.Flags().Changed("s3-endpoint") || q.cmd.Flags().Changed("s3-region")) {
-				return errkind.Usage(errors.New("--s3-endpoint and --s3-region require --bucket"))
-			} else if i == 0 && answer == "" {
+			if i == 0 && answer == "" { // no bucket
+				if q.cmd.Flags().Changed("s3-endpoint") || q.cmd.Flags().Changed("s3-region") {
+					return errkind.Usage(errors.New("--s3-endpoint and --s3-region require --bucket"))
+				}
 				return nil
 			}
 		}
