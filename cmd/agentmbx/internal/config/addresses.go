@@ -30,7 +30,10 @@ func ParseHost(s string) (string, error) {
 	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
 		s = s[1 : len(s)-1]
 	}
-	if _, err := netip.ParseAddr(s); err != nil && (len(s) > 254 || !hostName.MatchString(s)) {
+	if _, err := netip.ParseAddr(s); err == nil {
+		return s, nil
+	}
+	if len(s) > 254 || !hostName.MatchString(s) {
 		return "", errors.New("expected " + hostFormat)
 	}
 	return s, nil
@@ -46,29 +49,40 @@ func ParsePort(s string) (port int, err error) {
 func ParseURL(s string) (string, error) {
 	s = input.Trim(s)
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") {
+	if err != nil || !isHTTP(u) || u.User != nil || strings.ContainsAny(s, "?#") {
 		return "", errors.New("expected " + urlFormat)
 	}
 	return strings.TrimRight(s, "/"), nil
 }
 
+// isHTTP reports whether u is an http or https URL with a host.
+func isHTTP(u *url.URL) bool {
+	if u.Hostname() == "" {
+		return false
+	}
+	return u.Scheme == "http" || u.Scheme == "https"
+}
+
 // trustedURL is a URL whose responses cannot be altered in transit.
 func trustedURL(to *string, query bool) value {
-	want := "an https URL without a user, query or fragment, or http on loopback"
+	want, forbidden := "an https URL without a user, query or fragment, or http on loopback", "?#"
 	if query {
-		want = "an https URL without a user or fragment, or http on loopback"
+		want, forbidden = "an https URL without a user or fragment, or http on loopback", "#"
 	}
 	return checked(to, want, func(s string) error {
 		u, err := url.Parse(s)
-		return validIf(err == nil && u.Hostname() != "" && u.User == nil && !strings.Contains(s, "#") && (query || !strings.Contains(s, "?")) &&
-			(u.Scheme == "https" || u.Scheme == "http" && loopback.Is(u.Hostname())))
+		if err != nil || !isHTTP(u) {
+			return validIf(false)
+		}
+		isProtected := u.Scheme == "https" || loopback.Is(u.Hostname())
+		return validIf(isProtected && u.User == nil && !strings.ContainsAny(s, forbidden))
 	})
 }
 
 func heartbeatURL(to *string) value {
 	return checked(to, "an http or https URL", func(s string) error {
 		u, err := url.Parse(s)
-		return validIf(err == nil && u.Hostname() != "" && (u.Scheme == "https" || u.Scheme == "http"))
+		return validIf(err == nil && isHTTP(u))
 	})
 }
 

@@ -43,9 +43,10 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 // sourceOf returns the position of the key that problem is about, or else of its channel or rule.
 func (a AlertSettings) sourceOf(root *yaml.Node, problem error) string {
 	from := a.from.source
+	hasLines := from.valueFile != "" || strings.Contains(a.from.text, "\n")
 	if from.node != nil && from.node.Kind == yaml.MappingNode {
 		from.key = cmp.Or(findProblem(from.node, problem), from.key)
-	} else if root != nil && (from.valueFile != "" || strings.Contains(a.from.text, "\n")) {
+	} else if root != nil && hasLines {
 		return fmt.Sprintf("%s: line %d", from, cmp.Or(findProblem(root, problem), root).Line)
 	}
 	return from.String()
@@ -55,7 +56,14 @@ func (a AlertSettings) sourceOf(root *yaml.Node, problem error) string {
 func findProblem(n *yaml.Node, problem error) (at *yaml.Node) {
 	enter := func(key string) {
 		for pair := range slices.Chunk(cmp.Or(n.Alias, n).Content, 2) {
-			if _, err := input.Choice(pair[0].Value, key); len(pair) == 2 && (pair[0].Value == key || err == nil && (at == nil || at.Value != key)) {
+			if len(pair) < 2 {
+				continue
+			}
+			// Another spelling of the key counts only until the exact one is found.
+			_, err := input.Choice(pair[0].Value, key)
+			foundExact := at != nil && at.Value == key
+			isOtherSpelling := err == nil && !foundExact
+			if pair[0].Value == key || isOtherSpelling {
 				at, n = pair[0], pair[1]
 			}
 		}
@@ -64,7 +72,8 @@ func findProblem(n *yaml.Node, problem error) (at *yaml.Node) {
 		enter("channels")
 		enter(e.Channel)
 	} else if ok {
-		if enter("rules"); n.Kind == yaml.SequenceNode && e.Rule <= len(n.Content) {
+		enter("rules")
+		if n.Kind == yaml.SequenceNode && e.Rule <= len(n.Content) {
 			at, n = n.Content[e.Rule-1], n.Content[e.Rule-1]
 		}
 	}

@@ -76,7 +76,9 @@ func (s Settings) Identities(file string) (ids []age.Identity, err error) {
 // unreadable identity to the commands that need it, and never consumes a pipe.
 func (r *Reader) deriveRecipient(s *Settings) {
 	const key = "backup.age_recipient"
-	if info, err := os.Stat(s.AgeIdentityFile); r.IsSet(key) || s.AllowUnencrypted || err == nil && !info.Mode().IsRegular() {
+	info, err := os.Stat(s.AgeIdentityFile)
+	mayBePipe := err == nil && !info.Mode().IsRegular()
+	if r.IsSet(key) || s.AllowUnencrypted || mayBePipe {
 		return
 	}
 	ids, _ := s.Identities("")
@@ -121,7 +123,7 @@ func (s Settings) CheckBackups() error {
 		errs = append(errs, offsite.NewClient(s.S3).Err())
 	}
 	// The recipient may be in the configuration file that the start is about to restore.
-	if exists, _ := sqlite.Exists(s.StoreDir); exists || !s.RestoreIfEmpty && s.RestoreFrom == "" {
+	if exists, _ := sqlite.Exists(s.StoreDir); exists || !s.RestoresAtStart() {
 		errs = append(errs, s.CheckEncryption())
 	}
 	if s.RestoreIfEmpty && s.BackupURL == "" {
@@ -148,7 +150,9 @@ func (r *Reader) settingsOnVolume(s Settings) string {
 	var names []string
 	for _, st := range declaredSettings() {
 		needed := strings.HasPrefix(st.Key, "s3.") || slices.Contains([]string{"backup.url", "restore_if_empty", "backup.age_identity_file"}, st.Key)
-		if needed && inStore(r.sources[st.Key].file) || st.Key == "backup.age_identity_file" && inStore(s.AgeIdentityFile) {
+		settingInStore := needed && inStore(r.sources[st.Key].file)
+		identityInStore := st.Key == "backup.age_identity_file" && inStore(s.AgeIdentityFile)
+		if settingInStore || identityInStore {
 			names = append(names, st.Key)
 		}
 	}
@@ -187,7 +191,8 @@ func (s Settings) CheckRecovery() (warnings []string) {
 // be uploaded with these settings.
 func (s Settings) CheckIdentity() error {
 	to, _ := backup.ParseRecipients(s.AgeRecipient)
-	if ids, _ := s.Identities(""); s.BackupURL == "" || len(to) == 0 || len(ids) == 0 || backup.Decrypts(ids, to) {
+	ids, _ := s.Identities("")
+	if s.BackupURL == "" || len(to) == 0 || len(ids) == 0 || backup.Decrypts(ids, to) {
 		return nil
 	}
 	return errors.New("the age identity does not match MBX_BACKUP_AGE_RECIPIENT, so it cannot decrypt new backups: correct one of them")

@@ -86,12 +86,15 @@ func contextsPath() string {
 // where tokens are sent, so it is refused if another user can read or replace it.
 func ReadContexts() (Contexts, error) {
 	path := contextsPath()
-	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+	switch _, err := os.Lstat(path); {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		return Contexts{}, nil
-	} else if home, homeErr := os.Stat(os.Getenv("HOME")); errors.Is(err, fs.ErrPermission) && (homeErr != nil || !isOwn(home)) {
+	case errors.Is(err, fs.ErrPermission) && !ownsHome():
 		return Contexts{}, nil // a service user that inherited another user's HOME
 	}
-	if err := cmp.Or(checkOwn(path, 0o077), checkOwn(filepath.Dir(path), 0o022)); err != nil {
+	fileErr := checkOwn(path, 0o077)
+	folderErr := checkOwn(filepath.Dir(path), 0o022)
+	if err := cmp.Or(fileErr, folderErr); err != nil {
 		return Contexts{}, err
 	}
 	b, err := safefile.Read(path, maxSettingsFile)
@@ -99,6 +102,12 @@ func ReadContexts() (Contexts, error) {
 		return Contexts{}, fmt.Errorf("read the contexts: %w", err)
 	}
 	return parseContexts(path, b)
+}
+
+// ownsHome reports whether HOME is a folder of this user.
+func ownsHome() bool {
+	home, err := os.Stat(os.Getenv("HOME"))
+	return err == nil && isOwn(home)
 }
 
 func isOwn(info fs.FileInfo) bool { return int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid() }
@@ -125,7 +134,8 @@ func SudoUserHasContext() bool {
 	}
 	b, _ := safefile.Read(filepath.Join(u.HomeDir, ".config", contextsFile), maxSettingsFile) // only root can read it
 	cs, err := parseContexts("", b)
-	return len(b) > 0 && err != nil || cs.Current != ""
+	isInvalid := len(b) > 0 && err != nil
+	return isInvalid || cs.Current != ""
 }
 
 // UpdateContexts applies change to the user's contexts. Unless dryRun is set, it replaces
@@ -136,7 +146,10 @@ func UpdateContexts(ctx context.Context, dryRun bool, change func(*Contexts) err
 		return errkind.Usage(errors.New("there is no folder for contexts: set HOME or XDG_CONFIG_HOME"))
 	}
 	if dir := filepath.Dir(path); !dryRun {
-		if err := cmp.Or(os.MkdirAll(dir, 0o700), checkOwn(dir, 0o022), safefile.SyncParents(dir)); err != nil {
+		mkdirErr := os.MkdirAll(dir, 0o700)
+		ownerErr := checkOwn(dir, 0o022)
+		syncErr := safefile.SyncParents(dir)
+		if err := cmp.Or(mkdirErr, ownerErr, syncErr); err != nil {
 			return err
 		}
 		lock := flock.New(path + ".lock")

@@ -71,7 +71,9 @@ func formatEnvLine(name, value string) string {
 // be private, and it may name only settings.
 func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 	path := filepath.Join(storeDir, storeEnvFile)
-	if _, err := os.Lstat(path); storeDir == "" || err != nil && path != r.lastEnvFile {
+	_, statErr := os.Lstat(path)
+	neverFound := statErr != nil && path != r.lastEnvFile
+	if storeDir == "" || neverFound {
 		return nil, nil // readFile reports an inaccessible folder
 	}
 	r.lastEnvFile = path // a reload must not reset the settings of a file that has vanished

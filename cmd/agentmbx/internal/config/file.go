@@ -63,7 +63,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	for _, name := range []string{settingsFileYML, settingsFile} {
 		name = filepath.Join(dir, name)
 		// On a platform, the start-up checks explain an inaccessible volume better.
-		if _, err := os.Lstat(name); err == nil || !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err, r.platform) {
+		if _, err := os.Lstat(name); !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err, r.platform) {
 			found = name
 		}
 	}

@@ -17,7 +17,10 @@ type PlatformSettings struct {
 // isInaccessible reports whether, on a platform, the store's folder is inaccessible.
 func isInaccessible(err error, platform map[string]railway.Default) bool {
 	var p *fs.PathError
-	return platform != nil && errors.As(err, &p) && p.Op == "lstat" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
+	if platform == nil || !errors.As(err, &p) || p.Op != "lstat" {
+		return false
+	}
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // Platform returns Railway's environment and reports whether the process runs there.

@@ -284,8 +284,10 @@ func isBlank(st Setting, text string) bool {
 func (r *Reader) Location() (Settings, error) {
 	s, faults := r.ReadAll()
 	kind := r.sources["store_dir"].kind
-	if s.StoreDir == "" || r.cmd.Flags().Changed("config") && (kind == "default" || kind == "platform") {
-		return s, joinFaults(faults) // the invalid file may name another store
+	isDefault := kind == "default" || kind == "platform"
+	fileMayNameStore := isDefault && r.cmd.Flags().Changed("config") // even if it is invalid
+	if s.StoreDir == "" || fileMayNameStore {
+		return s, joinFaults(faults)
 	}
 	return s, joinFaults(r.parseValues(slices.DeleteFunc(new(Settings).Table(), func(st Setting) bool {
 		return st.Key != "store_dir" && st.Env[0] != EnvDatabaseURL

@@ -87,7 +87,8 @@ func (f *SecretFiles) Watch(ctx context.Context, log *slog.Logger) {
 		case <-time.After(secretCheckEvery):
 		}
 		err := f.apply(table)
-		if (err == nil || previous != nil) && fmt.Sprint(err) != fmt.Sprint(reported) {
+		isSettled := err == nil || previous != nil // a single failure may be a file that is being replaced
+		if isSettled && fmt.Sprint(err) != fmt.Sprint(reported) {
 			fault.Task(log, "read the secret files", err)
 			reported = err
 		}

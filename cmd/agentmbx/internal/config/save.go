@@ -48,7 +48,9 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		if f, isText := st.value.(field[string]); isText {
 			text = *f.to // a path is now absolute
 		}
-		saved := from.file == r.lastFile && from.file != "" || st.reloadable && from.file == env.Path
+		inSettingsFile := from.file == r.lastFile && from.file != ""
+		staysInEnvFile := st.reloadable && from.file == env.Path
+		saved := inSettingsFile || staysInEnvFile
 		switch {
 		case from.kind == "default" || from.kind == "platform" || text == "" || saved:
 		case slices.Contains([]string{"init", "restore_from"}, st.Key): // for one start only
@@ -75,7 +77,9 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 	}
 	files = append(files, env)
 	for _, f := range files {
-		if old, err := safefile.Read(f.Path, maxSettingsFile); errors.Is(err, safefile.ErrTooLarge) || err == nil && !bytes.Equal(old, f.content) {
+		old, err := safefile.Read(f.Path, maxSettingsFile)
+		differs := err == nil && !bytes.Equal(old, f.content)
+		if differs || errors.Is(err, safefile.ErrTooLarge) {
 			return nil, existsError(f.Path)
 		}
 	}

@@ -30,7 +30,7 @@ type service struct {
 	storeDir string
 	vars     map[string]entry
 	err      error   // the environment file is unreadable
-	skipped  []error // its lines that systemd ignores too
+	skipped  []error // malformed lines in that file, which systemd also skips
 	selected bool    // the last read was for its store
 }
 
@@ -124,7 +124,10 @@ func (r *Reader) BecomeServiceUser() error {
 		groups, err = append(groups, gid), cmp.Or(err, parseErr)
 	}
 	if err == nil {
-		err = cmp.Or(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setuid(uid))
+		groupsErr := syscall.Setgroups(groups)
+		gidErr := syscall.Setgid(groups[0])
+		uidErr := syscall.Setuid(uid)
+		err = cmp.Or(groupsErr, gidErr, uidErr)
 	}
 	if err != nil {
 		return fmt.Errorf("switch to the user %s: %w", serviceUser, err)

@@ -69,7 +69,9 @@ func (r *Reader) AddSources(err error) error {
 		named := variableName.FindAllString(line, -1)
 		for _, st := range declaredSettings() {
 			from := r.sources[st.name()]
-			if (slices.Contains(named, st.Env[0]) || strings.HasPrefix(line, st.Key+": ")) && (from.kind == "file" || from.name == st.Env[0]+"_FILE") {
+			isNamed := slices.Contains(named, st.Env[0]) || strings.HasPrefix(line, st.Key+": ")
+			isFromFile := from.kind == "file" || from.name == st.Env[0]+"_FILE"
+			if isNamed && isFromFile {
 				lines[i] += fmt.Sprintf(" (see %s)", from)
 			}
 		}

@@ -88,8 +88,11 @@ func validIf(ok bool) error {
 }
 
 func isOff(s string) bool {
+	if strings.EqualFold(s, "never") {
+		return true
+	}
 	on, err := input.Bool(s)
-	return err == nil && !on || strings.EqualFold(s, "never")
+	return err == nil && !on
 }
 
 func text(to *string, want string, parse func(string) (string, error)) value {
@@ -112,9 +115,11 @@ func requoteKey(s string) (string, error) {
 
 func word(to *string) value {
 	return checked(to, "a word of at most 64 characters", func(s string) error {
-		return validIf(len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }))
+		return validIf(len(s) <= 64 && !strings.ContainsFunc(s, isBlankOrNonASCII))
 	})
 }
+
+func isBlankOrNonASCII(r rune) bool { return r <= ' ' || r > '~' }
 
 func boolean(to *bool) value {
 	return field[bool]{to, form{expected: "true or false", noOptValue: "true"}, input.Bool}

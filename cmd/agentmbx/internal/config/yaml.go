@@ -114,7 +114,8 @@ func syntaxError(b []byte, err error) error {
 	i := sort.Search(len(lines)-1, func(i int) bool {
 		head := bytes.Join(lines[:i+1], nil)
 		_, err := decodeYAML(head)
-		return !utf8.Valid(head) || err != nil && strings.HasSuffix(err.Error(), problem)
+		hasProblem := err != nil && strings.HasSuffix(err.Error(), problem)
+		return hasProblem || !utf8.Valid(head)
 	})
 	switch line := lines[i]; {
 	case !utf8.Valid(line):

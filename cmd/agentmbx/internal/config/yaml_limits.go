@@ -20,7 +20,7 @@ const (
 func checkSeparators(text []byte) error {
 	n := 0
 	for i, c := range text {
-		startsEntry := c == '-' && i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] > '~')
+		startsEntry := c == '-' && i+1 < len(text) && isBlankOrNonASCII(rune(text[i+1]))
 		if startsEntry || strings.IndexByte("\n,:?[{", c) >= 0 {
 			n++
 		}

@@ -68,7 +68,10 @@ func adminAddressClashes(s config.Settings) bool {
 		return false
 	}
 	covers := func(a, b net.IP) bool { // :: includes IPv4 as well as IPv6
-		return a == nil || a.Equal(net.IPv6unspecified) || a.Equal(net.IPv4zero) && b.To4() != nil
+		if a.Equal(net.IPv4zero) {
+			return b.To4() != nil
+		}
+		return a == nil || a.Equal(net.IPv6unspecified)
 	}
 	return adminAddr.IP.Equal(mail.IP) || covers(adminAddr.IP, mail.IP) || covers(mail.IP, adminAddr.IP)
 }

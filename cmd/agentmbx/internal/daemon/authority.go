@@ -44,11 +44,15 @@ func (b *starter) readAuthority(ctx context.Context, st store.Store) (*relay.Aut
 	return &relay.AuthorityState{Stored: stored}, checkEnforces(s, stored)
 }
 
-// checkEnforces refuses settings without an authority if they cannot enforce the stored one.
+// checkEnforces is for settings that lack MBX_RELAY_AUTHORITY, so that the stored authority
+// applies. It refuses them if that authority needs an issuer or a deny list that they do not name.
 func checkEnforces(s config.Settings, stored relay.StoredAuthority) error {
 	a := s.Accounts
 	s.Accounts.Authority = cmp.Or(stored.Name, relay.AuthorityHostKey)
-	if stored.Private() && !s.Accounts.Approval() && (!a.Hosted() || stored.Issuer != a.Issuer || stored.DenyList && a.DenyURL == "") {
+	needsIssuer := stored.Private() && !s.Accounts.Approval()
+	lacksDenyList := stored.DenyList && a.DenyURL == ""
+	hasSameIssuer := a.Hosted() && stored.Issuer == a.Issuer && !lacksDenyList
+	if needsIssuer && !hasSameIssuer {
 		return errkind.Usage(fmt.Errorf("MBX_RELAY_AUTHORITY is not set, and the other settings cannot enforce %s, which the store remembers: "+
 			"set MBX_RELAY_AUTHORITY=%s with MBX_RELAY_ISSUER and any MBX_RELAY_DENY_URL, or choose another authority", stored, stored.Name))
 	}

@@ -75,7 +75,8 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 			setting, err = offlineEvidence(r, s)
 		}
 		agreed, errAgreed := admin.ReplicaSettings(r)
-		return cmp.Or(err, errAgreed, s.Adopt(agreed))
+		errAdopt := s.Adopt(agreed)
+		return cmp.Or(err, errAgreed, errAdopt)
 	}); err != nil {
 		return nil, nil, err
 	}

@@ -94,7 +94,9 @@ func evidenceFileProblem(setting embedded.Setting, st store.Store, dir string) f
 func receivedBy(path string) embedded.Received {
 	return func(ctx context.Context, event uuid.UUID, session string) (bool, error) {
 		// Opening an empty file would make SQLite delete the WAL next to it.
-		if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+		info, err := os.Stat(path)
+		isEmpty := err == nil && info.Size() == 0
+		if isEmpty || errors.Is(err, fs.ErrNotExist) {
 			return false, nil
 		}
 		file, err := sink.ReadSQLite(ctx, path)

@@ -94,7 +94,8 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		return refuseEmpty(s, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
 	}
 	for _, e := range list {
-		if e.Ours || key.IsZero() && e.Receipt.TakenFrom(s.StoreDir) {
+		isFromThisFolder := key.IsZero() && e.Receipt.TakenFrom(s.StoreDir)
+		if e.Ours || isFromThisFolder {
 			return refuseEmpty(s, "there is a backup, "+e.Path, next)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// checkInterrupted refuses a folder that has the file of an unfinished migration, except
-// one to the given backend.
-func checkInterrupted(dir, except string) error {
+// checkInterrupted refuses a folder in which a migration was interrupted. A migration that is
+// about to resume passes its destination as resuming, and other callers pass "".
+func checkInterrupted(dir, resuming string) error {
 	for to, name := range map[string]string{ToPostgres: outgoingFile, ToSQLite: incomingFile} {
-		if path := filepath.Join(dir, name); to != except && mayExist(path) {
+		if path := filepath.Join(dir, name); to != resuming && mayExist(path) {
 			return errkind.Refused(fmt.Errorf("a migration was interrupted and left %s: set %s and run agentmbx relay migrate --to %s again", path, config.EnvDatabaseURL, to))
 		}
 	}

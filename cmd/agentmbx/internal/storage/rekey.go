@@ -57,8 +57,12 @@ func confirmCommand(s config.Settings, fingerprint string) string {
 // recordRekey records the new epoch of a rekey as evidence, if that is on.
 func recordRekey(s config.Settings) func(store.Tx, sqlite.Rekeyed) error {
 	return func(tx store.Tx, outcome sqlite.Rekeyed) error {
-		if setting, _, err := embedded.ReadSetting(tx); err != nil || !setting.On && !s.Evidence.On {
+		setting, _, err := embedded.ReadSetting(tx)
+		if err != nil {
 			return err
+		}
+		if !setting.On && !s.Evidence.On {
+			return nil
 		}
 		return embedded.Producer{}.Observe(tx, relay.Effect{Kind: relay.EpochRotated, At: outcome.At, Epoch: outcome.Epoch, Actor: outcome.Actor})
 	}

@@ -52,8 +52,9 @@ func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && u.s.RestoreIfEmpty {
 			restored, err = u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
-			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked) || ctx.Err() != nil {
-				return restored, cmp.Or(err, ctx.Err())
+			mustRetry := errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked)
+			if interrupted := ctx.Err(); mustRetry || interrupted != nil {
+				return restored, cmp.Or(err, interrupted)
 			} else if err != nil {
 				u.Log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
 			}

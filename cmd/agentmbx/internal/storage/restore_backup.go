@@ -73,7 +73,7 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 	if err != nil {
 		return backup.RestoreReceipt{}, err
 	}
-	if b.Foreign { // the operator chose the other relay
+	if b.Foreign { // another relay with this key wrote it, so merge that relay's revocations
 		folder.ReadAsWriterOf(b)
 	}
 	return r.restoreObject(ctx, folder, b)
@@ -114,7 +114,8 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	}
 	return slices.DeleteFunc(list, func(e backup.Entry) bool {
 		unusable := !e.Verified && e.FailedAt.IsZero()
-		if unusable && (e.Ours || e.Receipt.Key().IsZero()) {
+		mayBeOurs := e.Ours || e.Receipt.Key().IsZero()
+		if unusable && mayBeOurs {
 			r.o.Log.Warn("ignoring a local backup", "backup", e.Path, "problem", e.Problem)
 		}
 		return unusable
@@ -123,7 +124,8 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 
 func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ backup.RestoreReceipt, err error) {
 	defer func() {
-		if !r.hadStore && (errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)) {
+		lacksKey := errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)
+		if lacksKey && !r.hadStore {
 			err = fmt.Errorf("%w; %s", err, keyLostHint(source))
 		}
 	}()
@@ -167,10 +169,13 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 	if key.IsZero() {
 		key = in.RelayKey
 	}
-	if own := r.s.Offsite(key); own != nil && (len(folders) == 0 || folders[0].URL() != own.URL()) {
+	own := r.s.Offsite(key)
+	isListed := own != nil && len(folders) > 0 && folders[0].URL() == own.URL()
+	if own != nil && !isListed {
 		own.ReadAs(r.lineage)
 		folders = append(folders, own)
 	}
+	required := !r.hadStore && !r.o.Force
 	for _, f := range folders {
 		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
 		var review offsite.Review
@@ -179,9 +184,10 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 			warnings, r.advice = slices.Concat(warnings, review.Losses, review.Advice), append(r.advice, review.Advice...)
 		}
 		switch {
-		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):
+		case err == nil:
+		case required || ctx.Err() != nil:
 			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore with --force", err)
-		case err != nil:
+		default:
 			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
 		}
 		r.warnings = append(r.warnings, warnings...)

@@ -116,7 +116,10 @@ func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folde
 		if err != nil {
 			return backup.RestoreReceipt{}, err
 		}
-		if len(list) > 0 && (newest == nil || list[0].Receipt.At.After(taken)) {
+		if len(list) == 0 {
+			continue
+		}
+		if newest == nil || list[0].Receipt.At.After(taken) {
 			newest, taken = f, list[0].Receipt.At
 		}
 	}
@@ -161,7 +164,8 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	if !errors.Is(err, backup.ErrNoSpace) {
 		return receipt, err
 	}
-	// The backup folder's budget leaves space for a restore, but not for a download too.
+	// Pruning keeps enough disk space free to restore a local backup, but not to download one
+	// as well. So look for a local copy of this backup.
 	for _, e := range r.localBackups(ctx) {
 		if e.Receipt.SHA256 == b.Receipt.SHA256 {
 			r.warnings = r.warnings[:warned]
