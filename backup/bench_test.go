@@ -7,28 +7,19 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// benchMiB returns the size of a benchmark's store.
-func benchMiB() int {
-	if n, err := strconv.Atoi(os.Getenv("MBX_BENCH_MIB")); err == nil && n > 0 {
-		return n
-	}
-	return 64
-}
 
 const (
 	benchItem    = 3700 // bytes; two fit in a page
@@ -39,8 +30,8 @@ const (
 // benchMail returns an item with a unique ID and body.
 func benchMail(queue, n int) store.Item {
 	body := bytes.Repeat([]byte(fmt.Sprintf("%08d ", n)), benchItem/9+1)[:benchItem]
-	return store.Item{Target: testKey(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
-		Sender: testKey("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
+	return store.Item{Target: backuptest.Key(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
+		Sender: backuptest.Key("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
 }
 
 // bigStore returns a store of about mib MiB and its number of items.
@@ -115,7 +106,7 @@ func p99(took []time.Duration) time.Duration {
 // BenchmarkBackupOnline measures how long a backup of a large store takes, and how much it
 // slows concurrent writers.
 func BenchmarkBackupOnline(b *testing.B) {
-	s, n := bigStore(b, b.TempDir(), benchMiB())
+	s, n := bigStore(b, b.TempDir(), backuptest.BenchMiB())
 	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: relayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
 	var alone, during []time.Duration
 	var backups time.Duration
@@ -173,7 +164,7 @@ func BenchmarkBackupRestore(b *testing.B) {
 // bigBackup returns the folder of a large, closed store and the path of a backup of it.
 func bigBackup(b *testing.B) (dir, file string) {
 	dir, file = b.TempDir(), filepath.Join(b.TempDir(), "big.db")
-	s, _ := bigStore(b, dir, benchMiB())
+	s, _ := bigStore(b, dir, backuptest.BenchMiB())
 	if err := errors.Join(s.Copy(b.Context(), file, sqlite.CopyOptions{}), s.Close()); err != nil {
 		b.Fatal(err)
 	}
@@ -189,20 +180,11 @@ func bigBackup(b *testing.B) (dir, file string) {
 func benchmarkChild(b *testing.B, args ...string) {
 	peak := 0
 	for b.Loop() {
-		child := exec.CommandContext(b.Context(), os.Args[0])
-		child.Env = append(os.Environ(), childVar+"="+strings.Join(args, "\n"))
-		out, err := child.CombinedOutput()
-		if err != nil {
-			b.Fatalf("%v: %s", err, out)
-		}
-		if kib, err := strconv.Atoi(strings.TrimSpace(string(out))); err == nil { // only Linux reports it
-			peak = max(peak, kib)
-		}
+		lines, _ := backuptest.StartChild(b, args...).Wait()
+		peak = max(peak, testkit.Must(strconv.Atoi(lines[0])))
 	}
 	b.ReportMetric(float64(peak)/1024, "peak-RSS-MiB")
 }
-
-var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
 // measureChild verifies a file and prints this process's peak memory in KiB.
 func measureChild(args []string) error {
@@ -210,7 +192,7 @@ func measureChild(args []string) error {
 	if err != nil || !r.Good {
 		return fmt.Errorf("%w: %s", err, r.Fault())
 	}
-	printPeakMemory()
+	fmt.Println(backuptest.PeakMemoryKiB())
 	return nil
 }
 
@@ -218,13 +200,6 @@ func measuredRestore(args []string) error {
 	if err := childRestores(args[0], args[1], true, false, nil); err != nil {
 		return err
 	}
-	printPeakMemory()
+	fmt.Println(backuptest.PeakMemoryKiB())
 	return nil
-}
-
-func printPeakMemory() {
-	status, _ := os.ReadFile("/proc/self/status") // exists only on Linux
-	if m := highWater.FindSubmatch(status); m != nil {
-		fmt.Printf("%s\n", m[1])
-	}
 }

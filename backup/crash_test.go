@@ -14,6 +14,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -83,7 +84,7 @@ func (c crashedFolder) checkListed(t *testing.T, newest int64) (numbers []int64)
 			t.Errorf("got %+v; want no entry that is not a backup", e)
 			continue
 		}
-		hash := wire.HashHex(mustRead(t, e.Path))
+		hash := wire.HashHex(backuptest.ReadFile(t, e.Path))
 		if hash != e.Receipt.SHA256 || !c.good[hash] {
 			r, err := Verify(t.Context(), e.Path, VerifyOptions{Key: relayKey, Identities: c.ids, Scratch: t.TempDir()})
 			if err != nil || !r.Good {
@@ -119,23 +120,11 @@ func (c crashedFolder) checkSwept(t *testing.T) {
 	}
 }
 
-// skipUnlessCrashRun skips a test that kills child processes under -short and under the race
-// detector, which only slows the children down.
-func skipUnlessCrashRun(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("long kill run: see make torture")
-	}
-	if raceDetector {
-		t.Skip("kills children of its own: it runs without the race detector")
-	}
-}
-
 // TestCrashCreate kills a process at each step of a numbered backup, with and without
 // encryption. The newest verified backup must stay intact, no incomplete backup may be
 // listed, and the next backup must succeed.
 func TestCrashCreate(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	id := identity(t)
 	for _, recipient := range []string{"", id.Recipient().String()} {
@@ -154,7 +143,7 @@ func TestCrashCreate(t *testing.T) {
 		c := crashedFolder{f, []age.Identity{id}, map[string]bool{}}
 		runChild(t, "create", dir, "", "", "0", recipient)
 		newest := c.checkListed(t, 1)[0]
-		for round := range rounds() {
+		for round := range backuptest.Rounds() {
 			for _, step := range steps {
 				n := 1
 				if strings.HasSuffix(step, "ing") {
@@ -195,14 +184,14 @@ func TestCrashCreate(t *testing.T) {
 // TestCrashCreateToAFile kills a process at each step of a backup to a named file.
 // Repeating the command must either succeed or find a complete backup.
 func TestCrashCreateToAFile(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
 	if err := filledStore(t, dir).Close(); err != nil {
 		t.Fatal(err)
 	}
 	id := identity(t)
-	for round := range rounds() {
+	for round := range backuptest.Rounds() {
 		for _, recipient := range []string{"", id.Recipient().String()} {
 			steps := slices.Concat(createSteps, fileSteps)
 			if recipient != "" {
@@ -260,7 +249,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 func wantNoPlaintext(t *testing.T, dir string) {
 	t.Helper()
 	for _, name := range namesIn(t, dir) {
-		if b := string(mustRead(t, filepath.Join(dir, name))); strings.Contains(b, "SQLite format") || strings.Contains(b, "item-") {
+		if b := string(backuptest.ReadFile(t, filepath.Join(dir, name))); strings.Contains(b, "SQLite format") || strings.Contains(b, "item-") {
 			t.Errorf("%s holds what was to be encrypted", name)
 		}
 	}
@@ -268,7 +257,7 @@ func wantNoPlaintext(t *testing.T, dir string) {
 
 // TestCrashPrune kills a process at each step of removing the first and the second backup.
 func TestCrashPrune(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
 	s := filledStore(t, dir)
@@ -277,7 +266,7 @@ func TestCrashPrune(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := crashedFolder{f, nil, map[string]bool{}}
-	for round := range rounds() {
+	for round := range backuptest.Rounds() {
 		for _, step := range pruneSteps {
 			for n := range 2 {
 				when := fmt.Sprintf("round %d, killed at %s, time %d", round, step, n+1)
@@ -316,7 +305,7 @@ func TestCrashPrune(t *testing.T) {
 // TestCrashVerify kills a process while it verifies an encrypted backup. The sweep must
 // remove the decrypted copy, and the backup must be unchanged.
 func TestCrashVerify(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
 	s := filledStore(t, dir)
@@ -325,8 +314,8 @@ func TestCrashVerify(t *testing.T) {
 	f.Recipients = []age.Recipient{id.Recipient()}
 	r := takeBackup(t, f, s)
 	ids := filepath.Join(dir, "id.txt")
-	mustWrite(t, ids, []byte(id.String()))
-	for range rounds() {
+	backuptest.WriteFile(t, ids, []byte(id.String()))
+	for range backuptest.Rounds() {
 		for _, step := range []string{"read", "decrypt", "check", "items"} {
 			if !runChild(t, "verify", r.File, ids, f.Dir, step) {
 				t.Fatalf("at %s: it was not killed", step)

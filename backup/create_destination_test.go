@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // An unusable backup folder must not prevent a backup to a named file, since it may be the
@@ -18,7 +20,7 @@ import (
 func TestCreateWithUnusableFolder(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	f := folderOf(t, s)
-	mustWrite(t, f.Dir, []byte("no folder"))
+	backuptest.WriteFile(t, f.Dir, []byte("no folder"))
 	if r, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); err != nil || !r.Verified {
 		t.Errorf("got %+v, %v; want a backup", r, err)
 	}
@@ -41,7 +43,7 @@ func TestCreateRefusesNames(t *testing.T) {
 	if err := errors.Join(os.Symlink(s.Dir(), alias), os.Mkdir(filepath.Join(s.Dir(), rollbackFolder), 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(out, "live.db-wal"), nil)
+	backuptest.WriteFile(t, filepath.Join(out, "live.db-wal"), nil)
 	for _, dir := range []string{s.Dir(), alias} {
 		was := namesIn(t, s.Dir())
 		for _, name := range []string{"agentmbx.yaml", "relay.db", "relay.db-wal", "relay.key", "relay.key.next", "relay.lock", "RELAY.KEY", "admin.sock", "admin.addr", "admin.new",

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -12,7 +13,7 @@ import (
 // addAlerts adds an alert and one alert delivery in each state to s. Each text names its state.
 func addAlerts(t testing.TB, s *sqlite.Store) {
 	t.Helper()
-	update(t, s, func(tx store.Tx) error {
+	backuptest.Update(t, s, func(tx store.Tx) error {
 		for _, state := range store.DeliveryStates {
 			d := store.Delivery{ID: state, Channel: "ops", Kind: "test", Text: strings.Repeat("the text of a "+state+" one ", 500), Alerts: 1, State: state, CreatedAt: day0}
 			switch state {
@@ -57,7 +58,7 @@ func TestCreateRedacted(t *testing.T) {
 			t.Errorf("redact %v: got %s, %v, %d deliveries and %d alerts; want a good backup with %q", c.folder.Redact, rep.Fault(), err,
 				rep.Rows["deliveries"], rep.Rows["alerts"], c.want)
 		}
-		b, found := mustRead(t, r.File), []string{}
+		b, found := backuptest.ReadFile(t, r.File), []string{}
 		for _, state := range append([]string{"new"}, store.DeliveryStates...) {
 			if bytes.Contains(b, []byte("the text of a "+state+" one")) {
 				found = append(found, state)

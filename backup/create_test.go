@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,7 +38,7 @@ func TestCreate(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want %v", path, st.Mode(), err, mode)
 		}
 	}
-	b := mustRead(t, r.File)
+	b := backuptest.ReadFile(t, r.File)
 	if r.Bytes != int64(len(b)) || r.SHA256 != wire.HashHex(b) {
 		t.Errorf("got %d bytes, %s; want %d, %s", r.Bytes, r.SHA256, len(b), wire.HashHex(b))
 	}
@@ -72,9 +74,9 @@ func TestCreateToAFile(t *testing.T) {
 	if got := namesIn(t, dir); len(got) != 2 {
 		t.Errorf("got %v; want the file and its receipt", got)
 	}
-	before := mustRead(t, file)
-	mustWrite(t, filepath.Join(dir, "receipt only.db.json"), []byte("{}"))
-	mustWrite(t, filepath.Join(dir, "a file"), nil)
+	before := backuptest.ReadFile(t, file)
+	backuptest.WriteFile(t, filepath.Join(dir, "receipt only.db.json"), []byte("{}"))
+	backuptest.WriteFile(t, filepath.Join(dir, "a file"), nil)
 	if err := os.Symlink(filepath.Join(dir, "nowhere"), filepath.Join(dir, "link.db")); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +104,7 @@ func TestCreateToAFile(t *testing.T) {
 			t.Errorf("%s: got %v; want %v, as before", c.name, got, was)
 		}
 	}
-	if string(mustRead(t, file)) != string(before) {
+	if string(backuptest.ReadFile(t, file)) != string(before) {
 		t.Error("the backup changed")
 	}
 }
@@ -144,7 +146,7 @@ func TestCreateFails(t *testing.T) {
 		{"a read-only disk", func(string) error { return syscall.EROFS }, syscall.EROFS, ""},
 		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
 		{"the copy is of another store", func(path string) error {
-			return otherStore(t, testKey("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
+			return otherStore(t, backuptest.Key("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
 		}, ErrBad, "another relay's store"},
 		{"it is stopped", copied(func(string) { stop() }), context.Canceled, ""},
 	} {
@@ -192,7 +194,7 @@ func TestCreateWithTheClockBack(t *testing.T) {
 	back := takeBackup(t, f, s)
 	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
 	ahead := takeBackup(t, f, s)
-	f.Now = func() time.Time { return day0 }
+	f.Now = testkit.NewClock(day0).Now
 	last := takeBackup(t, f, s)
 	if back.N != 2 || ahead.N != 3 || last.N != 4 {
 		t.Errorf("got numbers %d, %d, %d; want 2, 3, 4", back.N, ahead.N, last.N)

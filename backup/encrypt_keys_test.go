@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 func TestParseRecipients(t *testing.T) {
@@ -47,7 +49,7 @@ func TestReadIdentities(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "id.txt")
 	id := identity(t)
-	mustWrite(t, path, []byte("# created: today\n"+id.String()+"\n"))
+	backuptest.WriteFile(t, path, []byte("# created: today\n"+id.String()+"\n"))
 	if ids, err := ReadIdentities(path); err != nil || len(ids) != 1 {
 		t.Errorf("got %v, %v; want one", ids, err)
 	}
@@ -55,7 +57,7 @@ func TestReadIdentities(t *testing.T) {
 		"empty": "", "a public key": id.Recipient().String(), "half a key": id.String()[:40], "huge": strings.Repeat("#", maxIdentityFileBytes+1),
 		"encrypted": ageHeader + "x", "armoured": "-----BEGIN AGE ENCRYPTED FILE-----\n",
 	} {
-		mustWrite(t, path, []byte(text))
+		backuptest.WriteFile(t, path, []byte(text))
 		if ids, err := ReadIdentities(path); err == nil || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), id.String()[16:40]) {
 			t.Errorf("%s: got %v, %v; want an error that names the file and no key", name, ids, err)
 		}
@@ -78,7 +80,7 @@ func TestAgeKeysSavedOnWindows(t *testing.T) {
 		return b
 	}
 	path := filepath.Join(t.TempDir(), "id.txt")
-	mustWrite(t, path, utf16(id.String()))
+	backuptest.WriteFile(t, path, utf16(id.String()))
 	if got, err := ReadIdentities(path); err != nil || len(got) != 1 || fmt.Sprint(got[0]) != id.String() {
 		t.Errorf("got %v, %v; want the identity", got, err)
 	}

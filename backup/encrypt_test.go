@@ -14,6 +14,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +41,7 @@ func TestEncrypted(t *testing.T) {
 	if !r.Encrypted || r.PlainSHA256 == r.SHA256 || r.PlainBytes >= r.Bytes || !strings.Contains(r.Restore, "--identity") {
 		t.Errorf("got %+v; want both hashes and a command with an identity", r)
 	}
-	b := string(mustRead(t, r.File))
+	b := string(backuptest.ReadFile(t, r.File))
 	if !strings.HasPrefix(b, ageHeader) || strings.Contains(b, "SQLite") || strings.Contains(b, "item-") {
 		t.Error("the file is not encrypted")
 	}
@@ -71,12 +72,12 @@ func TestEncrypted(t *testing.T) {
 		"cut off in its header":          {[]age.Identity{mine}, bare, func(p string) { truncateFile(t, p, 60) }, "decrypt", ""},
 		"one byte of it changed":         {[]age.Identity{mine}, bare, func(p string) { flip(t, p, 100_000, 1) }, "decrypt", "damaged"},
 		"one byte of its header changed": {[]age.Identity{mine}, bare, func(p string) { flip(t, p, 60, 1) }, "decrypt", ""},
-		"something after its end":        {[]age.Identity{mine}, bare, func(p string) { mustWrite(t, p, append(mustRead(t, p), 1)) }, "decrypt", "damaged"},
+		"something after its end":        {[]age.Identity{mine}, bare, func(p string) { backuptest.WriteFile(t, p, append(backuptest.ReadFile(t, p), 1)) }, "decrypt", "damaged"},
 		"text that is encrypted": {[]age.Identity{mine}, bare, func(p string) {
 			plain := filepath.Join(t.TempDir(), "plain")
-			mustWrite(t, plain, []byte(strings.Repeat("text ", 1000)))
+			backuptest.WriteFile(t, plain, []byte(strings.Repeat("text ", 1000)))
 			sum := newDigest()
-			_, _ = sum.Write(mustRead(t, plain))
+			_, _ = sum.Write(backuptest.ReadFile(t, plain))
 			_ = os.Remove(p)
 			if _, err := encryptFile(t.Context(), p, plain, sum.hex(), f.Recipients, func(int64, int64) {}); err != nil {
 				t.Fatal(err)
@@ -85,7 +86,7 @@ func TestEncrypted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.spoil != nil {
-				mustWrite(t, bare, []byte(b))
+				backuptest.WriteFile(t, bare, []byte(b))
 				c.spoil(bare)
 			}
 			report, err := Verify(t.Context(), c.path, VerifyOptions{Key: relayKey, Identities: c.ids, Scratch: scratch})
@@ -164,11 +165,11 @@ func TestEncryptInPlace(t *testing.T) {
 		plain := make([]byte, size)
 		rand.Read(plain)
 		path := filepath.Join(t.TempDir(), "backup")
-		mustWrite(t, path, plain)
+		backuptest.WriteFile(t, path, plain)
 		if _, err := encryptFile(t.Context(), path, path, wire.HashHex(plain), []age.Recipient{id.Recipient()}, func(int64, int64) {}); err != nil {
 			t.Fatal(err)
 		}
-		r, err := age.Decrypt(bytes.NewReader(mustRead(t, path)), id)
+		r, err := age.Decrypt(bytes.NewReader(backuptest.ReadFile(t, path)), id)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,13 +10,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // Foreign or edited manifests do not affect numbering. A new backup follows this relay's
 // newest one, is listed as verified and is pruned as usual.
 func TestNumberingIgnoresForeignManifests(t *testing.T) {
 	s := filledStore(t, t.TempDir())
-	another := testKey("another").Public()
+	another := backuptest.Key("another").Public()
 	theirs := func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() }
 	for name, plant := range map[string]func(f *Folder){
 		"another relay's, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "theirs.db"), 1<<50-1, theirs) },
@@ -24,7 +26,7 @@ func TestNumberingIgnoresForeignManifests(t *testing.T) {
 			f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)), maxBackupNumber, theirs)
 		},
 		"one that cannot be read": func(f *Folder) {
-			mustWrite(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)+".json"), []byte("{"))
+			backuptest.WriteFile(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)+".json"), []byte("{"))
 		},
 		"ours, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "ours.db"), maxBackupNumber, nil) },
 		"ours, edited":            func(f *Folder) { f.addFake(t, 7, func(r *Manifest) { r.N = maxBackupNumber }) },
@@ -74,7 +76,7 @@ func TestNumberingIgnoresForeignManifests(t *testing.T) {
 func TestFolderOfOthers(t *testing.T) {
 	f := fakeFolder(t, 1)
 	outside := t.TempDir()
-	mustWrite(t, filepath.Join(outside, "precious"), []byte("mail"))
+	backuptest.WriteFile(t, filepath.Join(outside, "precious"), []byte("mail"))
 	path := func(name string) string { return filepath.Join(f.Dir, name) }
 	f.addFake(t, 1, nil)
 	f.addFake(t, 2, nil)
@@ -84,16 +86,16 @@ func TestFolderOfOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	receipt := mustRead(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Hour), 1)+".json"))
+	receipt := backuptest.ReadFile(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Hour), 1)+".json"))
 	for name, b := range map[string]string{
 		"holiday.jpg": "x", "holiday.json": `{"at":"the sea"}`, "relay-notes.txt": "x", "relay-20261130T031700Z-000009.db": "no receipt",
 		"somebody.partial": "x", "relay-20261130T031700Z-000009.db.partial": "x", ".hidden": "x",
 		"relay-20261130T031700Z-000009.db.00000000.partial": "another relay's", "copied.db.json": string(receipt), "copied.db": "mail",
 		"..json": string(receipt), ".json": "{}", ".decrypted-mine.partial": "x", ".decrypted-123.partial": "x",
-		decryptedPrefix(testKey("another").Public()) + "123.partial": "another relay's", decryptedPrefix(f.Key) + "mine.partial": "x",
-		(&Folder{Key: testKey("another").Public()}).markerName(): path("x.partial") + "\n",
+		decryptedPrefix(backuptest.Key("another").Public()) + "123.partial": "another relay's", decryptedPrefix(f.Key) + "mine.partial": "x",
+		(&Folder{Key: backuptest.Key("another").Public()}).markerName(): path("x.partial") + "\n",
 	} {
-		mustWrite(t, path(name), []byte(b))
+		backuptest.WriteFile(t, path(name), []byte(b))
 	}
 	must(os.Mkdir(path("lost+found"), 0o700))
 	must(os.Mkdir(path("relay-20261130T041700Z-000003.db"), 0o700))
@@ -108,7 +110,7 @@ func TestFolderOfOthers(t *testing.T) {
 	for _, n := range []string{"3", "5"} { // our manifests, next to a folder and a link
 		name := "relay-20261130T041700Z-00000" + n + ".db"
 		b := strings.ReplaceAll(string(receipt), f.backupName(day0.Add(time.Hour), 1), name)
-		mustWrite(t, path(name+".json"), []byte(strings.Replace(b, `"n": 1`, `"n": `+n, 1)))
+		backuptest.WriteFile(t, path(name+".json"), []byte(strings.Replace(b, `"n": 1`, `"n": `+n, 1)))
 	}
 	was := namesIn(t, f.Dir)
 
@@ -145,7 +147,7 @@ func TestFolderOfOthers(t *testing.T) {
 	if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, want) {
 		t.Errorf("after a prune: got %v; want %v", now, want)
 	}
-	if string(mustRead(t, filepath.Join(outside, "precious"))) != "mail" {
+	if string(backuptest.ReadFile(t, filepath.Join(outside, "precious"))) != "mail" {
 		t.Error("what a link leads to was touched")
 	}
 }
@@ -171,7 +173,7 @@ func TestCreateFolder(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	at := func(dir string) *Folder { f := folderOf(t, s); f.Dir = dir; return f }
 	base := t.TempDir()
-	mustWrite(t, filepath.Join(base, "file"), nil)
+	backuptest.WriteFile(t, filepath.Join(base, "file"), nil)
 	for _, dir := range []string{"real", "open", "ours", "readable"} {
 		if err := os.Mkdir(filepath.Join(base, dir), 0o700); err != nil {
 			t.Fatal(err)
@@ -180,8 +182,8 @@ func TestCreateFolder(t *testing.T) {
 	if err := os.Symlink(filepath.Join(base, "real"), filepath.Join(base, "link")); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(base, "open", "holiday.jpg"), nil)
-	mustWrite(t, filepath.Join(base, "readable", "holiday.jpg"), nil)
+	backuptest.WriteFile(t, filepath.Join(base, "open", "holiday.jpg"), nil)
+	backuptest.WriteFile(t, filepath.Join(base, "readable", "holiday.jpg"), nil)
 	for dir, mode := range map[string]fs.FileMode{"open": 0o777, "ours": 0o777, "readable": 0o755} {
 		if err := os.Chmod(filepath.Join(base, dir), mode); err != nil {
 			t.Fatal(err)

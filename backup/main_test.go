@@ -1,24 +1,17 @@
 package backup
 
 import (
-	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// childVar makes the test binary run as a child process. Its value is a name from children
-// and the arguments, separated by newlines.
-const childVar = "MBX_BACKUP_CHILD"
-
-// children maps names to the functions that a child process can run.
-var children = map[string]func(args []string) error{
+var children = backuptest.Children{
 	"create":              createChild,
 	"limited":             limitedChild,
 	"prune":               pruneChild,
@@ -32,32 +25,16 @@ var children = map[string]func(args []string) error{
 }
 
 func TestMain(m *testing.M) {
-	if v := os.Getenv(childVar); v != "" {
-		args := strings.Split(v, "\n")
-		if err := children[args[0]](args[1:]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
+	children.Main()
 	os.Exit(m.Run())
 }
 
-// runChild runs the test binary as a child and reports whether it was killed. Any other
-// unsuccessful exit fails the test.
+// runChild runs one of children and reports whether it was killed. Any other unsuccessful exit
+// fails the test.
 func runChild(t testing.TB, args ...string) (killed bool) {
 	t.Helper()
-	child := exec.CommandContext(t.Context(), os.Args[0])
-	child.Env = append(os.Environ(), childVar+"="+strings.Join(args, "\n"))
-	out, err := child.CombinedOutput()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL {
-		return true
-	}
-	if err != nil {
-		t.Fatalf("child %q: %v: %s", args, err, out)
-	}
-	return false
+	_, killed = backuptest.StartChild(t, args...).Wait()
+	return killed
 }
 
 // killAt returns a hook that kills this process with SIGKILL when it reaches step for the
@@ -67,19 +44,11 @@ func killAt(step string, n int) func(string) {
 		if name != step {
 			return
 		}
-		if n--; n == 0 {
-			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			time.Sleep(time.Hour) // wait to be killed; an empty select would exit with a deadlock error
+		n--
+		if n == 0 {
+			testkit.KillSelf()
 		}
 	}
-}
-
-// rounds returns how many times a crash test repeats.
-func rounds() int {
-	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil && n > 0 {
-		return n
-	}
-	return 2
 }
 
 // limitFileSize makes this process's writes fail beyond the given number of bytes. A full

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // A failure in the last steps of a backup leaves no partial backup, and never removes a
@@ -75,10 +77,10 @@ func TestCreateRemoveFails(t *testing.T) {
 	theirs := filepath.Join(out, "theirs")
 	f.onStep = func(step string) {
 		if step == "name file" {
-			mustWrite(t, theirs, []byte("precious"))
+			backuptest.WriteFile(t, theirs, []byte("precious"))
 		}
 	}
-	if _, err := f.Create(t.Context(), s, theirs, nil); !errors.Is(err, ErrExists) || string(mustRead(t, theirs)) != "precious" || len(namesIn(t, out)) != 1 {
+	if _, err := f.Create(t.Context(), s, theirs, nil); !errors.Is(err, ErrExists) || string(backuptest.ReadFile(t, theirs)) != "precious" || len(namesIn(t, out)) != 1 {
 		t.Errorf("a file that came meanwhile: got %v, %v; want it left alone", err, namesIn(t, out))
 	}
 }
@@ -88,7 +90,7 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 	f := fakeFolder(t, 1)
 	out := t.TempDir()
 	note := filepath.Join(f.Dir, f.markerName())
-	half, theirs := filepath.Join(out, "x.db")+f.partialSuffix(), filepath.Join(out, "x.db")+(&Folder{Key: testKey("another").Public()}).partialSuffix()
+	half, theirs := filepath.Join(out, "x.db")+f.partialSuffix(), filepath.Join(out, "x.db")+(&Folder{Key: backuptest.Key("another").Public()}).partialSuffix()
 	for name, c := range map[string]struct {
 		says string
 		gone bool
@@ -114,9 +116,9 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range []string{half, theirs, filepath.Join(out, "precious")} {
-			mustWrite(t, p, []byte("half"))
+			backuptest.WriteFile(t, p, []byte("half"))
 		}
-		mustWrite(t, note, []byte(c.says))
+		backuptest.WriteFile(t, note, []byte(c.says))
 		was := namesIn(t, out)
 		if err := f.SweepPartials(); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -136,12 +138,12 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 	}
 	// A marker that is a symbolic link is not followed.
 	real := filepath.Join(out, "note")
-	mustWrite(t, real, []byte(half+"\n"))
-	mustWrite(t, half, []byte("half"))
+	backuptest.WriteFile(t, real, []byte(half+"\n"))
+	backuptest.WriteFile(t, half, []byte("half"))
 	if err := os.Symlink(real, note); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.SweepPartials(); err != nil || string(mustRead(t, half)) != "half" {
+	if err := f.SweepPartials(); err != nil || string(backuptest.ReadFile(t, half)) != "half" {
 		t.Errorf("a link: got %v; want it left alone", err)
 	}
 }
@@ -155,9 +157,9 @@ func TestSweepPartials(t *testing.T) {
 	r := takeBackup(t, f, s)
 	want := namesIn(t, f.Dir)
 	for _, name := range []string{"relay-20261201T031700Z-000002.db", "relay-20261201T031700Z-000002.db.age", "relay-20261201T031700Z-000002.db.json"} {
-		mustWrite(t, filepath.Join(f.Dir, name+f.partialSuffix()), []byte("half"))
+		backuptest.WriteFile(t, filepath.Join(f.Dir, name+f.partialSuffix()), []byte("half"))
 	}
-	mustWrite(t, filepath.Join(f.Dir, decryptedPrefix(f.Key)+"123.partial"), []byte("half"))
+	backuptest.WriteFile(t, filepath.Join(f.Dir, decryptedPrefix(f.Key)+"123.partial"), []byte("half"))
 	drill := filepath.Join(f.Dir, DrillPrefix(f.Key)+"123")
 	if err := errors.Join(os.Mkdir(drill, 0o700), os.Symlink(r.File, filepath.Join(drill, "link"))); err != nil {
 		t.Fatal(err)
@@ -169,8 +171,8 @@ func TestSweepPartials(t *testing.T) {
 		t.Errorf("got %v; want %v", got, want)
 	}
 	// A temporary manifest of another backup must not turn this file into a backup.
-	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db"), []byte("mail"))
-	mustWrite(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db.json"+f.partialSuffix()), mustRead(t, r.File+".json"))
+	backuptest.WriteFile(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db"), []byte("mail"))
+	backuptest.WriteFile(t, filepath.Join(f.Dir, "relay-20261201T031700Z-000002.db.json"+f.partialSuffix()), backuptest.ReadFile(t, r.File+".json"))
 	if err := f.SweepPartials(); err != nil {
 		t.Fatal(err)
 	}

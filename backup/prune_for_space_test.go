@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -20,7 +21,7 @@ func volume(t *testing.T, n, size, free int64) *Folder {
 	sum := wire.HashHex(make([]byte, size))
 	for i := range n {
 		path := f.addFake(t, i+1, func(r *Manifest) { r.Bytes, r.SHA256 = size, sum })
-		mustWrite(t, path, nil)
+		backuptest.WriteFile(t, path, nil)
 		if err := os.Truncate(path, size); err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +90,7 @@ func TestOldBackupsGiveWayToMail(t *testing.T) {
 			f := volume(t, 4, 4*mib, c.free)
 			list, _ := listed(t, f)
 			if c.damaged >= 0 {
-				mustWrite(t, list[c.damaged].Path, bytes.Repeat([]byte{1}, 4*mib))
+				backuptest.WriteFile(t, list[c.damaged].Path, bytes.Repeat([]byte{1}, 4*mib))
 			}
 			if _, err := f.FreeForMail(t.Context(), c.reusable); err != nil {
 				t.Fatal(err)
@@ -115,7 +116,7 @@ func TestEvictionKeepsNewestIntactBackup(t *testing.T) {
 		takeBackup(t, f, s)
 	}
 	last := takeBackup(t, f, s)
-	mustWrite(t, last.File, make([]byte, last.Bytes))
+	backuptest.WriteFile(t, last.File, make([]byte, last.Bytes))
 	z, err := s.Size(t.Context())
 	if err != nil {
 		t.Fatal(err)

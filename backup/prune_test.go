@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -19,7 +21,7 @@ import (
 func fakeFolder(t testing.TB, keep int) *Folder {
 	t.Helper()
 	return &Folder{Dir: t.TempDir(), StoreDir: t.TempDir(), Key: relayKey, Keep: keep, Version: "test",
-		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return day0 }}
+		Log: slog.New(slog.DiscardHandler), Now: testkit.NewClock(day0).Now}
 }
 
 // addFake adds a fake backup with number n. change, if not nil, edits its manifest.
@@ -39,8 +41,8 @@ func (f *Folder) addFakeAt(t testing.TB, path string, n int64, change func(r *Ma
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, path, []byte("mail"))
-	mustWrite(t, path+".json", b)
+	backuptest.WriteFile(t, path, []byte("mail"))
+	backuptest.WriteFile(t, path+".json", b)
 	return path
 }
 
@@ -56,7 +58,7 @@ func describePlan(list []Decision) (out []string) {
 }
 
 func TestPlan(t *testing.T) {
-	another := testKey("another").Public()
+	another := backuptest.Key("another").Public()
 	for _, c := range []struct {
 		name  string
 		keep  int
@@ -86,7 +88,7 @@ func TestPlan(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.addFake(t, 7, func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
-			mustWrite(t, f.addFake(t, 8, nil)+".json", []byte("{"))
+			backuptest.WriteFile(t, f.addFake(t, 8, nil)+".json", []byte("{"))
 			f.addFake(t, 9, func(r *Manifest) { r.File = "/elsewhere/" + f.backupName(day0, 1) })
 		}, []string{
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
@@ -116,15 +118,15 @@ func TestPlan(t *testing.T) {
 			for n := range int64(3) {
 				f.addFake(t, n+1, nil)
 			}
-			mustWrite(t, f.addFake(t, 4, nil), make([]byte, 4))
-			mustWrite(t, f.addFake(t, 5, nil), []byte("MAIL"))
+			backuptest.WriteFile(t, f.addFake(t, 4, nil), make([]byte, 4))
+			backuptest.WriteFile(t, f.addFake(t, 5, nil), []byte("MAIL"))
 		}, []string{
 			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"all were overwritten", 1, func(t *testing.T, f *Folder) {
-			mustWrite(t, f.addFake(t, 1, nil), make([]byte, 4))
-			mustWrite(t, f.addFake(t, 2, nil), make([]byte, 4))
+			backuptest.WriteFile(t, f.addFake(t, 1, nil), make([]byte, 4))
+			backuptest.WriteFile(t, f.addFake(t, 2, nil), make([]byte, 4))
 		}, []string{
 			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
 			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify"}, ErrRefused},
@@ -180,11 +182,11 @@ func TestPruneRefusesWhatChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, old, []byte("somebody else's by now"))
+	backuptest.WriteFile(t, old, []byte("somebody else's by now"))
 	if err := f.removeBackup(list[1]); !errors.Is(err, ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
-	if string(mustRead(t, old)) != "somebody else's by now" {
+	if string(backuptest.ReadFile(t, old)) != "somebody else's by now" {
 		t.Error("the file was touched")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -52,7 +53,7 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 			}
 		}
 		if junk {
-			mustWrite(t, filepath.Join(dir, sqlite.FileName), []byte(strings.Repeat("junk", 4000)))
+			backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), []byte(strings.Repeat("junk", 4000)))
 			if _, err := restoreInto(t, dir, file, options); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), url) {
 				t.Errorf("without --force: got %v; want a refusal that names the source", err)
 			}

@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // restoreChild runs a restore and dies at a step. Its arguments are the store's folder, the
@@ -31,7 +33,7 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 		return err
 	}
 	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
-		Now: func() time.Time { return day2 }, onStep: step}
+		Now: testkit.NewClock(day2).Now, onStep: step}
 	if !links {
 		o.link = noLinks
 	}
@@ -62,7 +64,7 @@ func killRestore(t *testing.T, dir, file, at string, links bool) {
 // A restore that is killed at any step leaves either the old or the new store intact. The
 // sweep removes its temporary files, and the next restore succeeds.
 func TestCrashRestore(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
 	old, want := readState(t, base), stateAfterRestore(t, base, file)
@@ -74,7 +76,7 @@ func TestCrashRestore(t *testing.T) {
 			at := fmt.Sprint(s.name, " ", done)
 			t.Run(at, func(t *testing.T) {
 				t.Parallel() // the test mostly waits for the disk
-				for round := range rounds() {
+				for round := range backuptest.Rounds() {
 					dir := copyDir(t, base)
 					killRestore(t, dir, file, at, round%2 == 0)
 					isNew := i > 7 || s.name == "swap" && done
@@ -112,7 +114,7 @@ func TestRestoreWritesFail(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
 	old, want := readState(t, base), stateAfterRestore(t, base, file)
-	size := len(mustRead(t, file))
+	size := len(backuptest.ReadFile(t, file))
 	failed := 0
 	for _, limit := range []int{100, 8192, size / 2, size - 1, size, size + 8192, 4 * size} {
 		dir := copyDir(t, base)
@@ -135,15 +137,15 @@ func TestRestoreWritesFail(t *testing.T) {
 // An unreadable store is moved to the rollback folder with its side files. After a kill and
 // a sweep, either all of them have moved or none has.
 func TestCrashRestoreSetsAside(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
-	mustWrite(t, filepath.Join(base, "relay.db"), []byte(strings.Repeat("junk", 4000)))
-	mustWrite(t, filepath.Join(base, "relay.db-shm"), []byte("index"))
+	backuptest.WriteFile(t, filepath.Join(base, "relay.db"), []byte(strings.Repeat("junk", 4000)))
+	backuptest.WriteFile(t, filepath.Join(base, "relay.db-shm"), []byte("index"))
 	was := snapshot(t, base)
 	for _, at := range []string{"rollback true", "aside true", "swap false", "swap true", "keep false", "keep true"} {
 		t.Run(at, func(t *testing.T) {
-			for round := range rounds() {
+			for round := range backuptest.Rounds() {
 				dir := copyDir(t, base)
 				killRestore(t, dir, file, at, round%2 == 0)
 				if err := SweepRestore(dir); err != nil {
@@ -172,7 +174,7 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 					t.Errorf("got %q; want the three files set aside together", sortedNames(now))
 				}
 				for i, suffix := range []string{"", "-shm", "-wal"} {
-					if i < len(kept) && string(mustRead(t, filepath.Join(dir, rollbackFolder, kept[i]))) != was["relay.db"+suffix] {
+					if i < len(kept) && string(backuptest.ReadFile(t, filepath.Join(dir, rollbackFolder, kept[i]))) != was["relay.db"+suffix] {
 						t.Errorf("%s is not what stood there", kept[i])
 					}
 				}
@@ -188,7 +190,7 @@ func TestSweepRestoreLeavesOthersAlone(t *testing.T) {
 	if err := SweepRestore(dir); err != nil {
 		t.Errorf("nothing there: %v", err)
 	}
-	mustWrite(t, filepath.Join(elsewhere, "mine"), []byte("mine"))
+	backuptest.WriteFile(t, filepath.Join(elsewhere, "mine"), []byte("mine"))
 	if err := os.Symlink(elsewhere, filepath.Join(dir, restoreWorkDir)); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -35,9 +36,9 @@ func manyRefusals(t *testing.T) refusals {
 	dir := t.TempDir()
 	s := filledStore(t, dir)
 	host := func(i int) wire.PublicKey { return storetest.Key(fmt.Sprint("host", i)) }
-	update(t, s, func(tx store.Tx) (err error) {
+	backuptest.Update(t, s, func(tx store.Tx) (err error) {
 		for i := range 150 {
-			err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: host(i), Name: fmt.Sprint("host", i), OwnerFP: strings.Repeat("o", 40), AuthorizedBy: "host-key", EnrolledAt: day0}))
+			err = errors.Join(err, backuptest.Enrol(tx, host(i), fmt.Sprint("host", i), strings.Repeat("o", 40), day0))
 		}
 		return errors.Join(err, tx.AddDenial(store.Denial{HostFP: host(1).Fingerprint(), Reason: "before", Source: "operator", AddedAt: day0}))
 	})
@@ -45,13 +46,13 @@ func manyRefusals(t *testing.T) refusals {
 	if _, err := folderOf(t, s).Create(t.Context(), s, r.backup, nil); err != nil {
 		t.Fatal(err)
 	}
-	alpha, beta, later := testKey("alpha").Public(), testKey("beta"), day0.Add(time.Hour)
+	alpha, beta, later := backuptest.Key("alpha").Public(), backuptest.Key("beta"), day0.Add(time.Hour)
 	putItem(t, s, beta.Public(), "newer", 20000)
 	enc, err := wire.GenerateEncKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	update(t, s, func(tx store.Tx) error {
+	backuptest.Update(t, s, func(tx store.Tx) error {
 		_, err := tx.Revoke(alpha, later)
 		for i := 0; i < 150; i += 3 {
 			_, e := tx.Revoke(host(i), later)
@@ -59,7 +60,7 @@ func manyRefusals(t *testing.T) refusals {
 				tx.AddDenial(store.Denial{HostFP: host(i + 2).Fingerprint(), Reason: strings.Repeat("why", 40), Source: "operator", AddedAt: later}),
 				tx.AddDenial(store.Denial{ClientID: fmt.Sprint("client", i), Reason: "listed", Source: "issuer", AddedAt: later, Until: day2.Add(time.Hour)}))
 		}
-		next := testKey("new beta")
+		next := backuptest.Key("new beta")
 		_, e := tx.Rotate(store.Rotation{Old: beta.Public(), New: next.Public(), Name: "beta", Record: wire.MakeRotation(beta, next, "beta", enc.Public(), later), At: later})
 		totals, e2 := tx.Totals()
 		r.live = totals.Enrolments
@@ -70,7 +71,7 @@ func manyRefusals(t *testing.T) refusals {
 	if err := errors.Join(err, s.Close(), sqlite.Checkpoint(filepath.Join(dir, sqlite.FileName))); err != nil {
 		t.Fatal(err)
 	}
-	r.db = mustRead(t, filepath.Join(dir, sqlite.FileName))
+	r.db = backuptest.ReadFile(t, filepath.Join(dir, sqlite.FileName))
 	return r
 }
 
@@ -78,7 +79,7 @@ func manyRefusals(t *testing.T) refusals {
 func (r refusals) restore(t *testing.T, db []byte) (receipt RestoreReceipt, got revocation.Record, dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	mustWrite(t, filepath.Join(dir, sqlite.FileName), db)
+	backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), db)
 	receipt, err := restoreInto(t, dir, r.backup, func(o *RestoreOptions) { o.Force = true })
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +152,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 	t.Parallel()
 	r := manyRefusals(t)
 	path := filepath.Join(t.TempDir(), sqlite.FileName)
-	mustWrite(t, path, r.db)
+	backuptest.WriteFile(t, path, r.db)
 	without := func(names ...string) []byte {
 		db := slices.Clone(r.db)
 		for _, name := range names {
@@ -162,7 +163,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 
 	t.Run("a mail page", func(t *testing.T) {
 		dir := t.TempDir()
-		mustWrite(t, filepath.Join(dir, sqlite.FileName), without("items"))
+		backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), without("items"))
 		if _, err := restoreInto(t, dir, r.backup, nil); !errors.Is(err, ErrRefused) {
 			t.Errorf("without --force: got %v; want a refusal", err)
 		}
@@ -189,7 +190,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		dir, db := t.TempDir(), slices.Clone(r.db)
 		record := r.want.Rotations[1].Record
 		db[strings.Index(string(db), string(record))+len(record)-10] ^= 1
-		mustWrite(t, filepath.Join(dir, sqlite.FileName), db)
+		backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), db)
 		receipt, err := restoreInto(t, dir, r.backup, nil)
 		if err != nil || receipt.Carried.Rotations != 0 || !strings.HasPrefix(receipt.Warnings[len(receipt.Warnings)-1], "table rotations ") {
 			t.Fatalf("got %+v, %v; want the rotation left out, with a warning", receipt, err)
@@ -205,7 +206,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		}
 	})
 	t.Run("a revocation in the log alone", func(t *testing.T) {
-		db, alpha := without("enrolments_name", "enrolments_fp"), testKey("alpha").Public()
+		db, alpha := without("enrolments_name", "enrolments_fp"), backuptest.Key("alpha").Public()
 		for page := range slices.Chunk(db, pageBytes) {
 			if strings.Contains(string(page), string(alpha[:])+"alphaowner") {
 				clear(page)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -22,7 +23,7 @@ func withKey(key wire.PrivateKey) func(*RestoreOptions) {
 func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	first, second, alpha := testKey("first key"), testKey("second key"), testKey("alpha").Public()
+	first, second, alpha := backuptest.Key("first key"), backuptest.Key("second key"), backuptest.Key("alpha").Public()
 	s := filledStore(t, dir)
 	rekey := func(from wire.PublicKey, to wire.PrivateKey) {
 		if _, err := s.Rekey(t.Context(), from, to, day0, "test", ""); err != nil {
@@ -31,9 +32,9 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	}
 	rekey(relayKey, first)
 	var seq int64
-	update(t, s, func(tx store.Tx) (err error) {
+	backuptest.Update(t, s, func(tx store.Tx) (err error) {
 		for _, id := range []string{"queued", "held"} {
-			id, body := wire.MakeExpiryNotice(first, id, testKey("beta").Public(), day0, day0)
+			id, body := wire.MakeExpiryNotice(first, id, backuptest.Key("beta").Public(), day0, day0)
 			if seq, err = tx.Insert(store.Item{Target: alpha, Kind: store.KindExpired, ID: id, Sender: first.Public(),
 				Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, Wire: body}); err != nil {
 				return err
@@ -46,7 +47,7 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	}
 	rekey(first.Public(), second)
 	rekey(second.Public(), current)
-	update(t, s, func(tx store.Tx) error {
+	backuptest.Update(t, s, func(tx store.Tx) error {
 		_, err := tx.Revoke(alpha, day0)
 		return errors.Join(err, tx.Hold(alpha, seq, day0, "test", "why"))
 	})
@@ -58,7 +59,7 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 
 func TestRestoreFromBeforeARekey(t *testing.T) {
 	t.Parallel()
-	key := testKey("current key")
+	key := backuptest.Key("current key")
 	base, file := rekeyedTwice(t, key)
 	record, _ := restoredStore(t, base)
 	damaged := copyDir(t, base)
@@ -87,7 +88,7 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 			}
 			signed := 0
 			err = s.View(t.Context(), func(r store.Reader) error {
-				return r.Page(testKey("alpha").Public(), 0, 10, func(it store.Item) bool {
+				return r.Page(backuptest.Key("alpha").Public(), 0, 10, func(it store.Item) bool {
 					if _, err := wire.ParseExpiryNotice(it.Wire, key.Public()); err == nil {
 						signed++
 					}
@@ -106,10 +107,10 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 
 func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	t.Parallel()
-	key := testKey("current key")
+	key := backuptest.Key("current key")
 	dir, file := rekeyedTwice(t, key)
 	other := filepath.Join(t.TempDir(), "other.db")
-	if err := otherStore(t, testKey("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
+	if err := otherStore(t, backuptest.Key("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	was := readState(t, dir)
@@ -120,9 +121,9 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	}{
 		{"another relay's backup", dir, other, key, sqlite.ErrOtherKey},
 		{"no store to prove the rekey", t.TempDir(), file, key, sqlite.ErrOtherKey},
-		{"the backup's own key", dir, file, testKey("first key"), sqlite.ErrOtherKey},
-		{"a key between the two", dir, file, testKey("second key"), sqlite.ErrOtherKey},
-		{"another relay's key", dir, file, testKey("another relay"), sqlite.ErrOtherKey},
+		{"the backup's own key", dir, file, backuptest.Key("first key"), sqlite.ErrOtherKey},
+		{"a key between the two", dir, file, backuptest.Key("second key"), sqlite.ErrOtherKey},
+		{"another relay's key", dir, file, backuptest.Key("another relay"), sqlite.ErrOtherKey},
 		{"no key", dir, file, wire.PrivateKey{}, ErrNoKey},
 	} {
 		if _, err := restoreInto(t, tt.dir, tt.file, func(o *RestoreOptions) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {

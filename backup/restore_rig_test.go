@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,10 +28,10 @@ func storeWithNewerChanges(t testing.TB) (dir, file string) {
 	if _, err := folderOf(t, s).Create(t.Context(), s, file, nil); err != nil {
 		t.Fatal(err)
 	}
-	beta, alpha := testKey("beta").Public(), testKey("alpha")
+	beta, alpha := backuptest.Key("beta").Public(), backuptest.Key("alpha")
 	putItem(t, s, beta, "m4", 500)
 	putItem(t, s, beta, "m5", 500)
-	update(t, s, func(tx store.Tx) error {
+	backuptest.Update(t, s, func(tx store.Tx) error {
 		head, err := tx.Head(beta)
 		if err != nil {
 			return err
@@ -40,18 +42,18 @@ func storeWithNewerChanges(t testing.TB) (dir, file string) {
 		if _, err := tx.Revoke(alpha.Public(), day0.Add(time.Hour)); err != nil {
 			return err
 		}
-		senders := []wire.PublicKey{alpha.Public(), testKey("delta").Public()}
-		record, sig := wire.MakeSenderList(testKey("beta"), senders, day0.Add(time.Hour))
+		senders := []wire.PublicKey{alpha.Public(), backuptest.Key("delta").Public()}
+		record, sig := wire.MakeSenderList(backuptest.Key("beta"), senders, day0.Add(time.Hour))
 		if err := tx.PutSenderList(store.SenderList{Target: beta, Senders: senders, IAT: day0.Add(time.Hour), Record: record, Sig: sig}); err != nil {
 			return err
 		}
 		return tx.AppendLog(day0.Add(time.Hour), "backup", []byte(`{"n":1}`))
 	})
 	for _, name := range []string{"relay.db", "relay.db-wal", "relay.lock"} {
-		mustWrite(t, filepath.Join(dir, name), mustRead(t, filepath.Join(live, name)))
+		backuptest.WriteFile(t, filepath.Join(dir, name), backuptest.ReadFile(t, filepath.Join(live, name)))
 	}
-	mustWrite(t, filepath.Join(dir, "relay.key"), []byte("the key"))
-	mustWrite(t, filepath.Join(dir, "reserve"), make([]byte, 100))
+	backuptest.WriteFile(t, filepath.Join(dir, "relay.key"), []byte("the key"))
+	backuptest.WriteFile(t, filepath.Join(dir, "reserve"), make([]byte, 100))
 	return dir, file
 }
 
@@ -63,7 +65,7 @@ func copyDir(t testing.TB, from string) (to string) {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(to, name)), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		mustWrite(t, filepath.Join(to, name), []byte(b))
+		backuptest.WriteFile(t, filepath.Join(to, name), []byte(b))
 	}
 	return to
 }
@@ -77,7 +79,7 @@ func snapshot(t testing.TB, dir string) map[string]string {
 			return err
 		}
 		name, err := filepath.Rel(dir, path)
-		files[name] = string(mustRead(t, path))
+		files[name] = string(backuptest.ReadFile(t, path))
 		return err
 	}); err != nil {
 		t.Fatal(err)
@@ -110,7 +112,7 @@ func withLock(t testing.TB, dir, file string, do func(context.Context, RestoreOp
 			t.Error(err)
 		}
 	}()
-	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: func() time.Time { return day2 }}
+	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: testkit.NewClock(day2).Now}
 	if change != nil {
 		change(&o)
 	}
@@ -129,7 +131,7 @@ func readState(t testing.TB, dir string) (st storeState) {
 	scratch := t.TempDir()
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		if b, err := os.ReadFile(filepath.Join(dir, "relay.db"+suffix)); err == nil {
-			mustWrite(t, filepath.Join(scratch, "relay.db"+suffix), b)
+			backuptest.WriteFile(t, filepath.Join(scratch, "relay.db"+suffix), b)
 		}
 	}
 	path := filepath.Join(scratch, "relay.db")

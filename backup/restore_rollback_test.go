@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -48,7 +49,7 @@ func TestRestoreAndRollback(t *testing.T) {
 	}
 	// Use the restored store as a relay would, then roll back.
 	s := openStore(t, dir)
-	update(t, s, func(tx store.Tx) error { return tx.AppendLog(day2, "backup", []byte("{}")) })
+	backuptest.Update(t, s, func(tx store.Tx) error { return tx.AppendLog(day2, "backup", []byte("{}")) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 	var made []string
 	mustMkdir(t, filepath.Join(dir, rollbackFolder))
 	for _, name := range []string{"relay-20200101T000000Z-abcdef01.db", "mine.db", "relay-20200101T000000Z-abcdef01.db.txt"} {
-		mustWrite(t, filepath.Join(dir, rollbackFolder, name), []byte("of others"))
+		backuptest.WriteFile(t, filepath.Join(dir, rollbackFolder, name), []byte("of others"))
 	}
 	for range keepRollbacks + 2 {
 		r, err := restoreInto(t, dir, file, nil) // names must differ although the clock is fixed

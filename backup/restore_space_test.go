@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -42,7 +43,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 	plain := takeBackup(t, f, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	encrypted := takeBackup(t, f, s)
-	putItem(t, s, testKey("beta").Public(), "large", 4<<20)
+	putItem(t, s, backuptest.Key("beta").Public(), "large", 4<<20)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +82,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "old.db")
-	execSQL(t, file, string(mustRead(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
+	execSQL(t, file, string(backuptest.ReadFile(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
 		`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
 		INSERT INTO dedup SELECT zeroblob(32), format('%026d', i), zeroblob(32), zeroblob(32), i, i FROM n`,
 		"DELETE FROM sender_lists; DELETE FROM listed_senders; DELETE FROM enc_ads; DELETE FROM enc_ad_records; DELETE FROM rotations") // unsigned

@@ -14,6 +14,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,8 +25,8 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 	_, file := storeWithNewerChanges(t)
 	for name, make := range map[string]func(dir string){
 		"empty":             func(string) {},
-		"a store not begun": func(dir string) { mustWrite(t, filepath.Join(dir, "relay.db"), nil) },
-		"a log alone":       func(dir string) { mustWrite(t, filepath.Join(dir, "relay.db-wal"), []byte("left")) },
+		"a store not begun": func(dir string) { backuptest.WriteFile(t, filepath.Join(dir, "relay.db"), nil) },
+		"a log alone":       func(dir string) { backuptest.WriteFile(t, filepath.Join(dir, "relay.db-wal"), []byte("left")) },
 		"lost+found":        func(dir string) { _ = os.Mkdir(filepath.Join(dir, "lost+found"), 0o700) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,7 +43,7 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 				t.Errorf("got %+v; want the receipt's epoch", now)
 			}
 			if name == "a log alone" {
-				if b := mustRead(t, r.Rollback+"-wal"); string(b) != "left" {
+				if b := backuptest.ReadFile(t, r.Rollback+"-wal"); string(b) != "left" {
 					t.Errorf("the log: got %q; want it set aside", b)
 				}
 			}
@@ -91,14 +92,14 @@ func TestRestoreRefuses(t *testing.T) {
 	bad := t.TempDir()
 	at := func(name string, b []byte) string {
 		path := filepath.Join(bad, name)
-		mustWrite(t, path, b)
+		backuptest.WriteFile(t, path, b)
 		return path
 	}
-	good := mustRead(t, file)
+	good := backuptest.ReadFile(t, file)
 	if err := os.Symlink(file, filepath.Join(bad, "link")); err != nil {
 		t.Fatal(err)
 	}
-	other := otherStore(t, testKey("another relay").Public())
+	other := otherStore(t, backuptest.Key("another relay").Public())
 	otherFile := filepath.Join(bad, "other.db")
 	if err := other.Copy(t.Context(), otherFile, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
@@ -127,14 +128,14 @@ func TestRestoreRefuses(t *testing.T) {
 		{"empty", at("empty.db", nil), nil, ErrBad, "empty"},
 		{"cut off", at("cut.db", good[:len(good)/2]), nil, ErrBad, ""},
 		{"junk", at("junk.db", []byte(strings.Repeat("junk", 4000))), nil, ErrBad, "not an SQLite database"},
-		{"another relay's", otherFile, nil, sqlite.ErrOtherKey, testKey("another relay").Public().Fingerprint()},
+		{"another relay's", otherFile, nil, sqlite.ErrOtherKey, backuptest.Key("another relay").Public().Fingerprint()},
 		{"a newer schema", newer, nil, ErrBad, "newer"},
 		{"the store itself", filepath.Join(dir, "relay.db"), nil, ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{identity(t)} }, ErrBad, "with these identities"},
 		{"no lock", file, func(o *RestoreOptions) { o.Lock = nil }, ErrRefused, "lock"},
 		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoSpace, "free up space"},
-		{"another relay's key", file, func(o *RestoreOptions) { o.Key = testKey("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
+		{"another relay's key", file, func(o *RestoreOptions) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
 		{"ended early", file, func(o *RestoreOptions) {
 			o.Progress = func(string, int64, int64) {}
 			o.onStep = func(name string, done bool) error {
@@ -178,8 +179,8 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 	base, file := storeWithNewerChanges(t)
 	fresh := func(o *RestoreOptions) { o.HadLock, o.Now = false, func() time.Time { return day0.Add(time.Minute) } }
 	junk := func(t *testing.T, dir string) {
-		mustWrite(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
-		mustWrite(t, filepath.Join(dir, "relay.db-shm"), []byte("index"))
+		backuptest.WriteFile(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
+		backuptest.WriteFile(t, filepath.Join(dir, "relay.db-shm"), []byte("index"))
 	}
 	damaged := func(t *testing.T, dir string) { // makes a counter wrong
 		path := filepath.Join(dir, "relay.db")
@@ -193,11 +194,11 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 		if err := sqlite.Checkpoint(path); err != nil {
 			t.Fatal(err)
 		}
-		b := mustRead(t, path)
+		b := backuptest.ReadFile(t, path)
 		for i := 4 * 8192; i < len(b); i++ {
 			b[i] = 0x5a
 		}
-		mustWrite(t, path, b)
+		backuptest.WriteFile(t, path, b)
 	}
 	for _, c := range []struct {
 		name    string
@@ -219,8 +220,8 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 		{"holes", holed, nil, ErrRefused, nil, "--force", true},
 		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may still be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
-			o := otherStore(t, testKey("another relay").Public())
-			mustWrite(t, filepath.Join(dir, "relay.db-wal"), nil)
+			o := otherStore(t, backuptest.Key("another relay").Public())
+			backuptest.WriteFile(t, filepath.Join(dir, "relay.db-wal"), nil)
 			if err := os.Remove(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
 			}
@@ -276,12 +277,12 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if left, err := sqlite.Sidecars(filepath.Join(dir, "relay.db")); err != nil || len(left) > 0 {
 				t.Errorf("got %v, %v beside the store; want nothing", left, err)
 			}
-			if kept := mustRead(t, r.Rollback); c.name != "a fresh heartbeat, no lock file" && string(kept) != was["relay.db"] {
+			if kept := backuptest.ReadFile(t, r.Rollback); c.name != "a fresh heartbeat, no lock file" && string(kept) != was["relay.db"] {
 				t.Error("the replaced file is not kept as it was")
 			} else if int64(len(kept)) != r.RollbackBytes {
 				t.Errorf("rollback bytes: got %d; want %d", r.RollbackBytes, len(kept))
 			}
-			if _, ok := was["relay.db-shm"]; ok && string(mustRead(t, r.Rollback+"-shm")) != was["relay.db-shm"] {
+			if _, ok := was["relay.db-shm"]; ok && string(backuptest.ReadFile(t, r.Rollback+"-shm")) != was["relay.db-shm"] {
 				t.Error("what stood beside it is not kept with it")
 			}
 		})
@@ -401,7 +402,7 @@ func TestRestoreRaisesAlert(t *testing.T) {
 			if warned := strings.Contains(strings.Join(r.Warnings, "\n"), "redacted"); warned != redact {
 				t.Errorf("redact %v: got the warnings %q", redact, r.Warnings)
 			}
-			update(t, openStore(t, c.into), func(tx store.Tx) error {
+			backuptest.Update(t, openStore(t, c.into), func(tx store.Tx) error {
 				alerts, err := tx.Alerts(9)
 				if err != nil || len(alerts) == 0 {
 					t.Fatalf("got %v, %v; want an alert of the restore", alerts, err)

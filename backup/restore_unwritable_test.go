@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -154,14 +155,14 @@ func unwritableRestoreChild(args []string) error {
 
 // A kill must have the same outcome as a failure of the same step.
 func TestCrashRestoreOverUnwritableStore(t *testing.T) {
-	skipUnlessCrashRun(t)
+	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
 	was := snapshot(t, base)
 	for _, at := range unwritableSteps {
 		t.Run(at, func(t *testing.T) {
 			t.Parallel()
-			for round := range rounds() {
+			for round := range backuptest.Rounds() {
 				dir := copyDir(t, base)
 				if !runChild(t, "restore, unfolded", dir, file, at, fmt.Sprint(round%2 == 0)) {
 					t.Fatal("the child was not killed")
@@ -232,7 +233,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 		t.Fatal(err)
 	}
 	execSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
-	was := string(mustRead(t, path))
+	was := string(backuptest.ReadFile(t, path))
 	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
 	}
@@ -242,7 +243,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 		t.Errorf("at a start: got %v; want the command that goes on: %s", err, want)
 	}
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Force = true })
-	if err != nil || r.Undo != "" || !strings.Contains(r.Rollback, "unread") || string(mustRead(t, r.Rollback)) != was || r.RollbackBytes != int64(len(was)) {
+	if err != nil || r.Undo != "" || !strings.Contains(r.Rollback, "unread") || string(backuptest.ReadFile(t, r.Rollback)) != was || r.RollbackBytes != int64(len(was)) {
 		t.Errorf("with force: got %+v, %v; want it set aside as it is, and no way back", r, err)
 	}
 	if r.Carried.Revocations != 1 || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.HasPrefix(w, "table state ") }) {
@@ -299,7 +300,7 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 		t.Run(fmt.Sprintf("%s %o force %s", c.file, c.mode, c.force), func(t *testing.T) {
 			dir := copyDir(t, base)
 			from := filepath.Join(t.TempDir(), "backup.db")
-			mustWrite(t, from, mustRead(t, file))
+			backuptest.WriteFile(t, from, backuptest.ReadFile(t, file))
 			if err := os.Chmod(filepath.Join(dir, c.file), c.mode); err != nil {
 				t.Fatal(err)
 			}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // A report replaces the verification only if it is good and the file is unchanged.
@@ -50,7 +52,7 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 		}
 		t.Run(c.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "backup.db")
-			mustWrite(t, path, mustRead(t, good.File))
+			backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 			c.spoil(t, path)
 			report, err := Verify(t.Context(), path, VerifyOptions{})
 			if err != nil || report.Good {

@@ -9,14 +9,16 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // flipBit changes one bit of a file. A second call restores it.
 func flipBit(t *testing.T, path string) {
 	t.Helper()
-	b := mustRead(t, path)
+	b := backuptest.ReadFile(t, path)
 	b[len(b)/2] ^= 1
-	mustWrite(t, path, b)
+	backuptest.WriteFile(t, path, b)
 }
 
 // verifyAndRecord returns whether the newest backup is listed as verified afterwards.
@@ -56,8 +58,8 @@ func TestInconclusiveVerificationMarksNothing(t *testing.T) {
 	f.Recipients = []age.Recipient{id.Recipient()}
 	file := takeBackup(t, f, s).File
 	damagedCopy := filepath.Join(t.TempDir(), filepath.Base(file))
-	mustWrite(t, damagedCopy, mustRead(t, file)[:999])
-	mustWrite(t, damagedCopy+".json", mustRead(t, file+".json"))
+	backuptest.WriteFile(t, damagedCopy, backuptest.ReadFile(t, file)[:999])
+	backuptest.WriteFile(t, damagedCopy+".json", backuptest.ReadFile(t, file+".json"))
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	ids := []age.Identity{id}
@@ -69,7 +71,7 @@ func TestInconclusiveVerificationMarksNothing(t *testing.T) {
 	}{
 		{"no identity", t.Context(), file, VerifyOptions{}},
 		{"another identity", t.Context(), file, VerifyOptions{Identities: []age.Identity{identity(t)}}},
-		{"another relay's key", t.Context(), file, VerifyOptions{Identities: ids, Key: testKey("another").Public()}},
+		{"another relay's key", t.Context(), file, VerifyOptions{Identities: ids, Key: backuptest.Key("another").Public()}},
 		{"no scratch folder", t.Context(), file, VerifyOptions{Identities: ids, Scratch: file}},
 		{"interrupted", cancelled, file, VerifyOptions{Identities: ids}},
 		{"a damaged copy", t.Context(), damagedCopy, VerifyOptions{Identities: ids}},
@@ -92,7 +94,7 @@ func TestFailedBackupDoesNotCountForRetention(t *testing.T) {
 	f := fakeFolder(t, 2)
 	f.addFake(t, 1, nil)
 	f.addFake(t, 2, nil)
-	mustWrite(t, f.addFake(t, 3, nil)+failedSuffix, nil) // as a full disk leaves it
+	backuptest.WriteFile(t, f.addFake(t, 3, nil)+failedSuffix, nil) // as a full disk leaves it
 	for next, want := range [][]int64{{3, 2, 1}, {4, 3, 2}, {5, 4}} {
 		if _, err := f.Prune(t.Context()); err != nil {
 			t.Fatal(err)

@@ -7,15 +7,16 @@ import (
 	"os"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 func TestUnusableBackupIsNotDamaged(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	for name, change := range map[string]func(file string){
-		"a program has it open": func(file string) { mustWrite(t, file+"-shm", nil) },
+		"a program has it open": func(file string) { backuptest.WriteFile(t, file+"-shm", nil) },
 		"newer manifest": func(file string) {
-			mustWrite(t, file+".json", bytes.Replace(mustRead(t, file+".json"), []byte(`"v": 1`), []byte(`"v": 2`), 1))
+			backuptest.WriteFile(t, file+".json", bytes.Replace(backuptest.ReadFile(t, file+".json"), []byte(`"v": 1`), []byte(`"v": 2`), 1))
 		},
 		"newer schema": func(file string) {
 			execSQL(t, file, "UPDATE meta SET v = 999 WHERE k = 'schema_version'")

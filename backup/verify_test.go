@@ -15,9 +15,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 	driver "modernc.org/sqlite"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // flip inverts n bytes of a file, starting at the given offset.
@@ -42,12 +45,7 @@ func flip(t testing.TB, path string, at int64, n int) {
 
 func otherStore(t testing.TB, key wire.PublicKey) *sqlite.Store {
 	t.Helper()
-	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: t.TempDir(), Key: key})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	return s
+	return backuptest.OpenStore(t, t.TempDir(), key, nil)
 }
 
 // execSQL executes SQL statements directly on a file.
@@ -80,7 +78,7 @@ func truncateFile(t testing.TB, path string, size int64) {
 // find returns the offset of the first occurrence of text in a file.
 func find(t testing.TB, path, text string) int64 {
 	t.Helper()
-	at := bytes.Index(mustRead(t, path), []byte(text))
+	at := bytes.Index(backuptest.ReadFile(t, path), []byte(text))
 	if at < 0 {
 		t.Fatalf("%q is not in %s", text, path)
 	}
@@ -91,7 +89,7 @@ func find(t testing.TB, path, text string) int64 {
 // earlier in the file.
 func findLast(t testing.TB, path, text string) int64 {
 	t.Helper()
-	at := bytes.LastIndex(mustRead(t, path), []byte(text))
+	at := bytes.LastIndex(backuptest.ReadFile(t, path), []byte(text))
 	if at < 0 {
 		t.Fatalf("%q is not in %s", text, path)
 	}
@@ -137,8 +135,8 @@ var badFiles = []struct {
 		}
 		truncateFile(t, p, st.Size()/2/8192*8192)
 	}, "sha256, store", "store", "it is truncated"},
-	{"its last byte is gone", func(t *testing.T, p string) { truncateFile(t, p, int64(len(mustRead(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
-	{"something after its end", func(t *testing.T, p string) { mustWrite(t, p, append(mustRead(t, p), "more"...)) }, "sha256, checksum", "checksum", "extra bytes"},
+	{"its last byte is gone", func(t *testing.T, p string) { truncateFile(t, p, int64(len(backuptest.ReadFile(t, p))-1)) }, "sha256, store", "store", "it is truncated"},
+	{"something after its end", func(t *testing.T, p string) { backuptest.WriteFile(t, p, append(backuptest.ReadFile(t, p), "more"...)) }, "sha256, checksum", "checksum", "extra bytes"},
 	{"20 flipped bytes in the header", func(t *testing.T, p string) { flip(t, p, 20, 20) }, "sha256, store", "store", "changed"},
 	{"20 flipped bytes in the name of the format", func(t *testing.T, p string) { flip(t, p, 0, 20) }, "sha256, store", "store", "not an SQLite database"},
 	{"20 flipped bytes in the table of tables", func(t *testing.T, p string) { flip(t, p, findLast(t, p, "CREATE TABLE items"), 20) }, "sha256, store", "store", "it is damaged"},
@@ -148,7 +146,7 @@ var badFiles = []struct {
 	{"20 flipped bytes in the log", func(t *testing.T, p string) { flip(t, p, find(t, p, "nothing but a log line"), 20) }, "sha256, checksum", "checksum", "changed"},
 	{"20 flipped bytes in a signed record", func(t *testing.T, p string) { flip(t, p, find(t, p, `{"enc_pub":"`)+20, 20) }, "sha256, checksum, items, records", "checksum, records", "changed"},
 	{"20 flipped bytes in free space", func(t *testing.T, p string) { flip(t, p, freeSpace(t, p), 20) }, "sha256, checksum", "checksum", "changed"},
-	{"a text file", func(t *testing.T, p string) { mustWrite(t, p, bytes.Repeat([]byte("no database\n"), 2000)) }, "sha256, store", "store", "not an SQLite database"},
+	{"a text file", func(t *testing.T, p string) { backuptest.WriteFile(t, p, bytes.Repeat([]byte("no database\n"), 2000)) }, "sha256, store", "store", "not an SQLite database"},
 	{"another program's database", func(t *testing.T, p string) {
 		_ = os.Remove(p)
 		execSQL(t, p, "CREATE TABLE cats (name TEXT)", "INSERT INTO cats VALUES ('Tom')")
@@ -165,7 +163,7 @@ var badFiles = []struct {
 	}, "sha256, store", "store", "do not match schema"},
 	{"another relay's store", func(t *testing.T, p string) {
 		_ = os.Remove(p)
-		if err := otherStore(t, testKey("another").Public()).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {
+		if err := otherStore(t, backuptest.Key("another").Public()).Copy(t.Context(), p, sqlite.CopyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}, "sha256, relay key, facts, items", "relay key", "it is another relay's store"},
@@ -225,8 +223,8 @@ var badFiles = []struct {
 	{"a host that was seen in the future", func(t *testing.T, p string) {
 		execSQL(t, p, "PRAGMA user_version = 0", "INSERT INTO last_seen VALUES (zeroblob(32), 253402300800000)")
 	}, "sha256, times", "times", "in last_seen"},
-	{"a log beside it", func(t *testing.T, p string) { mustWrite(t, p+"-wal", []byte("x")) }, "file", "file", "a store that is in use"},
-	{"a journal beside it", func(t *testing.T, p string) { mustWrite(t, p+"-journal", []byte("x")) }, "file", "file", "a store that is in use"},
+	{"a log beside it", func(t *testing.T, p string) { backuptest.WriteFile(t, p+"-wal", []byte("x")) }, "file", "file", "a store that is in use"},
+	{"a journal beside it", func(t *testing.T, p string) { backuptest.WriteFile(t, p+"-journal", []byte("x")) }, "file", "file", "a store that is in use"},
 	{"a folder", func(t *testing.T, p string) {
 		if err := errors.Join(os.Remove(p), os.Mkdir(p, 0o700)); err != nil {
 			t.Fatal(err)
@@ -247,7 +245,7 @@ var badFiles = []struct {
 // freeSpace returns the offset of unused bytes in a page, which SQLite's integrity check ignores.
 func freeSpace(t testing.TB, path string) int64 {
 	t.Helper()
-	b := mustRead(t, path)
+	b := backuptest.ReadFile(t, path)
 	for at := len(b) - 8192; at > 8192; at -= 8192 {
 		if b[at] == 13 { // a table leaf page
 			if free := at + 8 + 2*int(binary.BigEndian.Uint16(b[at+3:])) + 100; bytes.Equal(b[free:free+40], make([]byte, 40)) {
@@ -271,13 +269,13 @@ func TestVerifyBadFiles(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				path := filepath.Join(t.TempDir(), "backup.db")
-				mustWrite(t, path, mustRead(t, good.File))
+				backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 				if receipt {
-					mustWrite(t, path+".json", mustRead(t, good.File+".json"))
+					backuptest.WriteFile(t, path+".json", backuptest.ReadFile(t, good.File+".json"))
 				}
 				c.spoil(t, path)
 				before := namesIn(t, filepath.Dir(path))
-				r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey, Now: func() time.Time { return day0 }})
+				r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey, Now: testkit.NewClock(day0).Now})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -310,7 +308,7 @@ func TestVerifyFindsWhatIntegrityCheckMisses(t *testing.T) {
 			continue
 		}
 		path := filepath.Join(t.TempDir(), "backup.db")
-		mustWrite(t, path, mustRead(t, good.File))
+		backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 		c.spoil(t, path)
 		if got := integrityCheck(t, path); got != "ok" {
 			t.Errorf("%s: got %q from integrity_check; want ok, or this shows nothing", c.name, got)
@@ -353,7 +351,7 @@ func TestVerifyGoodFile(t *testing.T) {
 	good := takeBackup(t, f, s)
 	all := "file, receipt, sha256, store, checksum, relay key, facts, integrity, items, records, times, date"
 	alone := filepath.Join(t.TempDir(), "elsewhere.db")
-	mustWrite(t, alone, mustRead(t, good.File))
+	backuptest.WriteFile(t, alone, backuptest.ReadFile(t, good.File))
 	for _, path := range []string{good.File, alone} {
 		for _, key := range []wire.PublicKey{relayKey, {}} {
 			r, err := Verify(t.Context(), path, VerifyOptions{Key: key})
@@ -384,7 +382,7 @@ func TestVerifyLiveStore(t *testing.T) {
 	if err != nil || failedChecks(r) != "file" || r.SHA256 != "" || !strings.Contains(r.Fault(), "store that is in use") {
 		t.Errorf("got %+v, %v; want it refused unread", r, err)
 	}
-	putItem(t, s, testKey("beta").Public(), "after", 100)
+	putItem(t, s, backuptest.Key("beta").Public(), "after", 100)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -399,9 +397,9 @@ func TestVerifyStoreFromABackup(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	good := takeBackup(t, folderOf(t, s), s)
 	dir := t.TempDir()
-	mustWrite(t, filepath.Join(dir, sqlite.FileName), mustRead(t, good.File))
+	backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), backuptest.ReadFile(t, good.File))
 	grown := openStore(t, dir)
-	putItem(t, grown, testKey("beta").Public(), "newer", 5000)
+	putItem(t, grown, backuptest.Key("beta").Public(), "newer", 5000)
 	if err := grown.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -416,7 +414,7 @@ func TestVerifyFutureIsAWarning(t *testing.T) {
 	f := folderOf(t, s)
 	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
 	good := takeBackup(t, f, s)
-	r, err := Verify(t.Context(), good.File, VerifyOptions{Key: relayKey, Now: func() time.Time { return day0 }})
+	r, err := Verify(t.Context(), good.File, VerifyOptions{Key: relayKey, Now: testkit.NewClock(day0).Now})
 	last := r.Checks[len(r.Checks)-1]
 	if err != nil || !r.Good || last.Name != CheckDate || !strings.Contains(last.Text, "WARNING") {
 		t.Errorf("got %+v, %v; want a good file with a warning", r, err)
@@ -427,7 +425,7 @@ func TestVerifyFutureIsAWarning(t *testing.T) {
 func TestVerifyBadManifest(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	good := takeBackup(t, folderOf(t, s), s)
-	text := string(mustRead(t, good.File+".json"))
+	text := string(backuptest.ReadFile(t, good.File+".json"))
 	for name, receipt := range map[string]string{
 		"empty":             "",
 		"no JSON":           "relay backup",
@@ -438,19 +436,19 @@ func TestVerifyBadManifest(t *testing.T) {
 		"a number too big":  strings.Replace(text, `"n": 1`, `"n": 9223372036854775807`, 1),
 		"a negative number": strings.Replace(text, `"n": 1`, `"n": -1`, 1),
 		"a hash in capital": strings.Replace(text, good.SHA256, strings.ToUpper(good.SHA256), 1),
-		"another key's":     strings.Replace(text, good.Fingerprint, testKey("x").Public().Fingerprint(), 1),
+		"another key's":     strings.Replace(text, good.Fingerprint, backuptest.Key("x").Public().Fingerprint(), 1),
 		"no file":           strings.Replace(text, good.File, "", 1),
 	} {
 		path := filepath.Join(t.TempDir(), "backup.db")
-		mustWrite(t, path, mustRead(t, good.File))
-		mustWrite(t, path+".json", []byte(receipt))
+		backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
+		backuptest.WriteFile(t, path+".json", []byte(receipt))
 		r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey})
 		if err != nil || failedChecks(r) != "receipt" {
 			t.Errorf("%s: got %q, %v; want a bad receipt alone: %+v", name, failedChecks(r), err, r.Checks)
 		}
 	}
 	path := filepath.Join(t.TempDir(), "backup.db")
-	mustWrite(t, path, mustRead(t, good.File))
+	backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 	if err := os.Mkdir(path+".json", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -475,20 +473,20 @@ func TestVerifyLyingReceipt(t *testing.T) {
 		"the schema":   {func(r *Manifest) { r.Schema = 1 }, "facts"},
 		"the contents": {func(r *Manifest) { r.Contents = r.SHA256 }, "items"},
 		"the key": {func(r *Manifest) {
-			k := testKey("another").Public()
+			k := backuptest.Key("another").Public()
 			r.RelayKey, r.Fingerprint = k.String(), k.Fingerprint()
 		}, "facts"},
 		"encryption": {func(r *Manifest) { r.Encrypted, r.PlainSHA256 = true, r.SHA256 }, "receipt"},
 	} {
 		path := filepath.Join(t.TempDir(), "backup.db")
-		mustWrite(t, path, mustRead(t, good.File))
+		backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 		lying := good
 		c.lie(&lying)
 		b, err := lying.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		mustWrite(t, path+".json", b)
+		backuptest.WriteFile(t, path+".json", b)
 		if r, err := Verify(t.Context(), path, VerifyOptions{Key: relayKey}); err != nil || failedChecks(r) != c.want {
 			t.Errorf("%s: got %q, %v; want %s", name, failedChecks(r), err, c.want)
 		}

@@ -5,11 +5,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -19,11 +19,7 @@ import (
 // BenchmarkDrill drills a backup of MBX_BENCH_MIB (default 64) in a child process. It
 // reports the total time, the time until the restored relay responds, and peak memory.
 func BenchmarkDrill(b *testing.B) {
-	mib := 64
-	if n, err := strconv.Atoi(os.Getenv("MBX_BENCH_MIB")); err == nil && n > 0 {
-		mib = n
-	}
-	s := bigSite(b, int64(mib)<<20)
+	s := bigSite(b, int64(backuptest.BenchMiB())<<20)
 	began := time.Now()
 	file := s.backup()
 	b.Logf("the backup took %s", time.Since(began).Round(time.Millisecond))
@@ -31,7 +27,7 @@ func BenchmarkDrill(b *testing.B) {
 	var rto, took, rss float64
 	b.ResetTimer()
 	for range b.N {
-		lines := child(b, s.key, file, "", "")
+		lines, _ := s.startDrill(file, "").Wait()
 		var r, k, m float64
 		if _, err := fmt.Sscanf(lines[len(lines)-1], "done %g %g %g", &r, &k, &m); err != nil {
 			b.Fatal(err)
@@ -50,10 +46,8 @@ func BenchmarkDrill(b *testing.B) {
 // bigSite returns a store of about size bytes, with 3 KiB envelopes between 1,000 hosts in
 // random order.
 func bigSite(b *testing.B, size int64) *site {
-	s := &site{t: b, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(b.TempDir(), "store")}
-	s.open()
-	b.Cleanup(s.close)
-	s.write(func(tx store.Tx) error {
+	s := newEmptySite(b)
+	backuptest.Update(s.t, s.store, func(tx store.Tx) error {
 		for i := range 1000 {
 			s.hosts = append(s.hosts, wiretest.NewHost(fmt.Sprintf("host-%d", i)))
 			if err := s.enrol(tx, s.hosts[i]); err != nil {
@@ -65,16 +59,16 @@ func bigSite(b *testing.B, size int64) *site {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	_, w := s.hosts[0].Envelope(s.hosts[1], "hello", strings.Repeat("the build is green ", 90))
 	for done := int64(0); done < size; {
-		s.write(func(tx store.Tx) error {
+		backuptest.Update(s.t, s.store, func(tx store.Tx) error {
 			for range 500 {
 				// Reuse one sealed envelope, with a unique suffix for each item.
 				body := append([]byte(nil), w...)
-				id := wire.NewID(s.now)
+				id := wire.NewID(s.clock.Now())
 				copy(body[len(body)-len(id):], id)
 				from, to := s.hosts[rnd.IntN(len(s.hosts))], s.hosts[rnd.IntN(len(s.hosts))]
 				if _, err := tx.Insert(store.Item{
 					Target: to.Pub(), Sender: from.Pub(), SenderHost: from.Name, Kind: store.KindEnvelope, ID: id, Hash: wire.Hash(body),
-					Size: int64(len(body)), AcceptedAt: s.now, ExpiresAt: s.now.Add(time.Hour), Wire: body,
+					Size: int64(len(body)), AcceptedAt: s.clock.Now(), ExpiresAt: s.clock.Now().Add(time.Hour), Wire: body,
 				}); err != nil {
 					return err
 				}

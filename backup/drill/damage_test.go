@@ -9,16 +9,18 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // A modified backup fails the drill, and the receipt names the problem.
 func TestDrillOfATamperedBackup(t *testing.T) {
 	s := newSite(t)
-	good := must(os.ReadFile(s.backup()))
+	good := testkit.Must(os.ReadFile(s.backup()))
 	another := newSite(t)
 	for _, c := range []struct {
 		name  string
@@ -35,20 +37,20 @@ func TestDrillOfATamperedBackup(t *testing.T) {
 			for i := range 20 {
 				b[at+12+i] ^= 1
 			}
-			write(t, path, b)
+			backuptest.WriteFile(t, path, b)
 		}, "backup: ", ""},
 		{"a row is missing", func(path string) {
-			write(t, path, good)
+			backuptest.WriteFile(t, path, good)
 			change(t, path, "PRAGMA user_version = 0", "DELETE FROM items WHERE rowid = (SELECT min(rowid) FROM items)")
 		}, "backup: integrity", "counter"},
-		{"cut off", func(path string) { write(t, path, good[:len(good)/2]) }, "backup: ", ""},
-		{"empty", func(path string) { write(t, path, nil) }, "backup: file", "empty"},
-		{"a folder", func(path string) { must(0, os.Mkdir(path, 0o700)) }, "backup: file", "folder"},
+		{"cut off", func(path string) { backuptest.WriteFile(t, path, good[:len(good)/2]) }, "backup: ", ""},
+		{"empty", func(path string) { backuptest.WriteFile(t, path, nil) }, "backup: file", "empty"},
+		{"a folder", func(path string) { testkit.Must(0, os.Mkdir(path, 0o700)) }, "backup: file", "folder"},
 		{"another relay's", func(path string) {
-			must(0, os.Rename(another.backup(), path))
+			testkit.Must(0, os.Rename(another.backup(), path))
 		}, "backup: relay key", another.key.Public().Fingerprint()},
 		{"another program's", func(path string) {
-			write(t, path, []byte("%PDF-1.4 and so on, no database at all"))
+			backuptest.WriteFile(t, path, []byte("%PDF-1.4 and so on, no database at all"))
 		}, "backup: store", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -70,13 +72,6 @@ func TestDrillOfATamperedBackup(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, path string, b []byte) {
-	t.Helper()
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A restore requires the relay's key, so the drill reports which key is missing.
 func TestDrillWithoutTheKey(t *testing.T) {
 	s := newSite(t)
@@ -86,7 +81,7 @@ func TestDrillWithoutTheKey(t *testing.T) {
 	if c := checkOf(r, "relay key"); err != nil || r.Passed || c == nil || c.OK || !strings.Contains(c.Text, s.key.Public().Fingerprint()) {
 		t.Errorf("no key: got %v, %s", err, text(r))
 	}
-	o.Key = must(wire.GenerateKey())
+	o.Key = testkit.Must(wire.GenerateKey())
 	r, err = s.drill(t.Context(), o)
 	c := checkOf(r, "backup: relay key")
 	if err != nil || r.Passed || c == nil || c.OK || !strings.Contains(c.Text, s.key.Public().Fingerprint()) || !strings.Contains(c.Text, o.Key.Public().Fingerprint()) {

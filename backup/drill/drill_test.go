@@ -21,7 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // afterVerify lists, in order, the checks that follow the verification.
@@ -48,7 +48,7 @@ func TestDrillOfARealBackup(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
 	s.close()
-	s.now = s.now.Add(3 * time.Hour)
+	s.clock.Advance(3 * time.Hour)
 	before, goroutines := fingerprint(t, s.dir), runtime.NumGoroutine()
 	o := s.options(file)
 	stages := map[string]bool{}
@@ -62,15 +62,15 @@ func TestDrillOfARealBackup(t *testing.T) {
 	if got := names(r); !slices.Equal(got, afterVerify) {
 		t.Errorf("checks: got %q; want %q", got, afterVerify)
 	}
-	receipt := must(backup.ReadManifest(file))
-	if r.V != 1 || r.Type != "relay-drill" || !r.At.Equal(s.now) || r.File != file || r.SHA256 != receipt.SHA256 || r.Source != FromBackup ||
+	receipt := testkit.Must(backup.ReadManifest(file))
+	if r.V != 1 || r.Type != "relay-drill" || !r.At.Equal(s.clock.Now()) || r.File != file || r.SHA256 != receipt.SHA256 || r.Source != FromBackup ||
 		r.RPO != 3*60*60 || r.RTO <= 0 || r.Took < r.RTO || r.Items != receipt.Items || !r.TakenAt.Equal(t0) {
 		t.Errorf("receipt: got %+v", r)
 	}
 	if !stages["serve"] || !stages["done"] {
 		t.Errorf("progress: got %v", stages)
 	}
-	doc := string(must(json.Marshal(r)))
+	doc := string(testkit.Must(json.Marshal(r)))
 	if strings.Contains(doc, s.key.Seed()) || len(doc) > 16<<10 {
 		t.Errorf("receipt: got %d bytes, or the relay's key in it: %s", len(doc), doc)
 	}
@@ -121,7 +121,7 @@ func TestDrillUnderAWrongClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
 			file := s.backup()
-			s.now = s.now.Add(off)
+			s.clock.Advance(off)
 			r, err := s.drill(t.Context(), s.options(file))
 			if err != nil || !r.Passed || r.RPO != max(off, 0).Seconds() {
 				t.Fatalf("got %v, RPO %v, %s", err, r.RPO, text(r))
@@ -149,9 +149,7 @@ func TestDrillUnderTightLimits(t *testing.T) {
 }
 
 func TestDrillOfAnEmptyStore(t *testing.T) {
-	s := &site{t: t, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(t.TempDir(), "store")}
-	s.open()
-	t.Cleanup(s.close)
+	s := newEmptySite(t)
 	if r, err := s.drill(t.Context(), s.options(s.backup())); err != nil || !r.Passed {
 		t.Errorf("got %v, %s", err, text(r))
 	}
@@ -161,10 +159,10 @@ func TestDrillOfAnEmptyStore(t *testing.T) {
 // an error, not a failed check.
 func TestDrillOfAnEncryptedBackup(t *testing.T) {
 	s := newSite(t)
-	id, other := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
+	id, other := testkit.Must(age.GenerateX25519Identity()), testkit.Must(age.GenerateX25519Identity())
 	f := s.folder()
 	f.Recipients = []age.Recipient{id.Recipient()}
-	receipt := must(f.Create(t.Context(), s.store, "", func(string, int64, int64) {}))
+	receipt := testkit.Must(f.Create(t.Context(), s.store, "", func(string, int64, int64) {}))
 	o := s.options(receipt.File)
 	if r, err := s.drill(t.Context(), o); !errors.Is(err, backup.ErrEncrypted) || r.Passed {
 		t.Errorf("without an identity: got %v, %s", err, text(r))

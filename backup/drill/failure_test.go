@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // No error at any step marks an intact backup, and a system error is not a failed drill.
@@ -34,7 +36,7 @@ func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 				if _, system := cause.(syscall.Errno); system && (!errors.Is(err, backup.ErrUnchecked) || !errors.Is(err, cause)) {
 					t.Errorf("got %v; want that it could not be checked, and why", err)
 				}
-				if e := must(folder.List(t.Context()))[0]; r.Passed || !e.Verified {
+				if e := testkit.Must(folder.List(t.Context()))[0]; r.Passed || !e.Verified {
 					t.Errorf("got passed %v, problem %q; want no pass and no mark", r.Passed, e.Problem)
 				}
 			})
@@ -45,14 +47,14 @@ func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 func TestDrillMarksDamageAndClearsTheMark(t *testing.T) {
 	s := newSite(t)
 	file, folder := s.backup(), s.folder()
-	b := must(os.ReadFile(file))
+	b := testkit.Must(os.ReadFile(file))
 	for _, intact := range []bool{false, true} {
 		b[len(b)/2] ^= 1
-		write(t, file, b)
+		backuptest.WriteFile(t, file, b)
 		o := s.options(file)
 		o.Record = folder.Record
 		r, err := Run(t.Context(), o)
-		if e := must(folder.List(t.Context()))[0]; err != nil || r.Passed != intact || e.Verified != intact {
+		if e := testkit.Must(folder.List(t.Context()))[0]; err != nil || r.Passed != intact || e.Verified != intact {
 			t.Errorf("got %v, passed %v, verified %v; want both %v", err, r.Passed, e.Verified, intact)
 		}
 	}

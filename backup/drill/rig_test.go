@@ -17,10 +17,11 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -30,27 +31,30 @@ var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 // site is a relay's store with mail, a backup folder and a fake clock.
 type site struct {
 	t     testing.TB
-	now   time.Time
+	clock *testkit.Clock
 	key   wire.PrivateKey
 	dir   string // the store's folder
 	store *sqlite.Store
 	hosts []*wiretest.Host
 }
 
-func smallDisk(string) (free, size int64, err error) { return 40 << 20, 40 << 20, nil }
+func newEmptySite(t testing.TB) *site {
+	t.Helper()
+	s := &site{t: t, clock: testkit.NewClock(t0), key: testkit.Must(wire.GenerateKey()), dir: filepath.Join(t.TempDir(), "store")}
+	s.open()
+	return s
+}
 
 // newSite creates a store that resembles one after months of use. It has partly
 // acknowledged queues, held items, rotated and revoked hosts, sender lists, keys and
 // denials.
 func newSite(t testing.TB) *site {
 	t.Helper()
-	s := &site{t: t, now: t0, key: must(wire.GenerateKey()), dir: filepath.Join(t.TempDir(), "store")}
-	s.open()
-	t.Cleanup(s.close)
+	s := newEmptySite(t)
 	for i := range 12 {
 		s.hosts = append(s.hosts, wiretest.NewHost(fmt.Sprintf("host-%02d", i)))
 	}
-	s.write(func(tx store.Tx) error {
+	backuptest.Update(s.t, s.store, func(tx store.Tx) error {
 		for _, h := range s.hosts {
 			if err := s.enrol(tx, h); err != nil {
 				return err
@@ -64,41 +68,42 @@ func newSite(t testing.TB) *site {
 		}
 		return nil
 	})
-	s.write(s.addHistory)
+	backuptest.Update(s.t, s.store, s.addHistory)
 	return s
 }
 
 // addHistory adds acks, holds, rotations, revocations and the other records that accumulate over time.
 func (s *site) addHistory(tx store.Tx) error {
+	now := s.clock.Now()
 	var errs []error
 	pub := func(i int) wire.PublicKey { return s.hosts[i].Pub() }
 	_, err := tx.AckThrough(pub(0), firstSeqs(tx, pub(0), 5)[4])
 	errs = append(errs, err)
 	for _, seq := range firstSeqs(tx, pub(1), 3) {
-		errs = append(errs, tx.Hold(pub(1), seq, s.now, "test", "looked odd"))
+		errs = append(errs, tx.Hold(pub(1), seq, now, "test", "looked odd"))
 	}
 	for _, i := range []int{2, 3} { // each of these hosts rotates its key twice
 		for range 2 {
 			next := wiretest.NewHost(s.hosts[i].Name)
-			rec := wire.MakeRotation(s.hosts[i].Key, next.Key, next.Name, next.Enc.Public(), s.now)
-			_, err := tx.Rotate(store.Rotation{Old: pub(i), New: next.Pub(), Name: next.Name, Record: rec, At: s.now})
+			rec := wire.MakeRotation(s.hosts[i].Key, next.Key, next.Name, next.Enc.Public(), now)
+			_, err := tx.Rotate(store.Rotation{Old: pub(i), New: next.Pub(), Name: next.Name, Record: rec, At: now})
 			errs = append(errs, err)
 			s.hosts[i] = next
 		}
 	}
 	for _, i := range []int{4, 5} {
-		_, err := tx.Revoke(pub(i), s.now)
+		_, err := tx.Revoke(pub(i), now)
 		errs = append(errs, err)
 	}
-	errs = append(errs, tx.AddDenial(store.Denial{HostFP: "dead-beef", Reason: "spam", Source: "test", AddedAt: s.now}),
-		tx.PutDenyList(store.DenyList{ID: "jti", Source: "test", IAT: s.now, Expires: s.now}), tx.AddAlert(store.Alert{At: s.now, Kind: "test", Text: "not told yet"}),
-		tx.AddEvidence(store.Evidence{Org: [16]byte{1}, Aggregate: "a", Type: "test", ResourceID: "a", At: s.now, Payload: "{}"}),
+	errs = append(errs, tx.AddDenial(store.Denial{HostFP: "dead-beef", Reason: "spam", Source: "test", AddedAt: now}),
+		tx.PutDenyList(store.DenyList{ID: "jti", Source: "test", IAT: now, Expires: now}), tx.AddAlert(store.Alert{At: now, Kind: "test", Text: "not told yet"}),
+		tx.AddEvidence(store.Evidence{Org: [16]byte{1}, Aggregate: "a", Type: "test", ResourceID: "a", At: now, Payload: "{}"}),
 		tx.AddEvidence(store.Evidence{EventID: [16]byte{1}, Org: [16]byte{1}, Aggregate: "a", AggregateSeq: 1, Type: "test", Class: "metadata", Resource: "session", ResourceID: "a", ResourceVersion: 1,
-			At: s.now, AvailableAt: s.now, Payload: "{}"}),
-		tx.PutDelivery(store.Delivery{ID: "1", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliveryPending, CreatedAt: s.now, NextAt: s.now}),
-		tx.PutDelivery(store.Delivery{ID: "2", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliverySending, CreatedAt: s.now, StartedAt: s.now}))
-	list, sig := wire.MakeSenderList(s.hosts[6].Key, []wire.PublicKey{pub(7)}, s.now)
-	errs = append(errs, tx.PutSenderList(store.SenderList{Target: pub(6), Senders: []wire.PublicKey{pub(7)}, IAT: s.now, Record: list, Sig: sig}))
+			At: now, AvailableAt: now, Payload: "{}"}),
+		tx.PutDelivery(store.Delivery{ID: "1", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliveryPending, CreatedAt: now, NextAt: now}),
+		tx.PutDelivery(store.Delivery{ID: "2", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliverySending, CreatedAt: now, StartedAt: now}))
+	list, sig := wire.MakeSenderList(s.hosts[6].Key, []wire.PublicKey{pub(7)}, now)
+	errs = append(errs, tx.PutSenderList(store.SenderList{Target: pub(6), Senders: []wire.PublicKey{pub(7)}, IAT: now, Record: list, Sig: sig}))
 	return errors.Join(errs...)
 }
 
@@ -108,28 +113,26 @@ func firstSeqs(r store.Reader, target wire.PublicKey, n int) (seqs []int64) {
 }
 
 func (s *site) enrol(tx store.Tx, h *wiretest.Host) error {
-	ad, sig := wire.MakeEncAd(h.Key, h.Name, h.Enc.Public(), s.now, s.now.Add(wire.EncAdLifetime))
-	return errors.Join(
-		tx.PutEnrolment(store.Enrolment{Key: h.Pub(), Name: h.Name, AuthorizedBy: "host-key-challenge", EnrolledAt: s.now}),
-		tx.PutEncAd(h.Pub(), store.EncAd{Record: ad, Sig: sig, At: s.now}),
-		tx.PutEncKey(h.Pub(), h.Name, store.EncKey{EncPub: h.Enc.Public().String(), Sig: h.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc.Public())), At: s.now}))
+	if err := backuptest.Enrol(tx, h.Pub(), h.Name, "", s.clock.Now()); err != nil {
+		return err
+	}
+	return backuptest.PublishEncKey(tx, h.Key, h.Name, h.Enc.Public(), s.clock.Now())
 }
 
 func (s *site) mail(tx store.Tx, from, to *wiretest.Host, body string) error {
 	id, w := from.Envelope(to, "hello", body)
 	_, err := tx.Insert(store.Item{
 		Target: to.Pub(), Sender: from.Pub(), SenderHost: from.Name, Kind: store.KindEnvelope, ID: id, Hash: wire.Hash(w),
-		Size: int64(len(w)), AcceptedAt: s.now, ExpiresAt: s.now.Add(14 * 24 * time.Hour), Wire: w,
+		Size: int64(len(w)), AcceptedAt: s.clock.Now(), ExpiresAt: s.clock.Now().Add(14 * 24 * time.Hour), Wire: w,
 	})
 	return err
 }
 
-func (s *site) clock() time.Time { return s.now }
-
 func (s *site) open() {
 	s.t.Helper()
-	s.store = must(testdb.Open(context.Background(), sqlite.Options{Dir: s.dir, Key: s.key.Public(), Now: s.clock, Free: smallDisk}))
-	s.write(func(tx store.Tx) error { return tx.SetHeartbeat(s.now) })
+	s.store = backuptest.OpenStore(s.t, s.dir, s.key.Public(), s.clock.Now)
+	s.t.Cleanup(s.close)
+	backuptest.Update(s.t, s.store, func(tx store.Tx) error { return tx.SetHeartbeat(s.clock.Now()) })
 }
 
 // close checks and closes the live store. It may be called twice.
@@ -143,15 +146,8 @@ func (s *site) close() {
 	s.store = nil
 }
 
-func (s *site) write(fn func(tx store.Tx) error) {
-	s.t.Helper()
-	if err := s.store.Update(context.Background(), fn); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func (s *site) folder() *backup.Folder {
-	return &backup.Folder{Dir: filepath.Join(s.dir, "backups"), StoreDir: s.dir, Key: s.key.Public(), Keep: 7, Version: "test", Now: s.clock}
+	return &backup.Folder{Dir: filepath.Join(s.dir, "backups"), StoreDir: s.dir, Key: s.key.Public(), Keep: 7, Version: "test", Now: s.clock.Now}
 }
 
 // backup takes a backup and returns its path.
@@ -166,7 +162,7 @@ func (s *site) backup() string {
 
 func (s *site) options(file string) Options {
 	return Options{
-		File: file, Source: FromBackup, Scratch: filepath.Dir(file), Key: s.key, Limits: relay.DefaultLimits(), Version: "test", Now: s.clock,
+		File: file, Source: FromBackup, Scratch: filepath.Dir(file), Key: s.key, Limits: relay.DefaultLimits(), Version: "test", Now: s.clock.Now,
 	}
 }
 
@@ -181,7 +177,9 @@ func (s *site) drill(ctx context.Context, o Options) (Receipt, error) {
 }
 
 // scratchIn lists the drill scratch folders in dir.
-func scratchIn(dir string) []string { return must(filepath.Glob(filepath.Join(dir, ".drill-*"))) }
+func scratchIn(dir string) []string {
+	return testkit.Must(filepath.Glob(filepath.Join(dir, ".drill-*")))
+}
 
 // fingerprint describes the path, mode, time and hash of everything in dir except scratch folders.
 func fingerprint(t testing.TB, dir string) (lines []string) {
@@ -220,22 +218,21 @@ func wantSame(t testing.TB, what string, before, after []string) {
 // wantGoroutines waits for a drill's goroutines to exit. Some outlive their connections briefly.
 func wantGoroutines(t testing.TB, before int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
-		n := runtime.NumGoroutine()
-		if n <= before {
-			return
-		}
-		if time.Now().After(end) {
+	exited := false
+	defer func() {
+		if !exited {
 			buf := make([]byte, 1<<20)
-			t.Fatalf("got %d goroutines; want the %d before\n%s", n, before, buf[:runtime.Stack(buf, true)])
+			t.Logf("got %d goroutines; want the %d before\n%s", runtime.NumGoroutine(), before, buf[:runtime.Stack(buf, true)])
 		}
-	}
+	}()
+	testkit.WaitUntil(t, "the drill's goroutines exit", func() bool { return runtime.NumGoroutine() <= before })
+	exited = true
 }
 
 // change runs SQL statements on a store's file.
 func change(t testing.TB, path string, statements ...string) {
 	t.Helper()
-	db := must(sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(5000)"))
+	db := testkit.Must(sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(5000)"))
 	defer db.Close()
 	for _, s := range statements {
 		res, err := db.Exec(s)
@@ -256,11 +253,4 @@ func checkOf(r Receipt, name string) *backup.Check {
 		}
 	}
 	return nil
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func (r *rig) appendingAs(m *memoryMember) *rig {
@@ -35,9 +37,9 @@ func TestCopyIsNoticedWithoutOverwrites(t *testing.T) {
 
 // accumulate stores n backups and full records as r would, without its listings.
 func (r *rig) accumulate(n int, id int64) {
-	s := must(r.announceBeat(r.Context(), func(*folderScan) {}))
+	s := testkit.Must(r.announceBeat(r.Context(), func(*folderScan) {}))
 	last := s.highestNumbers().max(s.self.Claimed).max(s.claimedByOthers())
-	e := must(newEnvelope(r.key, Record{Access: Access{V: 1, StoreCreated: created, LastDenial: id}}, []age.Recipient{identity.Recipient()}, created))
+	e := testkit.Must(newEnvelope(r.key, Record{Access: Access{V: 1, StoreCreated: created, LastDenial: id}}, []age.Recipient{identity.Recipient()}, created))
 	l, data := r.local(10)
 	m := signedManifest{Manifest: l.Manifest, StoreCreated: created, Writer: s.self.ID}
 	for range n {
@@ -46,10 +48,10 @@ func (r *rig) accumulate(n int, id int64) {
 		at := r.at.join(m.objectName())
 		m.File = at.String()
 		r.server.Put(at.Key, data)
-		r.server.Put(at.Key+manifestSuffix, must(signDocument(r.key, manifestContext, m)))
-		r.server.Put(r.recordAt(e.Name).Key, must(signDocument(r.key, recordContext, e)))
+		r.server.Put(at.Key+manifestSuffix, testkit.Must(signDocument(r.key, manifestContext, m)))
+		r.server.Put(r.recordAt(e.Name).Key, testkit.Must(signDocument(r.key, recordContext, e)))
 	}
-	must(r.announceBeat(r.Context(), func(s *folderScan) { s.self.Claimed = last }))
+	testkit.Must(r.announceBeat(r.Context(), func(s *folderScan) { s.self.Claimed = last }))
 }
 
 func TestAccumulatedObjectsAreNotReadAgain(t *testing.T) {
@@ -99,17 +101,17 @@ func TestLifecycleRuleLosesNoRevocation(t *testing.T) {
 	r.appendingAs(&memoryMember{place: "copy"}).upload(10)
 	relay.checkIn(created, false)
 	for range 6 {
-		clock.advance(day)
+		clock.Advance(day)
 		for _, key := range r.server.Keys() {
 			// Objects expire in no fixed order. Here the markers go first.
-			if age := clock.now.Sub(clock.written[path.Base(key)]); age > 3*day || age > 2*day && strings.Contains(key, writerPrefix) {
+			if age := clock.Now().Sub(clock.written[path.Base(key)]); age > 3*day || age > 2*day && strings.Contains(key, writerPrefix) {
 				r.server.Delete(key)
 			}
 		}
 		r.appendingAs(nil).wantRecords(0, 1)
 		relay.record(1, "a", 0)
 		relay.upload(10)
-		if c := relay.checkIn(clock.now, false); c.Copy || c.Until.After(clock.now) {
+		if c := relay.checkIn(clock.Now(), false); c.Copy || c.Until.After(clock.Now()) {
 			t.Errorf("got %+v; want no conflict", c)
 		}
 	}
@@ -131,13 +133,13 @@ func TestArchivedManifestsAreNotAllRetried(t *testing.T) {
 	})
 	restarted := r.appendingAs(nil)
 	for _, limit := range []int64{n, n / 2} {
-		must(restarted.ListAll(t.Context()))
+		testkit.Must(restarted.ListAll(t.Context()))
 		if got := reads.Swap(0); got > limit {
 			t.Errorf("got %d reads; want at most %d", got, limit)
 		}
 	}
 	r.server.SetFault(nil)
-	for _, b := range must(restarted.ListAll(t.Context())) {
+	for _, b := range testkit.Must(restarted.ListAll(t.Context())) {
 		if !b.Verified {
 			t.Fatalf("%s is readable again, but: %s", b.Name, b.Problem)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // bucketRules imitates a hosted bucket. Like one with Object Lock, it always requires checksums.
@@ -28,7 +29,7 @@ type bucketRules struct {
 
 func (r *rig) imitate(b bucketRules) {
 	if b.versioned {
-		must(0, r.server.S3.EnableVersioning(r.Context(), s3test.Bucket))
+		testkit.Must(0, r.server.S3.EnableVersioning(r.Context(), s3test.Bucket))
 	}
 	var written sync.Map
 	r.server.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
@@ -63,7 +64,7 @@ func (r *rig) imitate(b bucketRules) {
 // hidden returns the key of each old version and delete marker.
 func (r *rig) hidden() (keys []string) {
 	for o := range r.server.S3.ListObjectsIter(r.Context(), s3test.Bucket, minio.ListObjectsOptions{Recursive: true, WithVersions: true}) {
-		if !must(o, o.Err).IsLatest || o.IsDeleteMarker {
+		if !testkit.Must(o, o.Err).IsLatest || o.IsDeleteMarker {
 			keys = append(keys, o.Key)
 		}
 	}
@@ -85,7 +86,7 @@ func TestGeneratedBucketRules(t *testing.T) {
 			for _, p := range append(replicas, r) {
 				p.client.appendOnly = b.appendOnly
 			}
-			must(0, r.client.Probe(t.Context(), prefix))
+			testkit.Must(0, r.client.Probe(t.Context(), prefix))
 			const hosts = "abcdefghijkl"
 			for i := range len(hosts) {
 				p := replicas[random.IntN(2)]
@@ -125,7 +126,7 @@ func TestRefusedAbortIsANote(t *testing.T) {
 	r := newRig(t)
 	r.imitate(bucketRules{noAbort: true})
 	b, _ := r.upload(1)
-	must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(b), minio.PutObjectOptions{}))
+	testkit.Must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(b), minio.PutObjectOptions{}))
 	if _, notes, err := r.PruneWithNotes(t.Context(), Retention{StoreCreated: created}); err != nil || len(notes) != 1 {
 		t.Errorf("got %q, %v; want one note", notes, err)
 	}
@@ -169,7 +170,7 @@ func TestPruneKeepsVersionsThatMayBeNeeded(t *testing.T) {
 		r.server.Delete(r.at.join(name).Key)
 	}
 	r.record(1, "a", 0)
-	record := r.recordAt(must(r.NewestRecord(t.Context()))).Key
+	record := r.recordAt(testkit.Must(r.NewestRecord(t.Context()))).Key
 	r.server.Delete(record)
 	overwritten, data := r.upload(10)
 	r.server.Put(r.keyOf(overwritten), data)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -124,7 +125,7 @@ func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
 
 // Released versions write and read records with encoding/json.
 func TestStreamedRecordKeepsItsFormat(t *testing.T) {
-	key := must(wire.GenerateKey()).Public()
+	key := testkit.Must(wire.GenerateKey()).Public()
 	rotation := revocation.Rotation{Old: key, New: key, Record: []byte(`{"a": 1}`), At: created}
 	record := Record{Config: []byte{0xff}, Access: Access{
 		Revoked:   []revocation.Enrolment{{Key: key, Name: "<\u2028\xff", RevokedAt: created}},
@@ -133,14 +134,14 @@ func TestStreamedRecordKeepsItsFormat(t *testing.T) {
 		Denials:   []revocation.Denial{{ID: 1}}, Lifted: []revocation.LiftedDenial{{}}, DenyLists: []revocation.DenyList{{}},
 		Policies: []revocation.Policy{{Value: `{"a":"&"}`}, {}},
 	}}
-	zipped, text := must(compressJSON(record)), append(must(json.Marshal(record)), '\n')
+	zipped, text := testkit.Must(compressJSON(record)), append(testkit.Must(json.Marshal(record)), '\n')
 	text = bytes.ReplaceAll(text, []byte(`\ufffd`), []byte("\ufffd")) // the same character
-	if got := must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
+	if got := testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
 		t.Errorf("got %s; want %s", got, text)
 	}
 	var want Record
 	wantError(t, "decode", json.Unmarshal(text, &want), "")
-	if got := must(decompressJSON[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
+	if got := testkit.Must(decompressJSON[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v; want %+v", got, want)
 	}
 }

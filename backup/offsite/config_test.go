@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestInvalidConfig(t *testing.T) {
@@ -72,7 +73,7 @@ func TestCABundle(t *testing.T) {
 	cert, dir := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})), t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
-		return must(path, os.WriteFile(path, []byte(text), 0o644))
+		return testkit.Must(path, os.WriteFile(path, []byte(text), 0o644))
 	}
 	for path, want := range map[string]string{
 		"":                   "set AWS_CA_BUNDLE",

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestReplicaOfTheEarlierVersionIsNoRival(t *testing.T) {
@@ -31,7 +33,7 @@ func TestReplicaOfTheEarlierVersionIsNoRival(t *testing.T) {
 				if recordedBefore {
 					saved := parseMembership(member.state)
 					saved.Conflict.Until, saved.CheckedUntil = now.Add(legacyRivalFor), time.Time{}
-					member.state = must(json.Marshal(saved))
+					member.state = testkit.Must(json.Marshal(saved))
 					got = r.as(member).checkIn(now, true)
 				}
 				if reported := got.Until.After(now); reported != c.want {

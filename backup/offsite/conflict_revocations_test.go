@@ -30,7 +30,7 @@ func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
 			relay := r.as(original)
 			relay.record(1, "a", 0)
 			r.as(other).record(1, "a", 0)
-			clock.advance(c.silence)
+			clock.Advance(c.silence)
 			r.as(other).record(2, c.revoked, 0)
 			if c.redeployed {
 				other.place = "c"
@@ -47,7 +47,7 @@ func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
 					t.Fatalf("in %s: got a lasting conflict: %v; want %v", original.place, got, c.want)
 				}
 				relay.upload(10)
-				clock.advance(2 * abandonedAfter)
+				clock.Advance(2 * abandonedAfter)
 				relay.prune(1)
 				for _, key := range r.server.Keys() {
 					if c.expired && strings.Contains(key, "/"+recordFolder+"/") {
@@ -68,15 +68,15 @@ func TestOriginalReportsWhatAKnownCopyRevokedWhileItWasStopped(t *testing.T) {
 	for name, noticed := range map[string]bool{"stopped": false, "running": true} {
 		t.Run(name, func(t *testing.T) {
 			x := newTwoRelays(t, true)
-			x.old.checkIn(x.clock.now, true)
+			x.old.checkIn(x.clock.Now(), true)
 			x.revoke(x.other, "ab")
 			if noticed {
-				x.old.checkIn(x.clock.now, false)
-				x.other.checkIn(x.clock.now, false)
+				x.old.checkIn(x.clock.Now(), false)
+				x.other.checkIn(x.clock.Now(), false)
 			}
 			restarted := x.as(x.old.member.(*memoryMember))
 			x.revoke(restarted, "a")
-			if got := restarted.checkIn(x.clock.now, true); got.Orphans == noticed {
+			if got := restarted.checkIn(x.clock.Now(), true); got.Orphans == noticed {
 				t.Errorf("got %+v; want a lasting conflict: %t", got, !noticed)
 			}
 		})

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -123,7 +124,7 @@ func (m *model) start(s modelStore, backups []string, place string) *modelRelay 
 func (m *model) restore() *modelRelay {
 	var data bytes.Buffer
 	var s modelStore
-	if err := m.Download(m.Context(), must(m.Find(m.Context(), "")), &data, nil); err != nil || json.Unmarshal(data.Bytes(), &s) != nil {
+	if err := m.Download(m.Context(), testkit.Must(m.Find(m.Context(), "")), &data, nil); err != nil || json.Unmarshal(data.Bytes(), &s) != nil {
 		m.Fatalf("got %q, %v; want a backup", &data, err)
 	}
 	s.Revoked = m.revokedIn(m.Folder)
@@ -141,17 +142,17 @@ func (m *model) sync(r *modelRelay) Conflict {
 	if got, err := r.PutRecord(m.Context(), Record{Access: access}, PutOptions{Key: m.key}); err != nil || got.Missing > 0 {
 		m.Fatalf("got %+v, %v; want a record that lacks nothing", got, err)
 	}
-	return r.checkIn(m.clock.now, false)
+	return r.checkIn(m.clock.Now(), false)
 }
 
 func (m *model) backup(r *modelRelay) {
 	m.actor = r
 	m.serial++
 	l, _ := r.local(1)
-	data := must(json.Marshal(modelStore{r.saved.state, r.revoked, m.serial}))
+	data := testkit.Must(json.Marshal(modelStore{r.saved.state, r.revoked, m.serial}))
 	sum := sha256.Sum256(data)
 	l.File, l.Manifest.Bytes, l.Manifest.SHA256 = bytes.NewReader(data), int64(len(data)), hex.EncodeToString(sum[:])
-	r.backups = append(r.backups, must(r.Upload(m.Context(), m.key, l, nil)).Name)
+	r.backups = append(r.backups, testkit.Must(r.Upload(m.Context(), m.key, l, nil)).Name)
 	r.prune(modelKeep)
 }
 
@@ -174,8 +175,8 @@ func (m *model) step() string {
 	case n == 5:
 		m.actor = r
 		r.prune(modelKeep)
-		for _, b := range must(r.ListAll(m.Context())) {
-			if author := m.authors[b.Name]; author != r && m.clock.now.Sub(author.lastWrite) <= abandonedAfter {
+		for _, b := range testkit.Must(r.ListAll(m.Context())) {
+			if author := m.authors[b.Name]; author != r && m.clock.Now().Sub(author.lastWrite) <= abandonedAfter {
 				if err := r.Mark(m.Context(), m.key, b, damageReport(b), nil); err != nil {
 					m.Fatal(err)
 				}
@@ -203,7 +204,7 @@ func (m *model) step() string {
 	case n == 11 && m.copy != nil:
 		m.sync(m.copy)
 		ours, theirs := m.sync(p), m.sync(m.copy)
-		if ours.Copy || !ours.Until.After(m.clock.now) || !theirs.Copy {
+		if ours.Copy || !ours.Until.After(m.clock.Now()) || !theirs.Copy {
 			m.Errorf("got %+v on production and %+v on the copy; want both to report", ours, theirs)
 		}
 		return "both check in"
@@ -214,7 +215,7 @@ func (m *model) step() string {
 	} else {
 		m.unnoticed += pause
 	}
-	m.clock.advance(pause)
+	m.clock.Advance(pause)
 	if m.copy != nil {
 		m.sync(m.copy)
 	}
@@ -241,11 +242,11 @@ func (m *model) makeCopy() string {
 }
 
 func (m *model) checkWrite(method, name string) {
-	m.actor.lastWrite = m.clock.now
+	m.actor.lastWrite = m.clock.Now()
 	if m.actor != m.copy {
 		m.unnoticed = -1
 	}
-	if author := m.authors[name]; author != nil && author != m.actor && (method != http.MethodDelete || m.clock.now.Sub(author.lastWrite) <= abandonedAfter) {
+	if author := m.authors[name]; author != nil && author != m.actor && (method != http.MethodDelete || m.clock.Now().Sub(author.lastWrite) <= abandonedAfter) {
 		m.Errorf("got %s %s; want another relay's object left alone", method, name)
 	}
 	m.authors[name] = m.actor
@@ -307,7 +308,7 @@ func (m *model) checkCleanUp() {
 			m.Fatalf("took over: %v; want that to be required only after an unnoticed revocation", err)
 		}
 	}
-	m.clock.advance(abandonedAfter + day)
+	m.clock.Advance(abandonedAfter + day)
 	for range keepRecords {
 		m.hosts++
 		p.revoked = append(p.revoked, m.hosts)
@@ -316,7 +317,7 @@ func (m *model) checkCleanUp() {
 	for range modelKeep + 1 { // a writer is removed one prune after its last object
 		m.backup(p)
 	}
-	if c := m.sync(p); c.Copy || c.Until.After(m.clock.now) {
+	if c := m.sync(p); c.Copy || c.Until.After(m.clock.Now()) {
 		m.Errorf("got %+v; want no conflict", c)
 	}
 	if keys := m.server.Keys(); len(keys) != 2*modelKeep+keepRecords+1 {

@@ -90,7 +90,7 @@ func TestOriginalReportsRecordsWithoutAMarker(t *testing.T) {
 			for _, original.place = range []string{"a", "a", "redeployed"} {
 				relay := r.as(original)
 				relay.upload(10)
-				clock.advance(2 * abandonedAfter)
+				clock.Advance(2 * abandonedAfter)
 				relay.prune(1)
 				if got := relay.checkIn(created, true); !got.Orphans {
 					t.Errorf("in %s: got no conflict", original.place)

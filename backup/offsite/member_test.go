@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const day = 24 * time.Hour
@@ -76,8 +77,8 @@ func (r *rig) checkIn(now time.Time, resumed bool) Conflict {
 
 // bucketClock makes listings show the times of a clock that the test moves.
 type bucketClock struct {
+	*testkit.Clock
 	mu      sync.Mutex
-	now     time.Time
 	written map[string]time.Time // by base name
 	onWrite func(method, name string)
 }
@@ -85,12 +86,12 @@ type bucketClock struct {
 var listedTime = regexp.MustCompile(`(?s)([\w.-]+)</Key>\s*<LastModified>[^<]+`)
 
 func newBucketClock(server *s3test.Server) *bucketClock {
-	c := &bucketClock{now: created, written: map[string]time.Time{}, onWrite: func(string, string) {}}
+	c := &bucketClock{Clock: testkit.NewClock(created), written: map[string]time.Time{}, onWrite: func(string, string) {}}
 	server.SetFault(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if r.Method != http.MethodGet {
-			c.written[path.Base(r.URL.Path)] = c.now
+			c.written[path.Base(r.URL.Path)] = c.Now()
 			c.onWrite(r.Method, path.Base(r.URL.Path))
 		}
 		if !r.URL.Query().Has("list-type") {
@@ -105,12 +106,6 @@ func newBucketClock(server *s3test.Server) *bucketClock {
 		}))
 	})
 	return c
-}
-
-func (c *bucketClock) advance(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.now = c.now.Add(d)
 }
 
 // Every backup here has the same time, so only the numbers keep the names apart.
@@ -137,7 +132,7 @@ func TestSimultaneousUploadsGetDifferentNames(t *testing.T) {
 		})
 	}
 	uploads.Wait()
-	all := must(r.ListAll(t.Context()))
+	all := testkit.Must(r.ListAll(t.Context()))
 	if len(all) != 10 || slices.ContainsFunc(all, func(b Backup) bool { return !b.Verified }) {
 		t.Errorf("got %+v; want 10 good backups", all)
 	}
@@ -151,7 +146,7 @@ func TestPruneSparesAnotherRelaysUpload(t *testing.T) {
 	original.prune(1)
 	running, _ := original.upload(100)
 	r.server.Delete(r.keyOf(running) + manifestSuffix)
-	must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(running), minio.PutObjectOptions{}))
+	testkit.Must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(running), minio.PutObjectOptions{}))
 	other.upload(100)
 	other.prune(1)
 	if keys := r.server.Keys(); slices.Contains(keys, r.keyOf(failed)) || !slices.Contains(keys, r.keyOf(running)) || len(r.server.Uploads()) != 1 {
@@ -164,12 +159,12 @@ func TestObjectsOfTheEarlierVersion(t *testing.T) {
 	clock := newBucketClock(r.server)
 	r.upload(100)
 	r.record(1, "a", 0)
-	clock.advance(30 * day) // idle, but perhaps still running
+	clock.Advance(30 * day) // idle, but perhaps still running
 
 	upgraded := r.as(&memoryMember{place: "a"})
 	upgraded.record(2, "", 1)
 	upgraded.record(3, "a", 0)
-	if c := upgraded.checkIn(clock.now, true); c != (Conflict{}) {
+	if c := upgraded.checkIn(clock.Now(), true); c != (Conflict{}) {
 		t.Errorf("after the upgrade: got %+v; want no conflict", c)
 	}
 	upgraded.upload(100)
@@ -179,15 +174,15 @@ func TestObjectsOfTheEarlierVersion(t *testing.T) {
 	r.upload(100) // the earlier version is still running somewhere
 	r.record(4, "ab", 0)
 	upgraded.wantVerified(2, 1)
-	if c := upgraded.checkIn(clock.now, false); !c.Until.After(clock.now) || c.Host != "" {
+	if c := upgraded.checkIn(clock.Now(), false); !c.Until.After(clock.Now()) || c.Host != "" {
 		t.Errorf("beside the earlier version: got %+v; want a conflict", c)
 	}
 	r.wantRecords(0, 4, 3) // it may be the original
 
-	clock.advance(abandonedAfter + day)
+	clock.Advance(abandonedAfter + day)
 	upgraded.upload(100)
 	upgraded.prune(1)
-	if all := must(r.ListAll(t.Context())); len(all) != 1 {
+	if all := testkit.Must(r.ListAll(t.Context())); len(all) != 1 {
 		t.Errorf("once it is gone: got %d backups; want 1", len(all))
 	}
 }
@@ -241,7 +236,7 @@ func TestTakeOver(t *testing.T) {
 	if c := replacement.checkIn(created, false); !c.Copy {
 		t.Fatalf("got %+v; want the replacement taken for the copy", c)
 	}
-	if got := must(r.LineageWarnings(t.Context())); len(got) != 1 || !strings.Contains(got[0], "two relays") {
+	if got := testkit.Must(r.LineageWarnings(t.Context())); len(got) != 1 || !strings.Contains(got[0], "two relays") {
 		t.Errorf("got warnings %q; want one about two relays", got)
 	}
 	if err := replacement.TakeOver(t.Context()); err != nil {
@@ -260,7 +255,7 @@ func TestReadOnlyClientSendsNoWrite(t *testing.T) {
 	r := newRig(t)
 	r.upload(100)
 	b, data := r.upload(100)
-	must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(b), minio.PutObjectOptions{}))
+	testkit.Must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(b), minio.PutObjectOptions{}))
 	newBucketClock(r.server).onWrite = func(method, name string) { t.Errorf("got %s %s; want no write", method, name) }
 	config := configOf(r.server)
 	config.ReadOnly = true

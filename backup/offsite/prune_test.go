@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestPruneTouchesOnlyOwnObjects(t *testing.T) {
@@ -29,14 +30,14 @@ func TestPruneTouchesOnlyOwnObjects(t *testing.T) {
 	unfinished := r.at.join("relay-20260301T000000Z-000099.db").Key
 	r.server.Put(unfinished, []byte("no manifest"))
 	for _, key := range []string{unfinished, neighbour.keyOf(theirs)} {
-		must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, key, minio.PutObjectOptions{}))
+		testkit.Must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, key, minio.PutObjectOptions{}))
 	}
 	for range 4 {
 		r.upload(100)
 	}
-	must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, DryRun: true}))
+	testkit.Must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, DryRun: true}))
 	r.wantVerified(5, 4, 3, 2, 1)
-	must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created}))
+	testkit.Must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created}))
 	r.wantVerified(5, 4, 1)
 	keys := r.server.Keys()
 	if len(keys) != len(untouched)+4 || slices.ContainsFunc(untouched, func(k string) bool { return !slices.Contains(keys, k) }) {
@@ -52,7 +53,7 @@ func TestPruneKeepsTheLastGoodBackup(t *testing.T) {
 	good, goodData := r.upload(100)
 	truncated, data := r.upload(100)
 	r.server.Put(r.keyOf(truncated), data[:10])
-	must(r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}))
+	testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}))
 	r.wantDownload(good, goodData)
 
 	flipped, data := r.upload(100)

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/quick"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // fillRandomly sets most fields of v to random values.
@@ -40,12 +42,12 @@ func TestStreamedRecordsKeepTheirFormat(t *testing.T) {
 	for seed := range int64(200) {
 		var record, want Record
 		fillRandomly(reflect.ValueOf(&record).Elem(), rand.New(rand.NewSource(seed)))
-		text, zipped := append(must(json.Marshal(record)), '\n'), must(compressJSON(record))
-		if got := must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
+		text, zipped := append(testkit.Must(json.Marshal(record)), '\n'), testkit.Must(compressJSON(record))
+		if got := testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
 			t.Fatalf("seed %d: wrote %s; want %s", seed, got, text)
 		}
-		must(0, json.Unmarshal(text, &want))
-		if got := must(decompressJSON[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
+		testkit.Must(0, json.Unmarshal(text, &want))
+		if got := testkit.Must(decompressJSON[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
 			t.Fatalf("seed %d: read %+v; want %+v", seed, got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,7 +22,7 @@ func TestDiscardedFloodDoesNotFillTheRecord(t *testing.T) {
 	copies := fmt.Sprintf(`[{"sender":"%s","target":"%[1]s","discarded":true}]`, r.key.Public())
 	random, id := rand.NewChaCha8([32]byte{}), make([]byte, 140) // a sender chooses its IDs
 	for i := range 180_000 {
-		must(random.Read(id))
+		testkit.Must(random.Read(id))
 		a.Policies = append(a.Policies, revocation.Policy{Kind: store.PolicyWithheld, Subject: store.WithheldPrefix + wire.EncodeBase64(id),
 			Value: copies, ChangedAt: created.Add(time.Duration(i) * time.Second)})
 	}
@@ -68,10 +69,10 @@ func TestLimitHistory(t *testing.T) {
 			}
 		}
 		random.Shuffle(len(a.Rotations), func(i, j int) { a.Rotations[i], a.Rotations[j] = a.Rotations[j], a.Rotations[i] })
-		before := must(compressJSON(a))
+		before := testkit.Must(compressJSON(a))
 
 		got, omitted := limitHistory(a, limit)
-		if err := got.Validate(); err != nil || omitted != len(a.Rotations)-len(got.Rotations) || !bytes.Equal(before, must(compressJSON(a))) {
+		if err := got.Validate(); err != nil || omitted != len(a.Rotations)-len(got.Rotations) || !bytes.Equal(before, testkit.Must(compressJSON(a))) {
 			t.Fatalf("seed %d: got %v and %d omitted, or the argument was changed", seed, err, omitted)
 		}
 		size, rotated := 0, map[wire.PublicKey]bool{}

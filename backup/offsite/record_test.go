@@ -11,10 +11,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var identity = must(age.GenerateX25519Identity())
+var identity = testkit.Must(age.GenerateX25519Identity())
 
 // record stores a record in which each letter is a revoked host. The last denial id
 // identifies the record.
@@ -55,7 +56,7 @@ func TestRecords(t *testing.T) {
 	if _, _, err := r.Records(t.Context(), created, nil); !errors.Is(err, backup.ErrEncrypted) {
 		t.Errorf("without an identity: got %v; want ErrEncrypted", err)
 	}
-	if _, _, err := r.Records(t.Context(), created, []age.Identity{must(age.GenerateX25519Identity())}); err == nil {
+	if _, _, err := r.Records(t.Context(), created, []age.Identity{testkit.Must(age.GenerateX25519Identity())}); err == nil {
 		t.Error("with another identity: got no error")
 	}
 
@@ -104,12 +105,12 @@ func TestRecordsOfALaterStore(t *testing.T) {
 
 func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	r := newRig(t)
-	must(r.PutRecord(t.Context(), Record{Access{StoreCreated: created}, []byte("secret")}, PutOptions{Key: r.key}))
+	testkit.Must(r.PutRecord(t.Context(), Record{Access{StoreCreated: created}, []byte("secret")}, PutOptions{Key: r.key}))
 	r.record(2, "", 0)
 	for i, key := range r.server.Keys() {
-		e := must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
+		e := testkit.Must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
 		encrypted := bytes.HasPrefix(e.Payload, []byte("age-encryption.org/"))
-		if record := must(e.openRecord([]age.Identity{identity})); encrypted != (i == 1) || encrypted != (record.Config != nil) {
+		if record := testkit.Must(e.openRecord([]age.Identity{identity})); encrypted != (i == 1) || encrypted != (record.Config != nil) {
 			t.Errorf("%s: got encrypted %v, configuration %q", key, encrypted, record.Config)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Uploads of changes keep their full record and the one before it, however many follow.
@@ -12,11 +14,11 @@ func TestChangesKeepTheirFullRecords(t *testing.T) {
 	r := newRig(t)
 	o := PutOptions{Key: r.key, Now: created}
 	record := func(id int64) Record { return Record{Access: Access{V: 1, StoreCreated: r.store, LastDenial: id}} }
-	must(r.PutRecord(t.Context(), record(1), o))
-	full := must(r.PutRecord(t.Context(), record(2), o))
+	testkit.Must(r.PutRecord(t.Context(), record(1), o))
+	full := testkit.Must(r.PutRecord(t.Context(), record(2), o))
 	last := full
 	for id := int64(3); id <= 20; id++ {
-		last = must(r.PutChanges(t.Context(), record(id), last, o))
+		last = testkit.Must(r.PutChanges(t.Context(), record(id), last, o))
 	}
 	r.wantRecords(0, 2, 20)
 	keys := r.server.Keys()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -37,7 +38,7 @@ func newTwoRelays(t *testing.T, moved bool) twoRelays {
 // revoke makes relay upload a record in which each letter is a revoked host, a minute later.
 func (x twoRelays) revoke(relay *rig, hosts string) {
 	x.Helper()
-	x.clock.advance(time.Minute)
+	x.clock.Advance(time.Minute)
 	access := Access{V: 1, StoreCreated: created}
 	for _, host := range []byte(hosts) {
 		access.Revoked = append(access.Revoked, revocationOf(host))
@@ -64,15 +65,15 @@ func (r *rig) review() Review {
 	if err != nil {
 		r.Fatal(err)
 	}
-	return must(r.ReviewRestore(r.Context(), records, ids))
+	return testkit.Must(r.ReviewRestore(r.Context(), records, ids))
 }
 
 // revokeInvite makes relay upload a record in which "a" and an invite are revoked.
 func (x twoRelays) revokeInvite(relay *rig) {
-	x.clock.advance(time.Minute)
+	x.clock.Advance(time.Minute)
 	invite := revocation.Policy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
 	access := Access{V: 1, StoreCreated: created, Revoked: []revocation.Enrolment{revocationOf('a')}, Policies: []revocation.Policy{invite}}
-	must(relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}))
+	testkit.Must(relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}))
 }
 
 func TestReviewRestore(t *testing.T) {
@@ -125,7 +126,7 @@ func TestReviewRestore(t *testing.T) {
 		}},
 		"the other's record is unreadable": {loss: "cannot all be read", then: func(x twoRelays) {
 			x.revoke(x.other, "ab")
-			name := must(x.NewestRecord(x.Context()))
+			name := testkit.Must(x.NewestRecord(x.Context()))
 			x.revoke(x.old, "a")
 			x.server.Put(x.recordAt(name).Key, []byte("garbage"))
 		}},
@@ -174,7 +175,7 @@ func TestRestoreInPlaceMergesNothingFromAnotherRelay(t *testing.T) {
 
 func TestMergeFromAReplacementAdmitsAndDeletesNothing(t *testing.T) {
 	x := newTwoRelays(t, true)
-	x.clock.advance(time.Minute)
+	x.clock.Advance(time.Minute)
 	purged := revocationOf('p')
 	purged.AuthorizedBy = store.AuthorizedPurged
 	full := Access{V: 1, StoreCreated: created, LastDenial: 1,
@@ -185,9 +186,9 @@ func TestMergeFromAReplacementAdmitsAndDeletesNothing(t *testing.T) {
 		Policies:  []revocation.Policy{{Kind: store.PolicyAdmission, Subject: "stranger", Value: `{"state":"approved"}`, ChangedAt: created}},
 	}
 	o := PutOptions{Key: x.key, Now: created}
-	last := must(x.other.PutRecord(t.Context(), Record{Access: full}, o))
+	last := testkit.Must(x.other.PutRecord(t.Context(), Record{Access: full}, o))
 	changes := Access{V: 1, StoreCreated: created, LastDenial: 1, Revoked: []revocation.Enrolment{revocationOf('s')}}
-	must(x.other.PutChanges(t.Context(), Record{Access: changes}, last, o))
+	testkit.Must(x.other.PutChanges(t.Context(), Record{Access: changes}, last, o))
 
 	got := x.review().Merge
 	if len(got) != 1 || got[0].Validate() != nil {
@@ -209,21 +210,21 @@ func TestPruneSparesAWriterThatARecoveryPassedOver(t *testing.T) {
 	theirs, _ := x.other.upload(10)
 	recovered := x.as(&memoryMember{place: "c"})
 	recovered.upload(10)
-	x.clock.advance(abandonedAfter + day)
+	x.clock.Advance(abandonedAfter + day)
 	recovered.upload(10)
 	before := x.server.Keys()
-	must(recovered.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, SpareOthers: true}))
+	testkit.Must(recovered.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, SpareOthers: true}))
 	if got := x.server.Keys(); !slices.Equal(got, before) {
 		t.Errorf("got %q; want %q", got, before)
 	}
 
 	x.old.upload(10) // the retired machine returns beside the recovery
-	x.old.checkIn(x.clock.now, false)
+	x.old.checkIn(x.clock.Now(), false)
 	x.old.prune(1)
 	if !slices.Contains(x.server.Keys(), x.keyOf(theirs)) {
 		t.Error("the original pruned the backup while a rival was running")
 	}
-	x.clock.advance(time.Hour)
+	x.clock.Advance(time.Hour)
 	x.old.prune(1)
 	if slices.Contains(x.server.Keys(), x.keyOf(theirs)) {
 		t.Error("the abandoned backup was never pruned")

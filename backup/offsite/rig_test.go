@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,19 +45,12 @@ func newRig(t *testing.T) *rig {
 }
 
 func newRelay(t *testing.T, server *s3test.Server) *rig {
-	key := must(wire.GenerateKey())
+	key := testkit.Must(wire.GenerateKey())
 	return &rig{T: t, Folder: NewClient(configOf(server)).Folder(prefix, key.Public()), server: server, key: key, store: created}
 }
 
 func configOf(s *s3test.Server) Config {
 	return Config{Endpoint: s.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 // local returns a new backup of random bytes. Its local number is always 1, as after
@@ -88,7 +82,7 @@ func (r *rig) keyOf(b Backup) string { return r.at.join(b.Name).Key }
 func (r *rig) wantVerified(want ...int64) {
 	r.Helper()
 	var got []int64
-	for _, b := range must(r.List(r.Context())) {
+	for _, b := range testkit.Must(r.List(r.Context())) {
 		if b.Verified {
 			got = append(got, b.Receipt.N)
 		}

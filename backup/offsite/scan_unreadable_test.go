@@ -16,6 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // readFailure responds to a download of the object data.
@@ -60,7 +61,9 @@ func (r *rig) markerOf(m *memoryMember) string {
 	return r.at.join(writerPrefix + parseMembership(m.state).ID).Key
 }
 
-func (r *rig) newestRecordKey() string { return r.recordAt(must(r.NewestRecord(r.Context()))).Key }
+func (r *rig) newestRecordKey() string {
+	return r.recordAt(testkit.Must(r.NewestRecord(r.Context()))).Key
+}
 
 // tryRecovery reads what a new process would restore. If that works, it must be the backup
 // want, and host must be revoked.
@@ -134,7 +137,7 @@ func TestUnreadableObject(t *testing.T) {
 				} else if name != "garbage" { // TestRecords and TestDamagedBackups cover the fallback
 					r.wantRefusal(newest, 'c', key)
 				}
-				if warnings := must(r.as(nil).LineageWarnings(t.Context())); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
+				if warnings := testkit.Must(r.as(nil).LineageWarnings(t.Context())); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
 					t.Errorf("got warnings %q; want one that names %s", warnings, key)
 				}
 			}
@@ -181,7 +184,7 @@ func TestStalledObjectsDelayButDoNotBlock(t *testing.T) {
 		<-q.Context().Done()
 	})
 	relay := r.as(m)
-	relay.client.readTimeout = 2 * time.Second
+	relay.client.readTimeout = 5 * time.Second // shorter than usual, but enough for the other objects on a busy machine
 	relay.wantDownload(relay.upload(50))
 	relay.record(4, "abcd", 0)
 	relay.wantRecords(0, 4)
@@ -212,7 +215,7 @@ func TestUploadAfterAnUnreadableRecord(t *testing.T) {
 			r.failReads(key, readFailures["denied"])
 			relay, next := r.as(m), Record{Access: Access{V: 1, StoreCreated: created, LastDenial: 2}}
 			_, _, err := relay.CurrentAccess(t.Context(), created, o)
-			first, again := must(relay.PutRecord(t.Context(), next, o)), must(relay.PutRecord(t.Context(), next, o))
+			first, again := testkit.Must(relay.PutRecord(t.Context(), next, o)), testkit.Must(relay.PutRecord(t.Context(), next, o))
 			if (err == nil) != c.merged || (again.Unmerged == nil) != c.merged || again.Name != first.Name {
 				t.Errorf("got %v, %+v and %+v; want one upload, and errors unless the record was merged", err, first, again)
 			}

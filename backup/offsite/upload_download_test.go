@@ -16,6 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,7 +34,7 @@ func TestRoundTrip(t *testing.T) {
 	b, data := r.upload(partSize + 1)
 	r.wantVerified(2, 1)
 	r.wantDownload(b, data)
-	m, err := backup.ReadManifest(must(r.Fetch(t.Context(), b, t.TempDir(), nil)))
+	m, err := backup.ReadManifest(testkit.Must(r.Fetch(t.Context(), b, t.TempDir(), nil)))
 	if err != nil || m.SHA256 != b.Receipt.SHA256 {
 		t.Errorf("the downloaded manifest is not a local one: %+v, %v", m, err)
 	}
@@ -44,8 +45,8 @@ func TestResolve(t *testing.T) {
 	b, _ := r.upload(100)
 	for _, key := range []wire.PublicKey{r.key.Public(), {}} {
 		for url, want := range map[string]string{prefix.String(): "", r.URL(): "", b.Path: b.Name, b.Path + ".json": b.Name, prefix.join(b.Name).String(): b.Name} {
-			f, name, err := r.client.Resolve(t.Context(), must(ParseURL(url)), key)
-			if err != nil || name != want || must(f.Find(t.Context(), name)).Path != b.Path {
+			f, name, err := r.client.Resolve(t.Context(), testkit.Must(ParseURL(url)), key)
+			if err != nil || name != want || testkit.Must(f.Find(t.Context(), name)).Path != b.Path {
 				t.Errorf("%s: got %q, %v; want %q", url, name, err, want)
 			}
 		}
@@ -91,13 +92,13 @@ func TestUploadCountsOnlyWhenComplete(t *testing.T) {
 			t.Fatalf("step %d: got %v; want ErrUnavailable", step, err)
 		}
 		r.server.SetFault(nil)
-		for _, b := range must(r.List(t.Context())) {
+		for _, b := range testkit.Must(r.List(t.Context())) {
 			if err := r.Download(t.Context(), b, io.Discard, nil); err != nil {
 				t.Fatalf("step %d: a listed backup is not whole: %v", step, err)
 			}
 		}
-		r.wantDownload(must(r.Upload(t.Context(), r.key, l, nil)), data)
-		if got := len(must(r.List(t.Context()))); got != r.taken {
+		r.wantDownload(testkit.Must(r.Upload(t.Context(), r.key, l, nil)), data)
+		if got := len(testkit.Must(r.List(t.Context()))); got != r.taken {
 			t.Fatalf("step %d: got %d backups after the retry; want %d", step, got, r.taken)
 		}
 	}
@@ -107,7 +108,7 @@ func TestUploadThatTheServerTruncates(t *testing.T) {
 	r := newRig(t)
 	r.server.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
 		if q.Method == http.MethodPut {
-			r.server.Put(strings.TrimPrefix(q.URL.Path, "/"+s3test.Bucket+"/"), must(io.ReadAll(q.Body))[:500])
+			r.server.Put(strings.TrimPrefix(q.URL.Path, "/"+s3test.Bucket+"/"), testkit.Must(io.ReadAll(q.Body))[:500])
 			return
 		}
 		next.ServeHTTP(w, q)
@@ -116,7 +117,7 @@ func TestUploadThatTheServerTruncates(t *testing.T) {
 	if _, err := r.Upload(t.Context(), r.key, l, nil); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("got %v; want ErrUnavailable", err)
 	}
-	if list := must(r.List(t.Context())); len(list) > 0 {
+	if list := testkit.Must(r.List(t.Context())); len(list) > 0 {
 		t.Errorf("got %+v; want no manifest", list)
 	}
 }
@@ -160,7 +161,7 @@ func TestDamagedBackups(t *testing.T) {
 	} {
 		b, data := r.upload(100)
 		damage(r.keyOf(b), data)
-		b = must(r.Find(t.Context(), b.Name))
+		b = testkit.Must(r.Find(t.Context(), b.Name))
 		if err := r.Download(t.Context(), b, io.Discard, nil); !errors.Is(err, backup.ErrBad) || b.Verified != (name == "flipped bit") {
 			t.Errorf("%s: got %v, verified %v; want ErrBad", name, err, b.Verified)
 		}
@@ -269,7 +270,7 @@ func TestMark(t *testing.T) {
 		if err := r.Mark(t.Context(), r.key, b, report, nil); err != nil {
 			t.Fatal(err)
 		}
-		if b = must(r.Find(t.Context(), b.Name)); b.Problem != problem || b.Verified != (problem == "") {
+		if b = testkit.Must(r.Find(t.Context(), b.Name)); b.Problem != problem || b.Verified != (problem == "") {
 			t.Errorf("got %q, verified %v; want %q", b.Problem, b.Verified, problem)
 		}
 	}
@@ -277,11 +278,11 @@ func TestMark(t *testing.T) {
 
 // A manifest is valid only if its signed members are unchanged.
 func FuzzManifest(f *testing.F) {
-	key := must(wire.ParsePrivateKey("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE="))
+	key := testkit.Must(wire.ParsePrivateKey("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE="))
 	folder := new(Client).Folder(prefix, key.Public())
 	m := signedManifest{Manifest: backup.Manifest{N: 1, At: created, Bytes: 5, RelayKey: key.Public().String(), Verified: true}}
 	m.File = folder.at.join(m.objectName()).String()
-	f.Add(must(signDocument(key, manifestContext, m)))
+	f.Add(testkit.Must(signDocument(key, manifestContext, m)))
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, signed []byte) {
 		o := signedObject{raw: signed}
