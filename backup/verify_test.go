@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -116,14 +117,16 @@ func rootPage(t testing.TB, path, table string) (page int64) {
 	return row[0].(int64)
 }
 
-// badFiles lists ways to damage a backup, the checks that fail with and without its
+// badFile is a way to damage a backup, the checks that fail with and without its
 // manifest, and the expected text.
-var badFiles = []struct {
+type badFile struct {
 	name          string
 	spoil         func(t *testing.T, path string)
 	with, without string
 	says          string
-}{
+}
+
+var badFiles = []badFile{
 	{"a zero-byte file", func(t *testing.T, p string) { truncateFile(t, p, 0) }, "file", "file", "it is empty"},
 	{"a header and no more", func(t *testing.T, p string) { truncateFile(t, p, 100) }, "sha256, store", "store", "it is truncated"},
 	{"half a header", func(t *testing.T, p string) { truncateFile(t, p, 50) }, "sha256, store", "store", "not an SQLite database"},
@@ -300,13 +303,15 @@ func TestVerifyBadFiles(t *testing.T) {
 func TestVerifyFindsWhatIntegrityCheckMisses(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	good := takeBackup(t, folderOf(t, s), s)
-	for _, c := range badFiles {
-		switch c.name {
-		case "20 flipped bytes in free space", "20 flipped bytes in an item's body", "a newer schema", "another program's database",
-			"an item that was changed", "another relay's store":
-		default:
-			continue
+	for _, name := range []string{
+		"20 flipped bytes in free space", "20 flipped bytes in an item's body", "a newer schema", "another program's database",
+		"an item that was changed", "another relay's store",
+	} {
+		i := slices.IndexFunc(badFiles, func(c badFile) bool { return c.name == name })
+		if i < 0 {
+			t.Fatalf("badFiles has no case %q", name)
 		}
+		c := badFiles[i]
 		path := filepath.Join(t.TempDir(), "backup.db")
 		backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
 		c.spoil(t, path)
