@@ -444,11 +444,11 @@ type unreadableStore struct {
 
 var errUnreadable = errors.New("the disk does not answer")
 
-func (b *unreadableStore) View(ctx context.Context, fn func(store.Reader) error) error {
-	if b.unreadable.Load() {
+func (s *unreadableStore) View(ctx context.Context, fn func(store.Reader) error) error {
+	if s.unreadable.Load() {
 		return errUnreadable
 	}
-	return b.Store.View(ctx, fn)
+	return s.Store.View(ctx, fn)
 }
 
 // A committed action succeeds even if reading the host afterwards fails, and returns just

@@ -151,7 +151,7 @@ type sizedStore struct {
 	z store.Size
 }
 
-func (d *sizedStore) Size(context.Context) (store.Size, error) { return d.z, nil }
+func (s *sizedStore) Size(context.Context) (store.Size, error) { return s.z, nil }
 
 func TestAlertsOfTheDisk(t *testing.T) {
 	t.Parallel()

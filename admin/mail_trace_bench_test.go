@@ -89,7 +89,7 @@ func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter 
 }
 
 // fill writes the dedup rows of one message a second.
-func (t *traceBench) fill(path, alter string) (err error) {
+func (tb *traceBench) fill(path, alter string) (err error) {
 	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=cache_size(-400000)&_pragma=synchronous(off)")
 	if err != nil {
 		return err
@@ -106,11 +106,11 @@ func (t *traceBench) fill(path, alter string) (err error) {
 	start := time.Now().Add(-benchDedupRows * time.Second)
 	for i := range benchDedupRows {
 		at := start.Add(time.Duration(i) * time.Second)
-		id := t.newID(at)
+		id := tb.newID(at)
 		if i%1000 == 0 {
-			t.ids = append(t.ids, id)
+			tb.ids = append(tb.ids, id)
 		}
-		if _, err := insert.Exec(t.hosts[i%len(t.hosts)][:], id, t.hosts[(i*7+1)%len(t.hosts)][:], at.UnixMilli()); err != nil {
+		if _, err := insert.Exec(tb.hosts[i%len(tb.hosts)][:], id, tb.hosts[(i*7+1)%len(tb.hosts)][:], at.UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -118,11 +118,11 @@ func (t *traceBench) fill(path, alter string) (err error) {
 	return err
 }
 
-func (t *traceBench) measureTraces(b *testing.B) {
+func (tb *traceBench) measureTraces(b *testing.B) {
 	var times []time.Duration
-	for _, id := range t.ids {
+	for _, id := range tb.ids {
 		began := time.Now()
-		got, err := t.Trace(b.Context(), admin.TraceQuery{ID: id})
+		got, err := tb.Trace(b.Context(), admin.TraceQuery{ID: id})
 		if err != nil || len(got.Targets) != 1 {
 			b.Fatalf("got %+v, %v; want one copy", got, err)
 		}
@@ -158,29 +158,29 @@ func cpuTime(b *testing.B) time.Duration {
 
 // push sends requests of 3 KiB envelopes, 16 at a time. The last item joins the sample,
 // so that traces also count positions in deep queues.
-func (t *traceBench) push(b *testing.B, requests, batch int) error {
+func (tb *traceBench) push(b *testing.B, requests, batch int) error {
 	host := wiretest.NewHost("host")
 	id, envelope := host.Envelope(host, "hello", strings.Repeat("x", 900))
 	var g errgroup.Group
 	g.SetLimit(16)
 	var last string
 	for range requests {
-		t.requests++
-		from, to := t.hosts[t.requests*7919%len(t.hosts)], t.hosts[(t.requests*104729+1)%len(t.hosts)]
+		tb.requests++
+		from, to := tb.hosts[tb.requests*7919%len(tb.hosts)], tb.hosts[(tb.requests*104729+1)%len(tb.hosts)]
 		items := make([]wire.PushItem, batch)
 		for i := range items {
-			last = t.newID(time.Now())
+			last = tb.newID(time.Now())
 			items[i] = wire.PushItem{ID: last, IDOK: true, Kind: wire.KindEnvelope, TargetsOK: true,
 				Targets: []wire.PushTarget{{Key: to, KeyOK: true, WireOK: true, Wire: bytes.ReplaceAll(envelope, []byte(id), []byte(last))}}}
 		}
 		g.Go(func() error {
-			results, err := t.Relay.Push(b.Context(), relay.Caller{Enrolment: store.Enrolment{Key: from}}, items)
+			results, err := tb.Relay.Push(b.Context(), relay.Caller{Enrolment: store.Enrolment{Key: from}}, items)
 			if err == nil && results[0].Status != relay.StatusAccepted {
 				err = errors.New(results[0].Status)
 			}
 			return err
 		})
 	}
-	t.ids = append(t.ids, last)
+	tb.ids = append(tb.ids, last)
 	return g.Wait()
 }

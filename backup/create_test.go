@@ -190,9 +190,9 @@ func TestCreateWithTheClockBack(t *testing.T) {
 	f := folderOf(t, s)
 	f.Keep = 1
 	takeBackup(t, f, s)
-	f.Now = func() time.Time { return day0.Add(-2 * time.Hour) }
+	f.Now = testkit.NewClock(day0.Add(-2 * time.Hour)).Now
 	back := takeBackup(t, f, s)
-	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
+	f.Now = testkit.NewClock(day0.AddDate(0, 0, 40)).Now
 	ahead := takeBackup(t, f, s)
 	f.Now = testkit.NewClock(day0).Now
 	last := takeBackup(t, f, s)
@@ -248,7 +248,7 @@ func TestCreateWithoutFreeSpace(t *testing.T) {
 	}
 	f.Free = func(string) (int64, error) { return 0, errors.New("no such device") }
 	if _, err := f.Create(t.Context(), s, "", nil); err == nil || !strings.Contains(err.Error(), "no such device") {
-		t.Errorf("got %v; want why the room is not known", err)
+		t.Errorf("got %v; want why the free space is unknown", err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -177,7 +178,7 @@ func TestRestoreRefuses(t *testing.T) {
 func TestRestoreChecksCurrentStore(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
-	fresh := func(o *RestoreOptions) { o.HadLock, o.Now = false, func() time.Time { return day0.Add(time.Minute) } }
+	fresh := func(o *RestoreOptions) { o.HadLock, o.Now = false, testkit.NewClock(day0.Add(time.Minute)).Now }
 	junk := func(t *testing.T, dir string) {
 		backuptest.WriteFile(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
 		backuptest.WriteFile(t, filepath.Join(dir, "relay.db-shm"), []byte("index"))
@@ -307,7 +308,7 @@ func TestRestoreConsumesItsPath(t *testing.T) {
 func TestRestoreFromTheFuture(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = func() time.Time { return day0.Add(-2 * time.Hour) } })
+	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = testkit.NewClock(day0.Add(-2 * time.Hour)).Now })
 	if err != nil || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "in the future") }) {
 		t.Errorf("got %v, %v; want a warning and no more", r.Warnings, err)
 	}
@@ -351,12 +352,12 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 func TestRestoreSetsHeartbeatAtItsEnd(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	now := day2
+	clock := testkit.NewClock(day2)
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
-		o.Now = func() time.Time { return now }
+		o.Now = clock.Now
 		o.onStep = func(name string, _ bool) error {
 			if name == "renewing" {
-				now = day2.Add(time.Hour)
+				clock.Set(day2.Add(time.Hour))
 			}
 			return nil
 		}

@@ -277,8 +277,12 @@ func unprivilegedRestoreChild(args []string) error {
 		}
 	}
 	err := childRestores(args[0], args[1], true, args[2] == "true", nil)
-	if claimed := fmt.Sprint(err); args[3] != "" && !strings.Contains(claimed, args[3]) || args[3] == "" && err != nil {
-		return fmt.Errorf("got %v; want %q", err, args[3])
+	want := args[3]
+	if want == "" {
+		return err
+	}
+	if !strings.Contains(fmt.Sprint(err), want) {
+		return fmt.Errorf("got %v; want %q", err, want)
 	}
 	return nil
 }

@@ -341,11 +341,11 @@ func integrityCheck(t testing.TB, path string) string {
 		t.Fatal(err)
 	}
 	defer rows.Close()
-	claimed := make([]sqldriver.Value, 1)
-	if err := rows.Next(claimed); err != nil && err != io.EOF {
+	row := make([]sqldriver.Value, 1)
+	if err := rows.Next(row); err != nil && err != io.EOF {
 		t.Fatal(err)
 	}
-	return fmt.Sprint(claimed[0])
+	return fmt.Sprint(row[0])
 }
 
 // A good backup passes every check, with or without its manifest and an expected key. A
@@ -417,7 +417,7 @@ func TestVerifyStoreFromABackup(t *testing.T) {
 func TestVerifyFutureIsAWarning(t *testing.T) {
 	s := filledStore(t, t.TempDir())
 	f := folderOf(t, s)
-	f.Now = func() time.Time { return day0.AddDate(0, 0, 40) }
+	f.Now = testkit.NewClock(day0.AddDate(0, 0, 40)).Now
 	good := takeBackup(t, f, s)
 	r, err := Verify(t.Context(), good.File, VerifyOptions{Key: relayKey, Now: testkit.NewClock(day0).Now})
 	last := r.Checks[len(r.Checks)-1]

@@ -26,17 +26,17 @@ type fakeService struct {
 	filter admin.LogFilter
 }
 
-func (d *fakeService) Status(context.Context) (admin.Status, error) {
+func (s *fakeService) Status(context.Context) (admin.Status, error) {
 	return admin.Status{Status: relay.Status{Epoch: "e1"}, Jobs: []jobs.State{{Name: "sweep"}}}, nil
 }
 
-func (d *fakeService) Log(_ context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
-	d.filter = f
+func (s *fakeService) Log(_ context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
+	s.filter = f
 	return []admin.LogEntry{{ID: 1, At: time.UnixMilli(5).UTC(), Op: "sweep", Receipt: json.RawMessage(`{"n":1}`)}}, nil
 }
 
-func (d *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
-	d.action = a
+func (s *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
+	s.action = a
 	if a.Reason == "fail" {
 		return "", errors.New("no")
 	}

@@ -57,14 +57,14 @@ func newLimiterRig(t *testing.T, all, each int, blocked func(string) bool) limit
 }
 
 // connect reports whether the limiter accepts a connection from an address.
-func (h limiterRig) connect(at string) (c *limitedConn, in bool) {
-	h.t.Helper()
+func (r limiterRig) connect(at string) (c *limitedConn, in bool) {
+	r.t.Helper()
 	ours, theirs := net.Pipe()
-	q := h.Listener.(*queuedListener)
+	q := r.Listener.(*queuedListener)
 	q.conns <- connFrom{ours, at}
 	let := make(chan net.Conn, 1)
 	go func() {
-		c, _ := h.Accept()
+		c, _ := r.Accept()
 		let <- c
 	}()
 	hungUp := make(chan struct{})

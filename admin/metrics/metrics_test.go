@@ -91,9 +91,9 @@ func TestFloodMakesNoSeries(t *testing.T) {
 		}
 		return string(b)
 	}
-	const messages = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	for i := range 10_000 {
-		method, target := word(messages, 12), "/"+word("abc/%2Fé-._~01", 60)
+		method, target := word(letters, 12), "/"+word("abc/%2Fé-._~01", 60)
 		switch i % 4 {
 		case 1:
 			method = "GET"
@@ -109,9 +109,9 @@ func TestFloodMakesNoSeries(t *testing.T) {
 			continue
 		}
 		q.URL.Opaque = strings.TrimPrefix(r.url, "http:") + strings.ReplaceAll(target, "%", "%25")
-		q.Header.Set("X-Mbx-Host", word(messages, 30))
-		q.Header.Set("User-Agent", word(messages, 30))
-		q.Header.Set("X-Mbx-Key", word(messages, 50))
+		q.Header.Set("X-Mbx-Host", word(letters, 30))
+		q.Header.Set("User-Agent", word(letters, 30))
+		q.Header.Set("X-Mbx-Key", word(letters, 50))
 		if status, _, text := r.send(q); status != 401 {
 			t.Fatalf("%s %q: got %d %s; want 401", method, target, status, text)
 		}

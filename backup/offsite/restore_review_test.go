@@ -36,15 +36,15 @@ func newTwoRelays(t *testing.T, moved bool) twoRelays {
 }
 
 // revoke makes relay upload a record in which each letter is a revoked host, a minute later.
-func (x twoRelays) revoke(relay *rig, hosts string) {
-	x.Helper()
-	x.clock.Advance(time.Minute)
+func (two twoRelays) revoke(relay *rig, hosts string) {
+	two.Helper()
+	two.clock.Advance(time.Minute)
 	access := Access{V: 1, StoreCreated: created}
 	for _, host := range []byte(hosts) {
 		access.Revoked = append(access.Revoked, revocationOf(host))
 	}
-	if _, err := relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}); err != nil {
-		x.Fatal(err)
+	if _, err := relay.PutRecord(two.Context(), Record{Access: access}, PutOptions{Key: two.key, Now: created}); err != nil {
+		two.Fatal(err)
 	}
 }
 
@@ -52,9 +52,9 @@ func revocationOf(host byte) revocation.Enrolment {
 	return revocation.Enrolment{Key: wire.PublicKey{host}, Name: "host-" + string(host), EnrolledAt: created, RevokedAt: created}
 }
 
-func (x twoRelays) takeOver(relay *rig) {
-	if err := relay.TakeOver(x.Context()); err != nil {
-		x.Fatal(err)
+func (two twoRelays) takeOver(relay *rig) {
+	if err := relay.TakeOver(two.Context()); err != nil {
+		two.Fatal(err)
 	}
 }
 
@@ -69,11 +69,11 @@ func (r *rig) review() Review {
 }
 
 // revokeInvite makes relay upload a record in which "a" and an invite are revoked.
-func (x twoRelays) revokeInvite(relay *rig) {
-	x.clock.Advance(time.Minute)
+func (two twoRelays) revokeInvite(relay *rig) {
+	two.clock.Advance(time.Minute)
 	invite := revocation.Policy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
 	access := Access{V: 1, StoreCreated: created, Revoked: []revocation.Enrolment{revocationOf('a')}, Policies: []revocation.Policy{invite}}
-	testkit.Must(relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}))
+	testkit.Must(relay.PutRecord(two.Context(), Record{Access: access}, PutOptions{Key: two.key, Now: created}))
 }
 
 func TestReviewRestore(t *testing.T) {

@@ -20,7 +20,7 @@ func TestSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	from, to := wire.PublicKey{1}, wire.PublicKey{2}
-	const emptyText = "no summary: the entry is not a JSON object"
+	const notAnObject = "no summary: the entry is not a JSON object"
 	for _, tt := range []struct{ in, by, text string }{
 		{string(drillJSON), "", "passed: 1 checks; the backup is 1m0s old and took 2s to restore · a.db"},
 		{`{"type":"relay-drill","file":"a.db","checks":[{"name":"hash"}]}`, "", "failed: 1 of 1 checks: hash · a.db"},
@@ -38,7 +38,7 @@ func TestSummary(t *testing.T) {
 		{`{"type":"relay-condition-end","id":"disk-low","cause":"x","since":"2027-01-05T01:00:00Z","until":"2027-01-05T06:00:00Z"}`, "", "disk-low · ended after 5 hours"},
 		{`{"type":"relay-restore","source":"/b/a.db","sha256":"cd34","taken_at":"2027-01-05T01:00:00Z","after":{"items":1},"newer_mail":2,"warnings":["w"]}`,
 			"", "a.db · taken 2027-01-05T01:00:00Z · 1 item · 2 items newer than the backup · w"},
-		{`{}`, "", ""}, {`[1]`, "", emptyText}, {`{"a":`, "", emptyText}, {`{"host":null,"x":{"name":[]}}`, "", ""},
+		{`{}`, "", ""}, {`[1]`, "", notAnObject}, {`{"a":`, "", notAnObject}, {`{"host":null,"x":{"name":[]}}`, "", ""},
 	} {
 		if by, text := Summarise([]byte(tt.in)); by != tt.by || text != tt.text {
 			t.Errorf("%.200s:\ngot  %.200q by %q\nwant %q by %q", tt.in, text, by, tt.text, tt.by)
