@@ -95,7 +95,7 @@ func (f idleSignal) Idle()            { f() }
 func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	r.t.Helper()
 	caller, idle, done := r.caller(h), make(chan struct{}), make(chan struct{})
-	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(r.t.Context(), testkit.Timeout)
 	var page relay.Page
 	var err error
 	go func() {

@@ -135,14 +135,15 @@ func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 	network.Switch(standby.Server)
 
 	for _, r := range []*rig{a, b} {
-		in, err := r.Relay.Info(t.Context(), nil)
-		retry := time.Tick(20 * time.Millisecond)
-		for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); <-retry {
-			refused(t, "info during the failover", err, relay.Unavailable, relay.CodeStoreUnavailable)
-			in, err = r.Relay.Info(t.Context(), nil)
-		}
-		testkit.Succeeds(t, "info", err)
-		testkit.Equal(t, "the first epoch served is new", in.Epoch != before, true)
+		testkit.WaitUntil(t, "the replica serves again", func() bool {
+			in, err := r.Relay.Info(t.Context(), nil)
+			if err != nil {
+				refused(t, "info during the failover", err, relay.Unavailable, relay.CodeStoreUnavailable)
+				return false
+			}
+			testkit.Equal(t, "the first epoch served is new", in.Epoch != before, true)
+			return true
+		})
 	}
 	log := a.log("rotate-epoch")
 	testkit.Equal(t, "rotations", len(log), 1)

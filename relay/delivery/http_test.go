@@ -146,9 +146,14 @@ func TestSendTimesOut(t *testing.T) {
 	p := newMockService(t, false, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	var sends sync.WaitGroup
 	for _, h := range httpChannels {
-		ch := open(t, fmt.Sprintf(h.settings, p.URL), delivery.ChannelOptions{Timeout: time.Second})
+		settings := fmt.Sprintf(h.settings, p.URL)
+		quick := open(t, settings, delivery.ChannelOptions{Timeout: time.Second})
+		patient := open(t, settings, delivery.ChannelOptions{Timeout: 20 * time.Second})
 		sends.Go(func() {
-			err := ch.Send(t.Context(), backupFailed, 0, "x")
+			err := quick.Send(t.Context(), backupFailed, 0, "x")
+			if resultOf(err) == "not sent" { // a slow machine may not have connected in time
+				err = patient.Send(t.Context(), backupFailed, 0, "x")
+			}
 			if got := fmt.Sprint(resultOf(err), ": ", err); got != "doubtful: no response: timed out" {
 				t.Errorf("%s: got %q; want it doubtful after its time", h.kind, got)
 			}

@@ -148,7 +148,8 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	alpha, beta := w.member("alpha"), w.member("beta")
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
-	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(time.Second).Unix()})
+	const life = 5 * time.Second // the poll waits this long in real time, and the clock must move meanwhile
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(life).Unix()})
 	alpha.tick()
 	s := *alpha.relay.currentSession()
 	s.enrolled = false // as in a pass after the one that enrolled
@@ -158,9 +159,8 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 		_, err := s.receiveMail(context.Background(), 25*time.Second, &report)
 		ended <- err
 	}()
-	for ticker := time.NewTicker(10 * time.Millisecond); testkit.Must(w.relay.Relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
-	}
-	w.clock.Advance(time.Second)
+	testkit.WaitUntil(t, "the poll waits", func() bool { return w.relay.Relay.LongPolls() > 0 })
+	w.clock.Advance(life)
 	if failure, is := (<-ended).(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
 		t.Fatalf("got %v; want the session over", failure)
 	}

@@ -223,23 +223,19 @@ func TestFilesOfAHome(t *testing.T) {
 			way.spoil(path)
 			ended := make(chan error, 1)
 			go func() { ended <- exerciseHome(o) }()
-			select {
-			case err := <-ended:
-				if err == nil {
-					t.Errorf("%s %s: got no error", file, name)
-					continue
+			err := testkit.Receive(t, "the result of "+file+" "+name, ended)
+			if err == nil {
+				t.Errorf("%s %s: got no error", file, name)
+				continue
+			}
+			testkit.Contains(t, file+" "+name, err.Error(), way.part)
+			if file != hostdir.ConfigFile || name != "gone" { // without a config, the error is about the home
+				testkit.Contains(t, file+" "+name, err.Error(), file)
+			}
+			for _, line := range strings.Split(secret, "\n") {
+				if _, key, is := strings.Cut(line, `": "`); is && len(key) > 20 && strings.Contains(err.Error(), key[:20]) {
+					t.Errorf("%s %s: the error repeats a key", file, name)
 				}
-				testkit.Contains(t, file+" "+name, err.Error(), way.part)
-				if file != hostdir.ConfigFile || name != "gone" { // without a config, the error is about the home
-					testkit.Contains(t, file+" "+name, err.Error(), file)
-				}
-				for _, line := range strings.Split(secret, "\n") {
-					if _, key, is := strings.Cut(line, `": "`); is && len(key) > 20 && strings.Contains(err.Error(), key[:20]) {
-						t.Errorf("%s %s: the error repeats a key", file, name)
-					}
-				}
-			case <-time.After(30 * time.Second):
-				t.Fatalf("%s %s: it hangs", file, name)
 			}
 		}
 	}

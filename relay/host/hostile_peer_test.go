@@ -523,11 +523,7 @@ func TestPeersThatHang(t *testing.T) {
 	good := alpha.send(zeta, "good")
 	var ended sync.WaitGroup
 	ended.Go(func() { alpha.tick() })
-	select {
-	case <-zeta.tickRequests: // zeta has stored the message
-	case <-time.After(20 * time.Second):
-		t.Fatal("the other host's mail waits for the ones that hang")
-	}
+	testkit.Receive(t, "the other host to store its mail", zeta.tickRequests)
 	testkit.Equal(t, "the other host's mail", zeta.copiesOf(good), 1)
 	testkit.Equal(t, "hosts that hang still do", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
 	close(over)

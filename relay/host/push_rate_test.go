@@ -23,30 +23,25 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	began := time.Now()
 	go func() { ended <- alpha.Daemon(ctx, DaemonOptions{}) }()
 
 	pace := time.NewTicker(20 * time.Millisecond)
 	defer pace.Stop()
-	sent := 0
-	for time.Since(began) < 2*time.Second {
+	const sent = 100
+	for range sent {
 		alpha.send(beta, "steady")
-		sent++
 		<-pace.C
 	}
-	for deadline := time.Now().Add(20 * time.Second); alpha.outbox() > 0 && time.Now().Before(deadline); {
-		<-pace.C
-	}
+	testkit.WaitUntil(t, "the outbox is empty", func() bool { return alpha.outbox() == 0 })
 	stop()
 	testkit.NoError(t, <-ended)
 	took := time.Since(began)
 
-	if n := alpha.outbox(); n > 0 {
-		t.Errorf("left in the outbox: got %d, %q; want 0", n, queryValue[string](alpha, "SELECT max(error) FROM outbox"))
-	}
 	testkit.Equal(t, "accepted", int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent")), sent)
+	// A slow machine takes longer, which only raises the limit.
 	if got, limit := pushes.Load(), int64(took/(500*time.Millisecond))+1; got > limit || got == 0 {
 		t.Errorf("got %d pushes in %s; want at most %d, as 120 a minute allow", got, took, limit)
 	}
@@ -57,37 +52,47 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
+	poll := &hangingPull{hang: newHang()}
+	alpha.opts.Transport = poll
+	alpha.reopen()
 	alpha.SwitchLANOff()
 	beta.tick()
 	alpha.tick()
-	polling := make(chan struct{}, 10)
-	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		if in.Method == http.MethodGet && in.URL.Path == "/v2/relay/items" {
-			polling <- struct{}{}
-		}
-		relay.ServeHTTP(out, in)
-	})
+	poll.armed.Store(true)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})
+	defer func() {
+		stop()
+		poll.release()
+		<-ended
+	}()
 	go func() {
 		defer close(ended)
 		var report RelayReport
 		_, _ = alpha.relay.currentSession().receiveMail(ctx, 25*time.Second, &report)
 	}()
-	<-polling
+	poll.waitFor(t, 1)
 	alpha.send(beta, "hello")
 	ticked := make(chan Report, 1)
 	go func() {
 		r, _ := alpha.Tick(context.Background()) // tries to pull, like a daemon's first tick
 		ticked <- r
 	}()
-	select {
-	case r := <-ticked:
-		testkit.Equal(t, "accepted", r.Relay.Accepted, 1)
-		testkit.Equal(t, "state", r.Relay.State, hostdb.RelayOK)
-	case <-time.After(15 * time.Second):
-		t.Error("the tick waits for the long poll")
+	r := testkit.Receive(t, "the tick, which must not wait for the long poll", ticked)
+	testkit.Equal(t, "accepted", r.Relay.Accepted, 1)
+	testkit.Equal(t, "state", r.Relay.State, hostdb.RelayOK)
+}
+
+// hangingPull holds the first pull after it is armed, even after that pull times out.
+type hangingPull struct {
+	*hang
+	armed atomic.Bool
+}
+
+func (p *hangingPull) RoundTrip(in *http.Request) (*http.Response, error) {
+	isPull := in.Method == http.MethodGet && in.URL.Path == "/v2/relay/items"
+	if isPull && p.armed.Swap(false) {
+		p.hold(in.WithContext(context.Background()))
 	}
-	stop()
-	<-ended
+	return http.DefaultTransport.RoundTrip(in)
 }

@@ -3,11 +3,13 @@ package server_test
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -90,37 +92,57 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
+// Each case shortens only the timeout that it tests, so that a slow machine meets no other.
 func TestSlowClients(t *testing.T) {
-	r := newRig(t, times(server.Timeouts{Header: 500 * time.Millisecond, Body: 500 * time.Millisecond, Drain: 50 * time.Millisecond, Idle: 500 * time.Millisecond}))
-	alpha := r.enrol("alpha")
-	read := func(sent string) string {
+	t.Parallel()
+	const short = 200 * time.Millisecond
+	read := func(r *rig, sent string) (string, error) {
 		c := r.dial()
 		testkit.Must(io.WriteString(c, sent))
-		return string(testkit.Must(io.ReadAll(c)))
+		got, err := io.ReadAll(c)
+		return string(got), err
 	}
-	if got := read("GET /healthz HTTP/1.1\r\nHost: "); got != "" {
-		t.Errorf("half a header: got %q; want the connection closed", got)
-	}
-	got := read(r.rawHead(nil, "GET", "/healthz", nil))
-	if !strings.HasSuffix(got, `{"ok":true}`) {
-		t.Errorf("an idle connection: got %q; want a response, then EOF", got)
-	}
-	for name, head := range map[string]string{
-		"signed":      r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100"),
-		"chunked":     r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked"),
-		"unsigned":    r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100"),
-		"with Expect": r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100", "Expect: 100-continue"),
-	} {
-		got := read(head + "8\r\n{\"items\"")
-		if !strings.Contains(got, "408 Request Timeout") || !strings.HasSuffix(got, `{"error":"the body took too long","code":"TIMEOUT"}`) {
-			t.Errorf("%s: got %q; want 408", name, got)
+	t.Run("half a header", func(t *testing.T) {
+		r := newRig(t, times(server.Timeouts{Header: short, Idle: time.Hour}))
+		if got, err := read(r, "GET /healthz HTTP/1.1\r\nHost: "); got != "" || !closedByServer(err) {
+			t.Errorf("got %q, %v; want the connection closed", got, err)
 		}
-	}
-	got = read(r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked") + "zz\r\n")
-	if !strings.Contains(got, "400 Bad Request") || !strings.HasSuffix(got, `"code":"BAD_BODY"}`) {
-		t.Errorf("bad chunks: got %q; want 400", got)
-	}
+	})
+	t.Run("an idle connection", func(t *testing.T) {
+		r := newRig(t, times(server.Timeouts{Header: time.Hour, Idle: short}))
+		if got := testkit.Must(read(r, r.rawHead(nil, "GET", "/healthz", nil))); !strings.HasSuffix(got, `{"ok":true}`) {
+			t.Errorf("got %q; want a response, then EOF", got)
+		}
+	})
+	t.Run("half a body", func(t *testing.T) {
+		r := newRig(t, times(server.Timeouts{Body: short, Drain: 50 * time.Millisecond, Idle: short}))
+		r.direct = true
+		alpha := r.enrol("alpha")
+		for name, head := range map[string]string{
+			"signed":      r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100"),
+			"chunked":     r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked"),
+			"unsigned":    r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100"),
+			"with Expect": r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100", "Expect: 100-continue"),
+		} {
+			got := testkit.Must(read(r, head+"8\r\n{\"items\""))
+			if !strings.Contains(got, "408 Request Timeout") || !strings.HasSuffix(got, `{"error":"the body took too long","code":"TIMEOUT"}`) {
+				t.Errorf("%s: got %q; want 408", name, got)
+			}
+		}
+	})
+	t.Run("bad chunks", func(t *testing.T) {
+		r := newRig(t, times(server.Timeouts{Drain: 50 * time.Millisecond, Idle: short}))
+		r.direct = true
+		got := testkit.Must(read(r, r.rawHead(r.enrol("alpha"), "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked")+"zz\r\n"))
+		if !strings.Contains(got, "400 Bad Request") || !strings.HasSuffix(got, `"code":"BAD_BODY"}`) {
+			t.Errorf("got %q; want 400", got)
+		}
+	})
 }
+
+// closedByServer reports whether a read that ended with err did so because the server closed
+// the connection. A server that times out before it has read anything resets the connection.
+func closedByServer(err error) bool { return err == nil || errors.Is(err, syscall.ECONNRESET) }
 
 // The body timeout must not end a long poll after its body has been read.
 func TestBodyTimeEndsWithTheBody(t *testing.T) {
@@ -183,11 +205,12 @@ func (l smallBufferListener) Accept() (net.Conn, error) {
 }
 
 func TestClientThatNeverReads(t *testing.T) {
-	r := newRig(t, times(server.Timeouts{Write: 200 * time.Millisecond, Share: 20 * time.Millisecond}),
+	r := newRig(t, times(server.Timeouts{Write: 2 * time.Second, Share: 20 * time.Millisecond}),
 		func(s *setup) {
 			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = cap8
 		})
+	r.direct = true // only the stalled pulls meet the timeout
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	fill(r, alpha, beta, 5)
 	for _, target := range []string{"/v2/relay/items?after=0", "/v1/relay/messages?after=0"} {
@@ -210,7 +233,7 @@ func TestClientThatNeverReads(t *testing.T) {
 // A host that keeps pulling without reading holds at most four pages, and other hosts can
 // still pull.
 func TestUnreadPullsAreBounded(t *testing.T) {
-	r := newRig(t, times(server.Timeouts{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
+	r := newRig(t, times(server.Timeouts{Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})

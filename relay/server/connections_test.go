@@ -45,8 +45,8 @@ func TestGeneratedParkedPolls(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random, secure, files := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1, certtest.New(t)
-			r := newRig(t, noRates, connections(4), times(server.Timeouts{Stop: time.Minute}), func(s *setup) {
-				s.Limits.MaxWaitS = 120
+			r := newRig(t, noRates, connections(4), times(server.Timeouts{Stop: testkit.Timeout}), func(s *setup) {
+				longPolls(s)
 				if secure {
 					withTLS(files)(s)
 				}
@@ -56,12 +56,11 @@ func TestGeneratedParkedPolls(t *testing.T) {
 			clients := make([]*rawClient, 40)
 			for i := range clients {
 				c := &rawClient{host: r.enrol(fmt.Sprint("host-", i)), Conn: r.dial()}
-				testkit.NoError(t, c.SetDeadline(time.Now().Add(100*time.Second)))
 				if secure {
 					c.Conn = tls.Client(c.Conn, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
 				}
 				version := []string{"HTTP/1.1", "HTTP/1.1", "HTTP/1.0", "HTTP/1.1\r\nConnection: close"}[random.IntN(4)]
-				testkit.Must(io.WriteString(c, strings.Replace(r.rawHead(c.host, "GET", "/v2/relay/items?wait=120", nil), "HTTP/1.1", version, 1)))
+				testkit.Must(io.WriteString(c, strings.Replace(r.rawHead(c.host, "GET", "/v2/relay/items?wait=3600", nil), "HTTP/1.1", version, 1)))
 				c.reader, c.closes, clients[i] = bufio.NewReader(c), version != "HTTP/1.1", c
 			}
 			for i, c := range clients[:30] {
@@ -135,7 +134,7 @@ func withTLS(files certtest.Files) func(*setup) {
 func TestStalledClientsMakeWayForOthers(t *testing.T) {
 	for _, stage := range []string{"silent", "header", "body", "response"} {
 		t.Run(stage, func(t *testing.T) {
-			r := newRig(t, connections(3), times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
+			r := newRig(t, connections(3), times(server.Timeouts{Header: time.Hour}))
 			r.direct = true
 			alpha := r.enrol("alpha")
 			fill(r, alpha, alpha, 4)
@@ -162,7 +161,7 @@ func TestHeaderOfManyLinesIsRefused(t *testing.T) {
 
 // Stalled uploads and unread pages use up the budgets for large requests.
 func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
-	r := newRig(t, noRates, times(server.Timeouts{Share: 20 * time.Millisecond, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+	r := newRig(t, noRates, times(server.Timeouts{Share: 20 * time.Millisecond}), func(s *setup) {
 		s.Limits.BodyBytesInFlight = 2 << 20
 	})
 	sender, target := r.enrol("sender"), r.enrol("target")
@@ -202,9 +201,8 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 		"chunked":      {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n", size)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, noRates, times(server.Timeouts{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
+			r := newRig(t, noRates, times(server.Timeouts{Share: 100 * time.Millisecond}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
 			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
-			testkit.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 			testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
 			testkit.WaitUntil(t, "the upload has its memory", func() bool { return !r.server.CanUpload(size) })
 			testkit.WaitUntil(t, "another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })

@@ -1,15 +1,18 @@
 package server_test
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net"
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
+	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -107,18 +110,33 @@ func TestFrontOpens(t *testing.T) {
 }
 
 func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
-	r, f := newRig(t), newFrontWith(t, server.FrontOptions{Linger: 2 * time.Second})
-	f.front.Open(r.server)
-	f.BeginStop()
-	testkit.WaitUntil(t, "/readyz fails", func() bool {
-		status, _, text := f.sendRequest("GET", "/readyz", nil)
-		return status == 503 && strings.Contains(text, "the replica is stopping")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const rate, buffer = 1 << 20, 64 << 10
+		r, _ := slowRig(t, rate, buffer)
+		front, link := server.NewFront(server.FrontOptions{Linger: 2 * time.Second}), slowlink.New(rate, buffer)
+		front.Open(r.server)
+		s := relaytest.Serve(t, relaytest.AnyPort, func(ctx context.Context, l net.Listener) error {
+			l.Close()
+			return front.Serve(ctx, link)
+		})
+		client := &http.Client{Transport: &http.Transport{DialContext: link.Dial}}
+		defer client.CloseIdleConnections()
+		get := func(path string) (*http.Response, string) {
+			resp := testkit.Must(client.Get(s.URL + path))
+			defer resp.Body.Close()
+			return resp, string(testkit.Must(io.ReadAll(resp.Body)))
+		}
+
+		s.BeginStop()
+		synctest.Wait()
+		resp, text := get("/readyz")
+		testkit.Equal(t, "status of /readyz", resp.StatusCode, 503)
+		testkit.Contains(t, "body of /readyz", text, "the replica is stopping")
+		if resp, _ := get("/v2/relay/info"); resp.StatusCode != 200 || !resp.Close {
+			t.Errorf("got %d, close %t; want 200 on a connection that closes", resp.StatusCode, resp.Close)
+		}
 	})
-	resp := testkit.Must(http.Get(f.URL + "/v2/relay/info"))
-	defer resp.Body.Close()
-	if resp.StatusCode != 200 || !resp.Close {
-		t.Errorf("got %d, close %t; want 200 on a connection that closes", resp.StatusCode, resp.Close)
-	}
 }
 
 // The Front closes the connection of a client that never finishes its request. If only the
@@ -129,20 +147,21 @@ func TestFrontIsBounded(t *testing.T) {
 		"body never comes": "POST /v2/relay/items HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n",
 		"head never ends":  "GET /readyz HTTP/1.1\r\nHost: x\r\n",
 	} {
-		times := server.Timeouts{Drain: 20 * time.Millisecond, Header: time.Minute}
+		times := server.Timeouts{Drain: 20 * time.Millisecond, Header: time.Hour}
 		if name == "head never ends" {
-			times.Header = 500 * time.Millisecond // long enough for a busy machine to read what was sent
+			times.Header = 200 * time.Millisecond
 		}
 		f := newFront(t, times)
 		c := testkit.Must(net.Dial("tcp", f.Addr))
-		testkit.NoError(t, c.SetDeadline(time.Now().Add(15*time.Second)))
+		testkit.NoError(t, c.SetDeadline(time.Now().Add(testkit.Timeout)))
 		testkit.Must(io.WriteString(c, head))
 		text, err := io.ReadAll(c) // ends when the front closes it
-		if err != nil {
+		if !closedByServer(err) {
 			t.Errorf("%s: got %v; want the end of the connection", name, err)
 		}
-		if name == "body never comes" && !strings.HasPrefix(string(text), "HTTP/1.1 503 ") {
-			t.Errorf("%s: got %q; want 503", name, text)
+		if name == "body never comes" {
+			testkit.Succeeds(t, name, err)
+			testkit.HasPrefix(t, name, string(text), "HTTP/1.1 503 ")
 		}
 		c.Close()
 	}

@@ -60,7 +60,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 	} {
 		c.slow.Lock()
 		release := sync.OnceFunc(c.slow.Unlock)
-		defer time.AfterFunc(20*time.Second, release).Stop()
+		defer time.AfterFunc(testkit.Timeout, release).Stop()
 		testkit.WaitUntil(t, "the check is held", func() bool { r.call(nil, "GET", "/readyz", nil); return c.slow.waiting.Load() > 0 })
 		var requests sync.WaitGroup
 		for range 20 {

@@ -16,7 +16,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-const wait25 = "/v2/relay/items?after=0&wait=25"
+// waitAnHour is a long poll that no test outlasts, on a rig with longPolls.
+const waitAnHour = "/v2/relay/items?after=0&wait=3600"
+
+// longPolls is a rig option that lets a poll wait for an hour, so that only the event under
+// test can end it.
+func longPolls(s *setup) { s.Limits.MaxWaitS = 3600 }
 
 // fullPage asks for more than the default page.
 const fullPage = "/v2/relay/items?max_bytes=8388608"
@@ -30,53 +35,48 @@ func (r *rig) poll(h *wiretest.Host, target string) <-chan *reply {
 }
 
 func TestLongPollIsWokenByAPush(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, longPolls)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // capped at the maximum wait
 	r.wantLongPolls(1)
 	r.mustPush(alpha, mail(alpha, beta))
-	testkit.Equal(t, "items", len((<-done).page().Items), 1)
-	testkit.Equal(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
+	testkit.Equal(t, "items", len(testkit.Receive(t, "the poll", done).page().Items), 1)
+	testkit.Equal(t, "items when mail is already queued", len(r.call(beta, "GET", waitAnHour, nil).page().Items), 1)
 	r.wantLongPolls(0)
 }
 
 func TestLongPollsOfAKeyAreBounded(t *testing.T) {
-	r := newRig(t, limits(func(l *relay.Limits) { l.PollsPerKey = 2 }))
+	r := newRig(t, longPolls, limits(func(l *relay.Limits) { l.PollsPerKey = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	one, two := r.poll(beta, wait25), r.poll(beta, wait25)
+	one, two := r.poll(beta, waitAnHour), r.poll(beta, waitAnHour)
 	r.wantLongPolls(2)
-	testkit.Equal(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
-	other := r.poll(alpha, wait25)
+	testkit.Equal(t, "a third", len(r.call(beta, "GET", waitAnHour, nil).page().Items), 0)
+	other := r.poll(alpha, waitAnHour)
 	r.wantLongPolls(3)
 	r.mustPush(alpha, mail(alpha, beta))
-	testkit.Equal(t, "one", len((<-one).page().Items), 1)
-	testkit.Equal(t, "two", len((<-two).page().Items), 1)
+	testkit.Equal(t, "one", len(testkit.Receive(t, "the poll", one).page().Items), 1)
+	testkit.Equal(t, "two", len(testkit.Receive(t, "the poll", two).page().Items), 1)
 	r.mustPush(beta, mail(beta, alpha))
-	testkit.Equal(t, "the other", len((<-other).page().Items), 1)
+	testkit.Equal(t, "the other", len(testkit.Receive(t, "the poll", other).page().Items), 1)
 }
 
-// The stop allows requests more time than the poll's own wait, so a poll that is not ended
-// would respond only after that wait.
+// The stop gives requests an hour to finish, so it must end the poll itself.
 func TestLongPollsEndAtAStop(t *testing.T) {
-	const wait = testkit.Timeout / 2
-	r := newRig(t, times(server.Timeouts{Stop: testkit.Timeout}), limits(func(l *relay.Limits) { l.MaxWaitS = int64(wait.Seconds()) }))
+	r := newRig(t, longPolls, times(server.Timeouts{Stop: time.Hour}))
 	beta := r.enrol("beta")
-	start := time.Now()
-	done := r.poll(beta, fmt.Sprint("/v2/relay/items?after=0&wait=", wait.Seconds()))
+	done := r.poll(beta, waitAnHour)
 	r.wantLongPolls(1)
+	r.serving.BeginStop()
+	testkit.Equal(t, "items", len(testkit.Receive(t, "the poll", done).page().Items), 0)
 	r.serving.Stop()
-	testkit.Equal(t, "items", len((<-done).page().Items), 0)
-	if took := time.Since(start); took >= wait {
-		t.Errorf("the stop took %v; want it to end the poll before its wait of %v", took, wait)
-	}
 }
 
 func TestClientThatGoesAwayFreesItsPoll(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, longPolls)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for _, body := range []any{nil, "with a body"} {
 		ctx, leave := context.WithCancel(t.Context())
-		q := r.request(beta, "GET", wait25, body).WithContext(ctx)
+		q := r.request(beta, "GET", waitAnHour, body).WithContext(ctx)
 		done := make(chan error, 1)
 		go func() {
 			_, err := r.client.Do(q)
@@ -93,32 +93,32 @@ func TestClientThatGoesAwayFreesItsPoll(t *testing.T) {
 }
 
 func TestRevokedWhileItPolls(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, longPolls)
 	beta := r.enrol("beta")
-	done := r.poll(beta, wait25)
+	done := r.poll(beta, waitAnHour)
 	r.wantLongPolls(1)
 	testkit.Must(r.Relay.RevokeHost(t.Context(), beta.Pub(), relay.Action{Actor: "test"}))
-	(<-done).wantStatus(401)
+	testkit.Receive(t, "the poll", done).wantStatus(401)
 }
 
 func TestBlockedWhileItPolls(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, longPolls)
 	beta := r.enrol("beta")
-	done := r.poll(beta, wait25)
+	done := r.poll(beta, waitAnHour)
 	r.wantLongPolls(1)
 	if _, err := r.Relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Action{Actor: "test", Reason: "it floods the others"}); err != nil {
 		t.Fatal(err)
 	}
-	(<-done).wantStatus(401).wantBody(`{"error":"it floods the others","code":"DENIED"}`)
+	testkit.Receive(t, "the poll", done).wantStatus(401).wantBody(`{"error":"it floods the others","code":"DENIED"}`)
 }
 
 func TestEpochChangesWhileItPolls(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, longPolls)
 	beta := r.enrol("beta")
-	done := r.poll(beta, wait25+"&epoch="+r.epoch())
+	done := r.poll(beta, waitAnHour+"&epoch="+r.epoch())
 	r.wantLongPolls(1)
 	epoch := testkit.Must(r.Relay.RotateEpoch(t.Context(), "test", "test"))
-	(<-done).wantStatus(409).wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
+	testkit.Receive(t, "the poll", done).wantStatus(409).wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 }
 
 // A pull that waited would also get an empty page, so the test checks the time waited.
@@ -139,14 +139,14 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 
 // A poll starts while memory is free and wakes with a page that no longer fits.
 func TestLongPollWakesWithoutMemory(t *testing.T) {
-	r := newRig(t, times(server.Timeouts{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
+	r := newRig(t, longPolls, times(server.Timeouts{Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	fill(r, alpha, beta, 5)
 	head := r.call(beta, "GET", fullPage, nil).page().Items[4].Seq
-	done := r.poll(beta, fmt.Sprintf("/v2/relay/items?after=%d&wait=25", head))
+	done := r.poll(beta, fmt.Sprintf("/v2/relay/items?after=%d&wait=3600", head))
 	r.wantLongPolls(1)
 	for range 4 { // all the pages that one host may hold
 		c := r.dial()
@@ -156,5 +156,5 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 		defer c.Close()
 	}
 	r.mustPush(alpha, mail(alpha, beta))
-	(<-done).wantStatus(503, "BUSY")
+	testkit.Receive(t, "the poll", done).wantStatus(503, "BUSY")
 }

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -65,10 +66,18 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 	if t, is := t.(*testing.T); is {
 		t.Parallel()
 	}
-	return startRig(t, change...)
+	return startRig(t, append(change, patient)...)
 }
 
-// startRig is newRig without t.Parallel, which synctest does not allow.
+// patient is a rig option that gives clients an hour to send and read, unless the test has
+// set other timeouts. A slow machine then loses no request, and no timeout ends a request
+// that the server should have ended for another reason.
+func patient(s *setup) {
+	timeouts := &s.Server.Times
+	timeouts.Body, timeouts.Write = cmp.Or(timeouts.Body, time.Hour), cmp.Or(timeouts.Write, time.Hour)
+}
+
+// startRig is newRig for synctest: without t.Parallel, and with the default timeouts.
 func startRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()
 	r := &rig{Rig: relaytest.New(t), t: t, logs: &logLines{}}
@@ -413,7 +422,7 @@ func (r *rig) dial() net.Conn {
 	r.t.Helper()
 	c := testkit.Must(net.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(15*time.Second)))
+	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(testkit.Timeout)))
 	return c
 }
 

@@ -20,7 +20,7 @@ func TestStopIsBounded(t *testing.T) {
 	c := r.dial()
 	testkit.Must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
 	b := make([]byte, 1)
-	testkit.Must(c.Read(b)) // the server now waits up to 30 s for the body
+	testkit.Must(c.Read(b)) // the server now waits up to an hour for the body
 	r.serving.Stop()
 	io.Copy(io.Discard, c) // returns when the server closes the connection
 }

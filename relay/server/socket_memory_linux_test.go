@@ -47,7 +47,7 @@ func (r *rig) dialSlowReader() net.Conn {
 	}}
 	c := testkit.Must(dialer.Dial("tcp", r.addr))
 	r.t.Cleanup(func() { c.Close() })
-	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(time.Minute)))
+	testkit.NoError(r.t, c.SetDeadline(time.Now().Add(testkit.Timeout)))
 	return c
 }
 
@@ -66,7 +66,7 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := certtest.New(t)
-			r := newRig(t, noRates, connections(limit), times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+			r := newRig(t, noRates, connections(limit), times(server.Timeouts{Header: time.Hour}), func(s *setup) {
 				if tc.isTLS {
 					withTLS(files)(s)
 				}
@@ -116,11 +116,10 @@ func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 
 // The kernel would enlarge the receive buffer during fast uploads, and later fill it.
 func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
-	r := newRig(t, noRates, times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
+	r := newRig(t, noRates, times(server.Timeouts{Header: time.Hour}))
 	alpha := r.enrol("alpha")
 	fill(r, alpha, alpha, 8)
 	c := r.dial()
-	testkit.NoError(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
 	body, client := padded(4<<20), &rawClient{host: alpha, reader: bufio.NewReader(c)}
 	upload := r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprint("Content-Length: ", len(body))) + string(body)
 	testkit.Must(io.WriteString(c, upload))

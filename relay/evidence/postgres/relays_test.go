@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // counting is a sink that counts how often it receives each event.
@@ -64,10 +65,10 @@ func wait(t *testing.T, sink *counting) {
 	t.Helper()
 	select {
 	case <-sink.done:
-	case <-time.After(2 * time.Minute):
+	case <-time.After(testkit.Timeout):
 		sink.mu.Lock()
 		defer sink.mu.Unlock()
-		t.Fatalf("after two minutes: got %d events in the sink; want %d", len(sink.seen), sink.all)
+		t.Fatalf("timed out: got %d events in the sink; want %d", len(sink.seen), sink.all)
 	}
 }
 

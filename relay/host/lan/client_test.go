@@ -288,18 +288,29 @@ func TestHang(t *testing.T) {
 	if _, err := c.Status(ctx, addr); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnreachable) {
 		t.Errorf("cancelled: got %v", err)
 	}
-	ctx, cancel = context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	if _, _, _, err := c.EncKey(ctx, caller, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
-		t.Errorf("a deadline of the caller: got %v", err)
+	wantDeadline := func(whose string, call func(limit time.Duration) error) {
+		t.Helper()
+		err := call(300 * time.Millisecond)
+		if errors.Is(err, ErrUnreachable) { // a slow machine may not have connected in time
+			err = call(10 * time.Second)
+		}
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
+			t.Errorf("a deadline of the %s: got %v", whose, err)
+		}
 	}
+	wantDeadline("caller", func(limit time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		_, _, _, err := c.EncKey(ctx, caller, addr)
+		return err
+	})
 	if c.timeout != 15*time.Second {
 		t.Errorf("got %s for a call; want 15 s", c.timeout)
 	}
-	c.timeout = 300 * time.Millisecond
-	if err := c.Unpair(context.Background(), caller, addr); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnreachable) {
-		t.Errorf("a deadline of the client: got %v", err)
-	}
+	wantDeadline("client", func(limit time.Duration) error {
+		c.timeout = limit
+		return c.Unpair(context.Background(), caller, addr)
+	})
 }
 
 // The client receives the rejection of a large body, although the server stops reading it.

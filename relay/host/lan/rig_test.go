@@ -226,7 +226,8 @@ func (r *rig) dial(text string) net.Conn {
 		r.Fatal(err)
 	}
 	r.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	// The deadline comes just before the server would stop waiting for a body.
+	if err := conn.SetDeadline(time.Now().Add(bodyGrace - time.Second)); err != nil {
 		r.Fatal(err)
 	}
 	if _, err := io.WriteString(conn, text); err != nil {

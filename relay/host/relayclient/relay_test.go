@@ -169,11 +169,7 @@ func TestLongPoll(t *testing.T) {
 		done <- pulled{p, err}
 	}
 	waits := func(polls int) {
-		look := time.NewTicker(time.Millisecond)
-		defer look.Stop()
-		for testkit.Must(r.Relay.Status(t.Context())).LongPolls != polls {
-			<-look.C
-		}
+		testkit.WaitUntil(t, fmt.Sprint(polls, " long polls wait"), func() bool { return r.Relay.LongPolls() == polls })
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	go poll(ctx)

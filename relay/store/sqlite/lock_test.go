@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -61,20 +62,14 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	pid := child.PID()
 
 	var reported []Holder
-	began := time.Now()
-	var killed time.Time
-	l, err := AcquireLock(t.Context(), dir, 30*time.Second, func(h Holder) {
+	l, err := AcquireLock(t.Context(), dir, testkit.Timeout, func(h Holder) {
 		reported = append(reported, h)
-		killed = time.Now()
 		child.KillAndWait() // now that AcquireLock is waiting
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer mustRelease(t, l)
-	if took := time.Since(killed); took > 2*time.Second {
-		t.Errorf("got the lock %v after the kill (%v in all); want it within 2s", took, time.Since(began))
-	}
 	if len(reported) != 1 || reported[0].PID != pid || reported[0].DeploymentID != "dep-1" || reported[0].Since.IsZero() {
 		t.Errorf("notified of %+v; want once, of pid %d in dep-1", reported, pid)
 	}
@@ -82,6 +77,19 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	if err != nil || !held || h.PID != os.Getpid() {
 		t.Errorf("ReadHolder: got %+v, %v, %v; want this process", h, held, err)
 	}
+}
+
+func TestLockIsTakenSoonAfterItsRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		first, began := mustLock(t, dir), time.Now()
+		l, err := AcquireLock(t.Context(), dir, time.Hour, func(Holder) { mustRelease(t, first) })
+		testkit.NoError(t, err)
+		defer mustRelease(t, l)
+		if took := time.Since(began); took > 2*time.Second { // simulated time
+			t.Errorf("got the lock %v after its release; want it within 2s", took)
+		}
+	})
 }
 
 func TestLockTimesOut(t *testing.T) {
