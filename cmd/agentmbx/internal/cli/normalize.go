@@ -59,7 +59,7 @@ func normalizeFlags(cmd *cobra.Command) error {
 			placeholder = "name" // case-sensitive, even if it looks like a ULID
 		}
 		clean, err := normalizeValue(placeholder, value)
-		if words := choicesOf(cmd)[f.Name]; words != nil && f.Name != "op" { // connect.LogOp checks --op
+		if words := choicesOf(cmd)[f.Name]; words != nil && f.Name != "op" { // connect.LogCommand checks --op
 			clean, err = input.Choice(value, words...)
 		}
 		if err == nil {

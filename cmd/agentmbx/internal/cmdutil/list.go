@@ -29,21 +29,21 @@ type Listing struct {
 
 // BindListing adds the paging and format flags of an admin list to a command.
 func BindListing(cmd *cobra.Command, cursor string) *Listing {
-	f := &Listing{Cursor: cursor}
-	cmd.Flags().IntVar(&f.Limit, "limit", 50, "maximum `number` of rows")
-	cmd.Flags().BoolVar(&f.All, "all", false, "list every row")
-	cmd.Flags().StringVar(&f.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
-	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object per line")
+	l := &Listing{Cursor: cursor}
+	cmd.Flags().IntVar(&l.Limit, "limit", 50, "maximum `number` of rows")
+	cmd.Flags().BoolVar(&l.All, "all", false, "list every row")
+	cmd.Flags().StringVar(&l.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
+	cmd.Flags().BoolVar(&l.JSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&l.JSONLines, "json-lines", false, "print one JSON object per line")
 	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")
 	cmd.MarkFlagsMutuallyExclusive("limit", "all")
-	Check(cmd, func([]string) error { return f.checkLimit() })
-	return f
+	Check(cmd, func([]string) error { return l.checkLimit() })
+	return l
 }
 
-func (f *Listing) checkLimit() error {
-	if f.Limit < 1 || f.Limit > admin.MaxPage {
-		return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", f.Limit, admin.MaxPage))
+func (l *Listing) checkLimit() error {
+	if l.Limit < 1 || l.Limit > admin.MaxPage {
+		return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", l.Limit, admin.MaxPage))
 	}
 	return nil
 }

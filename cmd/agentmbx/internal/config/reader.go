@@ -280,8 +280,8 @@ func isBlank(st Setting, text string) bool {
 	return true
 }
 
-// Location is like Read, but ignores the errors that cannot affect where the store is.
-func (r *Reader) Location() (Settings, error) {
+// ReadLocation is like Read, but ignores the errors that cannot affect where the store is.
+func (r *Reader) ReadLocation() (Settings, error) {
 	s, faults := r.ReadAll()
 	kind := r.sources["store_dir"].kind
 	isDefault := kind == "default" || kind == "platform"

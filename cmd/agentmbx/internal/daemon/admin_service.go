@@ -54,12 +54,12 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
-	if x := serve.live; x != nil {
-		o.Reload = func() ([]string, []string, error) { return x.reload(false) }
-		o.PlanReload = func() ([]string, []string, error) { return x.reload(true) }
-		o.Diagnostics = x.diagnostics
-		o.StoreTraces, o.NewStore = storage.Locate(x.configured).FindTraces(pub, log), s.Platform.Init
-		o.BackupSettings = func() map[string]string { return BackupSettings(x.currentSettings()) }
+	if lr := serve.live; lr != nil {
+		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
+		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
+		o.Diagnostics = lr.diagnostics
+		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
+		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
 	}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)

@@ -33,8 +33,8 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	if err != nil || tcp == nil {
 		return &adminServer{}, err
 	}
-	d := &adminServer{tcp: tcp}
-	return d, d.probeAddress(s)
+	a := &adminServer{tcp: tcp}
+	return a, a.probeAddress(s)
 }
 
 // newTCPServer configures the admin API's TCP server. It returns nil if that is disabled.
@@ -79,8 +79,8 @@ func adminAddressClashes(s config.Settings) bool {
 // probeAddress briefly binds the admin address, so that an unusable one stops the start
 // before a store is created. If a store exists, a busy port is tolerated because the
 // previous relay may still hold it.
-func (d *adminServer) probeAddress(s config.Settings) error {
-	l, err := d.tcp.Listen()
+func (a *adminServer) probeAddress(s config.Settings) error {
+	l, err := a.tcp.Listen()
 	if err == nil {
 		return l.Close()
 	}
@@ -91,60 +91,60 @@ func (d *adminServer) probeAddress(s config.Settings) error {
 }
 
 // setMetricsHandler makes the admin API serve metrics with h, which may be nil.
-func (d *adminServer) setMetricsHandler(h http.Handler) {
-	if d.tcp != nil {
-		d.tcp.Metrics = h
+func (a *adminServer) setMetricsHandler(h http.Handler) {
+	if a.tcp != nil {
+		a.tcp.Metrics = h
 	}
 }
 
-func (d *adminServer) setTokens(s config.AdminSettings) {
-	if d.tcp != nil {
-		d.tcp.SetTokens(s.Token, s.ReadOnlyToken)
+func (a *adminServer) setTokens(s config.AdminSettings) {
+	if a.tcp != nil {
+		a.tcp.SetTokens(s.Token, s.ReadOnlyToken)
 	}
 }
 
-func (d *adminServer) listen(svc admin.API, r *relay.Relay) (err error) {
-	if d.tcp == nil {
+func (a *adminServer) listen(svc admin.API, r *relay.Relay) (err error) {
+	if a.tcp == nil {
 		return nil
 	}
-	d.tcp.Service, d.tcp.NamedTokens = svc, r.VerifyAdminToken
-	if d.listener, err = d.tcp.Listen(); err != nil {
+	a.tcp.Service, a.tcp.NamedTokens = svc, r.VerifyAdminToken
+	if a.listener, err = a.tcp.Listen(); err != nil {
 		return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
 	}
 	return nil
 }
 
-func (d *adminServer) serve(ctx context.Context, spare *spareFiles) error {
-	if d.listener == nil {
+func (a *adminServer) serve(ctx context.Context, spare *spareFiles) error {
+	if a.listener == nil {
 		return nil
 	}
-	return d.tcp.Serve(ctx, spare.watchAdmin(d.listener, "the admin API"))
+	return a.tcp.Serve(ctx, spare.watchAdmin(a.listener, "the admin API"))
 }
 
-func (d *adminServer) close() error {
-	if d.listener == nil {
+func (a *adminServer) close() error {
+	if a.listener == nil {
 		return nil
 	}
-	return d.listener.Close()
+	return a.listener.Close()
 }
 
 // addressText describes the admin API's TCP address and tokens. It returns "" if there is
 // no listener.
-func (d *adminServer) addressText() string {
-	if d.listener == nil {
+func (a *adminServer) addressText() string {
+	if a.listener == nil {
 		return ""
 	}
 	scheme, tokens := "http", "named tokens"
-	if d.tcp.CertFile != "" {
+	if a.tcp.CertFile != "" {
 		scheme = "https"
 	}
 	switch none := (api.TokenHash{}); {
-	case d.tcp.Token != none && d.tcp.ReadOnlyToken != none:
+	case a.tcp.Token != none && a.tcp.ReadOnlyToken != none:
 		tokens = "full and read-only tokens"
-	case d.tcp.Token != none:
+	case a.tcp.Token != none:
 		tokens += " and a full token"
-	case d.tcp.ReadOnlyToken != none:
+	case a.tcp.ReadOnlyToken != none:
 		tokens += " and a read-only token"
 	}
-	return fmt.Sprintf("%s://%s (%s)", scheme, d.listener.Addr(), tokens)
+	return fmt.Sprintf("%s://%s (%s)", scheme, a.listener.Addr(), tokens)
 }

@@ -34,37 +34,37 @@ func RelayName(url string, key wire.PublicKey) string {
 
 // recordStart records the start in the store and recovers the alert deliveries that the
 // previous process left unfinished. Failures are logged and do not stop the relay.
-func (x *liveRelay) recordStart(ctx context.Context) {
+func (lr *liveRelay) recordStart(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if err := x.admin.Started(ctx); err != nil {
-		x.log.Error("cannot record the start in the store; a crash of this run will not raise an alert", "err", err)
+	if err := lr.admin.Started(ctx); err != nil {
+		lr.log.Error("cannot record the start in the store; a crash of this run will not raise an alert", "err", err)
 	}
-	if _, err := x.dispatcher.Recover(ctx); err != nil {
-		x.log.Error("cannot recover interrupted alert deliveries; will retry before sending alerts", "err", err)
+	if _, err := lr.dispatcher.Recover(ctx); err != nil {
+		lr.log.Error("cannot recover interrupted alert deliveries; will retry before sending alerts", "err", err)
 	}
 	var channels []string
-	for _, c := range x.alerts.Channels {
+	for _, c := range lr.alerts.Channels {
 		channels = append(channels, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
 	}
 	if len(channels) > 0 {
-		x.log.Info("alerts are enabled", "channels", strings.Join(channels, ", "))
+		lr.log.Info("alerts are enabled", "channels", strings.Join(channels, ", "))
 	}
 }
 
 // recordStop records a clean shutdown. Without that record, the next start reports a crash.
-func (x *liveRelay) recordStop() {
+func (lr *liveRelay) recordStop() {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
-	if err := x.admin.Stopped(ctx); err != nil {
-		x.log.Error("cannot record the shutdown in the store; the next start will report a crash", "err", err)
+	if err := lr.admin.Stopped(ctx); err != nil {
+		lr.log.Error("cannot record the shutdown in the store; the next start will report a crash", "err", err)
 	}
 }
 
 // alertFailure sends an alert for the error that ends the relay.
-func (x *liveRelay) alertFailure(ctx context.Context, err error) {
-	if marker := newAlertMarker("exit", x.log); marker.due() {
-		x.admin.Failed(ctx, err)
+func (lr *liveRelay) alertFailure(ctx context.Context, err error) {
+	if marker := newAlertMarker("exit", lr.log); marker.due() {
+		lr.admin.Failed(ctx, err)
 		marker.recordSent()
 	}
 }
@@ -79,9 +79,9 @@ type startAlarm struct {
 	marker     alertMarker
 }
 
-func (b *starter) newStartAlarm() startAlarm {
-	dispatcher := delivery.New(delivery.Options{Settings: b.alerts, Relay: RelayName(b.s.PublicURL, wire.PublicKey{}), Log: b.log})
-	return startAlarm{dispatcher, time.Now(), newAlertMarker("start", b.log)}
+func (s *starter) newStartAlarm() startAlarm {
+	dispatcher := delivery.New(delivery.Options{Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, wire.PublicKey{}), Log: s.log})
+	return startAlarm{dispatcher, time.Now(), newAlertMarker("start", s.log)}
 }
 
 // raise is called after each failed attempt. why must be safe to show publicly.
@@ -96,20 +96,20 @@ func (a startAlarm) raise(ctx context.Context, why string) {
 
 // reportKeyMismatch stores an alert about a start with the wrong key. The relay sends it
 // when it next starts with the right key.
-func (b *starter) reportKeyMismatch(ctx context.Context) {
+func (s *starter) reportKeyMismatch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	location := storage.Locate(b.s)
+	location := storage.Locate(s.settings)
 	if exists, err := location.Available(ctx); err == nil && !exists {
 		return // the mismatch is with a backup, not a store
 	}
-	key, _, err := storage.ReadKey(b.s, storage.KeyExisting)
+	key, _, err := storage.ReadKey(s.settings, storage.KeyExisting)
 	if err == nil {
 		err = location.RecordKeyMismatch(ctx, key.Public())
 	}
 	if err != nil {
-		b.log.Warn("cannot store a key-mismatch alert", "err", err)
+		s.log.Warn("cannot store a key-mismatch alert", "err", err)
 		return
 	}
-	b.log.Info("a key-mismatch alert will be sent when the relay starts with the correct key")
+	s.log.Info("a key-mismatch alert will be sent when the relay starts with the correct key")
 }

@@ -30,18 +30,18 @@ func readSettings(reader *config.Reader) (config.Settings, error) {
 
 // readAuthority returns the configured and the stored authority. Without a setting, it
 // refuses a stored authority that the remaining settings cannot enforce.
-func (b *starter) readAuthority(ctx context.Context, st store.Store) (*relay.AuthorityState, error) {
+func (s *starter) readAuthority(ctx context.Context, st store.Store) (*relay.AuthorityState, error) {
 	stored, err := storeio.View(ctx, st, relay.ReadAuthority)
 	if err != nil {
 		return nil, fmt.Errorf("read the stored authority: %w", err)
 	}
-	s, a := b.s, b.s.Accounts
-	if stored.Private() && a.Authority == relay.AuthorityHostKey && b.reader.AuthorityPredates(s.StoreDir, stored.Since) {
-		b.log.Warn("ignoring authority: host-key, because the settings file is older than the switch to " + stored.Name + "; to open the relay, save the file again and restart")
-	} else if b.reader.AuthorityIsSet() {
+	settings, a := s.settings, s.settings.Accounts
+	if stored.Private() && a.Authority == relay.AuthorityHostKey && s.reader.AuthorityPredates(settings.StoreDir, stored.Since) {
+		s.log.Warn("ignoring authority: host-key, because the settings file is older than the switch to " + stored.Name + "; to open the relay, save the file again and restart")
+	} else if s.reader.AuthorityIsSet() {
 		return &relay.AuthorityState{Stored: stored, Configured: relay.StoredAuthority{Name: a.Authority, Issuer: a.Issuer, DenyList: a.DenyURL != ""}}, nil
 	}
-	return &relay.AuthorityState{Stored: stored}, checkEnforces(s, stored)
+	return &relay.AuthorityState{Stored: stored}, checkEnforces(settings, stored)
 }
 
 // checkEnforces is for settings that lack MBX_RELAY_AUTHORITY, so that the stored authority
@@ -60,21 +60,21 @@ func checkEnforces(s config.Settings, stored relay.StoredAuthority) error {
 }
 
 // logAuthority warns about a relay that is open, or private only because its store remembers that.
-func (x *liveRelay) logAuthority() {
-	switch s := x.relay.AuthorityState(); {
+func (lr *liveRelay) logAuthority() {
+	switch s := lr.relay.AuthorityState(); {
 	case s.Stored.Private() && s.Configured.Name == "":
-		x.log.Warn("MBX_RELAY_AUTHORITY is not set; enforcing the authority that the store remembers", "authority", s.Stored.String())
+		lr.log.Warn("MBX_RELAY_AUTHORITY is not set; enforcing the authority that the store remembers", "authority", s.Stored.String())
 	case s.Stored.Private() && s.Configured.Name != s.Stored.Name:
-		x.log.Warn("MBX_RELAY_AUTHORITY takes effect once no running replica has the current authority", "setting", s.Configured.Name, "current", s.Stored.Name)
-	case x.s.OpenEnrolmentWarning() != "":
-		x.log.Warn("enrolment is open to anyone", "why", x.s.OpenEnrolmentWarning())
+		lr.log.Warn("MBX_RELAY_AUTHORITY takes effect once no running replica has the current authority", "setting", s.Configured.Name, "current", s.Stored.Name)
+	case lr.settings.OpenEnrolmentWarning() != "":
+		lr.log.Warn("enrolment is open to anyone", "why", lr.settings.OpenEnrolmentWarning())
 	}
 }
 
 // agreedSettings omits an authority that is not set, because this replica follows the store.
-func (x *liveRelay) agreedSettings() map[string]string {
-	values := x.currentSettings().Agreed()
-	if x.relay.AuthorityState().Configured.Name == "" {
+func (lr *liveRelay) agreedSettings() map[string]string {
+	values := lr.currentSettings().Agreed()
+	if lr.relay.AuthorityState().Configured.Name == "" {
 		delete(values, "MBX_RELAY_AUTHORITY")
 	}
 	return values

@@ -24,18 +24,18 @@ func newHeapFloor() (pieces [32][]byte) {
 }
 
 // applyMemory sets the limits of the whole process, and returns those now in effect.
-func (b *starter) applyMemory(m config.MemorySettings) relay.Memory {
+func (s *starter) applyMemory(m config.MemorySettings) relay.Memory {
 	if m.ContainerErr != nil {
-		b.log.Warn("cannot read the container's memory limit: set MBX_RELAY_MEMORY", "assumed", display.Size(m.Bytes), "err", m.ContainerErr)
+		s.log.Warn("cannot read the container's memory limit: set MBX_RELAY_MEMORY", "assumed", display.Size(m.Bytes), "err", m.ContainerErr)
 	}
 	if m.NeededBytes > m.Bytes {
-		b.log.Warn("the relay may exceed its memory under load: give it more, or unset limits.body_bytes_in_flight, limits.polls and limits.rate_keys",
+		s.log.Warn("the relay may exceed its memory under load: give it more, or unset limits.body_bytes_in_flight, limits.polls and limits.rate_keys",
 			"memory", display.Size(m.Bytes), "needed", display.Size(m.NeededBytes))
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(m.GoLimit)
 	}
 	m.GoLimit = debug.SetMemoryLimit(-1)
-	b.front.LimitConnections(int(m.Connections))
+	s.front.LimitConnections(int(m.Connections))
 	return m.Memory
 }

@@ -16,8 +16,8 @@ import (
 
 // mergeBucket calls [admin.MergeBucket] if there is a bucket. It must precede every read of the
 // store's policies. began is a time before the store was opened.
-func (b *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
-	bucket := b.s.Offsite(key.Public())
+func (s *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
+	bucket := s.settings.Offsite(key.Public())
 	if bucket == nil {
 		return nil
 	}
@@ -25,15 +25,15 @@ func (b *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.Pr
 	var setting embedded.Setting
 	if err := st.View(ctx, func(r store.Reader) (err error) {
 		if in, err = r.Info(); err == nil {
-			setting, err = offlineEvidence(r, b.s)
+			setting, err = offlineEvidence(r, s.settings)
 		}
 		return err
 	}); err != nil {
 		return err
 	}
-	b.reportProgress("the store is being compared with the bucket")
+	s.reportProgress("the store is being compared with the bucket")
 	created := in.CreatedAt.UnixMilli() >= began.UnixMilli()
-	r := relay.Detached(relay.Options{Store: st, Key: key, Limits: b.s.Limits, Observers: observers(setting), Log: log})
-	return admin.MergeBucket(ctx, admin.MergeOptions{Relay: r, Store: st, Dir: b.s.StoreDir, Key: key, Log: log, Bucket: bucket,
-		Init: b.s.Platform.Init, ReadOnly: b.s.S3.ReadOnly, Replaced: created && !strings.HasSuffix(keySource, relay.NewKeySuffix)})
+	r := relay.Detached(relay.Options{Store: st, Key: key, Limits: s.settings.Limits, Observers: observers(setting), Log: log})
+	return admin.MergeBucket(ctx, admin.MergeOptions{Relay: r, Store: st, Dir: s.settings.StoreDir, Key: key, Log: log, Bucket: bucket,
+		Init: s.settings.Platform.Init, ReadOnly: s.settings.S3.ReadOnly, Replaced: created && !strings.HasSuffix(keySource, relay.NewKeySuffix)})
 }

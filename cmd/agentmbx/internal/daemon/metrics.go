@@ -26,85 +26,85 @@ type metricsHooks struct {
 }
 
 func newMetricsHooks(s config.Settings, log *processLog) metricsHooks {
-	w := metricsHooks{settings: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
-	if w.settings.Serve != config.MetricsOpen && w.settings.Token != (api.TokenHash{}) {
-		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", w.settings.Serve)
+	h := metricsHooks{settings: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
+	if h.settings.Serve != config.MetricsOpen && h.settings.Token != (api.TokenHash{}) {
+		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", h.settings.Serve)
 	}
-	if w.settings.Serve != config.MetricsOff {
-		w.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log.Logger, DroppedLines: log.writer.Dropped})
+	if h.settings.Serve != config.MetricsOff {
+		h.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log.Logger, DroppedLines: log.writer.Dropped})
 	}
-	w.applySettings(s)
-	return w
+	h.applySettings(s)
+	return h
 }
 
 // applySettings sets the reloadable settings.
-func (w metricsHooks) applySettings(s config.Settings) {
-	if w.metrics == nil {
+func (h metricsHooks) applySettings(s config.Settings) {
+	if h.metrics == nil {
 		return
 	}
-	w.metrics.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
+	h.metrics.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
 	switch token := s.Metrics.Token; {
 	case token != api.TokenHash{}:
-		w.token.Store(&token)
+		h.token.Store(&token)
 	case s.Metrics.Serve == config.MetricsOpen:
-		w.token.Store(nil)
-	case w.token.Load() != nil:
+		h.token.Store(nil)
+	case h.token.Load() != nil:
 		// The token was removed along with the endpoint, which stays until a restart.
 		// Refuse every scrape instead of making the metrics public.
-		w.token.Store(new(api.TokenHash))
+		h.token.Store(new(api.TokenHash))
 	}
 }
 
 // commitHook returns the hook for sqlite.Options.Committed.
-func (w metricsHooks) commitHook() func(sqlite.Commit) {
-	if w.metrics == nil {
+func (h metricsHooks) commitHook() func(sqlite.Commit) {
+	if h.metrics == nil {
 		return nil
 	}
-	return func(c sqlite.Commit) { w.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err) }
+	return func(c sqlite.Commit) { h.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err) }
 }
 
 // responseHook returns the hook for server.Options.Answered.
-func (w metricsHooks) responseHook() func(server.CompletedRequest) {
-	if w.metrics == nil {
+func (h metricsHooks) responseHook() func(server.CompletedRequest) {
+	if h.metrics == nil {
 		return nil
 	}
-	return w.metrics.ObserveRequest
+	return h.metrics.ObserveRequest
 }
 
 // jobHook returns the hook for admin.Options.Ended.
-func (w metricsHooks) jobHook() func(jobs.Run) {
-	if w.metrics == nil {
+func (h metricsHooks) jobHook() func(jobs.Run) {
+	if h.metrics == nil {
 		return nil
 	}
-	return w.metrics.ObserveRun
+	return h.metrics.ObserveRun
 }
 
 // attachRelay makes scrapes include the running relay's state.
-func (w metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
-	if w.metrics != nil {
-		w.metrics.Attach(local, r.Counts)
+func (h metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
+	if h.metrics != nil {
+		h.metrics.Attach(local, r.Counts)
 	}
 }
 
 // publicHandler returns the metrics handler for the relay's own port, or nil.
-func (w metricsHooks) publicHandler() http.Handler {
-	if w.settings.Serve != config.MetricsOpen {
+func (h metricsHooks) publicHandler() http.Handler {
+	if h.settings.Serve != config.MetricsOpen {
 		return nil
 	}
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		var h http.Handler = w.metrics
-		if token := w.token.Load(); token != nil {
-			h = metrics.RequireToken(h, *token)
+		var handler http.Handler = h.metrics
+		if token := h.token.Load(); token != nil {
+			handler = metrics.RequireToken(handler, *token)
 		}
-		h.ServeHTTP(rw, r)
+		handler.ServeHTTP(rw, r)
 	})
 }
 
 // adminHandler returns the metrics handler for the admin API, or nil. Any caller with read
 // access may scrape it.
-func (w metricsHooks) adminHandler() http.Handler {
-	if w.metrics == nil {
+func (h metricsHooks) adminHandler() http.Handler {
+	if h.metrics == nil {
 		return nil
 	}
-	return w.metrics
+	return h.metrics
 }

@@ -14,24 +14,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-func (x *liveRelay) probes() admin.Probes {
-	return admin.Probes{Listener: x.callSelf, Log: x.output.writer.Check, Heartbeat: x.callHeartbeatURL}
+func (lr *liveRelay) probes() admin.Probes {
+	return admin.Probes{Listener: lr.callSelf, Log: lr.output.writer.Check, Heartbeat: lr.callHeartbeatURL}
 }
 
 // currentSettings returns the settings with reloads applied.
-func (x *liveRelay) currentSettings() config.Settings { return *x.current.Load() }
+func (lr *liveRelay) currentSettings() config.Settings { return *lr.current.Load() }
 
 // callSelf makes a request on a new connection to the mail port, without a proxy.
-func (x *liveRelay) callSelf(ctx context.Context) error {
+func (lr *liveRelay) callSelf(ctx context.Context) error {
 	// The certificate names the public host, and its validity has its own condition.
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
-	err := callURL(ctx, transport, (&url.URL{Scheme: x.s.Scheme(), Host: x.listening.String(), Path: "/healthz"}).String())
-	x.spare.releaseIfNeeded(err)
+	err := callURL(ctx, transport, (&url.URL{Scheme: lr.settings.Scheme(), Host: lr.listening.String(), Path: "/healthz"}).String())
+	lr.spare.releaseIfNeeded(err)
 	return err
 }
 
-func (x *liveRelay) callHeartbeatURL(ctx context.Context) error {
-	if address := x.currentSettings().HeartbeatURL; address != "" {
+func (lr *liveRelay) callHeartbeatURL(ctx context.Context) error {
+	if address := lr.currentSettings().HeartbeatURL; address != "" {
 		return callURL(ctx, outbound.Transport(&http.Transport{}), address)
 	}
 	return nil

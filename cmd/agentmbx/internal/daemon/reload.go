@@ -8,10 +8,10 @@ import (
 
 // reload implements admin.Options.Reload and PlanReload. Every step that can fail comes
 // before the first change.
-func (x *liveRelay) reload(dryRun bool) (applied, needRestart []string, err error) {
-	x.reloading.Lock()
-	defer x.reloading.Unlock()
-	reader := x.reader
+func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err error) {
+	lr.reloading.Lock()
+	defer lr.reloading.Unlock()
+	reader := lr.reader
 	if dryRun { // a reader remembers the files that it has found
 		reader = new(*reader)
 	}
@@ -19,44 +19,44 @@ func (x *liveRelay) reload(dryRun bool) (applied, needRestart []string, err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	s, applied, needRestart := x.currentSettings().Reload(next)
+	s, applied, needRestart := lr.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
 	alerts, err := s.Alerts.Delivery()
 	if err != nil {
 		return nil, nil, err
 	}
-	if reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority && x.relay.AuthorityState().Configured.Name == "" {
+	if reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority && lr.relay.AuthorityState().Configured.Name == "" {
 		needRestart = append(needRestart, "authority") // it has the same value, but is now explicit
 	}
 	if dryRun {
 		return applied, needRestart, nil
 	}
-	if err := x.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
+	if err := lr.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
-	x.admin.SetConfigFile([]byte(s.File))
-	x.output.applySettings(s)
-	x.relay.SetLimits(s.Limits)
-	x.relay.SetMemory(x.applyMemory(s.Memory))
-	x.dispatcher.SetSettings(alerts)
-	x.adminServer.setTokens(s.Admin)
-	x.hooks.applySettings(next)
-	x.current.Store(&s)
+	lr.admin.SetConfigFile([]byte(s.File))
+	lr.output.applySettings(s)
+	lr.relay.SetLimits(s.Limits)
+	lr.relay.SetMemory(lr.applyMemory(s.Memory))
+	lr.dispatcher.SetSettings(alerts)
+	lr.adminServer.setTokens(s.Admin)
+	lr.hooks.applySettings(next)
+	lr.current.Store(&s)
 	return applied, needRestart, nil
 }
 
 // reloadOnHangup reloads the configuration after each SIGHUP until ctx ends.
-func (x *liveRelay) reloadOnHangup(ctx context.Context) {
+func (lr *liveRelay) reloadOnHangup(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-x.hangups:
-			x.handleHangup(ctx)
+		case <-lr.hangups:
+			lr.handleHangup(ctx)
 		}
 	}
 }
 
-func (x *liveRelay) handleHangup(ctx context.Context) {
-	_, _ = x.admin.Reload(ctx, admin.Action{Actor: "signal:SIGHUP"}) // Reload logs the outcome
+func (lr *liveRelay) handleHangup(ctx context.Context) {
+	_, _ = lr.admin.Reload(ctx, admin.Action{Actor: "signal:SIGHUP"}) // Reload logs the outcome
 }

@@ -35,9 +35,9 @@ const (
 )
 
 // acceptConnections ends a replica's replicaStartWait early, once there is a response to give.
-func (b *starter) acceptConnections() {
-	if b.endStartWait != nil {
-		b.endStartWait()
+func (s *starter) acceptConnections() {
+	if s.endStartWait != nil {
+		s.endStartWait()
 	}
 }
 
@@ -134,15 +134,15 @@ func (s *sharedSocket) Close() error {
 
 // listenAsReplica takes the admin socket if it is free, and then removes the leftovers of
 // interrupted backups, unless they may be the files of another replica's running job.
-func (x *liveRelay) listenAsReplica(ctx context.Context) {
-	x.shared = newSharedSocket(x.s.StoreDir)
-	_ = x.shared.tryListen(ctx) // waitForListener retries and logs the error
-	if x.shared.listener == nil {
+func (lr *liveRelay) listenAsReplica(ctx context.Context) {
+	lr.shared = newSharedSocket(lr.settings.StoreDir)
+	_ = lr.shared.tryListen(ctx) // waitForListener retries and logs the error
+	if lr.shared.listener == nil {
 		return
 	}
 	fileJobs := []string{admin.JobBackup, admin.JobBackupFile, admin.JobDrill, admin.JobDrillFile, admin.JobVerify}
-	states, err := x.admin.Jobs(ctx)
+	states, err := lr.admin.Jobs(ctx)
 	if err == nil && !slices.ContainsFunc(states, func(j jobs.State) bool { return j.Running != nil && slices.Contains(fileJobs, j.Name) }) {
-		x.admin.Begin()
+		lr.admin.Begin()
 	}
 }

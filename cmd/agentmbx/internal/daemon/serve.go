@@ -93,12 +93,12 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		log.Warn("the relay cannot recover automatically if its volume is lost", "why", warning)
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
-	st := &starter{streams: e, s: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, output: output, spare: spare,
+	st := &starter{streams: e, settings: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, output: output, spare: spare,
 		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output)}
 	var startWait <-chan struct{}
 	if storage.Locate(s).Shared() {
 		var remove func()
-		st.s, remove = replicaFolder(s, log)
+		st.settings, remove = replicaFolder(s, log)
 		defer remove()
 		waiting, end := context.WithTimeout(ctx, replicaStartWait)
 		defer end()
@@ -190,11 +190,11 @@ func listen(s config.Settings) (net.Listener, error) {
 
 // printStartup prints the addresses, the store and the key. A failed write, as to a full
 // disk, does not stop the relay.
-func (x *liveRelay) printStartup(addr net.Addr) {
-	s, in, log, source, adminURL := x.s, x.info, x.log, x.keySource, x.adminServer.addressText()
+func (lr *liveRelay) printStartup(addr net.Addr) {
+	s, in, log, source, adminURL := lr.settings, lr.info, lr.log, lr.keySource, lr.adminServer.addressText()
 	where := s.StoreName()
-	if x.shared != nil {
-		where += ", replica " + replicaName(x.address)
+	if lr.shared != nil {
+		where += ", replica " + replicaName(lr.address)
 	}
 	if s.LogFormat == "json" {
 		log.Info("serving", "address", addr.String(), "scheme", s.Scheme(), "store", where, "epoch", in.Epoch,
@@ -214,7 +214,7 @@ func (x *liveRelay) printStartup(addr net.Addr) {
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     issuer %s, audience %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
-	if _, err := fmt.Fprintf(cmdutil.NewLogWriter(x.streams.Out), "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+	if _, err := fmt.Fprintf(cmdutil.NewLogWriter(lr.streams.Out), "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
 		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("cannot print the start-up lines to stdout; the relay is serving anyway", "address", addr.String(), "err", err)
 	}

@@ -44,7 +44,7 @@ const (
 // starter starts a relay while its server.Front already serves health checks.
 type starter struct {
 	streams     cmdutil.Streams
-	s           config.Settings
+	settings    config.Settings
 	configured  config.Settings // the settings before replicaFolder changed them
 	alerts      delivery.Settings
 	log         *slog.Logger
@@ -87,24 +87,24 @@ type liveRelay struct {
 }
 
 // reportProgress shows why the relay is not serving yet, in health checks and in systemd.
-func (b *starter) reportProgress(reason string) {
-	b.front.SetReason(reason)
-	systemd.Status(b.log, reason)
+func (s *starter) reportProgress(reason string) {
+	s.front.SetReason(reason)
+	systemd.Status(s.log, reason)
 }
 
 // startWithRetries starts the relay, retrying for as long as shouldRetryStart allows. The
 // store's lock is free between attempts, so that the operator can run commands to fix the
 // problem. It returns nil, nil if ctx ends first.
-func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
+func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	lastError := ""
-	log, muted := cmdutil.NewMutableLog(b.log) // muted after the first attempt
-	log = b.output.faults.Logger(log)
-	alarm := b.newStartAlarm()
+	log, muted := cmdutil.NewMutableLog(s.log) // muted after the first attempt
+	log = s.output.faults.Logger(log)
+	alarm := s.newStartAlarm()
 	// Only the first attempt may outlast systemd's timeout, for a restore or a migration. A
 	// relay that waits for a repair must time out, or "systemctl start" would never return.
-	stopExtending := systemd.ExtendStart(b.log)
+	stopExtending := systemd.ExtendStart(s.log)
 	for {
-		up, err := b.startOnce(ctx, log)
+		up, err := s.startOnce(ctx, log)
 		stopExtending()
 		if err == nil {
 			alarm.marker.reset()
@@ -115,23 +115,23 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			return up, nil
 		}
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			b.log.Info("stopped during start-up")
+			s.log.Info("stopped during start-up")
 			return nil, nil
 		}
 		text := cmdutil.OneLine(err)
 		isNew := withoutDigits(text) != lastError
 		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
-			b.reportKeyMismatch(ctx)
+			s.reportKeyMismatch(ctx)
 		}
-		if errors.Is(err, store.ErrUnknownOutcome) && storage.Locate(b.s).Shared() { // the connection broke
+		if errors.Is(err, store.ErrUnknownOutcome) && storage.Locate(s.settings).Shared() { // the connection broke
 			err = store.ErrUnavailable
 		}
 		why, retry := shouldRetryStart(err, onPlatform())
 		if !retry {
 			return nil, err
 		}
-		b.reportProgress(why)
-		b.acceptConnections()
+		s.reportProgress(why)
+		s.acceptConnections()
 		muted.Store(true)
 		delay := retryDelay
 		if r := (storage.RestoreError{}); errors.As(err, &r) {
@@ -139,12 +139,12 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		}
 		if isNew {
 			lastError = withoutDigits(text)
-			b.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", b.address)
+			s.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", s.address)
 		}
 		alarm.raise(ctx, why)
 		select {
 		case <-ctx.Done():
-			b.log.Info("stopped during start-up")
+			s.log.Info("stopped during start-up")
 			return nil, nil
 		case <-time.After(delay):
 		}
@@ -233,15 +233,15 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 }
 
 // startOnce opens the store and builds the services that use it. It cleans up if it fails.
-func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
-	if b.s.StoreDir != b.configured.StoreDir { // see replicaFolder
-		if err := storage.CheckUnwritableFolder(ctx, b.configured.Current()); err != nil {
+func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
+	if s.settings.StoreDir != s.configured.StoreDir { // see replicaFolder
+		if err := storage.CheckUnwritableFolder(ctx, s.configured.Current()); err != nil {
 			return nil, err
 		}
 	}
 	began := time.Now()
-	location := storage.Locate(b.s.Current())
-	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: b.streams, Progress: b.reportProgress, Committed: b.hooks.commitHook(), Log: log})
+	location := storage.Locate(s.settings.Current())
+	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: s.streams, Progress: s.reportProgress, Committed: s.hooks.commitHook(), Log: log})
 	if err != nil {
 		return nil, err
 	}
@@ -250,109 +250,109 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 			err = errors.Join(err, st.Close())
 		}
 	}()
-	if err := b.mergeBucket(ctx, st, key, began, source, log); err != nil {
+	if err := s.mergeBucket(ctx, st, key, began, source, log); err != nil {
 		return nil, err
 	}
-	remembered, err := b.readAuthority(ctx, st)
+	remembered, err := s.readAuthority(ctx, st)
 	if err != nil {
 		return nil, err
 	}
-	enrolment, issuer, err := newAuthority(ctx, b.s, st, log)
+	enrolment, issuer, err := newAuthority(ctx, s.settings, st, log)
 	if err != nil {
 		return nil, err
 	}
-	setting := serviceEvidence(b.s)
+	setting := serviceEvidence(s.settings)
 	if err := embedded.SaveSetting(ctx, st, setting, time.Now()); err != nil {
 		return nil, err
 	}
-	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: enrolment, RequireApproval: b.s.Accounts.Approval(),
-		Remember: remembered, RequireMerge: b.s.BackupURL != "" && !b.s.S3.ReadOnly, Observers: observers(setting), Log: log})
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.settings.Limits, Authority: enrolment, RequireApproval: s.settings.Accounts.Approval(),
+		Remember: remembered, RequireMerge: s.settings.BackupURL != "" && !s.settings.S3.ReadOnly, Observers: observers(setting), Log: log})
 	if err != nil {
 		return nil, err
 	}
 	if err := r.RecordEarlierHolds(ctx); err != nil {
 		log.Warn("cannot record earlier holds and discards for the bucket; the next start tries again", "err", err)
 	}
-	r.SetMemory(b.memory)
+	r.SetMemory(s.memory)
 	info, err := r.Info(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	dispatcher := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
-	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
-	x.current.Store(&b.configured)
-	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), live: x, replicaName: replicaName(b.address),
-		probes: x.probes(), faults: &b.output.faults, agreedSettings: x.agreedSettings}
-	if b.cert != nil {
-		serve.certificateProblem = b.cert.Problem
+	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
+	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
+	lr.current.Store(&s.configured)
+	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
+		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings}
+	if s.cert != nil {
+		serve.certificateProblem = s.cert.Problem
 	}
-	projector := newProjector(b.s, st, log)
+	projector := newProjector(s.settings, st, log)
 	if projector != nil {
 		serve.projector = projector
 	}
-	local, err := newLocal(b.s, st, r, key.Public(), key, setting, serve, log)
+	local, err := newLocal(s.settings, st, r, key.Public(), key, setting, serve, log)
 	if err != nil {
 		return nil, err
 	}
-	x.admin, x.projector = local, projector
-	if err := b.adminServer.listen(local, x.relay); err != nil {
+	lr.admin, lr.projector = local, projector
+	if err := s.adminServer.listen(local, lr.relay); err != nil {
 		return nil, err
 	}
 	if location.Shared() {
-		x.listenAsReplica(ctx)
-		return x, nil
+		lr.listenAsReplica(ctx)
+		return lr, nil
 	}
 	local.Begin()
-	if x.sock, err = api.Listen(b.s.StoreDir); err != nil {
-		return nil, errors.Join(err, b.adminServer.close())
+	if lr.sock, err = api.Listen(s.settings.StoreDir); err != nil {
+		return nil, errors.Join(err, s.adminServer.close())
 	}
-	return x, nil
+	return lr, nil
 }
 
 // serveSocket serves the admin socket until ctx ends.
-func (x *liveRelay) serveSocket(ctx context.Context) error {
-	l := x.sock
-	if x.shared != nil {
-		defer x.shared.Close()
-		if l = x.shared.waitForListener(ctx, x.log); l == nil {
+func (lr *liveRelay) serveSocket(ctx context.Context) error {
+	l := lr.sock
+	if lr.shared != nil {
+		defer lr.shared.Close()
+		if l = lr.shared.waitForListener(ctx, lr.log); l == nil {
 			return nil
 		}
 	}
-	return api.Serve(ctx, x.spare.watchAdmin(l, "the admin socket"), x.admin, x.hooks.adminHandler(), x.log)
+	return api.Serve(ctx, lr.spare.watchAdmin(l, "the admin socket"), lr.admin, lr.hooks.adminHandler(), lr.log)
 }
 
 // run serves until ctx ends. The caller closes the store. l is the listener from
 // listenEarly, which may be nil.
-func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
+func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	late := l == nil
 	if late {
-		if l, err = listen(x.s); err != nil {
-			return errors.Join(err, x.adminServer.close(), x.sock.Close())
+		if l, err = listen(lr.settings); err != nil {
+			return errors.Join(err, lr.adminServer.close(), lr.sock.Close())
 		}
 	}
-	x.listening = l.Addr()
-	x.recordStart(ctx)
-	x.logAuthority()
+	lr.listening = l.Addr()
+	lr.recordStart(ctx)
+	lr.logAuthority()
 	select {
-	case <-x.hangups: // before serving, so that a removed token is never accepted
-		x.handleHangup(ctx)
+	case <-lr.hangups: // before serving, so that a removed token is never accepted
+		lr.handleHangup(ctx)
 	default:
 	}
-	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.admin.Problems,
-		PathPrefix: pathPrefix(x.s.PublicURL),
-		Metrics:    x.hooks.publicHandler(), Answered: x.hooks.responseHook()}))
-	x.hooks.attachRelay(x.admin, x.relay)
-	x.acceptConnections()
-	x.printStartup(l.Addr())
+	lr.front.Open(server.New(server.Options{Relay: lr.relay, Trust: server.TrustMode(lr.settings.TrustProxy), Log: lr.log, Problems: lr.admin.Problems,
+		PathPrefix: pathPrefix(lr.settings.PublicURL),
+		Metrics:    lr.hooks.publicHandler(), Answered: lr.hooks.responseHook()}))
+	lr.hooks.attachRelay(lr.admin, lr.relay)
+	lr.acceptConnections()
+	lr.printStartup(l.Addr())
 	g, ctx := errgroup.WithContext(ctx)
 	if late {
-		g.Go(func() error { return x.serveFront(ctx, l) })
+		g.Go(func() error { return lr.serveFront(ctx, l) })
 	}
-	g.Go(func() error { return x.serveSocket(ctx) })
-	g.Go(func() error { return x.adminServer.serve(ctx, x.spare) })
-	g.Go(func() error { return x.admin.RunJobs(ctx) })
-	g.Go(func() error { x.s.SecretFiles.Watch(ctx, x.log); return nil })
-	systemd.Ready(x.log) // the listeners are open, so commands wait for the goroutines above
-	x.reloadOnHangup(ctx)
+	g.Go(func() error { return lr.serveSocket(ctx) })
+	g.Go(func() error { return lr.adminServer.serve(ctx, lr.spare) })
+	g.Go(func() error { return lr.admin.RunJobs(ctx) })
+	g.Go(func() error { lr.settings.SecretFiles.Watch(ctx, lr.log); return nil })
+	systemd.Ready(lr.log) // the listeners are open, so commands wait for the goroutines above
+	lr.reloadOnHangup(ctx)
 	return g.Wait()
 }

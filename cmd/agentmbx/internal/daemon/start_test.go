@@ -102,7 +102,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		front := server.NewFront(server.FrontOptions{Log: log})
-		b := &starter{s: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
+		b := &starter{settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
 		channel := &recordingChannel{}
 		b.alerts.Channels = []delivery.Channel{channel}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
@@ -139,7 +139,7 @@ func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		b := &starter{s: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{settings: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
@@ -165,8 +165,8 @@ func TestTemporaryFolderDoesNotHideAStore(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("mail"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		b := &starter{s: read, configured: read, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
-		b.s.StoreDir = t.TempDir()
+		b := &starter{settings: read, configured: read, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b.settings.StoreDir = t.TempDir()
 		if _, err := b.startOnce(t.Context(), log); cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), want) {
 			t.Errorf("with %s: got %v; want a refusal with %q", file, err, want)
 		}

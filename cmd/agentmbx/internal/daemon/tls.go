@@ -30,10 +30,10 @@ func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error
 }
 
 // serveFront serves the mail port until ctx ends.
-func (b *starter) serveFront(ctx context.Context, l net.Listener) error {
-	l = b.spare.watchMail(l)
-	if b.cert != nil {
-		l = tls.NewListener(l, b.cert.Config())
+func (s *starter) serveFront(ctx context.Context, l net.Listener) error {
+	l = s.spare.watchMail(l)
+	if s.cert != nil {
+		l = tls.NewListener(l, s.cert.Config())
 	}
-	return b.front.Serve(ctx, l)
+	return s.front.Serve(ctx, l)
 }

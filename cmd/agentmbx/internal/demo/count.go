@@ -92,7 +92,7 @@ func (c Counts) checkDelivery() error {
 }
 
 // String returns the demo's closing summary.
-func (f Result) String() string {
+func (r Result) String() string {
 	return fmt.Sprintf(`   sent       %5d
    delivered  %5d   in the recipient's mailbox
    confirmed  %5d   the sender has the receiving host's signed receipt
@@ -101,7 +101,7 @@ func (f Result) String() string {
 
 The relay was killed %s, a host %s, one host changed its keys, and the relay's
 store was lost and restored from a backup. The demo took %.0f seconds.
-`, f.Sent, f.Delivered, f.Confirmed, f.Lost, f.Duplicated, timesText(f.RelayKills), timesText(f.HostKills), f.Seconds)
+`, r.Sent, r.Delivered, r.Confirmed, r.Lost, r.Duplicated, timesText(r.RelayKills), timesText(r.HostKills), r.Seconds)
 }
 
 func timesText(n int) string {

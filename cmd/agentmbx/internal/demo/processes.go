@@ -25,13 +25,13 @@ type demoHost struct {
 }
 
 func (d *demo) newHost(ctx context.Context, name string) (_ *demoHost, err error) {
-	s := &demoHost{name: name, dir: filepath.Join(d.dir, name)}
-	o := host.Options{Home: s.dir, Version: cmdutil.Version}
+	h := &demoHost{name: name, dir: filepath.Join(d.dir, name)}
+	o := host.Options{Home: h.dir, Version: cmdutil.Version}
 	if err := host.Init(ctx, o, name); err != nil {
 		return nil, err
 	}
-	s.host, err = host.Open(ctx, o)
-	return s, err
+	h.host, err = host.Open(ctx, o)
+	return h, err
 }
 
 // startDaemon starts the host's daemon without LAN delivery.
@@ -40,23 +40,23 @@ func (d *demo) startDaemon(ctx context.Context, s *demoHost) (err error) {
 	return err
 }
 
-func (s *demoHost) stop() error {
-	p := s.proc
-	s.proc = nil
+func (h *demoHost) stop() error {
+	p := h.proc
+	h.proc = nil
 	return p.stop()
 }
 
-func (s *demoHost) kill() {
-	s.proc.kill()
-	s.proc = nil
+func (h *demoHost) kill() {
+	h.proc.kill()
+	h.proc = nil
 }
 
-func (s *demoHost) close() error {
-	s.kill()
-	if s.host == nil {
+func (h *demoHost) close() error {
+	h.kill()
+	if h.host == nil {
 		return nil
 	}
-	return s.host.Close()
+	return h.host.Close()
 }
 
 // sendMessage sends a message to the other host's owner. When it returns, the message is on

@@ -32,19 +32,19 @@ type ImportResult struct {
 }
 
 // Import creates a store from the database of a TypeScript relay.
-func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (f ImportResult, err error) {
+func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportOptions) (result ImportResult, err error) {
 	if Locate(s).Shared() {
-		return f, errkind.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
+		return result, errkind.Refused(fmt.Errorf("an import creates an SQLite store, but %s is set: import without it, then set it and run agentmbx relay migrate --to postgres", config.EnvDatabaseURL))
 	}
 	if _, err := os.Stat(o.File); err != nil {
 		if isMissing(err) {
-			return f, errkind.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
+			return result, errkind.NotFound(fmt.Errorf("%s does not exist: expected the relay.db of a TypeScript relay", o.File))
 		}
-		return f, err
+		return result, err
 	}
 	key, source, err := importKey(s.StoreDir, s.Key, o)
 	if err != nil {
-		return f, err
+		return result, err
 	}
 	show, finish := cmdutil.ProgressBar(e, "import")
 	defer finish()
@@ -52,17 +52,17 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 	if source != "MBX_RELAY_KEY" {
 		in.Before = func() error { return relay.PutKey(s.StoreDir, key) }
 	}
-	f = ImportResult{DryRun: o.DryRun, Dir: s.StoreDir, KeySource: source}
+	result = ImportResult{DryRun: o.DryRun, Dir: s.StoreDir, KeySource: source}
 	if o.DryRun {
-		f.Imported, err = sqlite.PreviewImport(ctx, in)
+		result.Imported, err = sqlite.PreviewImport(ctx, in)
 	} else {
-		f.Imported, err = importUnderLock(ctx, in)
+		result.Imported, err = importUnderLock(ctx, in)
 	}
 	finish()
 	if err != nil {
-		return f, errkind.FromImport(err)
+		return result, errkind.FromImport(err)
 	}
-	return f, nil
+	return result, nil
 }
 
 // importUnderLock runs the import under the store's lock. If no store results, it removes

@@ -99,7 +99,7 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 			return false, err
 		}
 	}
-	restored, err := startup{OpenOptions: o, s: l.s, key: key, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
+	restored, err := startup{OpenOptions: o, settings: l.s, key: key, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
 	return exists || restored, err
 }
 

@@ -39,12 +39,12 @@ type RekeyResult struct {
 
 // Rekey binds a stopped relay's store to a new key. The result's Confirm is set
 // once that is complete, even if closing the store then fails.
-func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (f RekeyResult, err error) {
+func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOptions) (result RekeyResult, err error) {
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}
 	if len(o.Reason) > 1000 {
-		return f, errkind.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
+		return result, errkind.Usage(errors.New("--reason is too long: use at most 1000 bytes"))
 	}
 	return Locate(s).rekey(ctx, e, o)
 }

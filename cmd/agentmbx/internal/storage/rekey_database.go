@@ -16,13 +16,13 @@ var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", s
 
 // rekey never generates the key: this machine's disk
 // may be temporary, and every replica needs the key.
-func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (f RekeyResult, err error) {
+func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (result RekeyResult, err error) {
 	if l.s.Key == "" && o.KeyFile == "" {
-		return f, errkind.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
+		return result, errkind.Usage(errors.New("a rekey of a PostgreSQL store requires the new key: generate one with agentmbx relay keygen, and set MBX_RELAY_KEY to it"))
 	}
 	removeFolder, err := makeFolder(l.s.StoreDir)
 	if err != nil {
-		return f, err
+		return result, err
 	}
 	err = l.withLock(ctx, forChange, func(db *lockedDatabase) error {
 		if !db.Exists() {
@@ -36,9 +36,9 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 		if err != nil {
 			return err
 		}
-		f.KeySource = source
+		result.KeySource = source
 		if l.s.Key == "" {
-			f.KeySource = o.KeyFile
+			result.KeySource = o.KeyFile
 		}
 		if err := o.Confirm(in.RelayKey.Fingerprint()); err != nil {
 			return err
@@ -55,8 +55,8 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 			if err != nil {
 				return unreadableStore(err)
 			}
-			if f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
-				f.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
+			if result.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
+				result.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
 			}
 			return err
 		}); err != nil || o.DryRun {
@@ -65,7 +65,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 		return db.replaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
-		f.Confirm = confirmCommand(l.s, f.To)
+		result.Confirm = confirmCommand(l.s, result.To)
 	}
-	return f, errors.Join(errkind.FromStore(err), removeFolder())
+	return result, errors.Join(errkind.FromStore(err), removeFolder())
 }

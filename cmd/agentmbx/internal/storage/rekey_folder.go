@@ -17,78 +17,78 @@ import (
 
 // rekey stages a new key file before it binds the store, so that a start or another rekey can
 // finish after a crash at any step.
-func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (f RekeyResult, err error) {
+func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (result RekeyResult, err error) {
 	if IsListening(ctx, l.s.StoreDir) {
-		return f, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", l.s.StoreDir))
+		return result, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", l.s.StoreDir))
 	}
 	st, err := l.openFile(ctx)
 	if err != nil {
-		return f, err
+		return result, err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
 	current, err := BoundTo(ctx, st)
 	if err != nil {
-		return f, err
+		return result, err
 	}
 	if !o.DryRun {
-		if f.Recovered, _, err = relay.FinishRekey(l.s.StoreDir, current); err != nil {
-			return f, err
+		if result.Recovered, _, err = relay.FinishRekey(l.s.StoreDir, current); err != nil {
+			return result, err
 		}
 	}
-	if f.Recovered {
+	if result.Recovered {
 		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", current.Fingerprint())
 	}
 	next, source, err := nextKey(l.s, o.KeyFile, current, ", or unset it to generate a new relay.key")
 	if err != nil {
-		return f, err
+		return result, err
 	}
 	if err := o.Confirm(current.Fingerprint()); err != nil {
-		return f, err
+		return result, err
 	}
 	have, err := st.RevocationRecord(ctx)
 	if err != nil {
-		return f, unreadableStore(err)
+		return result, unreadableStore(err)
 	}
-	f.KeySource = source
+	result.KeySource = source
 	if o.DryRun {
-		f.Rekeyed, err = planRekey(ctx, st, current, next)
+		result.Rekeyed, err = planRekey(ctx, st, current, next)
 		if l.s.Key == "" && o.KeyFile == "" { // the real run generates another key
-			f.To = ""
+			result.To = ""
 		}
-		return f, err
+		return result, err
 	}
 	inFile := source != "MBX_RELAY_KEY"
 	if inFile {
 		if err := relay.StageKey(l.s.StoreDir, next); err != nil {
-			return f, err
+			return result, err
 		}
 		o.Step("staged")
 	}
-	if f.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
+	if result.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
 		// The open store still shows the old key, but recovery may find the commit in the WAL.
-		return f, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
+		return result, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
 	} else if err != nil {
-		return f, errors.Join(err, undoStagedKey(st, l.s.StoreDir))
+		return result, errors.Join(err, undoStagedKey(st, l.s.StoreDir))
 	}
 	o.Step("bound")
-	if f.OldKey, err = relay.KeepOldKey(l.s.StoreDir, next.Public()); err != nil {
-		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run %s",
-			f.To, err, l.s.StartCommand())
+	if result.OldKey, err = relay.KeepOldKey(l.s.StoreDir, next.Public()); err != nil {
+		return result, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run %s",
+			result.To, err, l.s.StartCommand())
 	}
 	o.Step("kept")
 	if inFile {
 		if _, _, err := relay.FinishRekey(l.s.StoreDir, next.Public()); err != nil {
-			return f, err
+			return result, err
 		}
 		o.Step("finished")
-	} else if f.OldKey != "" {
+	} else if result.OldKey != "" {
 		// Remove the old key file, which would be used if MBX_RELAY_KEY were later unset.
 		if err := relay.DropKey(l.s.StoreDir); err != nil {
-			return f, err
+			return result, err
 		}
 	}
-	f.Confirm, f.Warnings = confirmCommand(l.s, f.To), mergeOldRecord(ctx, l.s, current, st, have)
-	return f, nil
+	result.Confirm, result.Warnings = confirmCommand(l.s, result.To), mergeOldRecord(ctx, l.s, current, st, have)
+	return result, nil
 }
 
 // planRekey runs the transaction of a rekey and rolls it back.

@@ -37,63 +37,63 @@ func (r RestoreError) Error() string { return r.Err.Error() }
 // startup decides what a relay starts on, while it holds the store's lock.
 type startup struct {
 	OpenOptions
-	s      config.Settings
-	key    wire.PrivateKey // zero if there is none yet
-	target lockedStore
+	settings config.Settings
+	key      wire.PrivateKey // zero if there is none yet
+	target   lockedStore
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
 
 // prepareStore does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
-func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, err error) {
+func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, err error) {
 	switch {
-	case u.s.RestoreFrom != "":
+	case s.settings.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
-		if !exists && u.s.RestoreIfEmpty {
-			restored, err = u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
+		if !exists && s.settings.RestoreIfEmpty {
+			restored, err = s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
 			mustRetry := errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked)
 			if interrupted := ctx.Err(); mustRetry || interrupted != nil {
 				return restored, cmp.Or(err, interrupted)
 			} else if err != nil {
-				u.Log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
+				s.Log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)
 			}
-			u.ownStore = restored
+			s.ownStore = restored
 		}
-		again, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+		again, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
 		return restored || again, err
 	case exists:
 		return false, nil
-	case !u.s.RestoreIfEmpty:
-		if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
+	case !s.settings.RestoreIfEmpty:
+		if err := checkLostStore(ctx, s.settings, s.key.Public()); err != nil {
 			return false, err
 		}
-		return false, checkBucket(ctx, u.s, u.key.Public(), u.Log)
+		return false, checkBucket(ctx, s.settings, s.key.Public(), s.Log)
 	}
-	if restored, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
+	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
-	if err := backup.CheckInterruptedRestore(u.s.StoreDir); err != nil {
+	if err := backup.CheckInterruptedRestore(s.settings.StoreDir); err != nil {
 		return false, errkind.FromStore(err)
 	}
-	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
+	if _, onPlatform := config.Platform(); onPlatform && !s.settings.Platform.Init {
 		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
-			Locate(u.s).describe(), u.s.BackupURL))
+			Locate(s.settings).describe(), s.settings.BackupURL))
 	}
-	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
+	if err := checkLostStore(ctx, s.settings, s.key.Public()); err != nil {
 		return false, err
 	}
-	u.Log.Warn("the bucket has nothing to restore; creating a new store", "url", u.s.BackupURL)
+	s.Log.Warn("the bucket has nothing to restore; creating a new store", "url", s.settings.BackupURL)
 	return false, nil
 }
 
 // runRestore runs the restore that the named setting asks for, and logs the result.
-func (u startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
+func (s startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
 	began := time.Now()
-	u.Progress("a backup is being restored")
-	r, identityErr := newRestorer(u.s, u.key, "", setting, u.Log)
-	show, finish := cmdutil.ProgressBar(u.Streams, "restore")
-	r.target, r.ownStore, r.o.Progress = u.target, u.ownStore, show
+	s.Progress("a backup is being restored")
+	r, identityErr := newRestorer(s.settings, s.key, "", setting, s.Log)
+	show, finish := cmdutil.ProgressBar(s.Streams, "restore")
+	r.target, r.ownStore, r.o.Progress = s.target, s.ownStore, show
 	receipt, restored, err := do(r, ctx)
 	finish()
 	switch {
@@ -105,9 +105,9 @@ func (u startup) runRestore(ctx context.Context, setting string, do func(*restor
 		return false, nil
 	}
 	for _, warning := range receipt.Warnings {
-		u.Log.Warn(warning)
+		s.Log.Warn(warning)
 	}
-	u.Log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
+	s.Log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
 		"items", receipt.After.Items, "rollback", receipt.Rollback, "undo", receipt.Undo)
 	if r.configActive {
 		return true, ErrConfigRestored

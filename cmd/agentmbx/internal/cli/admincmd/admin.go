@@ -63,7 +63,7 @@ wherever the replicas run.`,
 	addCommands(e, cmd)
 	cmd.ValidArgs = []string{"enrolments\tSame as hosts", "deliveries\tSame as alerts"} // cobra does not complete aliases
 	cmd.PersistentPreRunE = rejectEmptyFlags
-	at := connect.Bind(cmd)
+	target := connect.Bind(cmd)
 	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "disable all admin actions in the TUI")
 	cmd.Flags().BoolVar(&o.once, "once", false, "print every screen once as text and exit")
 	cmd.Flags().DurationVar(&o.refresh, "refresh", tui.DefaultRefresh, "`duration` between screen refreshes")
@@ -72,9 +72,9 @@ wherever the replicas run.`,
 			return errkind.Usage(fmt.Errorf("--refresh is %s: must be from %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
 		}
 		if o.once {
-			return o.printSnapshot(cmd.Context(), e, at)
+			return o.printSnapshot(cmd.Context(), e, target)
 		}
-		return o.runTUI(cmd.Context(), e, at)
+		return o.runTUI(cmd.Context(), e, target)
 	}
 	return cmd
 }

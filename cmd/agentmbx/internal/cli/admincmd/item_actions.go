@@ -63,20 +63,20 @@ Exit codes:
   3  nothing was changed, because the relay refused
   4  nothing was changed, because none of them exists`
 
-func newItemAction(e cmdutil.Streams, parent string, d itemAction) *cobra.Command {
-	line := fmt.Sprintf("  agentmbx relay admin %s %s", parent, d.verb)
+func newItemAction(e cmdutil.Streams, parent string, action itemAction) *cobra.Command {
+	line := fmt.Sprintf("  agentmbx relay admin %s %s", parent, action.verb)
 	source := "quarantine list --kind held"
-	if d.verb == holdAction.verb {
+	if action.verb == holdAction.verb {
 		source = "items list --sender desktop"
 	} else if parent == "items" {
-		d.long += "\n\nPrefer \"agentmbx relay admin quarantine " + d.verb + "\", which does the same."
+		action.long += "\n\nPrefer \"agentmbx relay admin quarantine " + action.verb + "\", which does the same."
 	}
 	cmd := &cobra.Command{
-		Use:   d.verb + " {TARGET SEQ... | --sender HOST | -}",
-		Short: d.short,
-		Long: d.long + `
+		Use:   action.verb + " {TARGET SEQ... | --sender HOST | -}",
+		Short: action.short,
+		Long: action.long + `
 
-With --sender, all ` + d.selects + ` mail from that host is ` + d.past + `, in every queue and under its
+With --sender, all ` + action.selects + ` mail from that host is ` + action.past + `, in every queue and under its
 former keys too. --dry-run then only counts it, and finding none is not an error.
 
 With -, up to 100,000 items are read from stdin, as a list prints them with --json-lines.
@@ -92,7 +92,7 @@ result in a real run.
 ` + line + ` --sender desktop --reason "mail loop" --yes
   agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
 	}
-	sender := cmd.Flags().String("sender", "", d.verb+" all "+d.selects+" mail from this `host`")
+	sender := cmd.Flags().String("sender", "", action.verb+" all "+action.selects+" mail from this `host`")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("sender") {
 			return refArgs(cmd, args)
@@ -102,7 +102,7 @@ result in a real run.
 		}
 		return nil
 	}
-	f := cmdutil.BindAction(cmd, d.needsReason)
+	f := cmdutil.BindAction(cmd, action.needsReason)
 	var refs []relay.ItemRef
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) == 0 || args[0] != "-" {
@@ -116,7 +116,7 @@ result in a real run.
 	})
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) (err error) {
 		if len(args) == 0 {
-			r, err := changeSenderMail(ctx, e, svc, f, d, *sender, admin.SenderMailPlan{Op: d.senderOp})
+			r, err := changeSenderMail(ctx, e, svc, f, action, *sender, admin.SenderMailPlan{Op: action.senderOp})
 			writeErr := r.Write(e, f.JSON) // a partial result is printed too
 			return cmp.Or(err, writeErr)
 		}
@@ -126,7 +126,7 @@ result in a real run.
 				return err
 			}
 		}
-		return runItemAction(ctx, e, svc, d, f, refs, gone)
+		return runItemAction(ctx, e, svc, action, f, refs, gone)
 	})
 }
 
@@ -138,16 +138,16 @@ type itemsOutput struct {
 	batches  int
 }
 
-func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
+func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
 	result := itemsOutput{ItemResult: admin.ItemResult{Outcomes: append([]relay.Outcome{}, gone...), Failed: len(gone), DryRun: f.DryRun}}
 	slices.SortFunc(refs, relay.ItemRef.Compare) // preserves mail order across batches
 	var failed error
 	if len(refs) > 0 {
-		printItemPlan(e, d, f, refs)
-		if err := f.Ask(e, strings.Fields(d.confirmWord)...); err != nil {
+		printItemPlan(e, action, f, refs)
+		if err := f.Ask(e, strings.Fields(action.confirmWord)...); err != nil {
 			return err
 		}
-		failed = applyInBatches(ctx, e, svc, d, f, refs, &result)
+		failed = applyInBatches(ctx, e, svc, action, f, refs, &result)
 	}
 	if f.DryRun && result.batches > 1 {
 		fmt.Fprintf(e.Err, "the dry run used %d batches of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
@@ -157,19 +157,19 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, d item
 	if failed != nil && len(result.Outcomes) == 0 {
 		return failed
 	}
-	printErr := printItemResult(e, d, f, result, total)
-	itemErr := itemResultError(result.ItemResult, d.past)
+	printErr := printItemResult(e, action, f, result, total)
+	itemErr := itemResultError(result.ItemResult, action.past)
 	return cmp.Or(printErr, failed, itemErr)
 }
 
 // printItemPlan prints the number of affected items and lists the first few.
-func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef) {
+func printItemPlan(e cmdutil.Streams, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef) {
 	const shown = 10
 	targets := map[any]bool{}
 	for _, r := range refs {
 		targets[r.Target] = true
 	}
-	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.ReasonSuffix())
+	fmt.Fprintf(e.Err, "%s %s in %s%s\n", action.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.ReasonSuffix())
 	_ = cmdutil.PrintTable(e.Err, "", refs[:min(len(refs), shown)], func(r relay.ItemRef) []string { // like all messages on stderr, it may fail
 		return []string{"  " + r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID}
 	})
@@ -178,15 +178,15 @@ func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs
 	}
 }
 
-// applyInBatches applies d to refs, at most relay.MaxItems per call.
-func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.API, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
-	show, finish := cmdutil.ProgressBar(e, d.verb)
+// applyInBatches applies action to refs, at most relay.MaxItems per call.
+func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.API, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
+	show, finish := cmdutil.ProgressBar(e, action.verb)
 	defer finish()
 	total := len(refs)
 	for len(refs) > 0 {
 		show("items", int64(total-len(refs)), int64(total))
 		part := refs[:min(len(refs), relay.MaxItems)]
-		r, err := d.apply(svc, ctx, admin.ItemAction{Action: f.Action(), Items: part, DryRun: f.DryRun})
+		r, err := action.apply(svc, ctx, admin.ItemAction{Action: f.Action(), Items: part, DryRun: f.DryRun})
 		seen := 0
 		if err == nil {
 			if seen = result.addOutcomes(r.Outcomes); seen == 0 {
@@ -212,17 +212,17 @@ func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.API, d ite
 
 // addOutcomes records outcomes and returns how many it recorded. It skips items that the
 // relay deferred to another call, which always come last.
-func (r *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
+func (out *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
 	for _, o := range outcomes {
 		switch {
 		case o.Problem == relay.ProblemLater:
 			continue
 		case o.Done:
-			r.Done++
+			out.Done++
 		default:
-			r.Failed++
+			out.Failed++
 		}
-		r.Outcomes = append(r.Outcomes, o)
+		out.Outcomes = append(out.Outcomes, o)
 		n++
 	}
 	return n
@@ -231,20 +231,20 @@ func (r *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
 // maxListedOutcomes is the most outcomes to list in full. Above it, only failures are listed.
 const maxListedOutcomes = 50
 
-func printItemResult(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, r itemsOutput, total int) error {
+func printItemResult(e cmdutil.Streams, action itemAction, f *cmdutil.ActionFlags, r itemsOutput, total int) error {
 	if f.JSON {
 		return cmdutil.PrintJSON(e.Out, r)
 	}
 	w := cmdutil.NewTable(e.Out)
 	for _, o := range r.Outcomes {
 		if !o.Done || total <= maxListedOutcomes {
-			fmt.Fprintln(w, cmdutil.TableRow(o.Target.Fingerprint(), fmt.Sprint(o.Seq), o.ID, outcomeText(d, f, o)))
+			fmt.Fprintln(w, cmdutil.TableRow(o.Target.Fingerprint(), fmt.Sprint(o.Seq), o.ID, outcomeText(action, f, o)))
 		}
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s %d of %s", f.Would(d.past, d.verb), r.Done, display.Plural(total, "item"))
+	text := fmt.Sprintf("%s %d of %s", f.Would(action.past, action.verb), r.Done, display.Plural(total, "item"))
 	gone := countGone(r.ItemResult)
 	for _, c := range []struct {
 		n    int
@@ -259,16 +259,16 @@ func printItemResult(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, r 
 }
 
 // outcomeText describes the result for one item.
-func outcomeText(d itemAction, f *cmdutil.ActionFlags, o relay.Outcome) string {
+func outcomeText(action itemAction, f *cmdutil.ActionFlags, o relay.Outcome) string {
 	switch {
 	case !o.Done:
-		return "not " + d.past + ": " + admin.OutcomeText(o.Problem)
+		return "not " + action.past + ": " + admin.OutcomeText(o.Problem)
 	case o.NewSeq > 0:
-		return fmt.Sprintf("%s as %d", f.Would(d.past, d.verb), o.NewSeq)
+		return fmt.Sprintf("%s as %d", f.Would(action.past, action.verb), o.NewSeq)
 	case o.Notice != "":
-		return fmt.Sprintf("%s, notice: %s", f.Would(d.past, d.verb), admin.OutcomeText(o.Notice))
+		return fmt.Sprintf("%s, notice: %s", f.Would(action.past, action.verb), admin.OutcomeText(o.Notice))
 	}
-	return f.Would(d.past, d.verb)
+	return f.Would(action.past, action.verb)
 }
 
 func countGone(r admin.ItemResult) (n int) {

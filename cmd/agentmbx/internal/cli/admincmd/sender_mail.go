@@ -16,8 +16,8 @@ type blockMailOutput struct {
 	Mail admin.SenderMailResult `json:"mail"`
 }
 
-// changeSenderMail counts a sender's mail, asks once, and carries out p. d supplies the wording.
-func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, d itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
+// changeSenderMail counts a sender's mail, asks once, and carries out p. action supplies the wording.
+func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, action itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
 	// A revoked host may still have mail, so its name must not select a live namesake.
 	h, err := hostFinder{applicants: true, revoked: !p.Block}.findOrKey(ctx, e, svc, sender)
 	if err != nil {
@@ -33,29 +33,29 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 	if err != nil {
 		return nil, err
 	}
-	plan := fmt.Sprintf("%s all %s mail from %s", d.verb, d.selects, hostLabel(h.Host))
+	plan := fmt.Sprintf("%s all %s mail from %s", action.verb, action.selects, hostLabel(h.Host))
 	if p.Block {
-		plan = fmt.Sprintf("block %s %s, and %s all mail and receipts from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), d.verb)
+		plan = fmt.Sprintf("block %s %s, and %s all mail and receipts from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), action.verb)
 	}
-	if err := f.Confirm(e, plan+": now "+r.Summary(), strings.Fields(d.confirmWord)...); err != nil {
+	if err := f.Confirm(e, plan+": now "+r.Summary(), strings.Fields(action.confirmWord)...); err != nil {
 		return nil, err
 	}
 	if !f.DryRun {
 		p.DryRun = false
-		r, err = run(d.verb, r.Items)
+		r, err = run(action.verb, r.Items)
 	}
 	if err != nil && r.Block == nil && r.Items == 0 {
 		return nil, err
 	} else if err != nil {
-		err = errkind.With(errkind.KindFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", d.past, err))
+		err = errkind.With(errkind.KindFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", action.past, err))
 	}
-	done := f.Would(d.past, d.verb) + " " + r.Summary()
+	done := f.Would(action.past, action.verb) + " " + r.Summary()
 	if !p.Block {
 		return cmdutil.Lines(r, done).StoppedBy(err), nil
 	}
 	lines := []string{hostResultText(f, *r.Block, "blocked", "block"), done, "the host is notified once it is unblocked",
 		"before you unblock it, its owner can empty its outbox with agentmbx cancel --all"}
-	if d.verb == holdAction.verb {
+	if action.verb == holdAction.verb {
 		lines[2] = "next: agentmbx relay admin quarantine {release | discard} --sender " + h.Fingerprint
 	}
 	if f.DryRun || r.Items == 0 {

@@ -37,14 +37,14 @@ func (o tuiOptions) forService(svc admin.Service) tui.Options {
 }
 
 // printSnapshot prints every screen once.
-func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
-	where, err := at.Location()
+func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, target *connect.Target) error {
+	where, err := target.Location()
 	if err != nil {
 		return err
 	}
-	return at.With(ctx, e, func(svc admin.API) error {
+	return target.With(ctx, e, func(svc admin.API) error {
 		t := o.forService(svc)
-		t.Where, t.Context = where, at.Context()
+		t.Where, t.Context = where, target.Context()
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
 		if err != nil {
@@ -55,14 +55,14 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 	})
 }
 
-func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, target *connect.Target) error {
 	if why := terminalProblem(e); why != "" {
 		return errkind.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
 	}
-	return at.Session(ctx, e, func(d connect.Relay) error {
+	return target.Session(ctx, e, func(d connect.Relay) error {
 		t := o.forService(d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
-		t.Context, t.Contexts = at.Context(), tuiContexts()
+		t.Context, t.Contexts = target.Context(), tuiContexts()
 		t.StartCommand = func(dir string) string { return config.Settings{StoreDir: dir}.StartCommand() }
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)

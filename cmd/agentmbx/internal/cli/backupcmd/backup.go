@@ -62,7 +62,7 @@ or pruned.`,
 
 // BindBackup completes a command that takes a backup.
 func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	at, dryRun := connect.Bind(cmd, "backup-dir"), cmdutil.DryRunFlag(cmd)
+	target, dryRun := connect.Bind(cmd, "backup-dir"), cmdutil.DryRunFlag(cmd)
 	var newFolder bool
 	var a admin.BackupArgs
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all mail, including its subjects, and all alerts")
@@ -81,16 +81,16 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		return err
 	})
-	return at.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
-		if a.File != "" && at.Remote() {
+	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		if a.File != "" && target.Remote() {
 			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
 		}
-		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.age_recipient")
+		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.age_recipient")
 		if *dryRun {
 			return connect.DryRun(ctx, svc, admin.API.PlanJob, backupRequest(a, newFolder))
 		}
 		var m backup.Manifest
-		s, err := at.LocalSettings()
+		s, err := target.LocalSettings()
 		if err != nil {
 			return nil, err
 		} else if c, ok := connect.Socket(svc); ok && a.File != "" {

@@ -36,18 +36,18 @@ or the relay key is lost.`,
 
 // BindList completes a command that lists backups.
 func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	at := connect.Bind(cmd, "backup-dir")
-	return at.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+	target := connect.Bind(cmd, "backup-dir")
+	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		var list []backup.Entry
-		if !at.Remote() {
+		if !target.Remote() {
 			if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
 				if list, err = listWithoutStore(ctx, s); err != nil || len(list) > 0 || s.BackupURL != "" {
 					return backupListResult(list), errkind.FromAdmin(err)
 				}
 			}
 		}
-		err := at.With(ctx, e, func(svc admin.API) (err error) {
-			noteIgnoredSettings(ctx, e, svc, at, "backup.dir")
+		err := target.With(ctx, e, func(svc admin.API) (err error) {
+			noteIgnoredSettings(ctx, e, svc, target, "backup.dir")
 			list, err = svc.Backups(ctx)
 			return errkind.FromAdmin(err)
 		})
@@ -69,15 +69,15 @@ func backupListResult(list []backup.Entry) *cmdutil.Result {
 
 // noteIgnoredSettings notes which of the settings in keys the command was given, but a running
 // relay has other values for.
-func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.API, at *connect.Target, keys ...string) {
-	s, err := at.LocalSettings()
-	if err != nil || !connect.Running(svc) || len(at.Settings.Given(keys...)) == 0 {
+func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.API, target *connect.Target, keys ...string) {
+	s, err := target.LocalSettings()
+	if err != nil || !connect.Running(svc) || len(target.Settings.Given(keys...)) == 0 {
 		return
 	}
 	status, _ := svc.Status(ctx) // unknown values count as different
 	own := daemon.BackupSettings(s)
 	keys = slices.DeleteFunc(keys, func(key string) bool { return own[key] == status.BackupSettings[key] })
-	if given := at.Settings.Given(keys...); len(given) > 0 {
+	if given := target.Settings.Given(keys...); len(given) > 0 {
 		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
 }
@@ -140,11 +140,11 @@ this relay's backups are removed, and never the newest verified one.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}
-	at := connect.Bind(cmd, "backup-dir")
+	target := connect.Bind(cmd, "backup-dir")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	return at.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
-		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.keep")
+	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep")
 		list, err := svc.PruneBackups(ctx, *dryRun, *action)
 		p := pruneOutput{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
 		for _, d := range list {

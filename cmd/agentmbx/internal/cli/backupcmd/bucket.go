@@ -80,13 +80,13 @@ func (b remoteBackup) scratchFolder(s config.Settings) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(2 * b.Receipt.Bytes)
 }
 
-func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, want backup.VerifyOptions) (backup.Report, error) {
+func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, options backup.VerifyOptions) (backup.Report, error) {
 	b, err := findRemote(ctx, s, url)
 	if err != nil {
 		return backup.Report{}, err
 	}
-	want.Scratch = b.scratchFolder(s)
-	report, err := b.folder.Verify(ctx, b.Backup, want)
+	options.Scratch = b.scratchFolder(s)
+	report, err := b.folder.Verify(ctx, b.Backup, options)
 	b.recordVerification(ctx, e, report, err)
 	report.MarkCleared = report.Good && b.folder.Cleared(ctx, b.Backup)
 	if report.Good && !b.Verified && b.key.IsZero() {

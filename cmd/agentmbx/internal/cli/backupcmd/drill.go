@@ -55,10 +55,10 @@ fails. For a remote relay, FILE is the name of one of its backups or a path on i
 func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var identity string
 	cmd.Annotations = map[string]string{cmdutil.AcceptsBucket: "yes"}
-	at := connect.Bind(cmd, "backup-dir")
+	target := connect.Bind(cmd, "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return at.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
+	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
 			a.File, err = resolveBackupArg(args[0])
@@ -69,9 +69,9 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if at.Remote() {
-			noteRemoteFile(e, at, a.File)
-			return at.With(ctx, e, func(svc admin.API) error {
+		if target.Remote() {
+			noteRemoteFile(e, target, a.File)
+			return target.With(ctx, e, func(svc admin.API) error {
 				list, err := svc.Backups(ctx)
 				if name := cmp.Or(args...); err != nil && name == filepath.Base(name) { // a path needs no listing
 					return errkind.FromAdmin(err)

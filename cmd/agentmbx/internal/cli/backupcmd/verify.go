@@ -60,10 +60,10 @@ without its identity, and 1 if an error kept it from being checked.`,
 // FILE may be the name of a backup, and the admin service does the work if it can read FILE.
 func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Command {
 	var identity string
-	at := connect.Bind(cmd, "backup-dir")
+	target := connect.Bind(cmd, "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return at.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
+	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		path, err := resolveBackupArg(args[0])
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
@@ -71,9 +71,9 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		if err != nil {
 			return err
 		}
-		if asJob || at.Remote() {
-			noteRemoteFile(e, at, args[0])
-			return at.With(ctx, e, func(svc admin.API) error {
+		if asJob || target.Remote() {
+			noteRemoteFile(e, target, args[0])
+			return target.With(ctx, e, func(svc admin.API) error {
 				if ok, err := connect.CanRead(ctx, svc, args[0]); err != nil {
 					return err
 				} else if ok {
@@ -93,8 +93,8 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 }
 
 // noteRemoteFile prevents a check of a remote relay's file from passing for one of a local copy.
-func noteRemoteFile(e cmdutil.Streams, at *connect.Target, file string) {
-	if _, err := os.Stat(file); err == nil && at.Remote() {
+func noteRemoteFile(e cmdutil.Streams, target *connect.Target, file string) {
+	if _, err := os.Stat(file); err == nil && target.Remote() {
 		fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine; for the one on this machine, use --store-dir")
 	}
 }
@@ -123,30 +123,30 @@ func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.AP
 }
 
 func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
-	want := backup.VerifyOptions{Scratch: s.StoreDir}
-	if want.Key, err = expectedKey(ctx, e, s); err != nil {
+	options := backup.VerifyOptions{Scratch: s.StoreDir}
+	if options.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
-	want.FormerKeys, _ = storage.Locate(s).FormerKeys(ctx, want.Key) // without them, only the current key is accepted
-	if want.Identities, err = s.Identities(identity); err != nil {
+	options.FormerKeys, _ = storage.Locate(s).FormerKeys(ctx, options.Key) // without them, only the current key is accepted
+	if options.Identities, err = s.Identities(identity); err != nil {
 		return err
 	}
-	if len(want.Identities) > 0 { // it may have to be decrypted
-		want.Scratch = os.TempDir()
+	if len(options.Identities) > 0 { // it may have to be decrypted
+		options.Scratch = os.TempDir()
 		// The relay removes leftovers from its folders by key, so without a key prefer the
 		// temporary folder.
-		if !want.Key.IsZero() || unix.Access(want.Scratch, unix.W_OK) != nil {
-			want.Scratch = scratchFolder(s, path)
+		if !options.Key.IsZero() || unix.Access(options.Scratch, unix.W_OK) != nil {
+			options.Scratch = scratchFolder(s, path)
 		}
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
-	want.Progress = show
+	options.Progress = show
 	var report backup.Report
 	if offsite.IsURL(path) {
-		report, err = verifyRemote(ctx, e, s, path, want)
+		report, err = verifyRemote(ctx, e, s, path, options)
 	} else {
-		report, err = backup.Verify(ctx, path, want)
+		report, err = backup.Verify(ctx, path, options)
 		report.MarkCleared = recordVerification(e, s, report, err)
 	}
 	finish()

@@ -42,58 +42,58 @@ type Target struct {
 // Bind adds --store-dir, --config and the named settings' flags to a command, with --url,
 // --token-file and --ca-file for a remote relay.
 func Bind(cmd *cobra.Command, names ...string) *Target {
-	d := &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
-	d.readSettings = sync.OnceValues(d.Settings.ReadForClient)
-	cmd.Flags().StringVar(&d.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
-	cmd.Flags().StringVar(&d.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
-	cmd.Flags().StringVar(&d.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
-	return d
+	t := &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
+	t.readSettings = sync.OnceValues(t.Settings.ReadForClient)
+	cmd.Flags().StringVar(&t.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
+	cmd.Flags().StringVar(&t.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
+	cmd.Flags().StringVar(&t.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
+	return t
 }
 
 // Remote reports whether the target is a remote relay. Its Settings then do not apply.
-func (d *Target) Remote() bool { return d.remote.URL != "" }
+func (t *Target) Remote() bool { return t.remote.URL != "" }
 
 // Context returns the name of the target's context, or "".
-func (d *Target) Context() string { return flagValue(d.cmd, "context") }
+func (t *Target) Context() string { return flagValue(t.cmd, "context") }
 
 // LocalSettings reads the settings of a local store, once. They are zero for a remote relay.
-func (d *Target) LocalSettings() (config.Settings, error) {
-	if d.Remote() {
+func (t *Target) LocalSettings() (config.Settings, error) {
+	if t.Remote() {
 		return config.Settings{}, nil
 	}
-	return d.readSettings()
+	return t.readSettings()
 }
 
 // With runs fn with the admin service of the running relay or, if none is running, with
 // one that holds the store's lock.
-func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.API) error) error {
-	c, err := d.remoteClient()
+func (t *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.API) error) error {
+	c, err := t.remoteClient()
 	if err != nil {
 		return err
 	}
 	if c != nil {
 		return fn(c)
 	}
-	s, err := d.readSettings()
+	s, err := t.readSettings()
 	if err != nil {
 		return err
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.API) error {
 		name := s.StoreName()
-		if storage.Locate(s).Shared() && d.cmd.Flag("yes") != nil { // the key tells databases apart
+		if storage.Locate(s).Shared() && t.cmd.Flag("yes") != nil { // the key tells databases apart
 			if st, err := svc.Status(ctx); err == nil { // otherwise fn reports the cause
 				name = st.Fingerprint + " on " + name
 			}
 		}
-		cmdutil.SetRelay(d.cmd, name)
+		cmdutil.SetRelay(t.cmd, name)
 		return fn(svc)
 	})
 }
 
 // Builder returns the builder of a command that works on the target's admin service.
-func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
-	return cmdutil.Builder[admin.API]{Streams: e, Cmd: d.cmd, Open: func(ctx context.Context, fn func(admin.API) error) error {
-		return d.With(ctx, e, func(svc admin.API) error {
+func (t *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
+	return cmdutil.Builder[admin.API]{Streams: e, Cmd: t.cmd, Open: func(ctx context.Context, fn func(admin.API) error) error {
+		return t.With(ctx, e, func(svc admin.API) error {
 			err := fn(svc)
 			if errkind.IsSet(err) {
 				return err
@@ -105,9 +105,9 @@ func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
 
 // SettingsBuilder returns the builder of a command that may work without the admin service.
 // The command gets [Target.LocalSettings].
-func (d *Target) SettingsBuilder(e cmdutil.Streams) cmdutil.Builder[config.Settings] {
-	return cmdutil.Builder[config.Settings]{Streams: e, Cmd: d.cmd, Open: func(_ context.Context, fn func(config.Settings) error) error {
-		s, err := d.LocalSettings()
+func (t *Target) SettingsBuilder(e cmdutil.Streams) cmdutil.Builder[config.Settings] {
+	return cmdutil.Builder[config.Settings]{Streams: e, Cmd: t.cmd, Open: func(_ context.Context, fn func(config.Settings) error) error {
+		s, err := t.LocalSettings()
 		if err != nil {
 			return err
 		}
@@ -131,15 +131,15 @@ type Relay struct {
 
 // Session runs fn with a connection that may stay open for long, so it never locks an
 // SQLite store.
-func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) error) error {
-	c, err := d.remoteClient()
+func (t *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) error) error {
+	c, err := t.remoteClient()
 	if err != nil {
 		return err
 	}
 	if c != nil {
 		return fn(Relay{Service: c, Where: c.Location()})
 	}
-	s, err := d.readSettings()
+	s, err := t.readSettings()
 	if err != nil {
 		return err
 	}
@@ -150,40 +150,40 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 }
 
 // Location names the relay's URL or its store.
-func (d *Target) Location() (string, error) {
-	if c, err := d.remoteClient(); err != nil {
+func (t *Target) Location() (string, error) {
+	if c, err := t.remoteClient(); err != nil {
 		return "", err
 	} else if c != nil {
 		return c.Location(), nil
 	}
-	s, err := d.readSettings()
+	s, err := t.readSettings()
 	return s.StoreName(), err
 }
 
 // Client returns the client of a running relay. Unlike Session, it works while the
 // settings file is invalid.
-func (d *Target) Client() (*api.Client, error) {
-	if c, err := d.remoteClient(); c != nil || err != nil {
+func (t *Target) Client() (*api.Client, error) {
+	if c, err := t.remoteClient(); c != nil || err != nil {
 		return c, err
 	}
-	s, err := d.Settings.Location()
+	s, err := t.Settings.ReadLocation()
 	return api.At(s.StoreDir), err
 }
 
 // remoteClient returns a client for a remote relay, or nil if the target is a local store.
-func (d *Target) remoteClient() (_ *api.Client, err error) {
-	if !d.Remote() {
+func (t *Target) remoteClient() (_ *api.Client, err error) {
+	if !t.Remote() {
 		return nil, nil
 	}
-	if !d.cmd.Flags().Changed("token-file") {
-		if d.remote.TokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
+	if !t.cmd.Flags().Changed("token-file") {
+		if t.remote.TokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
 			return nil, err
 		}
 	}
-	if d.remote.TokenFile == "" {
+	if t.remote.TokenFile == "" {
 		return nil, errkind.Usage(fmt.Errorf("a remote relay requires a token: give --token-file or set %s", config.EnvAdminTokenFile))
 	}
-	return NewClient(d.remote)
+	return NewClient(t.remote)
 }
 
 // NewClient returns a client for a context's relay. It neither connects nor opens a store.

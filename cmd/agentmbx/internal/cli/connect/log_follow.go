@@ -23,15 +23,15 @@ const logPollInterval = 500 * time.Millisecond
 
 // followLog prints the last f.Limit entries, oldest first, and then new ones until ctx
 // ends. It waits for a relay that is not running, and never locks the store.
-func (d *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
-	c, err := d.remoteClient()
+func (t *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
+	c, err := t.remoteClient()
 	if err != nil {
 		return err
 	}
 	if c != nil {
 		return pollLog(ctx, e, Relay{Service: c, Where: c.Location()}, f, asJSON)
 	}
-	s, err := d.Settings.Location()
+	s, err := t.Settings.ReadLocation()
 	if err != nil {
 		return err
 	}

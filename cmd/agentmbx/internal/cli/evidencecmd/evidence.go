@@ -36,17 +36,17 @@ with IBEX_RELAY_SOURCE and IBEX_RELAY_SINK; see docs/evidence.md.`,
 type outboxFlags struct{ file string }
 
 func bindOutbox(cmd *cobra.Command) *outboxFlags {
-	at := &outboxFlags{}
-	cmd.Flags().StringVar(&at.file, "file", "", "SQLite outbox `file`; overrides IBEX_RELAY_SOURCE")
-	return at
+	f := &outboxFlags{}
+	cmd.Flags().StringVar(&f.file, "file", "", "SQLite outbox `file`; overrides IBEX_RELAY_SOURCE")
+	return f
 }
 
 // readSettings reads the settings from the environment and applies --file.
-func (at *outboxFlags) readSettings() (config.EvidenceSettings, error) {
+func (f *outboxFlags) readSettings() (config.EvidenceSettings, error) {
 	s, err := config.ReadEvidence()
-	if err == nil && at.file != "" {
+	if err == nil && f.file != "" {
 		s.Source = config.InSQLite
-		s.SQLitePath, err = config.ParsePath(at.file)
+		s.SQLitePath, err = config.ParsePath(f.file)
 	}
 	return s, err
 }
@@ -72,8 +72,8 @@ func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) 
 }
 
 // withOutbox calls fn with an existing outbox. It never creates one.
-func (at *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
-	s, err := at.readSettings()
+func (f *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
+	s, err := f.readSettings()
 	if err != nil {
 		return err
 	}
@@ -91,15 +91,15 @@ func (at *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSe
 
 // onOutbox returns the builder of a command that works on an existing outbox.
 func onOutbox(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[outbox] {
-	at := bindOutbox(cmd)
+	flags := bindOutbox(cmd)
 	return cmdutil.Builder[outbox]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(outbox) error) error {
-		return at.withOutbox(ctx, func(_ config.EvidenceSettings, o outbox) error { return fn(o) })
+		return flags.withOutbox(ctx, func(_ config.EvidenceSettings, o outbox) error { return fn(o) })
 	}}
 }
 
 // withProducer calls fn with the outbox opened for adding events.
-func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
-	s, err := at.readSettings()
+func (f *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
+	s, err := f.readSettings()
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ a duplicate.`,
 		Example: `  agentmbx evidence put --file evidence.db < events.jsonl
   agentmbx evidence put --dry-run < events.jsonl`,
 	}
-	at := bindOutbox(cmd)
+	flags := bindOutbox(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "validate the input without opening the outbox")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -50,7 +50,7 @@ a duplicate.`,
 		if *dryRun {
 			err = p.readEvents(cmd.Context(), e.In, nil)
 		} else {
-			err = at.withProducer(cmd.Context(), func(to evidence.Producer) error { return p.readEvents(cmd.Context(), e.In, to) })
+			err = flags.withProducer(cmd.Context(), func(to evidence.Producer) error { return p.readEvents(cmd.Context(), e.In, to) })
 		}
 		if err != nil {
 			return errors.Join(err, p.partialWriteError())

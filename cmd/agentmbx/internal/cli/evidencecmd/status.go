@@ -33,12 +33,12 @@ events are waiting and no relay is ready.`,
 		Example: `  agentmbx evidence status --file evidence.db
   agentmbx evidence status --json`,
 	}
-	at := bindOutbox(cmd)
+	flags := bindOutbox(cmd)
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx, cancel := context.WithTimeoutCause(cmd.Context(), statusTimeout, errors.New("the outbox did not respond within 15 seconds: check its address and its server"))
 		defer cancel()
-		err := at.withOutbox(ctx, func(s config.EvidenceSettings, o outbox) error {
+		err := flags.withOutbox(ctx, func(s config.EvidenceSettings, o outbox) error {
 			return runEvidenceStatus(ctx, e, s, o, *asJSON)
 		})
 		if err != nil && ctx.Err() != nil {

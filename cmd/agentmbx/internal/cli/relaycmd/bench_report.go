@@ -27,45 +27,45 @@ type benchDisplay struct {
 }
 
 func newBenchDisplay(w io.Writer) *benchDisplay {
-	l := &benchDisplay{w: w, overwrite: cmdutil.IsTerminal(w), interval: 5 * time.Second}
-	if l.overwrite {
-		l.interval = time.Second
+	d := &benchDisplay{w: w, overwrite: cmdutil.IsTerminal(w), interval: 5 * time.Second}
+	if d.overwrite {
+		d.interval = time.Second
 	}
-	return l
+	return d
 }
 
 // printLine prints a line that progress updates do not overwrite.
-func (l *benchDisplay) printLine(text string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.clearProgress()
-	fmt.Fprintln(l.w, cmdutil.Printable(text))
+func (d *benchDisplay) printLine(text string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clearProgress()
+	fmt.Fprintln(d.w, cmdutil.Printable(text))
 }
 
-func (l *benchDisplay) showProgress(p load.Progress) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (d *benchDisplay) showProgress(p load.Progress) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	text := benchProgressText(p)
 	switch {
-	case l.overwrite:
-		fmt.Fprintf(l.w, "\r%-*s", l.width, text)
-		l.width = len(text)
+	case d.overwrite:
+		fmt.Fprintf(d.w, "\r%-*s", d.width, text)
+		d.width = len(text)
 	case p.Phase != "enrol" || p.Hosts == p.Of: // avoid a line for each enrolled host
-		fmt.Fprintln(l.w, text)
+		fmt.Fprintln(d.w, text)
 	}
 }
 
-func (l *benchDisplay) clearProgress() {
-	if l.width > 0 {
-		fmt.Fprintf(l.w, "\r%*s\r", l.width, "")
-		l.width = 0
+func (d *benchDisplay) clearProgress() {
+	if d.width > 0 {
+		fmt.Fprintf(d.w, "\r%*s\r", d.width, "")
+		d.width = 0
 	}
 }
 
-func (l *benchDisplay) finish() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.clearProgress()
+func (d *benchDisplay) finish() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clearProgress()
 }
 
 func benchProgressText(p load.Progress) string {

@@ -46,30 +46,30 @@ the error names its table and row, and nothing is left behind.`,
 	})
 }
 
-func printImport(e cmdutil.Streams, f storage.ImportResult) error {
+func printImport(e cmdutil.Streams, r storage.ImportResult) error {
 	w := cmdutil.NewTable(e.Out)
 	verb := "imported"
-	if f.DryRun {
+	if r.DryRun {
 		verb = "would import"
 	}
-	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", verb, f.Source, f.Schema, f.Dir)
-	fmt.Fprintf(w, "relay key\t%s (from %s)\n", f.Fingerprint, f.KeySource)
-	fmt.Fprintf(w, "epoch\t%s, unchanged\n", f.Epoch)
-	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", f.Enrolments, f.Revoked)
-	fmt.Fprintf(w, "queued\t%d items, %s\n", f.Items, display.Size(f.ItemBytes))
-	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", f.Dedup, f.DedupAdded)
+	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", verb, r.Source, r.Schema, r.Dir)
+	fmt.Fprintf(w, "relay key\t%s (from %s)\n", r.Fingerprint, r.KeySource)
+	fmt.Fprintf(w, "epoch\t%s, unchanged\n", r.Epoch)
+	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", r.Enrolments, r.Revoked)
+	fmt.Fprintf(w, "queued\t%d items, %s\n", r.Items, display.Size(r.ItemBytes))
+	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", r.Dedup, r.DedupAdded)
 	fmt.Fprintf(w, "records\t%d sender lists, %d v1 and %d v2 encryption keys, %d skipped as not signed by their host\n",
-		f.SenderLists, f.EncAds, f.EncAdRecords, f.Unsigned)
-	fmt.Fprintf(w, "log\t%d entries, %d restored paths\n", f.LogLines, f.RestoredPaths)
-	for _, warning := range f.Warnings {
+		r.SenderLists, r.EncAds, r.EncAdRecords, r.Unsigned)
+	fmt.Fprintf(w, "log\t%d entries, %d restored paths\n", r.LogLines, r.RestoredPaths)
+	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
-	next := config.Settings{StoreDir: f.Dir}.StartCommand()
-	if f.DryRun {
+	next := config.Settings{StoreDir: r.Dir}.StartCommand()
+	if r.DryRun {
 		next = "run the command without --dry-run"
 	}
 	fmt.Fprintf(w, "next\t%s\n", next)
-	if !f.DryRun {
+	if !r.DryRun {
 		fmt.Fprintf(w, "\tstart it within 10 minutes to keep the epoch; otherwise hosts resend unconfirmed mail, which is harmless\n")
 	}
 	return w.Flush()

@@ -102,24 +102,24 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult) error {
+func printRekey(e cmdutil.Streams, s config.Settings, r storage.RekeyResult) error {
 	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintf(w, "relay key\t%s (from %s), was %s\n", f.To, f.KeySource, f.From)
-	if f.OldKey != "" {
-		fmt.Fprintf(w, "old key\tkept as %s\n", f.OldKey)
+	fmt.Fprintf(w, "relay key\t%s (from %s), was %s\n", r.To, r.KeySource, r.From)
+	if r.OldKey != "" {
+		fmt.Fprintf(w, "old key\tkept as %s\n", r.OldKey)
 	}
-	fmt.Fprintf(w, "epoch\t%s\n", f.Epoch)
-	if f.Notices > 0 {
-		fmt.Fprintf(w, "notices\t%d expiry notices signed with the new key\n", f.Notices)
+	fmt.Fprintf(w, "epoch\t%s\n", r.Epoch)
+	if r.Notices > 0 {
+		fmt.Fprintf(w, "notices\t%d expiry notices signed with the new key\n", r.Notices)
 	}
-	if f.NoticesLeft > 0 {
-		fmt.Fprintf(w, "notices\t%d unreadable expiry notices were left unchanged: hosts will quarantine them\n", f.NoticesLeft)
+	if r.NoticesLeft > 0 {
+		fmt.Fprintf(w, "notices\t%d unreadable expiry notices were left unchanged: hosts will quarantine them\n", r.NoticesLeft)
 	}
 
-	for _, warning := range f.Warnings {
+	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
 	fmt.Fprintf(w, "next\t%s\n", s.StartCommand())
-	fmt.Fprintf(w, "on each host\t%s\n", f.Confirm)
+	fmt.Fprintf(w, "on each host\t%s\n", r.Confirm)
 	return w.Flush()
 }

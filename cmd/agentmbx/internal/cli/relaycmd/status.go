@@ -39,25 +39,25 @@ each problem, see "relay admin conditions".`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
-	at := connect.Bind(cmd)
-	return at.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		if at.Remote() {
-			c, err := at.Client()
+	target := connect.Bind(cmd)
+	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		if target.Remote() {
+			c, err := target.Client()
 			if err != nil {
 				return nil, err
 			}
-			f := StatusOutput{Context: at.Context(), URL: c.Location()}
-			if err = f.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
+			o := StatusOutput{Context: target.Context(), URL: c.Location()}
+			if err = o.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
 				return nil, errkind.Refused(err)
 			}
-			return cmdutil.Render(f, printStatus).FailWith(errkind.Unhealthy(err)), nil
+			return cmdutil.Render(o, printStatus).FailWith(errkind.Unhealthy(err)), nil
 		}
-		f, err := readStatus(ctx, e, s)
-		f.Context = at.Context()
+		o, err := readStatus(ctx, e, s)
+		o.Context = target.Context()
 		if err != nil {
 			return nil, err
 		}
-		return cmdutil.Render(f, printStatus).FailWith(errkind.Unhealthy(statusProblem(cmd.Context(), s, f))), nil
+		return cmdutil.Render(o, printStatus).FailWith(errkind.Unhealthy(statusProblem(cmd.Context(), s, o))), nil
 	})
 }
 
@@ -77,54 +77,54 @@ type StatusOutput struct {
 	noStore bool
 }
 
-// readFrom fills f from a running relay or from a database.
-func (f *StatusOutput) readFrom(ctx context.Context, svc admin.API) error {
+// readFrom fills o from a running relay or from a database.
+func (o *StatusOutput) readFrom(ctx context.Context, svc admin.API) error {
 	st, err := svc.Status(ctx)
 	shared := st.Backend == admin.BackendPostgreSQL
 	if err == nil && shared {
-		f.Replicas, err = svc.Replicas(ctx)
+		o.Replicas, err = svc.Replicas(ctx)
 	}
 	if err != nil {
 		return errkind.Unhealthy(fmt.Errorf("read the relay's status: %w", err))
 	}
 	if !shared || st.Replicas > 0 {
-		f.Running, f.Relay, f.Healthy = true, &st, len(st.Problems) == 0
+		o.Running, o.Relay, o.Healthy = true, &st, len(st.Problems) == 0
 	}
 	return nil
 }
 
-// readFromClient fills f through c alone. It returns why the relay is not healthy, or nil.
-func (f *StatusOutput) readFromClient(ctx context.Context, c *api.Client) error {
+// readFromClient fills o through c alone. It returns why the relay is not healthy, or nil.
+func (o *StatusOutput) readFromClient(ctx context.Context, c *api.Client) error {
 	limited, cancel := context.WithTimeout(ctx, socketTimeout)
 	defer cancel()
-	err := f.readFrom(limited, c)
+	err := o.readFrom(limited, c)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s did not respond within %s", c.Location(), socketTimeout)
 	}
-	if err != nil || f.Healthy {
+	if err != nil || o.Healthy {
 		return err
 	}
-	return errors.New(cmp.Or(cmp.Or(f.problems()...), "no replica is live"))
+	return errors.New(cmp.Or(cmp.Or(o.problems()...), "no replica is live"))
 }
 
 // socketTimeout is how long status waits for each response of a relay.
 const socketTimeout = 10 * time.Second
 
 // readStatus leaves Running false, without an error, if no relay runs.
-func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusOutput, err error) {
-	f.Dir = s.StoreDir
+func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (o StatusOutput, err error) {
+	o.Dir = s.StoreDir
 	c, dialErr := storage.Dial(ctx, s.StoreDir)
 	fromSocket := false
 	switch {
 	case storage.Locate(s).Shared():
 		err = daemon.WithService(ctx, e, s, func(svc admin.API) error {
 			fromSocket = connect.Running(svc)
-			return f.readFrom(ctx, svc)
+			return o.readFrom(ctx, svc)
 		})
 	case c != nil:
 		limited, cancel := context.WithTimeout(ctx, socketTimeout)
 		defer cancel()
-		fromSocket, err = true, f.readFrom(limited, c)
+		fromSocket, err = true, o.readFrom(limited, c)
 	default:
 		err = dialErr
 	}
@@ -132,19 +132,19 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 	hasOwnConditions := fromSocket && err == nil
 	if c != nil && !hasOwnConditions && ctx.Err() == nil {
 		own, ownErr := readOwnConditions(ctx, c, s)
-		if f.addOwnProblems(own) {
-			return f, nil
+		if o.addOwnProblems(own) {
+			return o, nil
 		}
 		err = cmp.Or(err, ownErr)
 	}
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
-		f.noStore = true
-		return f, nil
+		o.noStore = true
+		return o, nil
 	case errors.Is(err, store.ErrUnavailable) && !errors.Is(err, postgres.ErrRejected):
-		return f, errkind.Unhealthy(err)
+		return o, errkind.Unhealthy(err)
 	}
-	return f, err
+	return o, err
 }
 
 // readOwnConditions returns the conditions of the relay on the admin socket, or none if it has
@@ -171,68 +171,68 @@ func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([
 
 // addOwnProblems adds the conditions of the relay on the admin socket if they include a problem,
 // and reports whether they do.
-func (f *StatusOutput) addOwnProblems(own []admin.Condition) bool {
+func (o *StatusOutput) addOwnProblems(own []admin.Condition) bool {
 	if len(admin.ProblemsOf(own)) == 0 {
 		return false
 	}
-	f.Running, f.Healthy = true, false
-	if f.Relay == nil {
-		f.Conditions = own
+	o.Running, o.Healthy = true, false
+	if o.Relay == nil {
+		o.Conditions = own
 		return true
 	}
-	others := slices.DeleteFunc(f.Relay.Conditions, func(c admin.Condition) bool { return slices.ContainsFunc(own, c.SameAs) })
-	f.Relay.Conditions = append(own, others...)
-	f.Relay.Problems = admin.ProblemsOf(f.Relay.Conditions)
+	others := slices.DeleteFunc(o.Relay.Conditions, func(c admin.Condition) bool { return slices.ContainsFunc(own, c.SameAs) })
+	o.Relay.Conditions = append(own, others...)
+	o.Relay.Problems = admin.ProblemsOf(o.Relay.Conditions)
 	return true
 }
 
 // problems returns the problems of a running relay.
-func (f StatusOutput) problems() []string {
-	if f.Relay == nil {
-		return admin.ProblemsOf(f.Conditions)
+func (o StatusOutput) problems() []string {
+	if o.Relay == nil {
+		return admin.ProblemsOf(o.Conditions)
 	}
-	return f.Relay.Problems
+	return o.Relay.Problems
 }
 
 // statusProblem returns why the relay is not healthy, or nil.
-func statusProblem(ctx context.Context, s config.Settings, f StatusOutput) error {
+func statusProblem(ctx context.Context, s config.Settings, o StatusOutput) error {
 	switch {
-	case !f.Running:
-		return storage.Locate(s).ExplainStopped(ctx, f.noStore)
-	case !f.Healthy:
-		return errors.New(f.problems()[0])
+	case !o.Running:
+		return storage.Locate(s).ExplainStopped(ctx, o.noStore)
+	case !o.Healthy:
+		return errors.New(o.problems()[0])
 	}
 	return nil
 }
 
-func printStatus(e cmdutil.Streams, f StatusOutput) error {
-	if !f.Running {
+func printStatus(e cmdutil.Streams, o StatusOutput) error {
+	if !o.Running {
 		return nil
 	}
 	w := cmdutil.NewTable(e.Out)
-	if f.Context != "" {
-		fmt.Fprintf(w, "context\t%s\n", f.Context)
+	if o.Context != "" {
+		fmt.Fprintf(w, "context\t%s\n", o.Context)
 	}
-	if f.URL != "" {
-		fmt.Fprintf(w, "admin API\t%s\n", cmdutil.Printable(f.URL))
+	if o.URL != "" {
+		fmt.Fprintf(w, "admin API\t%s\n", cmdutil.Printable(o.URL))
 	}
-	if f.Relay != nil {
-		printRelay(w, f)
+	if o.Relay != nil {
+		printRelay(w, o)
 	}
-	for _, p := range f.problems() {
+	for _, p := range o.problems() {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
 	}
 	return w.Flush()
 }
 
-func printRelay(w io.Writer, f StatusOutput) {
-	st := f.Relay
-	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), cmp.Or(f.Dir, "SQLite"), st.LongPolls
+func printRelay(w io.Writer, o StatusOutput) {
+	st := o.Relay
+	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), cmp.Or(o.Dir, "SQLite"), st.LongPolls
 	if st.Backend == admin.BackendPostgreSQL {
 		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
 	}
 	fmt.Fprintf(w, "relay\t%s, %s\n", cmdutil.Printable(st.Version), up)
-	for _, r := range f.Replicas {
+	for _, r := range o.Replicas {
 		fmt.Fprintf(w, "replica\t%s: %s, %s, up %s\n", cmdutil.Printable(r.Name), r.Role(), cmdutil.Printable(r.Version), r.LastSeen.Sub(r.StartedAt).Round(time.Second))
 		if r.Live {
 			polls += r.LongPolls

@@ -42,7 +42,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
   agentmbx relay support-bundle report.tar.gz --context production`,
 		Args: cmdutil.NArgs(0, 1, "a file for the archive"),
 	}
-	at, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
+	target, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		now := time.Now().UTC()
 		b := &bundle{File: "agentmbx-support-" + now.Format("20060102-150405") + ".tar.gz"}
@@ -56,7 +56,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 		if err := cmdutil.CheckOutputFile(b.File, "name a file for the archive"); err != nil {
 			return err
 		}
-		if err := b.collect(cmd.Context(), e, at); err != nil {
+		if err := b.collect(cmd.Context(), e, target); err != nil {
 			return errkind.FromAdmin(err)
 		}
 		archive, err := b.archive(now)
@@ -75,7 +75,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 
 // collect reads every part that it can. It fails only if there is nothing to report on: a store
 // that does not exist, or a remote relay that returns no part.
-func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, target *connect.Target) error {
 	b.addJSON("client-version.json", "version and commit of this command", buildinfo.Read(), nil)
 	running := false
 	read := func(svc admin.API) error {
@@ -83,24 +83,24 @@ func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Tar
 		return b.collectFrom(ctx, e, svc)
 	}
 	// A running relay is used even if the settings file has become invalid.
-	client, err := at.Client()
-	if err == nil && !at.Remote() {
+	client, err := target.Client()
+	if err == nil && !target.Remote() {
 		client, err = api.Dial(ctx, client.Location())
 	}
 	if err == nil {
 		err = read(client)
-	} else if !at.Remote() {
-		err = at.With(ctx, e, read)
+	} else if !target.Remote() {
+		err = target.With(ctx, e, read)
 	}
-	if at.Remote() || ctx.Err() != nil || errkind.Of(err) == errkind.KindNotFound {
+	if target.Remote() || ctx.Err() != nil || errkind.Of(err) == errkind.KindNotFound {
 		return errors.Join(err, ctx.Err())
 	}
 	if !running {
 		if err != nil {
 			b.add("store", "", nil, err)
 		}
-		s, err := at.Settings.Read()
-		b.addJSON("shell-settings.json", "this shell's settings, with secrets masked", at.Settings.Describe(s), err)
+		s, err := target.Settings.Read()
+		b.addJSON("shell-settings.json", "this shell's settings, with secrets masked", target.Settings.Describe(s), err)
 	}
 	return nil
 }
