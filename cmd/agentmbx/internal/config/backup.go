@@ -92,7 +92,8 @@ func (r *Reader) deriveRecipient(s *Settings) {
 		}
 	}
 	// age cannot encrypt to both kinds at once.
-	if s.AgeRecipient = cmp.Or(strings.Join(postQuantum, ","), strings.Join(classic, ",")); s.AgeRecipient != "" {
+	s.AgeRecipient = cmp.Or(strings.Join(postQuantum, ","), strings.Join(classic, ","))
+	if s.AgeRecipient != "" {
 		r.sources[key] = source{kind: "default", name: "(from the age identity)"}
 	}
 }

@@ -145,7 +145,8 @@ func UpdateContexts(ctx context.Context, dryRun bool, change func(*Contexts) err
 	if path == "" {
 		return errkind.Usage(errors.New("there is no folder for contexts: set HOME or XDG_CONFIG_HOME"))
 	}
-	if dir := filepath.Dir(path); !dryRun {
+	if !dryRun {
+		dir := filepath.Dir(path)
 		mkdirErr := os.MkdirAll(dir, 0o700)
 		ownerErr := checkOwn(dir, 0o022)
 		syncErr := safefile.SyncParents(dir)

@@ -54,7 +54,8 @@ var containerLimit = memlimit.FromCgroup
 // operator has not set them.
 func (s *Settings) deriveMemory() {
 	m, l := &s.Memory, &s.Limits
-	if m.Source = "setting"; m.Bytes == 0 {
+	m.Source = "setting"
+	if m.Bytes == 0 {
 		m.readContainer()
 	}
 	pollSize, connectionSize := int64(5<<10), int64(64<<10)

@@ -198,7 +198,8 @@ func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 var secretAssignment = sync.OnceValue(func() *regexp.Regexp {
 	pattern := `\s(password|token|secret|url):`
 	for _, st := range declaredSettings() {
-		if name := st.name(); st.secret {
+		if st.secret {
+			name := st.name()
 			pattern += `|` + st.Env[0] + `\s*=|\s(\w+\.)?` + name[strings.LastIndex(name, ".")+1:] + `[:=]`
 		}
 	}

@@ -76,7 +76,8 @@ func (r *Reader) applyService(storeDir string) []error {
 	if s == nil {
 		return nil
 	}
-	if s.selected = storeDir == s.storeDir; !s.selected {
+	s.selected = storeDir == s.storeDir
+	if !s.selected {
 		return nil
 	} else if s.err != nil {
 		return []error{s.err}

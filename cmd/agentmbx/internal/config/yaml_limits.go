@@ -37,7 +37,8 @@ type expansion struct{ values, bytes int }
 // add adds n and its children, and fails as soon as a limit is exceeded.
 func (e *expansion) add(n *yaml.Node) error {
 	value := cmp.Or(n.Alias, n)
-	if e.values, e.bytes = e.values+1, e.bytes+len(value.Value); e.values > maxValues || e.bytes > maxSettingsFile {
+	e.values, e.bytes = e.values+1, e.bytes+len(value.Value)
+	if e.values > maxValues || e.bytes > maxSettingsFile {
 		return errorAt(n, fmt.Sprintf("the document exceeds %d values or %d MiB with its aliases expanded: remove aliases or entries", maxValues, maxSettingsFile>>20))
 	}
 	keys := map[string]int{}

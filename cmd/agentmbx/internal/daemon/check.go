@@ -78,7 +78,8 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
 	if s.BackupSchedule != "off" {
-		if replaced := location.Shared() && needsTemporaryBackups(s); !replaced { // see replicaFolder
+		usesTemporaryFolder := location.Shared() && needsTemporaryBackups(s) // see replicaFolder
+		if !usesTemporaryFolder {
 			check("backup.dir", checkBackupDir(s))
 		}
 	}

@@ -34,7 +34,8 @@ func (d *demo) injectFailures(ctx context.Context) error {
 		}
 		if len(breaks) > 0 && breaks[0].percent*n/100 <= i {
 			ready := true
-			if last := n-i <= len(breaks); breaks[0].kills && !last { // near the end, kill at once, while the last message is in flight
+			last := n-i <= len(breaks)
+			if breaks[0].kills && !last { // near the end, kill at once, while the last message is in flight
 				var err error
 				if ready, err = d.waitAndCheckInFlight(ctx); err != nil {
 					return err

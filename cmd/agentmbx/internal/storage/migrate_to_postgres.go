@@ -96,7 +96,8 @@ func (m *migration) loadDatabase(ctx context.Context, db *lockedDatabase, source
 	if m.result.Rows, err = db.Compare(ctx, path, m.progress.forStage("compare")); err != nil {
 		return err
 	}
-	if m.result.KeepsEpoch = relay.KeepsEpoch(in.Heartbeat, began); m.result.KeepsEpoch {
+	m.result.KeepsEpoch = relay.KeepsEpoch(in.Heartbeat, began)
+	if m.result.KeepsEpoch {
 		if err := db.Beat(ctx); err != nil {
 			return err
 		}

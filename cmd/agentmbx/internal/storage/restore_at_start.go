@@ -52,8 +52,9 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && s.settings.RestoreIfEmpty {
 			restored, err = s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
+			interrupted := ctx.Err()
 			mustRetry := errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked)
-			if interrupted := ctx.Err(); mustRetry || interrupted != nil {
+			if mustRetry || interrupted != nil {
 				return restored, cmp.Or(err, interrupted)
 			} else if err != nil {
 				s.Log.Warn("the newest backup was not restored; trying MBX_RELAY_RESTORE_FROM", "err", err)

@@ -184,7 +184,8 @@ func (l *hostList) addObject(d *jsontext.Decoder) error {
 		}
 		return d.SkipValue()
 	})
-	if l.partial = next != ""; err != nil || isPage {
+	l.partial = next != ""
+	if err != nil || isPage {
 		return err
 	}
 	return l.addNamed(key, name)

@@ -47,7 +47,8 @@ func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Com
 			a.URL = input.Trim(args[0])
 		}
 		r, err := svc.SetMove(ctx, a)
-		if r.DryRun = f.DryRun; err != nil || !r.Changed {
+		r.DryRun = f.DryRun
+		if err != nil || !r.Changed {
 			return cmdutil.Lines(r, "nothing to change"), err
 		}
 		past, verb, what := "withdrew", "withdraw", " the announcement; hosts that have switched keep the new URL"

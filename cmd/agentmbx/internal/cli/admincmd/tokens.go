@@ -128,7 +128,8 @@ what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
 		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
 		r, err := svc.RevokeToken(ctx, a)
 		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
-		if r.DryRun = f.DryRun; err == nil && r.Changed && !f.DryRun {
+		r.DryRun = f.DryRun
+		if err == nil && r.Changed && !f.DryRun {
 			if err := f.Confirm(e, "revoke"+what); err != nil {
 				return nil, err
 			}

@@ -44,7 +44,8 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 			}
 			err := api.ExplainOutcome(run(called, args))
 			suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || errkind.Of(err) == errkind.KindUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
-			if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
+			name := flagValue(cmd, "context")
+			if named && name != "" && suggestsCommands {
 				PrintNote(cmd, "add --context "+name+" to any suggested command")
 			}
 			return err

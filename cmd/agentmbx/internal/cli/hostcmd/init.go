@@ -68,7 +68,8 @@ The default name is one of those; any other name gets a warning.`,
 func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name string) error {
 	if name == "" {
 		machine, err := os.Hostname()
-		if name = deriveHostName(machine); err != nil || name == "" {
+		name = deriveHostName(machine)
+		if err != nil || name == "" {
 			return errkind.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
 		}
 	}

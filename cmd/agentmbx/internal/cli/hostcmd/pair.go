@@ -181,7 +181,8 @@ func localAddrs(served string) []string {
 	addrs := []string{}
 	add := func(ip net.IP) {
 		a, ok := netip.AddrFromSlice(ip)
-		if a = a.Unmap(); !ok || !a.Is4() || a.IsLoopback() || a.IsLinkLocalUnicast() {
+		a = a.Unmap()
+		if !ok || !a.Is4() || a.IsLoopback() || a.IsLinkLocalUnicast() {
 			return
 		}
 		if addr := net.JoinHostPort(a.String(), port); !slices.Contains(addrs, addr) {

@@ -109,7 +109,8 @@ func readInvite(e cmdutil.Streams, text string) (link wire.Link, err error) {
 		if text, err = readSecret(e, "Invite token"); err != nil {
 			return link, err
 		}
-		if hint = ""; text == "" {
+		hint = ""
+		if text == "" {
 			return link, errkind.Usage(errors.New("standard input is empty: expected an invite token"))
 		}
 	}
