@@ -1,8 +1,10 @@
 // Package storage locks, recovers, restores, rekeys, imports and opens a relay's store.
 //
 // The store is an SQLite file in a folder, or a PostgreSQL database. [Locate] chooses between
-// them, and its [Location] does everything that depends on the choice. Each file has one
+// them, and the [Location] that it returns has every operation that differs. Each file has one
 // subject, for both kinds of location unless its name ends in _folder or _database.
+//
+// [ReadKey] reads the relay's key. Errors have their kinds from package errkind.
 package storage
 
 import (
@@ -30,11 +32,6 @@ type Location interface {
 	// OpenExisting opens the store for a command, whatever its key. The error matches
 	// sqlite.ErrNoStore if there is none.
 	OpenExisting(ctx context.Context) (Store, error)
-
-	// FormerKeys returns the fingerprints of the relay keys that the store had before key.
-	FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error)
-	// FindTraces returns what a replica's folders show of earlier stores with key.
-	FindTraces(key wire.PublicKey, log *slog.Logger) []admin.StoreTrace
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.
 	RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error
@@ -51,6 +48,7 @@ type Location interface {
 	// CheckVolume refuses a start on Railway that would lose data, and warns of settings that
 	// risk a later loss. It creates no file.
 	CheckVolume(p railway.Platform, log *slog.Logger) error
+
 	// Available reports whether there is a store for the backup commands to use.
 	Available(ctx context.Context) (bool, error)
 	// MayExist reports whether there may be a store, without connecting to a server.
@@ -60,6 +58,10 @@ type Location interface {
 	// PeekAuthority returns the private authority that the store remembers, or "". known is
 	// false if that cannot be read without a lock or a connection to a server.
 	PeekAuthority(ctx context.Context) (name string, known bool)
+	// FormerKeys returns the fingerprints of the relay keys that the store had before key.
+	FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error)
+	// FindTraces returns what a replica's folders show of earlier stores with key.
+	FindTraces(key wire.PublicKey, log *slog.Logger) []admin.StoreTrace
 
 	// describe names the location in a sentence.
 	describe() string

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Open takes no lock once the store exists, and never generates a key.
+// Open locks the database only to create or restore the store, and never generates a key.
 func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key wire.PrivateKey, source string, err error) {
 	if key, source, err = ReadKey(l.s, KeyExisting); err != nil {
 		return nil, key, "", errkind.FromStore(err)

@@ -35,7 +35,7 @@ func (l databaseLocation) Available(ctx context.Context) (bool, error) {
 }
 
 func (l folderLocation) MayExist() bool {
-	exists, _ := sqlite.Exists(l.s.StoreDir) // Open reports the error
+	exists, _ := sqlite.Exists(l.s.StoreDir) // Open and Check report the error
 	return exists
 }
 
