@@ -33,7 +33,6 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))
 	rotation := wire.MakeRotation(alpha.Key, next.Key, "alpha", next.Enc.Public(), r.Clock.Now())
 	link := wire.MakeRotation(wiretest.NewHost("beta").Key, beta.Key, "beta", beta.Enc.Public(), r.Clock.Now())
-	tree := func(doc []byte) (v m) { testkit.Must(0, json.Unmarshal(doc, &v)); return v }
 	epoch := r.epoch()
 	return r, []*wiretest.Host{alpha, beta, next, newcomer}, []endpoint{
 		{"challenge", "/v1/relay/challenge", nil, func() m { return m{"host": "newcomer", "pubkey": newcomer.Pub().String()} },
@@ -44,7 +43,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 			return m{"host": "newcomer", "pubkey": newcomer.Pub().String(), "owner_fp": owner, "sig": sig, "proof": m{}}
 		},
 			[]string{"BAD_HOST", "BAD_KEY", "BAD_OWNER", "BAD_SIGNATURE", "BAD_CHALLENGE"}, "proof"},
-		{"rotate", "/v2/relay/rotate", nil, func() m { return m{"rotation": tree(rotation)} },
+		{"rotate", "/v2/relay/rotate", nil, func() m { return m{"rotation": jsonTree(rotation)} },
 			[]string{"BAD_ROTATION"}, ""},
 		{"push", "/v2/relay/items", alpha, func() m {
 			var v m
@@ -53,19 +52,19 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 		}, []string{"BAD_BATCH"}, ""},
 		{"ack", "/v2/relay/ack", beta, func() m { return m{"epoch": epoch, "through": 1.0} },
 			[]string{"BAD_ACK", "EPOCH"}, "through"},
-		{"senders", "/v2/relay/senders", beta, func() m { return m{"list": tree(list), "sig": listSig} },
+		{"senders", "/v2/relay/senders", beta, func() m { return m{"list": jsonTree(list), "sig": listSig} },
 			[]string{"BAD_LIST", "BAD_SIGNATURE"}, ""},
-		{"enc ad", "/v2/relay/enc-key", beta, func() m { return m{"ad": tree(ad), "sig": adSig} },
+		{"enc ad", "/v2/relay/enc-key", beta, func() m { return m{"ad": jsonTree(ad), "sig": adSig} },
 			[]string{"BAD_AD"}, ""},
 		{"v1 enc key", "/v1/relay/enc-key", beta, func() m { return m{"enc_pub": beta.Enc.Public().String(), "sig": v1Sig} },
 			[]string{"BAD_KEY", "BAD_SIGNATURE"}, ""},
-		{"v1 push", "/v1/relay/messages", alpha, func() m { return m{"envelopes": []any{tree(w)}} },
+		{"v1 push", "/v1/relay/messages", alpha, func() m { return m{"envelopes": []any{jsonTree(w)}} },
 			[]string{"BAD_BATCH"}, ""},
 		{"v1 ack", "/v1/relay/ack", beta, func() m { return m{"cursor": 1.0} },
 			[]string{"BAD_ACK"}, "cursor"},
 		{"rotation lookup", "/v2/relay/rotations/lookup", beta, func() m { return m{"keys": []any{alpha.Pub().String()}} },
 			[]string{"BAD_BATCH", "BAD_KEY"}, "keys"},
-		{"rotation chain", "/v2/relay/rotations", beta, func() m { return m{"rotations": []any{tree(link)}} },
+		{"rotation chain", "/v2/relay/rotations", beta, func() m { return m{"rotations": []any{jsonTree(link)}} },
 			[]string{"BAD_BATCH", "BAD_ROTATION"}, ""},
 	}
 }

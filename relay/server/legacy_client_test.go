@@ -125,8 +125,7 @@ func (s *site) backUp(h *legacyHost) (restore func()) {
 	}))
 	return func() {
 		testkit.NoError(s.t, s.stores[0].Update(ctx, func(tx store.Tx) error {
-			testkit.Must(0, tx.PutSenderList(list))
-			return tx.SetState(h.stateRow(), state)
+			return errors.Join(tx.PutSenderList(list), tx.SetState(h.stateRow(), state))
 		}))
 		testkit.Must(s.Relay.RotateEpoch(ctx, "test", "restore"))
 	}

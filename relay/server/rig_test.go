@@ -96,7 +96,9 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 		return r.server.ServeLimited(ctx, l, s.Connections)
 	})
 	r.addr, r.url = r.serving.Addr, r.serving.URL
-	r.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
+	// The client drops an idle connection well before the server does, so that it sends no
+	// request on one that is closing.
+	r.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true, IdleConnTimeout: time.Second}}
 	t.Cleanup(r.client.CloseIdleConnections)
 	return r
 }

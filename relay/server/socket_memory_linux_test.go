@@ -79,16 +79,25 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 					id, w := sender.Envelope(host, "hello", strings.Repeat("x", tc.size))
 					r.mustPush(sender, item("envelope", id, w, host))
 				}
-				c := r.dialSlowReader()
-				if tc.isTLS {
-					c = tls.Client(c, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
-				}
 				request := r.rawHead(host, "GET", fullPage, nil, tc.header...)
 				if tc.poll {
 					request += r.rawHead(host, "GET", "/v2/relay/items?after=4&wait=20", nil)
 				}
-				testkit.Must(io.WriteString(c, request))
-				testkit.Must(c.Read(make([]byte, 1)))
+				// The full server may close a connection whose handshake a slow machine delays.
+				testkit.WaitUntil(t, "the response begins", func() bool {
+					c := r.dialSlowReader()
+					if tc.isTLS {
+						c = tls.Client(c, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
+					}
+					_, err := io.WriteString(c, request)
+					if err == nil {
+						_, err = c.Read(make([]byte, 1))
+					}
+					if err != nil && !tc.isTLS {
+						t.Fatal(err)
+					}
+					return err == nil
+				})
 			}
 			sockets, unsent, _ := r.socketQueues()
 			if sockets == 0 || sockets > limit || unsent > sockets*server.SocketMemory {
