@@ -3,10 +3,12 @@ package sqlite
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // itemsReceipt returns the log entry for a discarded or released item.
@@ -101,4 +103,41 @@ func TestMergeDiscarded(t *testing.T) {
 		}
 		mustView(t, s, func(r store.Reader) error { wantQueue(t, r, "beta", "m1", "m2", "m3"); return nil })
 	})
+}
+
+// A sender that pushed the same item under two keys, before its rotation reached the relay, has
+// two copies in one queue. Each hold must find its own copy.
+func TestMergeHoldsOfIdenticalCopies(t *testing.T) {
+	t.Parallel()
+	first := inSequence(enrolThreeHosts, enrolHost("alpha2"), pushItem("beta", "alpha", "m1"))
+	second := inSequence(pushItem("beta", "alpha2", "m1"), rotateKey("alpha", "alpha2", late))
+	holdBoth := inSequence(holdItem("beta", "m1", late, "ops"), holdItem("beta", "m1", late, "ops"))
+	for _, c := range []struct {
+		name          string
+		before, after storeChange
+		held          int
+	}{
+		{"both queued in the backup", inSequence(first, second), holdBoth, 2},
+		{"one queued in the backup", first, inSequence(second, holdBoth), 2},
+		{"neither in the backup", enrolThreeHosts, inSequence(first, second, holdBoth), 2},
+		{"both held in the backup", inSequence(first, second, holdBoth), nil, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			copied, current := backupAndStore(t, c.before, c.after)
+			s, done := mustRenew(t, copied, current, RestoreOptions{})
+			if done.Held != c.held || done.HeldAgain != 0 {
+				t.Errorf("got %d held and %d held again; want %d and 0", done.Held, done.HeldAgain, c.held)
+			}
+			mustView(t, s, func(r store.Reader) error {
+				wantQueue(t, r, "beta")
+				var senders []wire.PublicKey
+				err := r.Held(func(h store.HeldItem) bool { senders = append(senders, h.Sender); return true })
+				if want := []wire.PublicKey{key("alpha"), key("alpha2")}; !slices.Equal(senders, want) {
+					t.Errorf("senders of the held copies: got %v; want %v", senders, want)
+				}
+				return err
+			})
+		})
+	}
 }

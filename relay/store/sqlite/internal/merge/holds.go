@@ -160,8 +160,8 @@ func (hm holdMerger) preserve(h replacedHold) (err error) {
 	return hm.insertHeld(store.HeldItem{Item: h.item, HeldAt: h.At, Actor: h.Actor, Reason: h.Reason})
 }
 
-// findCopies returns the items in the backup that h applies to. A hold applies to the first copy
-// with its hash. The log has no hashes, so a discard applies to every copy that has no hold yet.
+// findCopies returns the items in the backup that h applies to, among those without a hold yet. A hold
+// applies to the first copy with its hash. The log has no hashes, so a discard applies to every copy.
 func (hm holdMerger) findCopies(h replacedHold) (copies []itemCopy, err error) {
 	queue, err := hm.queueOf(h.item.Target)
 	if err != nil {
@@ -172,13 +172,14 @@ func (hm holdMerger) findCopies(h replacedHold) (copies []itemCopy, err error) {
 		return nil, err
 	}
 	for _, c := range queue[h.item.ID] {
-		if !slices.Contains(senders, c.sender) {
+		// One queue can have identical copies from two keys of a sender.
+		if !slices.Contains(senders, c.sender) || hm.applied[store.ItemMark{Target: h.item.Target, Seq: c.seq}] {
 			continue
 		}
 		if !h.Discarded && c.hash == h.item.Hash {
 			return []itemCopy{c}, nil
 		}
-		if h.Discarded && !hm.applied[store.ItemMark{Target: h.item.Target, Seq: c.seq}] {
+		if h.Discarded {
 			copies = append(copies, c)
 		}
 	}
