@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -87,25 +88,38 @@ var errSlowStore = fmt.Errorf("%w: it is slow to respond", store.ErrUnavailable)
 // readyChecks lets concurrent requests share one read of a shared store. The read takes
 // many round trips and anyone can ask for it, so it must not occupy every connection.
 type readyChecks struct {
+	mu      sync.Mutex
 	read    fault.Single[health]
-	partial atomic.Pointer[health] // what the running read knows so far, or nil
+	partial *atomic.Pointer[health] // the partial result of the latest read
+}
+
+// joinHealthRead returns the running read, or starts one. Each read has its own partial result,
+// which outlives it, because the read may end just after a request has stopped waiting.
+func (s *Server) joinHealthRead() (*fault.Call[health], *atomic.Pointer[health]) {
+	s.checks.mu.Lock()
+	defer s.checks.mu.Unlock()
+	partial := new(atomic.Pointer[health])
+	read, started := s.checks.read.Isolate(context.Background(), s.log, func(ctx context.Context) (health, error) {
+		return s.readHealth(ctx, partial), nil
+	})
+	if started {
+		s.checks.partial = partial
+	}
+	return read, s.checks.partial
 }
 
 // sharedHealth returns what is known after at most Timeouts.Ready. A context cannot
 // interrupt a query, so the read is isolated.
 func (s *Server) sharedHealth() health {
-	read, _ := s.checks.read.Isolate(context.Background(), s.log, func(ctx context.Context) (health, error) {
-		defer s.checks.partial.Store(nil)
-		return s.readHealth(ctx, &s.checks.partial), nil
-	})
+	read, partial := s.joinHealthRead()
 	ctx, cancel := context.WithTimeoutCause(context.Background(), s.times.Ready, errSlowStore)
 	defer cancel()
 	h, err := read.Wait(ctx, 0)
 	if err == nil {
 		return h
 	}
-	if partial := s.checks.partial.Load(); partial != nil && errors.Is(err, errSlowStore) {
-		return *partial
+	if known := partial.Load(); known != nil && errors.Is(err, errSlowStore) {
+		return *known
 	}
 	return health{err: err}
 }
