@@ -38,34 +38,26 @@ type itemCopy struct {
 	hash   [32]byte
 }
 
-// mergeHolds preserves the holds and discards of the replaced store. Its policies list them too,
+// holdSteps preserve the holds and discards of the replaced store. Its policies list them too,
 // but without their actors, reasons and items, and not at all before version 0.8.0. Items that
 // are held in the backup stay held, whatever happened to them later.
-func (m *merger) mergeHolds() error {
-	heldInBackup, err := tables.Collect(m.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
-		"SELECT target_pubkey, seq FROM quarantine")
-	if err != nil {
-		return err
-	}
+func (m *merger) holdSteps() []revrecord.Step {
 	hm := holdMerger{merger: m, keysOf: m.tx.MemoizeAllKeys(math.MaxInt), queueOf: tables.Memoize(m.readQueue), applied: map[store.ItemMark]bool{}}
-	if err := hm.mergeQuarantine(); err != nil {
-		return err
-	}
-	if err := hm.mergeDiscards(); err != nil {
-		return err
-	}
-	for _, it := range heldInBackup {
-		if !hm.applied[it] {
-			m.result.HeldAgain++
-		}
-	}
-	return nil
+	return slices.Concat(
+		m.stepSince(2, "held items", hm.mergeQuarantine),
+		m.stepSince(3, "discarded items", hm.mergeDiscards),
+	)
 }
 
 // mergeQuarantine preserves the hold of each item in the replaced store's quarantine.
 func (hm holdMerger) mergeQuarantine() error {
+	heldInBackup, err := hm.tx.Conn.Int("SELECT count(*) FROM quarantine")
+	if err != nil {
+		return err
+	}
+	hm.result.HeldAgain = int(heldInBackup) // preserve subtracts those that the replaced store accounts for
 	var failed error
-	err := hm.replaced.Held(func(h store.HeldItem) bool {
+	err = hm.replaced.Held(func(h store.HeldItem) bool {
 		failed = hm.preserve(replacedHold{revrecord.Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}, h.Item})
 		return failed == nil
 	})
@@ -74,9 +66,6 @@ func (hm holdMerger) mergeQuarantine() error {
 
 // mergeDiscards preserves each discard since the backup that no release has undone.
 func (hm holdMerger) mergeDiscards() error {
-	if hm.replacedSchema < 3 { // it cannot discard
-		return nil
-	}
 	if !hm.descends { // the order of the backup and the discards is unknown
 		return nil
 	}
@@ -146,6 +135,9 @@ func (hm holdMerger) preserve(h replacedHold) (err error) {
 	for _, c := range copies {
 		it := store.ItemMark{Target: h.item.Target, Seq: c.seq}
 		hm.applied[it] = true
+		if c.held {
+			hm.result.HeldAgain--
+		}
 		if err := hm.record.ApplyHold(it, c.held, h.Hold); err != nil {
 			return err
 		}

@@ -190,7 +190,7 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "sender lists", m.mergeSenderLists),
 		m.stepSince(1, "v1 encryption keys", m.mergeEncKeys),
 		m.stepSince(1, "v2 encryption keys", m.mergeEncAds),
-		m.stepSince(2, "held items", m.mergeHolds),
+		m.holdSteps(),
 		m.record.HoldSteps(),
 		m.stepSince(1, "newer mail", m.countNewerMail),
 		m.record.RemovalSteps(),
