@@ -43,7 +43,7 @@ type RestoreOptions struct {
 	// PrivateKey is the private half of Key. Only a backup from before a rekey
 	// requires it, to sign its expiry notices again.
 	PrivateKey wire.PrivateKey
-	// Access returns the access records to merge, oldest first. It is called once,
+	// Access returns the revocation records to merge, oldest first. It is called once,
 	// after the backup is verified, and its error fails the restore. May be nil.
 	Access func(ctx context.Context, backup store.Info) ([]revocation.Record, error)
 	// Warnings is called after Access. Its result is added to the receipt's
@@ -272,7 +272,7 @@ func (job *restoreJob) prepareCopy(ctx context.Context) (err error) {
 	return err
 }
 
-// loadAccess asks the caller for access records and warnings.
+// loadAccess asks the caller for revocation records and warnings.
 func (job *restoreJob) loadAccess(ctx context.Context) (err error) {
 	if job.Access != nil {
 		if job.accessRecords, err = job.Access(ctx, job.report.Info); err != nil {

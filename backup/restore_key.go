@@ -11,7 +11,7 @@ import (
 )
 
 // checkKey refuses a backup of another relay. It accepts a backup from before a
-// rekey if the current store's log or an access record lists its key.
+// rekey if the current store's log or a revocation record lists its key.
 func (job *restoreJob) checkKey(ctx context.Context) error {
 	key := job.report.Info.RelayKey
 	if !job.PrivateKey.IsZero() && job.PrivateKey.Public() != job.Key {

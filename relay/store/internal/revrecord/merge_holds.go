@@ -21,8 +21,8 @@ type Hold struct {
 }
 
 // ApplyHold applies h to an item of the store, and counts it. An item that is already held gets
-// the time, actor and reason of h. Every hold that survives a restore is applied here, whether
-// it is known from the replaced store or only from a record.
+// the time, actor and reason of h. A restore calls it for each hold of an item that the backup
+// has, whether the hold is known from the replaced store or only from a record.
 func (m *Merger) ApplyHold(it store.ItemMark, alreadyHeld bool, h Hold) error {
 	switch {
 	case h.Discarded:
