@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,7 +25,11 @@ func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	if a == nil {
 		return admin.Status{}, errNotServing
 	}
-	return m.statusCall.Share(context.Background(), m.o.Log, statusTimeout, a.source.Status)
+	status, err := m.statusCall.Share(context.Background(), m.o.Log, statusTimeout, a.source.Status)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("timed out reading the relay's status: %w", err)
+	}
+	return status, err
 }
 
 // collector converts a Status to metrics. If the status cannot be read, it sets agentmbx_up
