@@ -14,6 +14,9 @@ import (
 // ErrExited is the error of a function that called runtime.Goexit. Its text follows a subject.
 var ErrExited = errors.New("exited without a result")
 
+// ErrPanic matches the error of a function that panicked.
+var ErrPanic = errors.New("panic")
+
 // Call is a function that runs in its own goroutine. Any number of callers may wait for it.
 type Call[T any] struct {
 	done  chan struct{} // closed once value and err are final
@@ -36,7 +39,7 @@ func (c *Call[T]) run(ctx context.Context, log *slog.Logger, fn func(context.Con
 	defer close(c.done)
 	defer func() {
 		if p := recover(); p != nil {
-			c.err = fmt.Errorf("panic: %v", p)
+			c.err = fmt.Errorf("%w: %v", ErrPanic, p)
 			cmp.Or(log, slog.Default()).Error("a call panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()

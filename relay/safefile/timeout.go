@@ -14,9 +14,13 @@ var ErrNotResponding = errors.New("is not responding")
 
 // Within returns the result of fn, or ErrNotResponding after timeout. A call into a
 // hung network share cannot be cancelled, so fn keeps running: do not retry in a loop.
-// A panic in fn becomes an error; see [fault.Isolate].
+// If fn panics, so does Within, because many callers ignore the errors of an optional folder.
 func Within[T any](timeout time.Duration, fn func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), timeout, ErrNotResponding)
 	defer cancel()
-	return fault.Isolate(ctx, nil, func(context.Context) (T, error) { return fn() }).Wait(ctx, 0)
+	value, err := fault.Isolate(ctx, nil, func(context.Context) (T, error) { return fn() }).Wait(ctx, 0)
+	if errors.Is(err, fault.ErrPanic) {
+		panic(err)
+	}
+	return value, err
 }
