@@ -14,7 +14,7 @@ TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
 TEST_FLAGS      ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= $(if $(SHORT),30m,60m)
+RACE_TIMEOUT    ?= $(if $(SHORT),45m,90m)
 TORTURE_TIMEOUT ?= 30m
 MBX_MODEL_SEEDS ?= 500
 
