@@ -147,8 +147,8 @@ func (r *bucketRelay) awaitRecord() {
 
 func (r *bucketRelay) wantKeptOut(c *client) {
 	r.t.Helper()
-	if err := c.enrolAt(r.url); err == nil || !strings.Contains(err.Error(), "got 403") {
-		r.t.Errorf("%s enrols: got %v; want 403", c.Name, err)
+	if status, err := c.tryEnrol(r.url, nil); err != nil || status.enrol != http.StatusForbidden {
+		r.t.Errorf("%s enrols: got %+v, %v; want 403", c.Name, status, err)
 	}
 }
 

@@ -111,8 +111,8 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	}
 	r.loseVolume()
 	r.serve()
-	if err := r.alpha.enrolAt(r.url); err == nil || !strings.Contains(err.Error(), "got 503") {
-		t.Errorf("enrolment in an empty store: got %v; want 503", err)
+	if status, err := r.alpha.tryEnrol(r.url, nil); err != nil || status.enrol != http.StatusServiceUnavailable {
+		t.Errorf("enrolment in an empty store: got %+v, %v; want 503", status, err)
 	}
 	r.bucket.SetFault(nil)
 	testkit.WaitUntil(t, "hosts are served", func() bool { return r.beta.enrolAt(r.url) == nil })
