@@ -28,7 +28,7 @@ func TestFrozenTransferIsRolledBack(t *testing.T) {
 			db, network := newDatabase(t, server), server.Forward(t)
 			s := open(t, db.url(t))
 			update(t, s, push("before"))
-			err := exclusive(t.Context(), network.Via(db.direct), 5*time.Second, func(x *Transfer) error {
+			err := exclusive(t.Context(), network.Via(db.direct), lockWait/2, func(x *Transfer) error {
 				x.changed = true
 				pg := x.c.PgConn()
 				pg.Frontend().SendQuery(&pgproto3.Query{String: frozenAt})
