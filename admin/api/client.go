@@ -36,7 +36,7 @@ func Unsent(err error) bool {
 // Client implements admin.API by calling a running relay. It keeps working after the
 // relay restarts, and is safe for concurrent use.
 type Client struct {
-	seal
+	seal //lint:ignore U1000 staticcheck misses that admin.API requires its private method
 
 	http     http.Client
 	base     string // URL prefix for request paths
@@ -45,6 +45,8 @@ type Client struct {
 }
 
 // seal lets Client implement admin.API. The alias keeps the field private.
+//
+//lint:ignore U1000 Client embeds it
 type seal = sealed.Marker
 
 var _ admin.API = (*Client)(nil)

@@ -1,5 +1,0 @@
-//go:build !race
-
-package railway_test
-
-const raceDetector = false
