@@ -162,11 +162,15 @@ func (d *modelRelay) backUp(args ...string) backup.Manifest {
 	return decode[backup.Manifest](d.t, got)
 }
 
-func (d *modelRelay) status() admin.Status {
-	status, err := api.At(d.dir).Status(d.t.Context())
-	if err != nil {
-		d.t.Fatalf("status: %v", err)
-	}
+// status waits while the store is unavailable, as it is until a running replica has changed the
+// epoch of a replaced database.
+func (d *modelRelay) status() (status admin.Status) {
+	var err error
+	testkit.WaitUntil(d.t, "the store is available", func() bool {
+		status, err = api.At(d.dir).Status(d.t.Context())
+		return admin.Kind(err) != "UNAVAILABLE"
+	})
+	testkit.Succeeds(d.t, "status", err)
 	return status
 }
 
