@@ -78,7 +78,7 @@ func oldStoreInPlace(work, db string) bool {
 }
 
 // discardWork undoes an unfinished restore. It moves the old store's side files back first.
-// The new database is removed last, because its presence tells SweepRestore that the swap
+// The new database is removed last, because SweepRestore concludes from its presence that the swap
 // never happened.
 func (job *restoreJob) discardWork() error {
 	for _, name := range []string{asideFolder, rollbackFolder} {

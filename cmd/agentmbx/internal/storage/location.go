@@ -38,7 +38,7 @@ type Location interface {
 
 	// FindRelay returns the relay that runs on this machine, if any.
 	FindRelay(ctx context.Context) (RunningRelay, error)
-	// ExplainStopped returns the error that tells the operator why no relay serves the store,
+	// ExplainStopped returns an error that explains why no relay serves the store,
 	// and how to start one. noStore says that OpenExisting found none.
 	ExplainStopped(ctx context.Context, noStore bool) error
 

@@ -54,7 +54,7 @@ func (m *Merger) closeUnconfirmedInvites() error {
 	for _, p := range unconfirmed {
 		var invite store.Invite
 		if json.Unmarshal(p.Value, &invite) != nil || invite.State(m.At) != store.InviteOpen {
-			continue // a malformed invite admits nobody
+			continue // a malformed invite admits no host
 		}
 		invite.Ended, p.ChangedAt = store.InviteClosed, m.At
 		if p.Value, err = json.Marshal(invite); err != nil {
