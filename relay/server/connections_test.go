@@ -145,7 +145,7 @@ func TestStalledClientsMakeWayForOthers(t *testing.T) {
 					"response": r.rawHead(alpha, "GET", fullPage, nil),
 				}[stage]))
 			}
-			r.direct, r.client.Timeout = false, time.Minute
+			r.direct, r.client.Timeout = false, testkit.Timeout
 			r.mustPush(alpha, mail(alpha, alpha))
 		})
 	}

@@ -46,7 +46,7 @@ func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int,
 // other clients to retry.
 func TestFrontRespondsBeforeItOpens(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, server.Timeouts{})
+	f := newFront(t, server.Timeouts{Header: testkit.Timeout, Drain: testkit.Timeout})
 	const hostile = "why \"\\\n<b> \x1b[31m" // any reason must yield valid JSON
 	for _, why := range []string{"the relay is starting", "the store is being migrated", hostile} {
 		if why != "the relay is starting" {

@@ -57,7 +57,7 @@ func (p *reply) wantAtMost(size int) *reply {
 
 // Released versions stored records of several megabytes.
 func TestOversizedStoredRecordsAreNotLoaded(t *testing.T) {
-	r := startRig(t)
+	r := startRig(t, patient)
 	h, stranger := r.enrol("alpha"), r.enrol("beta")
 	senders := []wire.PublicKey{h.Pub()}
 	ad, _ := wire.MakeEncAd(h.Key, h.Name, h.Enc.Public(), t0, t0.Add(time.Hour))
@@ -99,7 +99,7 @@ func TestLookupPagesOversizedRotations(t *testing.T) {
 }
 
 func TestBatchOfEmptyTargetsIsCheap(t *testing.T) {
-	r := startRig(t)
+	r := startRig(t, patient)
 	h := r.enrol("alpha")
 	body := encode(m{"items": slices.Repeat([]m{{"kind": "envelope", "item_id": "x", "targets": make([]int, 64)}}, 200)})
 	if cost := allocated(func() { r.call(h, "POST", "/v2/relay/items", body).wantStatus(200) }); cost > 2<<20 {

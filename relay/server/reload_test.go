@@ -34,18 +34,18 @@ func TestSetLimits(t *testing.T) {
 }
 
 func TestSetLimitsKeepsWaitingPolls(t *testing.T) {
-	r := newRig(t, limits(func(l *relay.Limits) { l.PollsPerKey = 1 }))
+	r := newRig(t, longPolls, limits(func(l *relay.Limits) { l.PollsPerKey = 1 }))
 	a, b := r.enrol("a"), r.enrol("b")
 	replies := make(chan *reply, 2)
-	poll := func() { replies <- r.call(b, "GET", "/v2/relay/items?wait=25", nil) }
+	poll := func() { replies <- r.call(b, "GET", waitAnHour, nil) }
 	go poll()
 	r.wantLongPolls(1)
-	r.setLimits(func(l *relay.Limits) { l.PollsPerKey, l.BodyBytesInFlight = 2, 8<<20 })
+	r.setLimits(func(l *relay.Limits) { l.PollsPerKey, l.BodyBytesInFlight, l.MaxWaitS = 2, 8<<20, 3600 })
 	go poll()
 	r.wantLongPolls(2)
 	r.setLimits(func(l *relay.Limits) { l.Polls = 1 })
 	r.mustPush(a, mail(a, b))
 	for range 2 {
-		testkit.Equal(t, "items", len((<-replies).page().Items), 1)
+		testkit.Equal(t, "items", len(testkit.Receive(t, "the poll", replies).page().Items), 1)
 	}
 }

@@ -74,7 +74,9 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 // that the server should have ended for another reason.
 func patient(s *setup) {
 	timeouts := &s.Server.Times
-	timeouts.Body, timeouts.Write = cmp.Or(timeouts.Body, time.Hour), cmp.Or(timeouts.Write, time.Hour)
+	for _, d := range []*time.Duration{&timeouts.Header, &timeouts.Body, &timeouts.Idle, &timeouts.Write, &timeouts.Drain} {
+		*d = cmp.Or(*d, time.Hour)
+	}
 }
 
 // startRig is newRig for synctest: without t.Parallel, and with the default timeouts.
