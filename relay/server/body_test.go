@@ -163,7 +163,8 @@ func TestHugeHeader(t *testing.T) {
 }
 
 func TestBodiesShareABudget(t *testing.T) {
-	r := newRig(t, limits(func(l *relay.Limits) { l.BodyBytesInFlight = 100 << 10 }), times(server.Timeouts{Share: 20 * time.Millisecond}))
+	// With a limit of connections, the slow client would lose its memory after two seconds.
+	r := newRig(t, connections(0), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 100 << 10 }), times(server.Timeouts{Share: 20 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	body := padded(60 << 10)
 	slow := r.dial()
@@ -205,7 +206,7 @@ func (l smallBufferListener) Accept() (net.Conn, error) {
 }
 
 func TestClientThatNeverReads(t *testing.T) {
-	r := newRig(t, times(server.Timeouts{Write: 2 * time.Second, Share: 20 * time.Millisecond}),
+	r := newRig(t, times(server.Timeouts{Write: 500 * time.Millisecond, Share: 20 * time.Millisecond}),
 		func(s *setup) {
 			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = cap8
@@ -219,10 +220,13 @@ func TestClientThatNeverReads(t *testing.T) {
 		testkit.Must(io.WriteString(c, r.rawHead(beta, "GET", target, nil)))
 		path, _, _ := strings.Cut(target, "?")
 		testkit.WaitUntil(t, "the handler has ended", func() bool {
-			return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": path})) == 1
+			return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": path, "status": "200"})) == 1
 		})
-		res := testkit.Must(http.ReadResponse(bufio.NewReader(c), nil))
-		if _, err := io.ReadAll(res.Body); err == nil {
+		res, err := http.ReadResponse(bufio.NewReader(c), nil) // the timeout may even precede the header
+		if err == nil {
+			_, err = io.ReadAll(res.Body)
+		}
+		if err == nil {
 			t.Errorf("%s: a truncated response was read without error", target)
 		}
 	}

@@ -118,12 +118,16 @@ func TestPollAfterALargeTLSRequestEndsItsConnection(t *testing.T) {
 	r := newRig(t, withTLS(files))
 	r.url, r.client.Transport = "https://"+r.addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: files.Pool(t)}, MaxConnsPerHost: 1}
 	alpha := r.enrol("alpha")
-	for size, closes := range map[int]bool{100: false, 50_000: true} {
-		r.call(alpha, "POST", "/v2/relay/items", padded(size)).wantStatus(200)
-		res := testkit.Must(r.client.Do(r.request(alpha, "GET", "/v2/relay/items?wait=2", nil)))
+	pollCloses := func() bool {
+		res := testkit.Must(r.client.Do(r.request(alpha, "GET", "/v2/relay/items?wait=1", nil)))
 		testkit.Must(io.ReadAll(res.Body))
-		testkit.Equal(t, fmt.Sprint("closed after a push of ", size), res.Close, closes)
+		return res.Close
 	}
+	r.call(alpha, "POST", "/v2/relay/items", padded(100)).wantStatus(200)
+	testkit.Equal(t, "closed after a small push", pollCloses(), false)
+	r.call(alpha, "POST", "/v2/relay/items", padded(50_000)).wantStatus(200)
+	// A poll whose wait ends before the server tries to park it keeps its connection.
+	testkit.WaitUntil(t, "a poll closes the connection after a large push", pollCloses)
 }
 
 func withTLS(files certtest.Files) func(*setup) {

@@ -49,7 +49,7 @@ type rig struct {
 type setup struct {
 	*relaytest.Config
 	Server      server.Options
-	Connections int
+	Connections int // 0 means no limit, and then no client counts as stalled
 	Listener    func(net.Listener) net.Listener
 }
 
@@ -94,6 +94,9 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 	r.serving = relaytest.Serve(t, relaytest.AnyPort, func(ctx context.Context, l net.Listener) error {
 		if s.Listener != nil {
 			l = s.Listener(l)
+		}
+		if s.Connections == 0 {
+			return r.server.Serve(ctx, l)
 		}
 		return r.server.ServeLimited(ctx, l, s.Connections)
 	})
