@@ -222,7 +222,14 @@ func TestReplicasShareChallenges(t *testing.T) {
 }
 
 func TestChallengeOutlastsItsWindow(t *testing.T) {
-	r, alpha := newCluster(t).start(func(s *setup) { s.ChallengeLife = 10 * time.Second }), wiretest.NewHost("alpha")
+	r, alpha := newCluster(t).open(), wiretest.NewHost("alpha")
+	// A challenge lasts five windows of the database's clock. Choose a long one that ends soon.
+	now, window := time.Now(), 20*time.Second
+	for now.Truncate(window).Add(window).Sub(now).Truncate(500*time.Millisecond) != time.Second {
+		window += time.Millisecond
+	}
+	r.ChallengeLife = 5 * window
+	r.StartRelay()
 	issue := func() string { return testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String())) }
 	used := issue()
 	testkit.Succeeds(t, "enrol", r.SubmitChallenge(alpha, used, ""))

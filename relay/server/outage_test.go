@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
@@ -22,13 +23,17 @@ func TestDatabaseOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReplicaRig(t)
+	r.ChallengeLife = time.Hour // one challenge must outlast the whole test
 	r.startOn(pgtest.Open(t, postgres.Options{URL: url, Key: r.Key.Public()}))
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), wiretest.NewHost("gamma")
 	r.mustPush(alpha, mail(alpha, beta)) // alpha is now in the caller cache
 	enrolment := enrolBody(gamma, r.challenge(gamma))
 	ready := func(status int) {
 		t.Helper()
-		testkit.WaitUntil(t, "readyz changes", func() bool { return r.call(nil, "GET", "/readyz", nil).status == status })
+		testkit.WaitUntil(t, "readyz changes", func() bool {
+			// A slow read also gives 503, perhaps before the store has noticed the change.
+			return r.call(nil, "GET", "/readyz", nil).status == status && (status == 200 || r.Relay.StoreProblem() != nil)
+		})
 	}
 	retryable := func(from *wiretest.Host, method, target string, body any) {
 		t.Helper()
