@@ -50,7 +50,7 @@ func (s *scenario) start(settings startSettings) {
 	}
 	if !settings.bucket {
 		if len(s.model.known(factUsedBucket)) > 0 {
-			s.wantReport("its bucket is not set", d.Output.String(), "MBX_BACKUP_URL")
+			d.WaitForText("MBX_BACKUP_URL", 1) // it must report that its bucket is not set
 		}
 		return
 	}
@@ -290,7 +290,7 @@ func (s *scenario) recoverStore() {
 		s.startedEmpty = true
 		s.startRecovered()
 		if !d.settings.bucket {
-			s.wantReport("it starts empty", d.Output.String(), "created an empty")
+			d.WaitForText("created an empty", 1)
 		}
 		return
 	}

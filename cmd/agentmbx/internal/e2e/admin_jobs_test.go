@@ -53,8 +53,8 @@ func TestAdminJobs(t *testing.T) {
 		}
 		return named
 	}
+	awaitSweep(t, dir, time.Time{}) // jobs have no next time before the scheduler's first poll
 	list(true)
-	awaitSweep(t, dir, time.Time{})
 	code, out, errw := runOnStore(t, dir, "relay", "admin", "jobs", "run", "sweep", "--confirm")
 	if code != 0 || !strings.HasPrefix(out, "sweep: run ") || errw != "" {
 		t.Errorf("run sweep: got code %d, %q, %q; want 0 and how it went", code, out, errw)

@@ -198,6 +198,9 @@ func TestAdminSettingsWithoutAdminAddress(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			p := serve(t, t.TempDir(), tt.env...)
+			for _, name := range tt.says {
+				p.WaitForText(name, 1)
+			}
 			p.Kill()
 			var lines []string
 			for line := range strings.Lines(p.Output.String()) {
