@@ -22,7 +22,9 @@ type client struct {
 }
 
 func newClient(name string) *client {
-	return &client{wiretest.NewHost(name), &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{}}}
+	// A relay closes idle connections after 5 s, and a POST that meets the close is not retried.
+	transport := &http.Transport{IdleConnTimeout: time.Second}
+	return &client{wiretest.NewHost(name), &http.Client{Timeout: 2 * time.Minute, Transport: transport}}
 }
 
 // call sends a signed request and returns the HTTP status. An error means that no complete
