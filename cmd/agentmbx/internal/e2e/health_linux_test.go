@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -158,11 +159,15 @@ func blockLog(r *watchedRelay) (repair func()) {
 	reader, writer, err := os.Pipe()
 	testkit.NoError(r.t, err)
 	r.t.Cleanup(func() { reader.Close(); writer.Close() })
-	testkit.NoError(r.t, writer.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
-	if _, err := writer.Write(make([]byte, 2<<20)); !os.IsTimeout(err) {
-		r.t.Fatalf("fill the pipe: got %v; want a timeout", err)
+	fd := int(writer.Fd())
+	testkit.NoError(r.t, syscall.SetNonblock(fd, true))
+	for filler := make([]byte, 64<<10); err == nil; {
+		_, err = syscall.Write(fd, filler)
 	}
-	testkit.NoError(r.t, syscall.SetNonblock(int(writer.Fd()), false))
+	if !errors.Is(err, syscall.EAGAIN) {
+		r.t.Fatalf("fill the pipe: got %v; want EAGAIN", err)
+	}
+	testkit.NoError(r.t, syscall.SetNonblock(fd, false))
 	cmd := r.serveCommand()
 	cmd.Stdout, cmd.Stderr = writer, writer
 	r.process = launch(r.t, cmd)
