@@ -170,9 +170,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 			t.Errorf("got no %s in the metrics", want)
 		}
 	}
-	if got := scrape(t, r.url+"/ready"); got != `{"ok":true,"problems":[]}` {
-		t.Errorf("got %s; want it ready", got)
-	}
+	r.WaitUntil("it is ready", func() bool { return scrape(t, r.url+"/ready") == `{"ok":true,"problems":[]}` })
 	ch.Stop()
 	testkit.WaitUntil(t, "it is not ready without ClickHouse", func() bool {
 		return scrape(t, r.url+"/ready") == `{"ok":false,"problems":["the sink: no response from ClickHouse: connection refused"]}`

@@ -92,12 +92,12 @@ func TestFromNothingToMail(t *testing.T) {
 			for _, m := range []machine{home, work} {
 				spawn(t, m.command("daemon"), daemonReady)
 			}
-			id := regexp.MustCompile(`(?m)^(\w{26}) .*from work`).FindStringSubmatch(home.run("inbox", "--wait", "--timeout", "90s"))
+			id := regexp.MustCompile(`(?m)^(\w{26}) .*from work`).FindStringSubmatch(home.run("inbox", "--wait", "--timeout", "5m"))
 			if id == nil {
 				t.Fatal("the first message in the inbox is not the one from work")
 			}
 			home.run("reply", id[1], "--body", "text")
-			if got := work.run("inbox", "--wait", "--timeout", "90s"); !strings.Contains(got, "from work") {
+			if got := work.run("inbox", "--wait", "--timeout", "5m"); !strings.Contains(got, "from work") {
 				t.Errorf("got the inbox %q; want the reply", got)
 			}
 

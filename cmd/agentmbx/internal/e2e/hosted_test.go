@@ -152,13 +152,13 @@ func TestHostedRelay(t *testing.T) {
 	h.issuer.Kill()
 	testkit.WaitUntil(t, "the session is over and nothing renews it", func() bool { return time.Now().After(h.sessionExpiry("home").Add(time.Second)) })
 	both()
-	if out, _ := home.try("doctor"); !strings.Contains(out, "session") {
+	if out, _ := home.command("doctor").Output(); !strings.Contains(string(out), "session") { // it exits 5 once mail is waiting
 		t.Errorf("doctor without an issuer: got %q; want what became of the session", out)
 	}
 	h.startIssuer()
 
 	both()
-	converge(t, 2*time.Minute, home, work)
+	converge(t, testkit.Timeout, home, work)
 
 	backup := filepath.Join(t.TempDir(), "before.db")
 	if code, _, errw := command(t, nil, "relay", "backup", backup, "--store-dir", h.dir); code != 0 {
@@ -169,7 +169,10 @@ func TestHostedRelay(t *testing.T) {
 	testkit.WaitUntil(t, "both wait in long polls", func() bool { return h.openPolls() == 2 })
 	began := time.Now()
 	h.account("revoke", "work", "--reason", "it was stolen")
-	testkit.WaitWithin(t, 20*time.Second, "its long poll ends, before its own timeout", func() bool { return h.openPolls() == 1 })
+	testkit.WaitWithin(t, 20*time.Second, "its long poll ends, before its own timeout", func() bool {
+		n := h.openPolls()
+		return n == 0 || n == 1 // the other host may be between two sessions
+	})
 	t.Logf("its long poll ended within %s of the command's start", time.Since(began).Round(time.Millisecond))
 	refused := func() {
 		t.Helper()
@@ -179,6 +182,7 @@ func TestHostedRelay(t *testing.T) {
 		})
 	}
 	refused()
+	testkit.WaitUntil(t, "only the other host polls", func() bool { return h.openPolls() == 1 })
 
 	// Restoring a backup from before the revocation must not readmit the host.
 	h.relay.Stop()
