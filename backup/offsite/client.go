@@ -35,8 +35,8 @@ type Client struct {
 	appendOnly bool
 	versioned  atomic.Bool // an upload has returned a version ID
 
-	readTimeout  time.Duration
-	slowFailures *sync.Map // by Location; see readListed
+	readTimeout  func(Location) time.Duration // by object, so that a test can shorten one
+	slowFailures *sync.Map                    // by Location; see readListed
 	largeReads   *semaphore.Weighted
 }
 
@@ -69,7 +69,8 @@ func newClient(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{stall: stallTimeout, readTimeout: readTimeout, slowFailures: new(sync.Map), largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
+	client := &Client{stall: stallTimeout, slowFailures: new(sync.Map), largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
+	client.readTimeout = func(Location) time.Duration { return readTimeout }
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: 10 * time.Second,
 		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxParallelReads, DisableCompression: true,

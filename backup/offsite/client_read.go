@@ -38,7 +38,8 @@ type slowFailure struct {
 // readListed returns a signed object that a listing of dir has shown. It leaves the caller
 // time for other objects. Its error is never fs.ErrNotExist.
 func (c *Client) readListed(ctx context.Context, dir Location, o object, limit int64) ([]byte, error) {
-	at, began, timeout := dir.join(o.name), time.Now(), c.readTimeout
+	at, began := dir.join(o.name), time.Now()
+	timeout := c.readTimeout(at)
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, max(timeout/5, time.Until(deadline)/3))
 	}

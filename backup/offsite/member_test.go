@@ -52,7 +52,7 @@ func (m *memoryMember) Swap(_ context.Context, old, next []byte) (bool, error) {
 // as returns another process with the same key and bucket. Without a member, it writes as 0.7.0 does.
 func (r *rig) as(m *memoryMember) *rig {
 	other := *r
-	other.Folder, other.taken = NewClient(configOf(r.server)).Folder(prefix, r.key.Public()), r.taken+50
+	other.Folder, other.taken = clientOf(r.server).Folder(prefix, r.key.Public()), r.taken+50
 	if m != nil {
 		other.Folder = other.As(m, r.key)
 	}

@@ -78,6 +78,6 @@ func TestListDuringPruning(t *testing.T) {
 		next.ServeHTTP(w, q)
 	})
 	reader := *r
-	reader.Folder = NewClient(configOf(r.server)).Folder(prefix, r.key.Public())
+	reader.Folder = clientOf(r.server).Folder(prefix, r.key.Public())
 	reader.wantVerified(2)
 }

@@ -46,7 +46,15 @@ func newRig(t *testing.T) *rig {
 
 func newRelay(t *testing.T, server *s3test.Server) *rig {
 	key := testkit.Must(wire.GenerateKey())
-	return &rig{T: t, Folder: NewClient(configOf(server)).Folder(prefix, key.Public()), server: server, key: key, store: created}
+	return &rig{T: t, Folder: clientOf(server).Folder(prefix, key.Public()), server: server, key: key, store: created}
+}
+
+// clientOf returns a client whose reads outlast a busy machine. With the usual timeout, it would
+// also remember a failed read that took half a second, after the test has ended the fault.
+func clientOf(s *s3test.Server) *Client {
+	c := NewClient(configOf(s))
+	c.readTimeout = func(Location) time.Duration { return testkit.Timeout }
+	return c
 }
 
 func configOf(s *s3test.Server) Config {

@@ -184,7 +184,12 @@ func TestStalledObjectsDelayButDoNotBlock(t *testing.T) {
 		<-q.Context().Done()
 	})
 	relay := r.as(m)
-	relay.client.readTimeout = 5 * time.Second // shorter than usual, but enough for the other objects on a busy machine
+	relay.client.readTimeout = func(at Location) time.Duration {
+		if slices.Contains(stalled, at.Key) {
+			return time.Second
+		}
+		return testkit.Timeout
+	}
 	relay.wantDownload(relay.upload(50))
 	relay.record(4, "abcd", 0)
 	relay.wantRecords(0, 4)
