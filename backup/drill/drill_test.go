@@ -92,10 +92,13 @@ func TestDrillBesideTheLiveStore(t *testing.T) {
 	s := newSite(t)
 	file := s.backup()
 	ctx, stop := context.WithCancel(t.Context())
-	written := make(chan int)
+	written, writing := make(chan int), make(chan struct{})
 	go func() {
 		n := 0
 		for ; ctx.Err() == nil; n++ {
+			if n == 0 {
+				close(writing)
+			}
 			if err := s.store.Update(context.Background(), func(tx store.Tx) error { return s.mail(tx, s.hosts[7], s.hosts[8], "live") }); err != nil {
 				t.Errorf("a write to the live store during the drill: %v", err)
 				break
@@ -103,6 +106,7 @@ func TestDrillBesideTheLiveStore(t *testing.T) {
 		}
 		written <- n
 	}()
+	testkit.Receive(t, "the first write to begin", writing)
 	r, err := s.drill(t.Context(), s.options(file))
 	stop()
 	n := <-written
