@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
@@ -29,11 +30,13 @@ func TestIssuerLine(t *testing.T) {
 			t.Errorf("got %q; want %q", out.String(), tt.want)
 		}
 	}
-	var out bytes.Buffer
-	PrintIssuer(&out, &relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: time.Now().Add(-time.Hour), Usable: true})
-	if !strings.Contains(out.String(), "2 keys, fetched 1h0m0s ago\n") {
-		t.Errorf("got %q; want how old the keys are", out.String())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		PrintIssuer(&out, &relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: time.Now().Add(-time.Hour), Usable: true})
+		if !strings.Contains(out.String(), "2 keys, fetched 1h0m0s ago\n") {
+			t.Errorf("got %q; want how old the keys are", out.String())
+		}
+	})
 }
 
 // The database must not hide a replica that fails its admin calls, but an earlier release, which
