@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Notices receives what a service sends to systemd.
@@ -54,7 +56,7 @@ func ListenAsSystemd(t *testing.T) *Notices {
 func (n *Notices) Await(text string) string {
 	n.t.Helper()
 	var seen strings.Builder
-	for timeout := time.After(90 * time.Second); ; {
+	for timeout := time.After(testkit.Timeout); ; {
 		select {
 		case message := <-n.messages:
 			seen.WriteString(message + "\n")

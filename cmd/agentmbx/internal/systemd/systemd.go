@@ -20,9 +20,10 @@ const (
 	extendBy    = time.Minute
 	// maxExtension ends a start that hangs. It must exceed the longest restore or migration.
 	maxExtension = 6 * time.Hour
-
-	sendTimeout = 5 * time.Second
 )
+
+// sendTimeout is a variable so that tests can raise it.
+var sendTimeout = 5 * time.Second
 
 // Ready ends the start, so that "systemctl start" returns.
 func Ready(log *slog.Logger) {

@@ -10,7 +10,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
+
+// The tests fill the socket's queue, and a write then waits in real time.
+func init() { sendTimeout = testkit.Timeout }
 
 func TestExtendStart(t *testing.T) {
 	for name, tt := range map[string]struct{ work, want time.Duration }{
