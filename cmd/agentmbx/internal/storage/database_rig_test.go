@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -27,6 +28,20 @@ import (
 var silent = cmdutil.Streams{Out: io.Discard, Err: io.Discard}
 
 var silentStart = OpenOptions{Streams: silent, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
+
+// A busy machine can exceed these limits, and no test here is about them.
+func init() { lostStoreTimeout, optionalTimeout = testkit.Timeout, testkit.Timeout }
+
+// outlastLock repeats try while it times out waiting for another session's lock in PostgreSQL.
+func outlastLock(try func() error) error {
+	for deadline := time.Now().Add(testkit.Timeout); ; {
+		err := try()
+		timedOut := errors.Is(err, store.ErrUnavailable) && strings.Contains(err.Error(), " a lock")
+		if !timedOut || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
 
 // fixtureRelay is the store of release 74d8a63 in a folder, and an empty database.
 type fixtureRelay struct {

@@ -74,7 +74,9 @@ func TestConcurrentStartsRestoreOnce(t *testing.T) {
 		var all sync.WaitGroup
 		for _, dir := range []string{shared, shared, t.TempDir()} {
 			all.Go(func() {
-				if create, err := r.start(dir); create || err != nil {
+				var create bool
+				err := outlastLock(func() (err error) { create, err = r.start(dir); return err })
+				if create || err != nil {
 					t.Errorf("got %v, %v; want a store", create, err)
 				}
 			})

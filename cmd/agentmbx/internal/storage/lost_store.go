@@ -21,8 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// lostStoreTimeout limits each search for the backups of a lost store.
-const lostStoreTimeout = 3 * time.Second
+// lostStoreTimeout limits each search for the backups of a lost store. Tests raise it.
+var lostStoreTimeout = 3 * time.Second
 
 func refuseEmpty(s config.Settings, why, next string) error {
 	return errkind.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", Locate(s).describe(), why, next, emptyStartWarning))

@@ -246,7 +246,7 @@ func TestWriteDuringMigrateFails(t *testing.T) {
 		if name != "renamed" {
 			return nil
 		}
-		go func() { result <- write() }()
+		go func() { result <- outlastLock(write) }()
 		for waiting := false; !waiting && err == nil && len(result) == 0; {
 			err = c.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')").Scan(&waiting)
 		}

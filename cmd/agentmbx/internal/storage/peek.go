@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// optionalTimeout limits a query of the database that a command can do without.
-const optionalTimeout = 5 * time.Second
+// optionalTimeout limits a query of the database that a command can do without. Tests raise it.
+var optionalTimeout = 5 * time.Second
 
 func (l folderLocation) Available(ctx context.Context) (bool, error) {
 	if exists, err := sqlite.Exists(l.s.StoreDir); exists || err != nil {
