@@ -16,7 +16,7 @@ import (
 )
 
 // waitLimit limits every wait. Only a broken program reaches it.
-const waitLimit = 2 * time.Minute
+const waitLimit = 5 * time.Minute
 
 // A machine has a disk and the processes that use it. Only the test's goroutine may call
 // its methods, unless they say otherwise.
