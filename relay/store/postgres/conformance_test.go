@@ -104,11 +104,11 @@ func TestConformance(t *testing.T) {
 		o := Options{Key: c.Key, Create: true, Now: c.Now, SeqNow: c.SeqFloor}
 		o.URL = emptyURL(t, o)
 		return func() (store.Store, error) {
-			a, err := Open(context.Background(), o)
+			a, err := openWithLongTimeouts(context.Background(), o)
 			if err != nil {
 				return nil, err
 			}
-			b, err := Open(context.Background(), o)
+			b, err := openWithLongTimeouts(context.Background(), o)
 			return &pair{Store: a, other: b}, err
 		}
 	})

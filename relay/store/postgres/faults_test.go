@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -59,6 +60,7 @@ func TestOutagesAndRecovery(t *testing.T) {
 	}
 	queued(t, r)
 	server.Restart(t) // no call may fail on a connection that was idle meanwhile
+	waitForDials(t, r.Store)
 	update(t, r, push("restart"))
 	if got, want := queued(t, r), []string{"cannot connect", "read-only", "restart"}; !slices.Equal(got, want) {
 		t.Errorf("got %q; want %q", got, want)
@@ -92,6 +94,7 @@ func TestFrozenWriterIsEnded(t *testing.T) {
 	t.Parallel()
 	url := sharedURL(t)
 	frozen, other := open(t, url), open(t, url)
+	frozen.writerSettings = writerSettings
 	locked, thaw, result := make(chan struct{}), make(chan struct{}), make(chan error)
 	go func() {
 		result <- frozen.Update(t.Context(), func(tx store.Tx) error { close(locked); <-thaw; return push("frozen")(tx) })
@@ -102,6 +105,7 @@ func TestFrozenWriterIsEnded(t *testing.T) {
 	if late := <-result; err != nil || !isOutage(late) {
 		t.Fatalf("got %v, and %v for the frozen writer; want nil and an outage", err, late)
 	}
+	frozen.writerSettings = longWriterSettings
 	update(t, frozen, push("thawed"))
 	if got := queued(t, other); !slices.Equal(got, []string{"other", "thawed"}) {
 		t.Errorf("got %q; want other and thawed", got)
@@ -112,13 +116,13 @@ func TestFrozenWriterIsEnded(t *testing.T) {
 func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
 	t.Parallel()
 	url := newDatabase(t, postgrestest.Shared(t)).direct
-	other := open(t, url)
+	other := openWithLockWait(t, url)
 	pg, err := pgconn.Connect(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(pg)
-	if err := pg.Exec(t.Context(), "BEGIN; "+proxiedSettings+"; "+writerSettings+"; "+lockWriter).Close(); err != nil {
+	if err := pg.Exec(t.Context(), "BEGIN; "+proxiedSettings+"; "+longWriterSettings+"; "+lockWriter).Close(); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range []pgproto3.FrontendMessage{&pgproto3.Parse{Query: "SELECT"}, &pgproto3.Bind{}, &pgproto3.Execute{}} {
@@ -127,6 +131,9 @@ func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
 	if err := pg.Frontend().Flush(); err != nil {
 		t.Fatal(err)
 	}
+	testkit.WaitUntil(t, "the server waits for the rest of the round trip", func() bool {
+		return hasSession(t, other, fmt.Sprintf("pid = %d AND query = 'SELECT' AND wait_event_type = 'Client'", pg.PID()))
+	})
 	update(t, other, push("other"))
 }
 
@@ -238,6 +245,8 @@ func TestReplicaLeavesAStandby(t *testing.T) {
 		t.Fatalf("got %v; want %v", err, errStandby)
 	}
 	primary.Resume(t)
+	waitForDials(t, r.Store)
+	testkit.Receive(t, "a poll that began after the outage", r.watcher.requestPoll().done)
 	for range r.readerCount + 1 {
 		if err := readInfo(t.Context(), r); err != nil {
 			t.Fatalf("a read after the primary is back: %v", err)
@@ -284,6 +293,7 @@ func TestLateCommitWakesLongPolls(t *testing.T) {
 	testkit.WaitUntil(t, "there is a new connection", func() bool { _, stable := r.HostVersion(); return stable })
 	exec("SELECT pg_advisory_unlock(1)")
 	testkit.WaitUntil(t, "the item is queued", func() bool { return len(queued(t, r)) == 1 })
+	testkit.WaitUntil(t, "bob is woken", func() bool { n, _ := r.wakeups(bob); return n > 0 })
 	r.HostVersion() // waits for a read of the wake-ups
 	if n, _ := r.wakeups(bob); n != 1 {
 		t.Errorf("got %d wake-ups; want 1", n)

@@ -146,7 +146,7 @@ func TestErrorsNameWhatIsMissing(t *testing.T) {
 		{"REVOKE USAGE ON SCHEMA " + schema + " FROM {owner}", "", "schema " + schema + ": GRANT USAGE"},
 	} {
 		db.asAdmin(t, tt.take)
-		s, err := Open(t.Context(), testOptions(db.direct))
+		s, err := openWithLongTimeouts(t.Context(), testOptions(db.direct))
 		if err == nil {
 			err = errors.Join(s.Update(t.Context(), func(x store.Tx) error { x.(*tx).Wake(bob); return push("m")(x) }), s.Close())
 		}

@@ -26,9 +26,9 @@ func TestFrozenTransferIsRolledBack(t *testing.T) {
 			t.Parallel()
 			server := postgrestest.Shared(t)
 			db, network := newDatabase(t, server), server.Forward(t)
-			s := open(t, db.url(t))
+			s := openWithLockWait(t, db.url(t))
 			update(t, s, push("before"))
-			err := exclusive(t.Context(), network.Via(db.direct), lockWait/2, func(x *Transfer) error {
+			err := exclusive(t.Context(), network.Via(db.direct), lockWait/8, func(x *Transfer) error {
 				x.changed = true
 				pg := x.c.PgConn()
 				pg.Frontend().SendQuery(&pgproto3.Query{String: frozenAt})
@@ -37,6 +37,9 @@ func TestFrozenTransferIsRolledBack(t *testing.T) {
 					t.Fatal(err, unread)
 				}
 				network.SetDelay(time.Hour)
+				testkit.WaitUntil(t, "the server ends the guard", func() bool {
+					return !hasSession(t, s, "application_name LIKE '%"+guardSuffix+"'")
+				})
 				if name == "a transfer waits" {
 					if err := Exclusive(t.Context(), db.url(t), func(*Transfer) error { return nil }); err != nil {
 						t.Error(err)
@@ -70,9 +73,7 @@ func TestTransferWaitsForASilentReplica(t *testing.T) {
 	result := make(chan error, 1)
 	go func() { result <- Exclusive(t.Context(), db.direct, func(*Transfer) error { return nil }) }()
 	testkit.WaitUntil(t, "the transfer makes its first attempt", func() bool {
-		return len(result) > 0 || view(t, s, func(r store.Reader) (bool, error) {
-			return r.(reader).Conn.Exists("SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = '' AND query = 'ROLLBACK'")
-		})
+		return len(result) > 0 || hasSession(t, s, "application_name = '' AND query = 'ROLLBACK'")
 	})
 	renew(time.Hour)
 	if err := <-result; !errors.Is(err, ErrLive) {
@@ -91,8 +92,8 @@ func wantLockedBy(t *testing.T, err error, holder *pgconn.PgConn, what string) {
 func TestSlowTransferIsNamedButNotEnded(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, postgrestest.Shared(t))
-	s := open(t, db.url(t))
-	if err := exclusive(t.Context(), db.direct, lockWait*3/2, func(x *Transfer) error {
+	s := openWithLockWait(t, db.url(t))
+	if err := exclusive(t.Context(), db.direct, lockWait*7/4, func(x *Transfer) error {
 		x.changed = true
 		wantLockedBy(t, s.Update(t.Context(), push("m")), x.c.PgConn(), "a restore, rekey or migration")
 		if got, err := LockHolder(t.Context(), db.direct); !strings.Contains(got, "a restore") {

@@ -66,6 +66,8 @@ type Store struct {
 	watcher     *watcher
 	listener    *listener
 
+	writerSettings string // tests replace it before the first write
+
 	member       atomic.Pointer[store.Member]
 	recurring    sync.Map // the last tables.QueryLog of each store.Recurring name
 	changes      atomic.Uint64
@@ -124,6 +126,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s := &Store{
 		key: o.Key, log: o.Log, committed: o.Committed, scans: semaphore.NewWeighted(maxScans),
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
+		writerSettings: writerSettings,
 	}
 	s.id.Store(rand.Int64())
 	s.closing, s.stop = context.WithCancel(context.Background())

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,12 +34,53 @@ func open(t *testing.T, url string) *Store { return openWith(t, testOptions(url)
 
 func openWith(t *testing.T, o Options) *Store {
 	t.Helper()
-	s, err := Open(t.Context(), o)
+	s, err := openWithLongTimeouts(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	return s
+}
+
+// openWithLongTimeouts is Open for a store that does not take a pause of a few seconds for a
+// frozen writer or an outage.
+func openWithLongTimeouts(ctx context.Context, o Options) (*Store, error) {
+	s, err := Open(ctx, o)
+	if err == nil {
+		s.writerSettings = longWriterSettings
+		s.watcher.session.timeout, s.listener.sender.timeout = testkit.Timeout, testkit.Timeout
+	}
+	return s, err
+}
+
+// longWriterSettings let a writer be idle, and wait for the write lock, for a long time.
+var longWriterSettings = localSettings(setting("application_name", writerName), idleLimit(testkit.Timeout), timeout("lock_timeout", testkit.Timeout))
+
+// openWithLockWait opens a store whose writer looks for a frozen holder after the usual time.
+func openWithLockWait(t *testing.T, url string) *Store {
+	t.Helper()
+	s := open(t, url)
+	s.writerSettings = localSettings(setting("application_name", writerName), idleLimit(testkit.Timeout))
+	return s
+}
+
+// hasSession reports whether a session on the store's database meets a condition on pg_stat_activity.
+func hasSession(t *testing.T, s store.Store, condition string) bool {
+	t.Helper()
+	return view(t, s, func(r store.Reader) (bool, error) {
+		return r.(reader).Conn.Exists("SELECT FROM pg_stat_activity WHERE datname = current_database() AND " + condition)
+	})
+}
+
+// waitForDials waits until no attempt to connect is in progress. One that began during an
+// outage may otherwise end after it, and give its result to the next call.
+func waitForDials(t *testing.T, s *Store) {
+	t.Helper()
+	testkit.WaitUntil(t, "no connection is being opened", func() bool {
+		s.pool.mu.Lock()
+		defer s.pool.mu.Unlock()
+		return s.pool.dialing == 0
+	})
 }
 
 // replica is a joined store that records what it is called with.

@@ -242,7 +242,7 @@ func (w *writer) begin() error {
 
 func (w *writer) takeWriteLock() error {
 	w.session.begin(beginWrite)
-	w.session.enqueue(writerSettings, nil, nil)
+	w.session.enqueue(w.store.writerSettings, nil, nil)
 	w.session.enqueue(lockWriter, nil, nil)
 	w.store.readState(w.session, &w.state, nil) // after the wait, so that it sees the last holder's commit
 	err := w.session.flushQueue()
