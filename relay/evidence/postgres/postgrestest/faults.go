@@ -9,13 +9,12 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 )
 
-// eventually fails the test unless try succeeds within a minute.
+// eventually fails the test unless try succeeds within serverTimeout.
 func eventually(t testing.TB, try func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), serverTimeout)
 	defer cancel()
 	if err := retry(ctx, try); err != nil {
 		t.Fatal(err)
@@ -34,15 +33,19 @@ func (s *Server) awaitCondition(t testing.TB, condition string) {
 	})
 }
 
+// signal sends a signal to the server, which may accept queries before serve.sh has recorded its ID.
+func (s *Server) signal(t testing.TB, signal syscall.Signal) {
+	t.Helper()
+	eventually(t, func(context.Context) error { return s.process.sendSignal(signal) })
+}
+
 // Stop shuts the server down cleanly and keeps it down until [Server.Resume].
 func (s *Server) Stop(t testing.TB) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(s.process.dir, "stopped"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.process.sendSignal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	s.signal(t, syscall.SIGINT)
 	eventually(t, func(context.Context) error {
 		if _, err := s.process.pid(); !errors.Is(err, fs.ErrNotExist) {
 			return errors.Join(errors.New("PostgreSQL did not stop"), err)

@@ -197,9 +197,7 @@ func (s *Server) Wait(ctx context.Context) error {
 // Kill sends SIGKILL to the server, which then restarts. Use [Server.Wait] to wait for it.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
-	if err := s.process.sendSignal(syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	s.signal(t, syscall.SIGKILL)
 }
 
 // PID returns the ID of the server's main process.

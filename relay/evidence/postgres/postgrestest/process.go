@@ -19,6 +19,9 @@ import (
 //go:embed serve.sh
 var serveScript string
 
+// serverTimeout limits each wait for a server. It allows for a loaded machine.
+const serverTimeout = 5 * time.Minute
+
 // process is a server with a private folder for its files and its socket.
 type process struct {
 	dir   string
@@ -99,7 +102,7 @@ func (p *process) startServer(ready func(context.Context) error, stopSignal stri
 		_ = cmd.Wait()
 		close(p.ended)
 	}()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), serverTimeout)
 	defer cancel()
 	if err := retry(ctx, ready); err != nil {
 		log, _ := os.ReadFile(filepath.Join(p.dir, "log"))

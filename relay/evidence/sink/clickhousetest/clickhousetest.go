@@ -145,9 +145,9 @@ func (s *Server) Start() {
 	case <-ready:
 	case <-s.ended:
 		s.t.Fatalf("ClickHouse did not start\n%s", output)
-	case <-time.After(time.Minute):
+	case <-time.After(5 * time.Minute):
 		s.Stop()
-		s.t.Fatalf("ClickHouse is not ready after a minute\n%s", output)
+		s.t.Fatalf("ClickHouse is not ready after five minutes\n%s", output)
 	}
 }
 
