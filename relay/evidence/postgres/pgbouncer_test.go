@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // eachBackend holds size transactions open at once, so that fn sees every server
@@ -114,9 +116,16 @@ func TestPgBouncerErrors(t *testing.T) {
 			t.Parallel()
 			pooler := d.server.StartPooler(t, d.name, tt.settings...)
 			if tt.busy {
-				if _, err := d.connect(t, pooler.Via(direct)).Begin(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				// query_wait_timeout also applies while the pooler opens its first connections.
+				testkit.WaitUntil(t, "a client holds the only connection", func() bool {
+					conn, err := pgx.Connect(t.Context(), pooler.Via(direct))
+					if err != nil {
+						return false
+					}
+					t.Cleanup(func() { conn.Close(context.Background()) })
+					_, err = conn.Begin(t.Context())
+					return err == nil
+				})
 			}
 			wantConnectError(t, pooler.Via(tt.dsn), tt.want)
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
@@ -148,7 +149,7 @@ func TestCrashOfTheServer(t *testing.T) {
 		}
 	}
 	stop()
-	if full, err := d.countAll(t.Context()); err != nil || full[evidence.Delivered]+full[evidence.InFlight]+full[evidence.Pending] != n {
+	if full, err := d.countAll(t.Context()); err != nil || full[evidence.Delivered]+full[evidence.InFlight]+full[evidence.Pending]+full[evidence.Failed] != n {
 		t.Errorf("outbox: got %v, %v; want %d events, none of them poison", full, err, n)
 	}
 }
@@ -161,33 +162,33 @@ func TestCallsScanNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	conn := d.connect(t, d.admin)
-	scans := func() (n int) {
+	// Only this transaction's scans count: other sessions, even of an earlier test, report theirs late.
+	scans := func(statement string) int {
 		t.Helper()
-		if _, err := conn.Exec(t.Context(), "SELECT pg_stat_force_next_flush()"); err != nil {
-			t.Fatal(err)
+		const count = "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relid = 'evidence.outbox'::regclass"
+		var before, after int
+		if err := pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
+			if err := tx.QueryRow(t.Context(), count).Scan(&before); err != nil {
+				return err
+			}
+			if _, err := tx.Exec(t.Context(), statement); err != nil {
+				return err
+			}
+			return tx.QueryRow(t.Context(), count).Scan(&after)
+		}); err != nil {
+			t.Fatalf("%s: %v", statement, err)
 		}
-		if err := conn.QueryRow(t.Context(), "SELECT seq_scan FROM pg_stat_user_tables WHERE relid = 'evidence.outbox'::regclass").Scan(&n); err != nil {
-			t.Fatal(err)
-		}
-		return n
+		return after - before
 	}
 	for _, call := range []string{
 		"claim(32, 'infinity')", "finish('{1,2,3}', '{1,1,1}', ARRAY[now(), now(), now()], '{delivered,failed,poison}', ARRAY[now(), now(), now()], '{a,b,c}', now())", "recover('infinity', now())",
 		"counts()", "poisoned(99999, 10)", "requeue(1, now())", "discard(1)", "prune('infinity', 10)", "replay('-infinity', now(), 10)",
 	} {
-		before := scans()
-		if _, err := conn.Exec(t.Context(), "SELECT * FROM evidence."+call); err != nil {
-			t.Errorf("%s: %v", call, err)
-		}
-		if n := scans() - before; n != 0 {
+		if n := scans("SELECT * FROM evidence." + call); n != 0 {
 			t.Errorf("%s: got %d scans of the table; want none", call, n)
 		}
 	}
-	before := scans()
-	if _, err := conn.Exec(t.Context(), "SELECT count(*) FROM evidence.outbox WHERE reason <> 'x'"); err != nil {
-		t.Fatal(err)
-	}
-	if n := scans() - before; n != 1 {
+	if n := scans("SELECT count(*) FROM evidence.outbox WHERE reason <> 'x'"); n != 1 {
 		t.Errorf("a scan: got %d counted; want 1, or this shows nothing", n)
 	}
 }

@@ -239,7 +239,12 @@ func TestClickHouseParts(t *testing.T) {
 			server := clickhousetest.Mock(t, func(w http.ResponseWriter, r *http.Request) {
 				inserts++
 				if r.ContentLength > tt.limit {
-					w.WriteHeader(http.StatusRequestEntityTooLarge) // without reading the body
+					w.Header().Set("Connection", "close")
+					w.Header().Set("Content-Length", "0")
+					w.WriteHeader(http.StatusRequestEntityTooLarge) // before reading the body
+					w.(http.Flusher).Flush()
+					// Closing with unread data would reset the connection, and a slow client would miss the response.
+					_, _ = io.Copy(io.Discard, r.Body)
 					return
 				}
 				body, err := io.ReadAll(r.Body)
