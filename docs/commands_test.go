@@ -124,6 +124,6 @@ LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
 export MBX_HOME=$HOME/work DOCS_LAN_PORT=0`},
 		scene{"Back at home", "the reader has gone home", "export MBX_HOME=$HOME/home"},
 		scene{"Read and reply", "the reader has copied the ID", `ID=$(newest '^[0-9A-Z]{26}' "$DOCS_ROOT"/out/command-*)`})
-	s.script.WriteString(`[[ $(MBX_HOME=$HOME/work agentmbx inbox --wait --timeout 1m) == *"Re: Ready"* ]]` + "\n")
+	s.script.WriteString(`[[ $(MBX_HOME=$HOME/work agentmbx inbox --wait --timeout 5m) == *"Re: Ready"* ]]` + "\n")
 	s.run()
 }

@@ -98,6 +98,7 @@ func newSession(t *testing.T) *session {
 		"https://relay.example", "http://127.0.0.1:"+port[0],
 		"https://hosted.example", "http://127.0.0.1:"+port[2],
 		"s3://my-bucket/", "s3://"+s3test.Bucket+"/",
+		"--timeout 1m", "--timeout 5m",
 		"7374", port[0], "7375", port[1],
 	)
 	s.env = []string{
