@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -89,7 +88,8 @@ func TestSupportBundleHasNoSecret(t *testing.T) {
 		}
 		for name, text := range files {
 			for _, secret := range secrets {
-				if line := regexp.MustCompile(".*" + regexp.QuoteMeta(secret)).FindString(text); line != "" {
+				if before, _, found := strings.Cut(text, secret); found {
+					line := before[strings.LastIndexByte(before, '\n')+1:] + secret
 					t.Errorf("%q: %s has a secret: %s", args, name, line)
 				}
 			}
