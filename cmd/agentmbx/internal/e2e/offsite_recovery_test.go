@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -8,10 +9,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -43,7 +47,7 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 	work.start("--no-lan")
 	send(home, work, 2) // delivered before the backup
 	send(work, home, 2)
-	converge(t, time.Minute, home, work)
+	converge(t, testkit.Timeout, home, work)
 	work.daemon.Stop()
 	send(home, work, 3) // queued in the backup
 	r.backup()
@@ -60,7 +64,7 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 	}
 	home.start("--no-lan")
 	work.start("--no-lan")
-	converge(t, 2*time.Minute, home, work)
+	converge(t, testkit.Timeout, home, work)
 	stolen.start("--no-lan")
 	testkit.WaitUntil(t, "the revoked host is refused", func() bool {
 		return strings.Contains(runProgram(t, nil, "doctor", "--home", stolen.dir).out, "revoked")
@@ -194,8 +198,16 @@ func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r.loseVolume()
 	r.bucket.SetFault(reject)
 	r.serve()
-	r.run("backup").want(t, 1, "but not off-site") // the scheduler retries it
+	r.run("backup").want(t, 1, "but not off-site")
+	if r.status().Job(admin.JobBackup).Wanted == "" {
+		t.Fatal("the relay does not plan to retry the failed upload")
+	}
 	r.Stop()
+	// If the scheduler has already retried, it would wait 15 minutes. A new request is due at once.
+	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key})
+	testkit.NoError(t, err)
+	err = s.Update(t.Context(), func(tx store.Tx) error { return jobs.MarkDue(tx, admin.JobBackup, "an upload failed") })
+	testkit.NoError(t, errors.Join(err, s.Close()))
 	r.bucket.SetFault(nil)
 	r.serve()
 	testkit.WaitUntil(t, "status reports the earlier store", func() bool { return strings.Contains(r.run("status").out, "backups of an earlier one") })

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -66,10 +67,19 @@ func (r *bucketRelay) launch(env ...string) {
 	r.process, _ = spawn(r.t, cmd, servesOrHolds)
 }
 
+// mergeTimedOut matches the log of a start that gave up on a slow bucket. The relay then refuses
+// hosts until it has merged the revocations in the background.
+var mergeTimedOut = regexp.MustCompile(`hosts are refused until it can.*timed out`)
+
 func (r *bucketRelay) serve(env ...string) {
 	r.t.Helper()
 	r.launch(env...)
 	r.awaitServing()
+	if mergeTimedOut.MatchString(r.Output.String()) {
+		testkit.WaitUntil(r.t, "the bucket's revocations are merged", func() bool {
+			return !strings.Contains(strings.Join(r.status().Problems, "\n"), "hosts are refused until")
+		})
+	}
 }
 
 // serveHosts starts the relay and enrols alpha and beta.

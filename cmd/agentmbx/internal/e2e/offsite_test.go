@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -158,6 +160,11 @@ func TestFailingBucket(t *testing.T) {
 		t.Errorf("got /readyz %d, %q; want 200 and a problem", status, problems)
 	}
 
+	// A retry that overlapped the bucket's recovery would be followed by a second backup.
+	testkit.WaitUntil(t, "the scheduler's retry has failed", func() bool {
+		j := r.status().Job(admin.JobBackup)
+		return j.Running == nil && j.Last != nil && j.Last.AskedBy == jobs.BySchedule
+	})
 	r.bucket.SetFault(nil)
 	r.awaitRecord()
 	testkit.WaitUntil(t, "the relay is healthy", func() bool { return r.run("status").code == 0 })

@@ -13,9 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -156,7 +159,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Errorf("check beside the old one: got %s; want that dep-1 has the store", output)
 	}
 	first.remove()
-	code, output, errw := command(t, nil, "railway", "compare", before, second.url, "--wait", "60s")
+	code, output, errw := command(t, nil, "railway", "compare", before, second.url, "--wait", testkit.Timeout.String())
 	if code != 0 || !strings.Contains(output, "restored: the same relay key "+pub.Fingerprint()) {
 		t.Fatalf("compare: got code %d, %s%s; want 0", code, output, errw)
 	}
@@ -179,6 +182,10 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Fatalf("snapshot: got code %d, %s", code, errw)
 	}
 	writeFile(t, before, snapshot)
+	testkit.WaitUntil(t, "the backup after the restore has finished", func() bool {
+		j := decode[relaycmd.StatusOutput](t, runProgram(t, second.env, "relay", "status", "--json")).Relay.Job(admin.JobBackup)
+		return j.Wanted == "" && j.Running == nil
+	})
 	second.remove()
 	checkStoppedStore(t, s, second)
 	third := s.deploy("dep-3", serving, restoring...)

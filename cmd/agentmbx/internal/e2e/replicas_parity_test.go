@@ -52,7 +52,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 	d.run(leaderDir, "relay", "admin", "backups", "download", name, t.TempDir()).want(t, 0, "SHA-256 checked")
 
 	for _, dir := range []string{leaderDir, followerDir} { // replicas share their traffic at each heartbeat
-		d.run(dir, "relay", "admin", "jobs", "run", "heartbeat").want(t, 0, " ok ")
+		whenJobIsIdle(t, func() commandResult { return d.run(dir, "relay", "admin", "jobs", "run", "heartbeat") }).want(t, 0, " ok ")
 	}
 
 	a, b := api.At(leaderDir), api.At(followerDir)
@@ -72,7 +72,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 			continue
 		}
 		var x, y string
-		for range 10 { // a job may change the store between two calls
+		for range 75 { // a job may change the store between two calls
 			if x, y = readComparable(t, a, method, args[method.Name]), readComparable(t, b, method, args[method.Name]); x == y {
 				break
 			}

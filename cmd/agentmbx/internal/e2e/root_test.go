@@ -46,10 +46,13 @@ func TestRootLeavesTheStoreToItsOwner(t *testing.T) {
 	after := func(what string) {
 		t.Helper()
 		if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-			if err != nil {
-				return err
+			var st fs.FileInfo
+			if err == nil {
+				st, err = d.Info()
 			}
-			st, err := d.Info()
+			if path != dir && errors.Is(err, fs.ErrNotExist) { // a temporary file of the running relay
+				return nil
+			}
 			if err == nil && st.Sys().(*syscall.Stat_t).Uid != 10001 {
 				t.Errorf("after %s: %s is root's", what, strings.TrimPrefix(path, dir))
 			}

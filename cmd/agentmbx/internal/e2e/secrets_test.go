@@ -41,6 +41,7 @@ func TestSecretsAreNowhereElse(t *testing.T) {
 	if code, _, errw := command(t, nil, "relay", "backup", "--store-dir", dir); code != 0 {
 		t.Fatalf("backup: got code %d, %s", code, errw)
 	}
+	p.Kill() // so that no file changes or vanishes during the search
 	output := p.stdout.String() + p.Output.String()
 
 	raw, err := wire.DecodeBase64(key.Seed())

@@ -14,7 +14,9 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -217,6 +219,16 @@ func TestPostgresConcurrentStartsRestoreOnce(t *testing.T) {
 	d.run(dir, "relay", "admin", "enrolments").want(t, 0, "studio")
 }
 
+// whenJobIsIdle repeats a command that starts a job while a scheduled run makes the relay refuse it.
+func whenJobIsIdle(t *testing.T, run func() commandResult) (got commandResult) {
+	t.Helper()
+	testkit.WaitUntil(t, "the job's scheduled run has ended", func() bool {
+		got = run()
+		return got.code != cmdutil.CodeRefused || !strings.Contains(got.errw, store.ErrRunning.Error())
+	})
+	return got
+}
+
 // Consecutive requests go to different replicas, as they do behind a load balancer.
 func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 	t.Parallel()
@@ -239,7 +251,7 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 		return runProgram(t, []string{"MBX_ADMIN_URL=" + proxy.URL, "MBX_ADMIN_TOKEN_FILE=" + token}, append([]string{"relay", "admin"}, args...)...)
 	}
 	run("backups", "run", "--json").want(t, 0, `"verified": true`)
-	run("jobs", "run", "sweep").want(t, 0, "ok")
+	whenJobIsIdle(t, func() commandResult { return run("jobs", "run", "sweep") }).want(t, 0, "ok")
 	run("replicas").want(t, 0, "follower")
 	var first struct{ Next string }
 	if err := json.Unmarshal([]byte(run("enrolments", "--limit", "1", "--json").out), &first); err != nil || first.Next == "" {
