@@ -109,7 +109,7 @@ func TestTwoNetworks(t *testing.T) {
 	// Both hosts send at once, and the relay is killed with mail in flight.
 	const each = 20
 	var wg sync.WaitGroup
-	half := make(chan struct{}, 2)
+	kill := sync.OnceFunc(relay.Kill)
 	for _, side := range [][2]*homeDir{{home, work}, {work, home}} {
 		wg.Go(func() {
 			for i := range each {
@@ -117,14 +117,11 @@ func TestTwoNetworks(t *testing.T) {
 					t.Error(err)
 				}
 				if i == each/2 {
-					half <- struct{}{}
+					kill()
 				}
 			}
 		})
 	}
-	<-half
-	relay.Kill()
-	<-half
 	wg.Wait() // the rest is sent while the relay is down
 	waiting := column[int64](home, "SELECT count(*) FROM outbox")[0] + column[int64](work, "SELECT count(*) FROM outbox")[0]
 	if waiting == 0 {
@@ -139,7 +136,7 @@ func TestTwoNetworks(t *testing.T) {
 		side[0].run("ack", id, "--note", "seen")
 		side[0].acked[id] = true
 	}
-	converge(t, 3*time.Minute, home, work)
+	converge(t, testkit.Timeout, home, work)
 	t.Logf("%d messages from home and %d from work, each once; %d were waiting when the relay came back", len(home.sent), len(work.sent), waiting)
 
 	// Check the relay's database, because a sender may have no accept for a relayed message.
@@ -173,7 +170,7 @@ func awaitDelivery(t *testing.T, from, to *homeDir, id string) {
 			t.Logf("the daemons' output:\n%s\n%s", from.daemon.Output, to.daemon.Output)
 		}
 	}()
-	testkit.WaitWithin(t, time.Minute, id+" arrives at "+to.name, func() bool {
+	testkit.WaitUntil(t, id+" arrives at "+to.name, func() bool {
 		arrived = len(column[string](to, "SELECT msg FROM deliveries WHERE msg = ?", id)) > 0
 		return arrived
 	})

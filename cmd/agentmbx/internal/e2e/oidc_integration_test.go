@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // startOIDCProvider runs npm oidc-provider, with new keys, as the issuer of h.
@@ -59,7 +59,7 @@ func TestOIDCProvider(t *testing.T) {
 			if _, err := home.send(work, "hello"); err != nil {
 				t.Fatal(err)
 			}
-			converge(t, time.Minute, home, work)
+			converge(t, testkit.Timeout, home, work)
 
 			unbound := newHome(t, "unbound")
 			startWithTokens(h, unbound, oidcTokenCommand(h, "home", ""))

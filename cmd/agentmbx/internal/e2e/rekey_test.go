@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -76,7 +75,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 		h.run("relay", "set", p.url, "--key", facts.To)
 		h.start("--no-lan")
 	}
-	converge(t, time.Minute, home, work)
+	converge(t, testkit.Timeout, home, work)
 	for _, h := range []*homeDir{home, work} {
 		h.daemon.Stop()
 	}

@@ -171,7 +171,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	}
 	send(home, work, "replicated")
 	send(work, home, "replicated")
-	converge(t, clusterTimeout, home, work)
+	converge(t, testkit.Timeout, home, work)
 
 	// The lagging standby misses an ack, so it keeps delivered mail. It also misses pushes,
 	// including mail not yet delivered.
@@ -181,7 +181,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	standby.Lag(t)
 	work.start("--no-lan")
 	send(work, home, "push and ack lost")
-	converge(t, clusterTimeout, home, work)
+	converge(t, testkit.Timeout, home, work)
 	work.daemon.Stop()
 	send(home, work, "push lost")
 	awaitAccepted()
@@ -205,7 +205,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	work.start("--no-lan")
 	send(home, work, "after")
 	send(work, home, "after")
-	converge(t, clusterTimeout, home, work)
+	converge(t, testkit.Timeout, home, work)
 
 	// A restart is not another failover, even if it lasts long enough to raise an alert.
 	c.settledAlerts()

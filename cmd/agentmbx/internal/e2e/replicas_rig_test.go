@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -121,9 +120,6 @@ func (c *testCluster) awaitReady(nodes ...*clusterNode) {
 		n.WaitUntil(n.url+" is ready", func() bool { return statusOf(n.url+"/readyz") == http.StatusOK })
 	}
 }
-
-// clusterTimeout is long enough for a lease to expire and a cron minute to begin.
-const clusterTimeout = 2 * time.Minute
 
 // admin runs an admin command through a replica's socket. The command is not given the
 // database URL.
