@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 const page = "<!doctype html><html><title>Bad gateway " + marker + "</title></html>"
@@ -201,11 +202,7 @@ func TestConnectFailureIsNotSent(t *testing.T) {
 	t.Parallel()
 	plain := newMockService(t, false, respondWith(200, "ok"))
 	secure := newMockService(t, true, respondWith(200, "ok"))
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone.Close()
+	gone := testkit.RefusingAddr(t)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	proxy := func(status int) func(*http.Request) (*url.URL, error) {
@@ -218,7 +215,7 @@ func TestConnectFailureIsNotSent(t *testing.T) {
 		ctx             context.Context
 		o               delivery.ChannelOptions
 	}{
-		{"nobody listens", "http://" + gone.Addr().String(), "cannot connect: connection refused", t.Context(), delivery.ChannelOptions{}},
+		{"nobody listens", "http://" + gone, "cannot connect: connection refused", t.Context(), delivery.ChannelOptions{}},
 		{"no such name", "https://no..name", "cannot connect: DNS lookup failed", t.Context(), delivery.ChannelOptions{}},
 		{"a certificate of nobody", secure.URL, "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{}},
 		{"a certificate of another", strings.Replace(secure.URL, "127.0.0.1", "localhost", 1), "cannot connect: the server's certificate failed verification", t.Context(), delivery.ChannelOptions{Roots: secure.roots()}},
@@ -228,7 +225,7 @@ func TestConnectFailureIsNotSent(t *testing.T) {
 		{"a proxy that finds nobody", secure.URL, "the proxy returned 502 Bad Gateway: check that it allows and can reach this host and port, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{Proxy: proxy(502)}},
 		{"a proxy that is gone", secure.URL, "cannot connect to the proxy: check that it is running, or add the host to NO_PROXY", t.Context(), delivery.ChannelOptions{
 			Proxy: func(*http.Request) (*url.URL, error) {
-				return url.Parse("http://ann:" + marker + "@" + gone.Addr().String())
+				return url.Parse("http://ann:" + marker + "@" + gone)
 			}}},
 		{"a proxy that is none", secure.URL, "cannot connect: the proxy setting is not a URL", t.Context(), delivery.ChannelOptions{
 			Proxy: func(*http.Request) (*url.URL, error) { return nil, errors.New("invalid proxy address " + marker) }}},

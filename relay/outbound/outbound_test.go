@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/agentmbx/agentmbx/relay/outbound/proxytest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // setenv replaces the proxy variables with these NAME=VALUE pairs.
@@ -166,14 +167,13 @@ func TestDialKeepsGreetingSentWithProxyResponse(t *testing.T) {
 
 func TestFailuresNameTheProxy(t *testing.T) {
 	p := proxytest.Start(t)
-	closed := httptest.NewServer(nil)
-	closed.Close()
-	target := "a.invalid:" + closed.URL[strings.LastIndex(closed.URL, ":")+1:]
+	closed := testkit.RefusingAddr(t)
+	target := "a.invalid:" + closed[strings.LastIndex(closed, ":")+1:]
 	for value, want := range map[string]string{
 		p.URL("http", "wrong-secret"):                   "the proxy returned 407 Proxy Authentication Required: check the user name",
 		p.URL("http", proxytest.Password):               "the proxy returned 502 Bad Gateway: check that it allows",
 		p.URL("socks5", "wrong-secret"):                 string(errNoTunnel),
-		closed.URL:                                      string(errUnreachable),
+		"http://" + closed:                              string(errUnreachable),
 		"https://127.0.0.1:" + listen(t, "not TLS\r\n"): string(errUnreachable),
 	} {
 		setenv(t, "HTTPS_PROXY="+value, "ALL_PROXY="+value)
@@ -186,7 +186,7 @@ func TestFailuresNameTheProxy(t *testing.T) {
 		}
 	}
 	setenv(t)
-	_, err := Dial(t.Context(), "tcp", closed.Listener.Addr().String())
+	_, err := Dial(t.Context(), "tcp", closed)
 	if got := Failure(err); err == nil || got != nil {
 		t.Errorf("a direct connection: got %q from %v; want an error that is not the proxy's", got, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestRedirects(t *testing.T) {
@@ -72,13 +73,12 @@ func TestRedirects(t *testing.T) {
 // omits the URL, whose query may contain a secret.
 func TestFetchErrorTextIsStable(t *testing.T) {
 	r := newFreshRig(t)
-	closed := httptest.NewServer(http.NotFoundHandler())
-	closed.Close()
+	closed := "http://" + testkit.RefusingAddr(t)
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(secure.Close)
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	for url, want := range map[string]string{
-		closed.URL:                    "cannot connect to the server: connection refused",
+		closed:                        "cannot connect to the server: connection refused",
 		secure.URL:                    "the server's TLS certificate is not trusted",
 		"http://" + secure.URL[8:]:    "the server returned HTTP 400",
 		"https://" + r.issuer.URL[7:]: "cannot connect to the server",
