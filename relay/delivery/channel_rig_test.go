@@ -1,6 +1,7 @@
 package delivery_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"unicode"
 
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // marker is part of every URL, token and password in these tests. No error or listing may show it.
@@ -55,6 +57,7 @@ func httpChannelOf(t testing.TB, kind string) httpChannelType {
 // open returns the channel that settings describe.
 func open(t testing.TB, settings string, o delivery.ChannelOptions) delivery.Channel {
 	t.Helper()
+	o.Timeout = cmp.Or(o.Timeout, testkit.Timeout)
 	all, err := delivery.NewChannels([]byte(`{"ops":`+settings+`}`), o)
 	if err != nil {
 		t.Fatalf("settings %s: %v", settings, err)

@@ -158,6 +158,7 @@ func TestHangingChannelDelaysNoOther(t *testing.T) {
 
 // An alert that is raised while one channel hangs reaches the others promptly, in the same pass.
 func TestHangingChannelDelaysNoNewAlert(t *testing.T) {
+	delivery.UsePassTimers(t)
 	synctest.Test(t, func(t *testing.T) {
 		hanging, well := &fakeChannel{name: "hanging"}, &fakeChannel{name: "well", now: time.Now}
 		hanging.hook = func(string) { time.Sleep(15 * time.Second) }
@@ -306,6 +307,7 @@ func (stuckChannel) Send(ctx context.Context, _ delivery.Message, _ int, _ strin
 
 // A hanging part delays shutdown by five seconds, and a pass by twenty.
 func TestHangingSendTimesOut(t *testing.T) {
+	delivery.UsePassTimers(t)
 	for _, stops := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			o := newRig(t, to(stuckChannel{singlePart{&fakeChannel{name: "ops"}}}))

@@ -11,17 +11,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-const (
+// These are variables so that tests can change them.
+var (
 	// passTimeout is the time after which a pass starts no new work. An attempt in progress
 	// may still finish.
 	passTimeout = 30 * time.Second
+	// routeInterval is how often a pass routes new alerts while channels are sending.
+	routeInterval = 2 * time.Second
+)
+
+const (
 	// maxSends limits the deliveries per channel in one pass.
 	maxSends = 100
 	// A failed attempt that takes longer than slowAttempt ends the channel's share of the
 	// pass, because further attempts would probably be as slow.
 	slowAttempt = time.Second
-	// routeInterval is how often a pass routes new alerts while channels are sending.
-	routeInterval = 2 * time.Second
 )
 
 // Pass routes alerts and sends the deliveries that are due. Channels run concurrently, so

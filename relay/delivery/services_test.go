@@ -75,7 +75,7 @@ func (s service) start(ports []string, program string, args ...string) {
 	exited := make(chan struct{})
 	go func() { cmd.Wait(); close(exited) }()
 	s.t.Cleanup(func() { cmd.Process.Kill(); <-exited })
-	poll, timeout := time.Tick(20*time.Millisecond), time.After(time.Minute)
+	poll, timeout := time.Tick(20*time.Millisecond), time.After(testkit.Timeout)
 	for len(ports) > 0 {
 		select {
 		case <-exited:

@@ -40,8 +40,8 @@ func TestMailDisplayNames(t *testing.T) {
 				}
 			}
 			for _, want := range []string{"MAIL FROM:<ann@example.org>", "RCPT TO:<ann@example.org>", "RCPT TO:<bob@example.org>"} {
-				if !slices.Contains(s.said, want) {
-					t.Errorf("got %q; want %s", s.said, want)
+				if !slices.Contains(s.commands(), want) {
+					t.Errorf("got %q; want %s", s.commands(), want)
 				}
 			}
 		}

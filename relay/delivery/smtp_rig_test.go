@@ -61,6 +61,13 @@ func (s *mailServer) received() []string {
 	return s.mails
 }
 
+// commands returns the lines received so far. QUIT may arrive after Send has returned.
+func (s *mailServer) commands() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.said
+}
+
 // replyTo replies to a line and reports whether the session continues.
 func (s *mailServer) replyTo(wire, c net.Conn, line, reply string) bool {
 	word, _, _ := strings.Cut(line, " ")

@@ -118,11 +118,11 @@ func TestMail(t *testing.T) {
 				t.Errorf("got %s %q; want %q", name, h, want)
 			}
 		}
-		if !slices.Contains(s.said, "MAIL FROM:<relay@example.org>") || !slices.Contains(s.said, "EHLO [127.0.0.1]") {
-			t.Errorf("%s: got %q; want a plain MAIL", encryption, s.said)
+		if !slices.Contains(s.commands(), "MAIL FROM:<relay@example.org>") || !slices.Contains(s.commands(), "EHLO [127.0.0.1]") {
+			t.Errorf("%s: got %q; want a plain MAIL", encryption, s.commands())
 		}
-		if n := slices.Index(s.said, "AUTH PLAIN "+base64.StdEncoding.EncodeToString([]byte("\x00relay\x00"+marker))); n < 0 || encryption == "starttls" && n < slices.Index(s.said, "STARTTLS") {
-			t.Errorf("%s: got %q; want the password once nobody listens", encryption, s.said)
+		if n := slices.Index(s.commands(), "AUTH PLAIN "+base64.StdEncoding.EncodeToString([]byte("\x00relay\x00"+marker))); n < 0 || encryption == "starttls" && n < slices.Index(s.commands(), "STARTTLS") {
+			t.Errorf("%s: got %q; want the password once nobody listens", encryption, s.commands())
 		}
 	}
 }
