@@ -93,30 +93,32 @@ func TestKidFlood(t *testing.T) {
 	}
 }
 
-// Tokens with a known key do not wait for a fetch. This test would hang if they did.
+// Tokens with a known key do not wait for a fetch. If they did, it would time out.
 func TestGoodHostsWhileTheIssuerHangs(t *testing.T) {
-	r := newFreshRig(t)
-	g := newGate(jwkstest.Status(503))
-	r.issuer.Serve(g)
-	var wg sync.WaitGroup
-	for i := range 50 {
-		wg.Go(func() {
-			if got := r.code(r.applicant(r.anyToken(fmt.Sprint(i)))); got != "TOKEN_KEY" {
-				t.Errorf("an unknown key: got %q; want TOKEN_KEY", got)
-			}
-		})
-	}
-	<-g.came
-	for range 100 {
-		r.wantCode("a good host", r.ed, "")
-		r.wantCode("a good host", r.es, "")
-	}
-	if s := r.auth.State(); !s.Usable || s.Trouble != "" {
-		t.Errorf("got %+v; want it usable, and the fetch not yet over", s)
-	}
-	close(g.open)
-	wg.Wait()
-	r.wantFetches("the start and one for fifty", 2)
+	synctest.Test(t, func(t *testing.T) {
+		r := newFreshRig(t, offline)
+		g := newGate(jwkstest.Status(503))
+		r.issuer.Serve(g)
+		var wg sync.WaitGroup
+		for i := range 50 {
+			wg.Go(func() {
+				if got := r.code(r.applicant(r.anyToken(fmt.Sprint(i)))); got != "TOKEN_KEY" {
+					t.Errorf("an unknown key: got %q; want TOKEN_KEY", got)
+				}
+			})
+		}
+		<-g.came
+		for range 100 {
+			r.wantCode("a good host", r.ed, "")
+			r.wantCode("a good host", r.es, "")
+		}
+		if s := r.auth.State(); !s.Usable || s.Trouble != "" {
+			t.Errorf("got %+v; want it usable, and the fetch not yet over", s)
+		}
+		close(g.open)
+		wg.Wait()
+		r.wantFetches("the start and one for fifty", 2)
+	})
 }
 
 // A thousand hosts share the first fetch of the key set.
