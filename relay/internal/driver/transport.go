@@ -13,9 +13,12 @@ import (
 	"time"
 )
 
-const (
-	maxHeaderBytes = 64 << 10
-	maxIdle        = 4 * time.Second // a relay closes idle connections after 5 s
+const maxHeaderBytes = 64 << 10
+
+// These are variables so that tests can change them.
+var (
+	maxIdle           = 4 * time.Second        // a relay closes idle connections after 5 s
+	earlyResponseWait = 250 * time.Millisecond // for a response after a failed write
 )
 
 // Transport sends plain HTTP/1.1 requests to one server, without a proxy.
@@ -78,7 +81,7 @@ func (c *conn) roundTrip(r *http.Request) (*http.Response, error) {
 	if writeErr != nil {
 		// The server may have rejected the request and closed the connection without
 		// reading the body. Its response is more useful than the write error.
-		_ = c.SetReadDeadline(time.Now().Add(250 * time.Millisecond))
+		_ = c.SetReadDeadline(time.Now().Add(earlyResponseWait))
 	}
 	c.limit.N = maxHeaderBytes
 	for {

@@ -9,7 +9,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
+
+// A pause must not expire a connection or lose a response.
+func init() { maxIdle, earlyResponseWait = testkit.Timeout, testkit.Timeout }
 
 // client is a Transport for one test server that counts its connections.
 type client struct {
