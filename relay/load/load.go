@@ -114,6 +114,11 @@ func Run(ctx context.Context, c Config) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	return r.runPhases(ctx)
+}
+
+// runPhases checks the relay, enrols the hosts and drives the load.
+func (r *loadRun) runPhases(ctx context.Context) (Report, error) {
 	defer r.transport.CloseIdleConnections()
 	if err := r.checkRelay(ctx); err != nil {
 		return Report{}, err

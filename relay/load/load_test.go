@@ -28,11 +28,13 @@ func TestReport(t *testing.T) {
 		return false
 	}), items)
 	c.Batch = batch
+	began := time.Now()
 	p, err := load.Run(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
+	took := time.Since(began) // includes the drain, which Measured.Seconds does not
 	testkit.Equal(t, "totals", p.Totals, load.Totals{Pushed: items, Accepted: items, Pulled: items, Acked: items})
 	testkit.Equal(t, "pushes", seen.Load(), pushes)
 	testkit.Equal(t, "pushes measured", p.Latency.Push.Count, pushes)
@@ -50,7 +52,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	for what, q := range map[string]load.Quantiles{"push": p.Latency.Push, "pull": p.Latency.Pull, "end to end": p.Latency.EndToEnd} {
-		if !(0 < q.P50 && q.P50 <= q.P95 && q.P95 <= q.P99 && q.P99 <= q.Max && q.Max <= 1000*p.Measured.Seconds+1000) {
+		if !(0 < q.P50 && q.P50 <= q.P95 && q.P95 <= q.P99 && q.P99 <= q.Max && q.Max <= 1000*took.Seconds()) {
 			t.Errorf("%s: got %+v; want each at least the one before", what, q)
 		}
 	}
@@ -63,7 +65,6 @@ func TestReport(t *testing.T) {
 // With a rate, pushes fall due regardless of the relay's speed, and latency is measured
 // from the due time.
 func TestRate(t *testing.T) {
-	r := newRig(t)
 	tests := []struct {
 		name   string
 		rate   float64
@@ -86,13 +87,9 @@ func TestRate(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			c := small(r.url, 0)
+			c := small(load.DefaultURL, 0)
 			c.Rate, c.Duration, c.Warmup = tt.rate, time.Second, tt.warmup
-			p, err := load.Run(t.Context(), c)
-			if err != nil {
-				t.Fatal(err)
-			}
+			p := simulate(t, c)
 			testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
 			tt.check(t, p)
 		})
@@ -161,22 +158,30 @@ func TestInterruptedEnrolment(t *testing.T) {
 // A relay that restarts under load loses and duplicates nothing, and the report shows an outage.
 func TestRestart(t *testing.T) {
 	r := newRig(t)
-	c := small(r.url, 200)
+	c := small(r.url, 1_000_000) // runs until it is interrupted, so it cannot end before the restart
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
 	failed := make(chan struct{}, 1)
 	c.Pause = func(ctx context.Context, d time.Duration) error {
-		select {
-		case failed <- struct{}{}:
-		default:
+		if d >= load.FirstRetryDelay { // not the pause after an empty page
+			select {
+			case failed <- struct{}{}:
+			default:
+			}
 		}
 		return shortPause(ctx, d)
 	}
-	restarted := false
+	var restartedAt int64 // the number of items until then
 	c.Interval = time.Millisecond
 	c.Show = func(p load.Progress) {
-		if restarted || p.Phase != "load" || p.Items < 50 {
+		if p.Phase != "load" || p.Items < restartedAt+50 {
 			return
 		}
-		restarted = true
+		if restartedAt > 0 {
+			interrupt()
+			return
+		}
+		restartedAt = p.Items
 		r.Stop()
 		select {
 		case <-failed: // discard an earlier signal
@@ -185,24 +190,21 @@ func TestRestart(t *testing.T) {
 		<-failed
 		r.Start()
 	}
-	p, err := load.Run(t.Context(), c)
+	p, err := load.Run(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	testkit.Equal(t, "verdict", p.Verdict, load.VerdictOK)
-	testkit.Equal(t, "items held, pulled, acked", [3]int64{p.Totals.Accepted + p.Totals.Duplicates, p.Totals.Pulled, p.Totals.Acked}, [3]int64{200, 200, 200})
-	if o := p.Outages; !restarted || o.Count < 1 || o.Seconds <= 0 || o.LongestS > o.Seconds || o.CallsLost < 1 || p.Totals.Retries < 1 {
+	n := p.Totals.Pushed
+	testkit.Equal(t, "verdict", p.Verdict, load.VerdictInterrupted) // any problem has a worse one
+	testkit.Equal(t, "items held, pulled, acked", [3]int64{p.Totals.Accepted + p.Totals.Duplicates, p.Totals.Pulled, p.Totals.Acked}, [3]int64{n, n, n})
+	if o := p.Outages; restartedAt == 0 || o.Count < 1 || o.Seconds <= 0 || o.LongestS > o.Seconds || o.CallsLost < 1 || p.Totals.Retries < 1 {
 		t.Errorf("got %+v, %d retries; want an outage", o, p.Totals.Retries)
 	}
 }
 
 // If an unpublished limit rejects part of the load, the report names it.
 func TestLimited(t *testing.T) {
-	r := newRig(t, func(o *relay.Options) { o.Limits.PushesPerMinute = 5 })
-	p, err := load.Run(t.Context(), small(r.url, 150))
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := simulate(t, small(load.DefaultURL, 150), func(o *relay.Options) { o.Limits.PushesPerMinute = 5 })
 	testkit.Equal(t, "verdict", p.Verdict, load.VerdictLimited)
 	testkit.Equal(t, "accepted, pulled, refused", [3]int64{p.Totals.Accepted, p.Totals.Pulled, p.RefusedItems["rate"]}, [3]int64{10, 10, 140})
 	if len(p.Limited) != 1 || p.Limited[0] != (load.Limited{Limit: "pushes_per_minute", Count: 140, Variable: "MBX_RELAY_LIMIT_PUSHES_PER_MINUTE", Want: 150}) {

@@ -16,6 +16,7 @@ import (
 
 func TestProxyThatResendsRequests(t *testing.T) {
 	relay := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(newRig(t).url)))
+	relay.Transport = upstream
 	relay.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // the load cancels its polls
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if route := r.Method + " " + r.URL.Path; route == push || route == ack {

@@ -37,6 +37,7 @@ type exchange struct {
 	raw    []byte         // replaces doc if not nil
 	length int            // overrides Content-Length if not 0
 	cut    bool           // close the connection without a response
+	hold   bool           // send no response, and wait until the client leaves
 }
 
 // tamperFunc may modify a response, and reports whether it did.
@@ -46,6 +47,20 @@ type tamperFunc func(x *exchange) bool
 func once(f tamperFunc) tamperFunc {
 	return func(x *exchange) bool { return x.l.modified == 0 && f(x) }
 }
+
+// onePage is once for a function that modifies pages. It withholds long polls, because the
+// load cancels them after its last push and might never see the modified one. The items
+// arrive in the pulls that follow.
+func onePage(f tamperFunc) tamperFunc {
+	return func(x *exchange) bool {
+		x.hold = x.path == pull && x.r.URL.Query().Has("wait")
+		return !x.hold && once(f)(x)
+	}
+}
+
+// upstream connects proxies to the relay. A reused connection could be closing, which would
+// add a retry to the report.
+var upstream = &http.Transport{DisableKeepAlives: true}
 
 // newTamperProxy starts a proxy in front of r that applies f, and returns its URL.
 func newTamperProxy(t *testing.T, r *rig, f tamperFunc) string {
@@ -58,7 +73,7 @@ func (l *tamperProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	fwd, _ := http.NewRequestWithContext(r.Context(), r.Method, l.to+r.URL.RequestURI(), bytes.NewReader(body))
 	fwd.Header = r.Header.Clone()
-	resp, err := http.DefaultTransport.RoundTrip(fwd)
+	resp, err := upstream.RoundTrip(fwd)
 	if err != nil {
 		panic(http.ErrAbortHandler) // the client cancelled its poll
 	}
@@ -78,6 +93,9 @@ func (l *tamperProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	l.mu.Unlock()
 	switch {
+	case x.hold:
+		<-r.Context().Done()
+		panic(http.ErrAbortHandler)
 	case x.cut:
 		panic(http.ErrAbortHandler)
 	case x.raw != nil:

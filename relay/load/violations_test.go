@@ -69,18 +69,19 @@ func TestProtocolViolations(t *testing.T) {
 			testkit.Equal(t, "pulled", p.Totals.Pulled, 11)
 		}},
 		{name: "item doubled", quick: true, verdict: load.VerdictFaulty, fault: load.FaultDuplicated,
-			lie:   once(page(func(_ *exchange, items []any) []any { return append(items, items[0]) })),
+			lie:   onePage(page(func(_ *exchange, items []any) []any { return append(items, items[0]) })),
 			check: func(t *testing.T, p load.Report) { testkit.Equal(t, "duplicated", p.Totals.Duplicated, 1) }},
-		{name: "bytes changed", quick: true, verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "QUJD" }))},
-		{name: "no base64", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["wire_b64"] = "!" }))},
-		{name: "another kind", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: once(first(func(it map[string]any) { it["kind"] = "receipt" }))},
-		{name: "another sender", verdict: load.VerdictFaulty, fault: load.FaultSender, lie: once(first(func(it map[string]any) { it["sender_pubkey"] = stranger.Public().String() }))},
-		{name: "item nobody sent", verdict: load.VerdictFaulty, fault: load.FaultForeign, lie: once(first(func(it map[string]any) { it["item_id"] = wire.NewID(time.Now()) }))},
-		{name: "seq goes back", verdict: load.VerdictFaulty, fault: load.FaultSeqBack, lie: once(first(func(it map[string]any) { it["seq"] = json.Number("0") }))},
+		{name: "bytes changed", quick: true, verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: onePage(first(func(it map[string]any) { it["wire_b64"] = "QUJD" }))},
+		{name: "no base64", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: onePage(first(func(it map[string]any) { it["wire_b64"] = "!" }))},
+		{name: "another kind", verdict: load.VerdictFaulty, fault: load.FaultChanged, lie: onePage(first(func(it map[string]any) { it["kind"] = "receipt" }))},
+		{name: "another sender", verdict: load.VerdictFaulty, fault: load.FaultSender, lie: onePage(first(func(it map[string]any) { it["sender_pubkey"] = stranger.Public().String() }))},
+		{name: "item nobody sent", verdict: load.VerdictFaulty, fault: load.FaultForeign, lie: onePage(first(func(it map[string]any) { it["item_id"] = wire.NewID(time.Now()) }))},
+		{name: "seq goes back", verdict: load.VerdictFaulty, fault: load.FaultSeqBack, lie: onePage(first(func(it map[string]any) { it["seq"] = json.Number("0") }))},
 		{name: "ack of another seq", verdict: load.VerdictFaulty, fault: load.FaultAck, lie: once(replaceResponse(ack, 200, `{"acked_through":1,"deleted":1,"head_seq":1}`))},
 		{name: "items served after their ack", verdict: load.VerdictFaulty, fault: load.FaultLeft, lie: func(x *exchange) bool {
 			q := x.r.URL.Query()
-			if x.path != pull || q.Get("after") != "0" || q.Has("wait") {
+			waiting, _ := x.doc["items"].([]any) // a slow target's first pull also starts at 0
+			if x.path != pull || q.Get("after") != "0" || q.Has("wait") || len(waiting) > 0 {
 				return false
 			}
 			x.doc["items"] = []any{map[string]any{"seq": 1, "kind": "envelope", "item_id": "x", "sender_pubkey": "x", "wire_b64": "QUJD"}}
@@ -95,7 +96,7 @@ func TestProtocolViolations(t *testing.T) {
 			testkit.Equal(t, "calls without an answer", p.Outages.CallsLost, 1)
 		}},
 		{name: "answer of an ack lost", verdict: load.VerdictOK, lie: once(cut(ack))},
-		{name: "page lost", verdict: load.VerdictOK, lie: once(func(x *exchange) bool {
+		{name: "page lost", verdict: load.VerdictOK, lie: onePage(func(x *exchange) bool {
 			return page(func(_ *exchange, items []any) []any { return items })(x) && cut(pull)(x)
 		})},
 		{name: "unknown outcome", verdict: load.VerdictOK, lie: once(replaceResponse(push, 503, `{"error":"x","code":"UNKNOWN_OUTCOME"}`)),
