@@ -65,14 +65,14 @@ func withStreams(streams int) func(context.Context, string, int, *load.Mail) (ha
 
 func (c *client) connect(ctx context.Context, url string, senders, streams int) error {
 	for i := range senders {
-		conn, err := nats.Connect(url, nats.NoReconnect())
+		conn, err := nats.Connect(url, nats.NoReconnect(), nats.Timeout(time.Minute))
 		if err != nil {
 			return err
 		}
 		c.conns = append(c.conns, conn)
 		c.subjects = append(c.subjects, fmt.Sprintf("mail%d.target%d", i%streams, i))
 	}
-	js, err := jetstream.New(c.conns[0])
+	js, err := jetstream.New(c.conns[0], jetstream.WithDefaultTimeout(time.Minute))
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (c *client) Push(_ context.Context, sender, n int) error {
 		msg.Header.Set(server.JSBatchSeq, strconv.Itoa(n))
 		msg.Header.Set(server.JSBatchCommit, "1")
 	}
-	reply, err := conn.RequestMsg(msg, 15*time.Second)
+	reply, err := conn.RequestMsg(msg, time.Minute)
 	if err != nil {
 		return err
 	}
