@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,13 +10,22 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
+
+// onRequestIssuer refuses the scheduled fetches of its deny list, which begin after a minute.
+type onRequestIssuer struct{ *fakeIssuer }
+
+func (i onRequestIssuer) FetchDenials(ctx context.Context) (string, error) {
+	if store.Term(ctx) != 0 {
+		return "", errors.New("this issuer serves only requested runs")
+	}
+	return i.fakeIssuer.FetchDenials(ctx)
+}
 
 // The leader keeps its term through a quick failover, and must not rely on what it did before.
 func TestReplicasAfterLostCommits(t *testing.T) {
@@ -29,7 +39,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	c.changeRelay = func(o *relay.Options) { o.Authority, o.RequireMerge = issuer, true }
 	c.change = func(o *admin.Options) {
 		bucket.Use(o)
-		o.LeaseTime, o.Hosted, o.Issuer = jobs.MaxLeaseTime, true, issuer
+		o.Hosted, o.Issuer = true, onRequestIssuer{issuer}
 	}
 	a := c.start("a")
 	defer a.stop() // before the standby stops
@@ -45,7 +55,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	}
 	deny := func(want string) {
 		t.Helper()
-		if run := a.RunJob(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != want {
+		if run := a.RunJob(admin.JobDeny); run.Outcome != "ok" || run.Detail != want {
 			t.Errorf("got %s: %q; want %q", run.Outcome, run.Detail, want)
 		}
 	}

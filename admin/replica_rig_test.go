@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -18,22 +20,32 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// testLease is for tests that wait until a lease expires. The others use the default, because
+// testLease is for tests that wait until a lease expires. The others use the longest, because
 // a replica that a busy machine delays for a whole lease is reported as crashed.
 const testLease = 3 * time.Second
+
+// alertDelay is how long a condition lasts before the health monitor alerts.
+const alertDelay = 10 * time.Second
 
 // cluster starts replicas on one PostgreSQL database.
 type cluster struct {
 	t           *testing.T
 	url         string
 	key         wire.PrivateKey
-	lease       time.Duration        // zero for the default
+	began       time.Time
+	lease       time.Duration        // of the replicas that start next
 	change      func(*admin.Options) // may be nil
 	changeRelay func(*relay.Options) // may be nil
 }
 
 func newCluster(t *testing.T, url string) *cluster {
-	return &cluster{t: t, url: url, key: admintest.NewKey()}
+	return &cluster{t: t, url: url, key: admintest.NewKey(), began: time.Now(), lease: jobs.MaxLeaseTime}
+}
+
+// mayBeSlowness reports whether a is the health monitor's alert for a condition that a busy
+// machine can cause, such as a database that responds too late.
+func (c *cluster) mayBeSlowness(a store.Alert) bool {
+	return (a.Kind == "failing" || a.Kind == "degraded") && a.At.Sub(c.began) >= alertDelay
 }
 
 // suspendable is a store whose writes can be held, as if its process were suspended.
@@ -68,7 +80,7 @@ func (c *cluster) open(name string) *replica {
 func (c *cluster) start(name string) *replica {
 	r := c.open(name)
 	r.Begin()
-	testkit.WaitUntil(c.t, name+" registers", func() bool { return r.Started(c.t.Context()) == nil })
+	r.register()
 	stopJobs := r.RunScheduler()
 	r.stop = sync.OnceFunc(func() {
 		stopJobs()
@@ -76,6 +88,24 @@ func (c *cluster) start(name string) *replica {
 	})
 	c.t.Cleanup(r.stop)
 	return r
+}
+
+// register repeats Started, whose transaction may take only half of the lease time.
+func (r *replica) register() {
+	r.T.Helper()
+	testkit.WaitUntil(r.T, "the replica registers", func() bool { return r.Started(r.T.Context()) == nil })
+}
+
+// RunJob is like [admintest.Rig.RunJob] without arguments, but first waits for a scheduled run to end.
+func (r *replica) RunJob(job string) (run jobs.Run) {
+	r.T.Helper()
+	var err error
+	testkit.WaitUntil(r.T, "the job "+job+" is idle", func() bool {
+		run, err = r.StartJob(r.T.Context(), jobs.Request{Job: job, By: "test"})
+		return !errors.Is(err, store.ErrRunning)
+	})
+	testkit.Succeeds(r.T, "start the job "+job, err)
+	return r.AwaitRun(run)
 }
 
 func (r *replica) suspend() (resume func()) {

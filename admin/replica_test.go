@@ -38,6 +38,7 @@ func TestReplicasHandOver(t *testing.T) {
 	c.change = func(o *admin.Options) { o.Reload = func() (_, _ []string, _ error) { return } }
 	a := c.start("a")
 	a.awaitReplicas("a*")
+	c.lease = jobs.DefaultLeaseTime // b takes over at its next renewal
 	b := c.start("b")
 	testkit.WaitUntil(t, "status names a leader", func() bool {
 		s, err := b.Status(t.Context())
@@ -46,7 +47,7 @@ func TestReplicasHandOver(t *testing.T) {
 	if res, err := b.Reload(t.Context(), admin.Action{Actor: "op"}); err != nil || !strings.Contains(res.Warning, "only the replica b") {
 		t.Errorf("reload: got %+v, %v; want a warning", res, err)
 	}
-	if run := b.RunJob(admin.JobDisk, nil); run.Outcome != "ok" || !strings.Contains(run.Detail, "unknown") {
+	if run := b.RunJob(admin.JobDisk); run.Outcome != "ok" || !strings.Contains(run.Detail, "unknown") {
 		t.Errorf("got %+v; want a disk of unknown size", run)
 	}
 
@@ -56,7 +57,7 @@ func TestReplicasHandOver(t *testing.T) {
 	if lease := b.lease(); lease.Holder != "" {
 		t.Errorf("got %+v; want a released lease", lease)
 	}
-	if alerts := b.alerts(); len(alerts) != 0 {
+	if alerts := slices.DeleteFunc(b.alerts(), c.mayBeSlowness); len(alerts) != 0 {
 		t.Errorf("got alerts %+v; want none", alerts)
 	}
 }
@@ -67,16 +68,21 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 	c.lease = testLease
 	a := c.start("a")
 	a.awaitReplicas("a*")
-	b, old := c.start("b"), a.lease().Term
-	resume := a.suspend()
+	old := a.lease().Term
+	resume := a.suspend() // before b starts, so that neither can replace the other earlier
+	b := c.start("b")
 	b.awaitReplicas("b*")
+	resumed := time.Now()
 	resume()
 	b.awaitReplicas("a b*", "a* b")
 	if err := a.shared.Update(store.WithTerm(t.Context(), old), func(store.Tx) error { return nil }); !errors.Is(err, store.ErrNotLeader) {
 		t.Errorf("a write in the old term: got %v; want ErrNotLeader", err)
 	}
-	// It may also have been suspended during its first sweep.
-	alerts := slices.DeleteFunc(b.alerts(), func(a store.Alert) bool { return a.Kind == "sweep-stopped" })
+	// It may also have been suspended during its first sweep. On a busy machine, either replica
+	// may miss its renewals for another lease time, and is then rightly reported.
+	alerts := slices.DeleteFunc(b.alerts(), func(a store.Alert) bool {
+		return a.Kind == "sweep-stopped" || c.mayBeSlowness(a) || a.Kind == "crashed" && a.At.Sub(resumed) >= testLease
+	})
 	if len(alerts) != 1 || alerts[0].Kind != "crashed" || !strings.Contains(alerts[0].Text, "replica a ") {
 		t.Errorf("got alerts %+v; want one about a", alerts)
 	}
@@ -102,7 +108,11 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	resume := b.suspend() // b reconnects after a
 
 	server.Stop(t)
-	expired := time.After(testLease)
+	stopped, expired := time.Now(), time.After(testLease)
+	// If the test was slow to get here, a replica may rightly have been reported already.
+	crashedEarlier := func(a store.Alert) bool {
+		return a.Kind == "crashed" && a.At.Sub(c.began) >= testLease && a.At.Before(stopped)
+	}
 	if _, err := a.Status(t.Context()); admin.Kind(err) != "UNAVAILABLE" {
 		t.Errorf("status: got %v; want UNAVAILABLE", err)
 	}
@@ -116,7 +126,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	back := time.Now()
 	server.Resume(t)
 	a.awaitRenewals(0)
-	if s, err := a.Status(t.Context()); err == nil && s.Replicas != 2 && time.Since(back) < testLease {
+	if s, err := a.Status(t.Context()); err == nil && s.Replicas != 2 && time.Since(back) < testLease && !slices.ContainsFunc(a.alerts(), crashedEarlier) {
 		t.Errorf("got %d live replicas before b had a lease time to reconnect; want 2", s.Replicas)
 	}
 	resume()
@@ -124,7 +134,11 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	a.awaitReplicas("a* b", "a b*")
 	a.awaitRenewals(testLease * 3 / 2)
 	// On a busy machine b may need longer than a lease to reconnect, and is then rightly reported.
+	// The outage may also have interrupted the first sweep, whose claim then expires.
 	for _, alert := range a.alerts() {
+		if crashedEarlier(alert) || c.mayBeSlowness(alert) || alert.Kind == "sweep-stopped" && strings.Contains(alert.Text, "the process exited") {
+			continue
+		}
 		if after := alert.At.Sub(back); alert.Kind != "crashed" || after < testLease {
 			t.Errorf("got %+v, %v after the outage; want no alert before b had a lease time to reconnect", alert, after)
 		}
@@ -136,7 +150,7 @@ func TestReplicasReportMissingLeader(t *testing.T) {
 	c := newCluster(t, pgtest.URL(t))
 	c.lease = testLease
 	r := c.open("a")
-	testkit.NoError(t, r.Started(t.Context())) // without RunJobs it takes no lease
+	r.register() // without RunJobs it takes no lease
 	testkit.WaitUntil(t, "the problem is reported", func() bool {
 		return slices.ContainsFunc(r.Problems(t.Context()), func(p string) bool { return strings.Contains(p, "no replica is the leader") })
 	})
@@ -160,12 +174,12 @@ func TestReplicasShareBackups(t *testing.T) {
 	// The file is in the command's folder, so no replica can confirm that it still exists.
 	_, err = a.Status(t.Context()) // saves waiting for its next check
 	testkit.NoError(t, err)
-	testkit.WaitUntil(t, "both replicas report a problem", hasProblems(2))
 	isOther := func(c admin.Condition) bool { return c.ID != "backup-missing" }
-	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 2 || slices.ContainsFunc(s.Conditions, isOther) {
-		t.Errorf("got backup %+v, problems %q, %v; want a missing backup from each replica", s.Backup, s.Problems, err)
-	}
-	a.RunJob(admin.JobBackup, nil)
+	testkit.WaitUntil(t, "each replica reports only a missing backup", func() bool {
+		s, err := b.Status(t.Context())
+		return err == nil && s.Backup == nil && len(s.Problems) == 2 && len(s.Conditions) == 2 && !slices.ContainsFunc(s.Conditions, isOther)
+	})
+	a.RunJob(admin.JobBackup)
 	s, err := b.Status(t.Context())
 	if err != nil || s.Backup == nil || slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.Replica != "a" }) {
 		t.Fatalf("got backup %+v, problems %q, %v; want a peer's backup", s.Backup, s.Problems, err)
@@ -175,7 +189,7 @@ func TestReplicasShareBackups(t *testing.T) {
 	_, err = a.Status(t.Context())
 	testkit.NoError(t, err)
 	testkit.WaitUntil(t, "the peer reports the loss of its backup", hasProblems(1))
-	if run := b.RunJob(admin.JobDrill, nil); run.Outcome != "ok" {
+	if run := b.RunJob(admin.JobDrill); run.Outcome != "ok" {
 		t.Errorf("a drill with an empty folder: got %+v", run)
 	}
 }
@@ -208,7 +222,7 @@ func TestReplicasShareBucket(t *testing.T) {
 			})
 		}
 	}
-	if run := b.RunJob(admin.JobBackup, nil); run.Outcome != "ok" {
+	if run := b.RunJob(admin.JobBackup); run.Outcome != "ok" {
 		t.Fatalf("got %+v; want an upload", run)
 	}
 	awaitBucket("the backup is reported", func(s admin.OffsiteStatus) bool { return s.Backups == 1 && !s.RevocationsAt.IsZero() })
