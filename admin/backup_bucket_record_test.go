@@ -65,6 +65,19 @@ func (r *recordRig) flush() int64 {
 	return r.uploaded.Swap(0)
 }
 
+// mergeInto merges the bucket's record into st, as a start does. A start goes on without the
+// record if the listing times out, so a merge that took that long is repeated.
+func (r *recordRig) mergeInto(merging *relay.Relay, st admintest.Store) {
+	r.T.Helper()
+	const listTimeout = 3 * time.Second
+	o := admin.MergeOptions{Relay: merging, Store: st, Dir: r.T.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}
+	testkit.WaitUntil(r.T, "the bucket is listed in time", func() bool {
+		began := time.Now()
+		testkit.NoError(r.T, admin.MergeBucket(r.T.Context(), o))
+		return time.Since(began) < listTimeout
+	})
+}
+
 // hostsOf returns an enrolment for each key.
 func hostsOf(keys ...wire.PublicKey) (hosts []store.Enrolment) {
 	for _, k := range keys {
@@ -151,7 +164,7 @@ func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.Publ
 					continue
 				}
 				merging := relay.Detached(relay.Options{Store: older, Key: r.Key, Limits: relay.DefaultLimits()})
-				testkit.NoError(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
+				r.mergeInto(merging, older)
 				if got, want := describeAccess(t, older), describeAccess(t, r.Store); !slices.Equal(got, want) {
 					t.Fatalf("step %d: got\n%s\nwant\n%s", step, strings.Join(got, "\n"), strings.Join(want, "\n"))
 				}
@@ -244,7 +257,7 @@ func TestMergeRevokesKeysRotatedMeanwhile(t *testing.T) {
 		r.flush()
 		thief, innocent := rotate(merging, first, 2), rotate(merging, bystander, 2)
 
-		testkit.NoError(t, admin.MergeBucket(t.Context(), admin.MergeOptions{Relay: merging, Store: older, Dir: t.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}))
+		r.mergeInto(merging, older)
 		got := describeAccess(t, older)
 		if !slices.Contains(got, "revoked "+thief.Fingerprint()) || slices.Contains(got, "revoked "+innocent.Fingerprint()) {
 			t.Errorf("%d rotations before the revocation: got %q; want %s revoked and %s live", rotationsBefore, got, thief.Fingerprint(), innocent.Fingerprint())

@@ -142,6 +142,7 @@ func TestRetentionShortfall(t *testing.T) {
 	r := newRig(t, func(o *admin.Options) {
 		o.Store, o.BackupSchedule, o.DrillSchedule = smallDevice{o.Store, &free}, "", ""
 		o.Backups.Free = func(string) (int64, error) { return free.Load(), nil }
+		o.Since = func() time.Duration { return 0 } // the disk job would add an alert after a minute
 	})
 	r.MustRunJob(admin.JobBackup, nil)
 	r.MustRunJob(admin.JobBackup, nil)
