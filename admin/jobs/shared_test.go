@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -148,7 +147,8 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 	g := newGroup(t)
 	gate := newGate()
 	job := Job{Name: "backup", Cron: "1 12 * * *", Do: gate.do}
-	a, b := g.join(g.shared, job), g.join(g.shared, job)
+	link := &severable{Shared: g.shared}
+	a, b := g.join(link, job), g.join(g.shared, job)
 	g.elect(a, true)
 	g.advance(time.Minute)
 	a.startDueJobs(t.Context())
@@ -156,6 +156,7 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 
 	resign := g.elect(b, false)
 	testkit.ErrorIs(t, "check in an old term", task.Check(store.WithTerm(t.Context(), 1)), store.ErrNotLeader)
+	link.setCut(true) // or a would renew its claim
 	g.expireClaim(task.ID)
 	b.poll()
 	testkit.Equal(t, "after a database outage", brief(b.stateOf("backup").Running), `schedule  ""`)
@@ -164,6 +165,7 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 	g.elect(b, true)
 	b.poll()
 	b.poll()
+	link.setCut(false)
 	testkit.ErrorIs(t, "check after the takeover", task.Check(t.Context()), ErrStopped)
 	a.runs.Wait()
 	testkit.Equal(t, "runs", a.outcomes("backup"), "crashed")
@@ -179,11 +181,21 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 // severable refuses writes while it is cut.
 type severable struct {
 	store.Shared
-	cut atomic.Bool
+	mu  sync.RWMutex
+	cut bool
+}
+
+// setCut waits for the writes in progress.
+func (s *severable) setCut(cut bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cut = cut
 }
 
 func (s *severable) Update(ctx context.Context, fn func(store.Tx) error) error {
-	if s.cut.Load() {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.cut {
 		return store.ErrUnavailable
 	}
 	return s.Shared.Update(ctx, fn)
@@ -196,12 +208,12 @@ func TestSharedRequestTakesOverExpiredClaim(t *testing.T) {
 	dead, command := g.join(link, Job{Name: "backup", Do: gate.do}), g.join(g.shared, Job{Name: "backup", Do: (&worker{r: g.rig}).do})
 	run, err := dead.Start(t.Context(), Request{Job: "backup", By: "op"})
 	testkit.Succeeds(t, "start", err)
-	link.cut.Store(true)
+	link.setCut(true)
 	g.expireClaim(run.ID)
-	command.o.LeaseTime = time.Second
+	command.Runner.o.LeaseTime = 2 * time.Second // how long it waits for a renewal
 	testkit.Equal(t, "shown by a command", command.outcomes("backup"), "crashed")
 	command.started(Request{Job: "backup", By: "op"})
-	link.cut.Store(false)
+	link.setCut(false)
 	gate.free <- nil
 	dead.runs.Wait()
 	testkit.Equal(t, "runs", dead.outcomes("backup"), "crashed ok")
