@@ -130,8 +130,14 @@ func TestRemoteIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := l.Addr().String()
-	l.Close()
+	defer l.Close()
+	// Nothing listens on the port of an open connection, and no other test can take it.
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	address := c.LocalAddr().String()
 	if _, err := remote(t, "http://"+address, fullToken).Status(t.Context()); !errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), address) {
 		t.Errorf("got %v; want ErrNotRunning and where", err)
 	}

@@ -38,6 +38,8 @@ func startListener(t *testing.T, change func(*TCPServer)) (f *fake, address stri
 	var lines bytes.Buffer
 	d := &TCPServer{Address: "127.0.0.1:0", Service: f, Token: hashOf(fullToken), ReadOnlyToken: hashOf(readOnlyToken),
 		Log: slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelDebug}))}
+	d.timeouts = defaultTimeouts
+	d.timeouts.header = testkit.Timeout // a busy machine may delay a client after it has connected
 	if change != nil {
 		change(d)
 	}

@@ -25,7 +25,7 @@ func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	if a == nil {
 		return admin.Status{}, errNotServing
 	}
-	status, err := m.statusCall.Share(context.Background(), m.o.Log, statusTimeout, a.source.Status)
+	status, err := m.statusCall.Share(context.Background(), m.o.Log, m.statusWait, a.source.Status)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("timed out reading the relay's status: %w", err)
 	}

@@ -52,6 +52,7 @@ type Metrics struct {
 	registry   *prometheus.Registry
 	source     atomic.Pointer[attachedRelay]
 	statusCall fault.Single[admin.Status] // shared by concurrent scrapes
+	statusWait time.Duration              // statusTimeout, except in tests
 	page       pageCache
 
 	retention atomic.Int64 // a time.Duration
@@ -82,7 +83,7 @@ func New(o Options) *Metrics {
 		o.Now = time.Now
 	}
 	m := &Metrics{
-		o: o, registry: prometheus.NewRegistry(), page: pageCache{rendering: make(chan struct{}, 1)},
+		o: o, statusWait: statusTimeout, registry: prometheus.NewRegistry(), page: pageCache{rendering: make(chan struct{}, 1)},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "agentmbx_http_requests_total",
 			Help: "Completed HTTP requests. Unknown endpoints are labelled other."}, []string{"method", "route", "code"}),
 		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "agentmbx_http_request_duration_seconds",

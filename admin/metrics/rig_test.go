@@ -63,6 +63,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	r.free.Store(device / 2)
 	clock, key := admintest.NewClock(), admintest.NewKey()
 	r.metrics = metrics.New(metrics.Options{Version: "test", Retention: 14 * 24 * time.Hour, Hosted: true, Now: clock.Now})
+	r.metrics.SetStatusTimeout(testkit.Timeout) // a busy machine must not look like a store that hangs
 	st := admintest.OpenSQLite(t, sqlite.Options{
 		Key: key.Public(), Now: clock.Now, SeqNow: func() int64 { return 0 },
 		Free: func(string) (int64, int64, error) { return r.free.Load(), device, nil },
