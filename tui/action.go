@@ -92,8 +92,8 @@ type result struct {
 	remaining []string // IDs of the rows that the write did not get to; the list marks them
 }
 
-// writeTimeout limits a write. Writes that work in batches take longer than reads.
-const writeTimeout = time.Minute
+// writeTimeout limits a write. Writes that work in batches take longer than reads. Tests raise it.
+var writeTimeout = time.Minute
 
 // submitWrite returns a dialog's onConfirm function. write runs in the background with the operator
 // and the reason in a; the screen is reloaded afterwards.

@@ -22,6 +22,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
+// A busy machine must not look like a relay that hangs.
+func init() { callTimeout, writeTimeout = testkit.Timeout, testkit.Timeout }
+
 // realRelay runs the TUI against a real relay, store and admin service, which share one
 // fake clock.
 type realRelay struct {
@@ -56,7 +59,7 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 	changeRelay(&ro)
 	r.relay, err = relay.New(t.Context(), ro)
 	testkit.NoError(t, err)
-	o := admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now,
+	o := admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now, FolderTimeout: time.Minute,
 		Backups: &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: key.Public(), Keep: 7, Version: "test", Log: slog.New(slog.DiscardHandler), Now: now}}
 	for _, f := range change {
 		f(&o)

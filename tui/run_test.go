@@ -62,6 +62,7 @@ func TestProgram(t *testing.T) {
 	drawsWhole("disconnected since")
 	f.fail(nil)
 	drawsWhole("[1")
+	tm.Send(tea.WindowSizeMsg{Width: 100, Height: 30}) // drawsWhole may not have needed one
 	tm.Send(tea.KeyMsg{Type: tea.KeyCtrlC})
 	final := tm.FinalModel(t, teatest.WithFinalTimeout(testkit.Timeout)).(app)
 	assertFits(t, "at the end", final.View(), 100, 30)

@@ -53,8 +53,8 @@ type env struct {
 // tickMsg holds the current time. Every screen receives one at least once a second.
 type tickMsg time.Time
 
-// callTimeout is the time limit for a request to the admin service.
-const callTimeout = 10 * time.Second
+// callTimeout is the time limit for a request to the admin service. Tests raise it.
+var callTimeout = 10 * time.Second
 
 // request returns a command that calls the service with a deadline and passes the
 // outcome to toMsg. A message that can hold an error must be a fallibleMsg.

@@ -32,26 +32,28 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 		screens = append(screens, open)
 	}
 
-	ctx, stop := context.WithCancel(t.Context())
+	// Each refresh runs alongside one write. Otherwise a single delayed read could pin most writes.
+	refreshing := make(chan struct{})
 	var writer sync.WaitGroup
 	var written atomic.Int64
 	writer.Go(func() {
 		body := []byte(`"` + strings.Repeat("load", 16<<10) + `"`)
-		for ctx.Err() == nil {
+		for range refreshing {
 			err := r.store.Update(context.Background(), func(tx store.Tx) error { return tx.SetState("load", body) })
 			if err != nil {
 				t.Error(err)
-				return
+				continue
 			}
 			written.Add(int64(len(body)))
 		}
 	})
 	defer writer.Wait()
-	defer stop()
+	defer close(refreshing)
 
-	const refreshes, enough = 500, 8 << 20
+	const refreshes = 500
 	worst := int64(0)
-	for n := 0; n < refreshes || written.Load() < enough; n++ {
+	for n := range refreshes {
+		refreshing <- struct{}{}
 		i := n % len(screens)
 		msg := screens[i].load()()
 		testkit.NoError(t, errorOf(msg))
