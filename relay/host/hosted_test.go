@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -144,24 +145,36 @@ func TestSessionEndsInMidCall(t *testing.T) {
 
 // A waiting long poll ends when the session expires. Later mail is received in the next session.
 func TestSessionEndsWhileALongPollWaits(t *testing.T) {
+	const life, left = 5 * time.Second, 300 * time.Millisecond
 	w := newHosted(t)
+	ends := w.clock.Now().Add(life)
+
+	// The poll waits in real time for what is left of the session. The clock moves when the
+	// relay next reads it, so the poll cannot end before it has moved.
+	var began atomic.Pointer[time.Time]
+	w.relay.Stop()
+	w.relay.Now = func() time.Time {
+		if at := began.Load(); at != nil && time.Since(*at) >= left && w.relay.Relay.LongPolls() > 0 {
+			w.clock.Set(ends)
+		}
+		return w.clock.Now()
+	}
+	w.relay.Start()
+
 	alpha, beta := w.member("alpha"), w.member("beta")
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
-	const life = 5 * time.Second // the poll waits this long in real time, and the clock must move meanwhile
-	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(life).Unix()})
+	alpha.issueToken(jwkstest.JSON{"exp": ends.Unix()})
 	alpha.tick()
 	s := *alpha.relay.currentSession()
 	s.enrolled = false // as in a pass after the one that enrolled
-	ended := make(chan error)
-	go func() {
-		var report RelayReport
-		_, err := s.receiveMail(context.Background(), 25*time.Second, &report)
-		ended <- err
-	}()
-	testkit.WaitUntil(t, "the poll waits", func() bool { return w.relay.Relay.LongPolls() > 0 })
-	w.clock.Advance(life)
-	if failure, is := (<-ended).(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
+
+	w.clock.Advance(life - left)
+	began.Store(new(time.Now()))
+	_, err := s.receiveMail(context.Background(), 25*time.Second, &RelayReport{})
+	began.Store(nil)
+	testkit.Equal(t, "the poll waited until the session's end", w.clock.Now().Equal(ends), true)
+	if failure, is := err.(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
 		t.Fatalf("got %v; want the session over", failure)
 	}
 	beta.sendByRelay(alpha.testHost, "late")
