@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,25 +94,42 @@ func TestMalformedResponses(t *testing.T) {
 	}
 }
 
+// countingTransport counts the bytes that are read from response bodies.
+type countingTransport struct{ bytes atomic.Int64 }
+
+func (c *countingTransport) RoundTrip(in *http.Request) (*http.Response, error) {
+	res, err := http.DefaultTransport.RoundTrip(in)
+	if err == nil {
+		res.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.TeeReader(res.Body, c), res.Body}
+	}
+	return res, err
+}
+
+func (c *countingTransport) Write(b []byte) (int, error) {
+	c.bytes.Add(int64(len(b)))
+	return len(b), nil
+}
+
 // The host stops reading a 40 MB page when it reaches the size limit.
 func TestHugePage(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := threeWaiting(w)
-	wrote := make(chan int, 10)
+	var read countingTransport // the sender's count would include the socket buffers
+	beta.opts.Transport = &read
+	beta.reopen()
 	w.relay.on("GET", itemsPath, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		n := 0
-		for n < 40<<20 {
-			k, err := out.Write(make([]byte, 1<<20))
-			n += k
-			if err != nil {
-				break
+		for range 40 {
+			if _, err := out.Write(make([]byte, 1<<20)); err != nil {
+				return
 			}
 		}
-		wrote <- n
 	})
 	r := beta.tick().Relay
 	testkit.Equal(t, "state", r.State, hostdb.RelayBadResponse)
-	if n := <-wrote; n > 36<<20 {
+	if n := read.bytes.Load(); n > 36<<20 {
 		t.Errorf("%d bytes of a page were read; want it given up at the bound", n)
 	}
 	w.relay.intercept(nil)
