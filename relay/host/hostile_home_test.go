@@ -410,6 +410,12 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	cli := testkit.Must(Open(context.Background(), alpha.opts)) // a separate database handle, like another process
 	defer cli.Close()
 	cli.lan.port.Store(alpha.lan.port.Load())
+	// SQLite's write lock has no queue, so the loops below can starve one handle for a long time.
+	for _, h := range []*Host{alpha.Host, cli} {
+		testkit.Must(hostdb.WriteValue(t.Context(), h.db, func(t *tx) (int64, error) {
+			return hostdb.Value[int64](t, fmt.Sprint("PRAGMA busy_timeout = ", testkit.Timeout.Milliseconds()))
+		}))
+	}
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
