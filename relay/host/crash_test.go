@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -37,6 +38,8 @@ type childTask struct {
 }
 
 func TestMain(m *testing.M) {
+	// No timeout or probe may fire while a test waits, whether to fail it or to hide a fault.
+	timeouts.Min = 2 * testkit.Timeout
 	testkit.ChildMain(crashChildEnv, func(v string) error {
 		var task childTask
 		if err := json.Unmarshal([]byte(v), &task); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -152,8 +153,9 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 }
 
 func (lt *lanTransport) probeLoop(ctx context.Context) error {
-	for next := time.Now().Add(probeInterval); backoff.Sleep(ctx, time.Until(next)) == nil; {
-		next = time.Now().Add(probeInterval)
+	interval := timeouts.Of(probeInterval)
+	for next := time.Now().Add(interval); backoff.Sleep(ctx, time.Until(next)) == nil; {
+		next = time.Now().Add(interval)
 		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
 			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}
@@ -176,7 +178,7 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 		if p.Addr == "" || !needsProbe {
 			return nil
 		}
-		probeCtx, cancel := context.WithTimeout(ctx, probeTimeout) // a peer may also respond very slowly
+		probeCtx, cancel := context.WithTimeout(ctx, timeouts.Of(probeTimeout)) // a peer may also respond very slowly
 		defer cancel()
 		st, err := lt.client.Status(probeCtx, p.Addr)
 		if err != nil || st.HostPubkey != p.Key {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -74,7 +75,7 @@ func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*cre
 	if rt.waitForToken.Load() {
 		timeout = onceTokenTimeout
 	}
-	token, cloud, err := rt.tokens.Token(ctx, url, timeout)
+	token, cloud, err := rt.tokens.Token(ctx, url, timeouts.Of(timeout))
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -86,7 +87,7 @@ func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	case http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(infoTimeout))
 	defer cancel()
 	_, err = s.client.Info(ctx, nil)
 	return err == nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -104,7 +105,7 @@ func (s *session) checkProof(ctx context.Context, url string) error {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(proofTimeout))
 	defer cancel()
 	proof, err := c.ProveMove(ctx, s.relayKey)
 	if err == nil && proof.URL != url {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -68,7 +69,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	if r.State == hostdb.RelayDown {
 		timeout = infoTimeoutAfterOutage
 	}
-	infoCtx, cancel := context.WithTimeout(ctx, timeout)
+	infoCtx, cancel := context.WithTimeout(ctx, timeouts.Of(timeout))
 	defer cancel()
 	info, err := c.Info(infoCtx, &caller)
 	if statusOf(err) == http.StatusNotFound && r.Key.IsZero() && r.Expected == "" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -53,7 +54,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 			return RelaySet{}, err
 		}
 	}
-	c, err := relayclient.New(url, relayclient.Options{Now: h.now, Transport: h.opts.Transport, Timeout: 10 * time.Second})
+	c, err := relayclient.New(url, relayclient.Options{Now: h.now, Transport: h.opts.Transport, Timeout: timeouts.Of(10 * time.Second)})
 	if err != nil {
 		return RelaySet{}, err
 	}

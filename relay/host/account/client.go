@@ -17,6 +17,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -173,7 +174,7 @@ func (c *issuerClient) postJSON(ctx context.Context, what, to, bearer string, v 
 
 // sendRequest makes one request. Its errors contain none of the request's credentials.
 func (c *issuerClient) sendRequest(parent context.Context, call request) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(parent, requestTimeout)
+	ctx, cancel := context.WithTimeout(parent, timeouts.Of(requestTimeout))
 	defer cancel()
 	contentType, doc := call.encodeBody()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, call.url, bytes.NewReader(doc))

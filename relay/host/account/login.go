@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -102,7 +103,7 @@ const (
 // signOut revokes the session of bearer, even if ctx is cancelled.
 func signOut(ctx context.Context, c *issuerClient, base, bearer string, o LoginOptions) error {
 	const what = "revoke the session"
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), signOutTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeouts.Of(signOutTimeout))
 	defer cancel()
 	for try := 1; ; try++ {
 		body, err := c.postJSON(ctx, what, base+"/revoke-session", bearer, map[string]string{"token": bearer})
@@ -181,7 +182,7 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 	// for its response, so that the session can be revoked.
 	pollCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(pollGrace, cancel) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(timeouts.Of(pollGrace), cancel) })()
 	for wait := interval; ; {
 		if err := o.Wait(ctx, wait); err != nil {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -211,7 +212,7 @@ var errOutput = fmt.Errorf("the output is more than %d bytes: it must contain on
 // runCommand runs a shell command and returns its stdout. Errors report only how it ended,
 // because its output may contain a token.
 func runCommand(parent context.Context, command string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(parent, commandTimeout)
+	ctx, cancel := context.WithTimeout(parent, timeouts.Of(commandTimeout))
 	defer cancel()
 	out := &limitedBuffer{left: maxOutput}
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
@@ -219,7 +220,7 @@ func runCommand(parent context.Context, command string) ([]byte, error) {
 	// Kill the whole process group, so that the shell's children do not keep running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = timeouts.Of(time.Second)
 	err := cmd.Run()
 	var exit *exec.ExitError
 	switch {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -51,8 +52,8 @@ func NewClient(now func() time.Time) *Client {
 	if now == nil {
 		now = time.Now
 	}
-	dialer := &net.Dialer{Timeout: dialTimeout}
-	return &Client{now: now, timeout: stallTimeout, transport: &http.Transport{
+	dialer := &net.Dialer{Timeout: timeouts.Of(dialTimeout)}
+	return &Client{now: now, timeout: timeouts.Of(stallTimeout), transport: &http.Transport{
 		Proxy: nil, // peers are on the LAN, so ignore the proxy variables
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, addr)

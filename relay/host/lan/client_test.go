@@ -23,7 +23,7 @@ import (
 func serveWith(t *testing.T, h http.HandlerFunc) (*Client, Caller, string) {
 	t.Helper()
 	hs := httptest.NewServer(h)
-	c := NewClient(testkit.NewClock(day).Now)
+	c := newTestClient(testkit.NewClock(day).Now)
 	t.Cleanup(func() { c.Close(); hs.Close() })
 	return c, Caller{Host: "work", Key: wiretest.Keys(t)["work"]}, hs.Listener.Addr().String()
 }
@@ -238,13 +238,18 @@ func TestClientSendsNothingBad(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
+// refusingAddr returns an address that refuses connections. It is the client's end of a
+// connection that lasts until the test ends, so that no other server can take the port.
+func refusingAddr(t *testing.T) string {
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	conn := testkit.Must(dialer.Dial("tcp", l.Addr().String()))
+	t.Cleanup(func() { conn.Close(); l.Close() })
+	return conn.LocalAddr().String()
+}
+
 func TestUnreachable(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := refusingAddr(t)
 	c := NewClient(nil)
 	defer c.Close()
 	for call, err := range everyCall(c, Caller{Host: "work", Key: wiretest.Keys(t)["work"]}, addr) {
@@ -304,8 +309,8 @@ func TestHang(t *testing.T) {
 		_, _, _, err := c.EncKey(ctx, caller, addr)
 		return err
 	})
-	if c.timeout != 15*time.Second {
-		t.Errorf("got %s for a call; want 15 s", c.timeout)
+	if got := NewClient(nil).timeout; got != 15*time.Second {
+		t.Errorf("got %s for a call; want 15 s", got)
 	}
 	wantDeadline("client", func(limit time.Duration) error {
 		c.timeout = limit

@@ -174,6 +174,6 @@ func (r *request) drainBody() {
 	if r.rc.Flush() != nil || r.r.Header.Get("Expect") != "" {
 		return
 	}
-	_ = r.rc.SetReadDeadline(time.Now().Add(drainTimeout))
+	_ = r.rc.SetReadDeadline(time.Now().Add(r.drainTimeout))
 	_, _ = io.CopyN(io.Discard, r.r.Body, drainBytes)
 }

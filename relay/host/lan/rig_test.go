@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -147,6 +148,13 @@ type rig struct {
 	work   Caller
 }
 
+// newTestClient returns a client whose timeouts only a hang can reach.
+func newTestClient(now func() time.Time) *Client {
+	timeouts.Min = testkit.Timeout
+	defer func() { timeouts.Min = 0 }()
+	return NewClient(now)
+}
+
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	keys := wiretest.Keys(t)
@@ -156,9 +164,10 @@ func newRig(t *testing.T) *rig {
 		peers: map[string]Peer{"work": {"work", keys["work"].Public()}},
 	}
 	r.server = NewServer(Options{Node: r.node, Version: "1.2.3", Now: r.clock.Now})
+	r.server.drainTimeout = testkit.Timeout
 	r.http = httptest.NewServer(r.server.Handler())
 	r.addr = r.http.Listener.Addr().String()
-	r.client = NewClient(r.clock.Now)
+	r.client = newTestClient(r.clock.Now)
 	t.Cleanup(func() { r.client.Close(); r.http.Close() })
 	return r
 }

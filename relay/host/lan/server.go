@@ -52,7 +52,7 @@ type Server struct {
 	// These are separate, so that a client that sends many hellos can still join.
 	hellos, joins, rotations *ratelimit.Limiter
 
-	shutdownGrace time.Duration
+	drainTimeout, shutdownGrace time.Duration
 }
 
 // NewServer returns a server for o.Node.
@@ -72,6 +72,7 @@ func NewServer(o Options) *Server {
 		hellos:        ratelimit.New(unsignedRequestsPerMinute, rateKeys),
 		joins:         ratelimit.New(unsignedRequestsPerMinute, rateKeys),
 		rotations:     ratelimit.New(unsignedRequestsPerMinute, rateKeys),
+		drainTimeout:  drainTimeout,
 		shutdownGrace: shutdownGrace,
 	}
 }

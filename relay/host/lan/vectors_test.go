@@ -43,7 +43,7 @@ func TestHopVectorsOfTheClient(t *testing.T) {
 			body, _ = io.ReadAll(r.Body)
 			io.WriteString(w, `{"results":[]}`)
 		}))
-		c := NewClient(testkit.NewClock(day).Now)
+		c := newTestClient(testkit.NewClock(day).Now)
 		caller := Caller{Host: e.Key, Key: keys[e.Key], Port: 7373}
 		addr := hs.Listener.Addr().String()
 		if e.Path == "/v1/enc-key" {

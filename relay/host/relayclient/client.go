@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -43,7 +44,7 @@ func New(base string, o Options) (*Client, error) {
 		c.now = time.Now
 	}
 	if c.timeout <= 0 {
-		c.timeout = 15 * time.Second
+		c.timeout = timeouts.Of(15 * time.Second)
 	}
 	if c.transport == nil {
 		c.ownTransport = NewTransport()

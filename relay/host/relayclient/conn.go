@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// earlyResponseWait is the longest that a write error is delayed.
-const earlyResponseWait = 250 * time.Millisecond
+// earlyResponseWait is the longest that a write error is delayed. Tests raise it.
+var earlyResponseWait = 250 * time.Millisecond
 
 // earlyResponseConn delays a write error until the connection is closed. A proxy
 // may send 413 and reset the connection during an upload. net/http reports

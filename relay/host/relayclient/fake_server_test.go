@@ -15,7 +15,7 @@ import (
 // serveWith starts a server with the handler h and returns a client for it.
 func serveWith(t testing.TB, h http.HandlerFunc) (*relayclient.Client, *httptest.Server) {
 	s := httptest.NewServer(h)
-	c := testkit.Must(relayclient.New(s.URL, relayclient.Options{}))
+	c := testkit.Must(relayclient.New(s.URL, relayclient.Options{Timeout: testkit.Timeout}))
 	t.Cleanup(func() { c.Close(); s.Close() })
 	return c, s
 }

@@ -178,11 +178,19 @@ func TestRelayThatHangs(t *testing.T) {
 	}
 }
 
+// refusingAddr returns an address that refuses connections. It is the client's end of a
+// connection that lasts until the test ends, so that no other server can take the port.
+func refusingAddr(t *testing.T) string {
+	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	conn := testkit.Must(dialer.Dial("tcp", l.Addr().String()))
+	t.Cleanup(func() { conn.Close(); l.Close() })
+	return conn.LocalAddr().String()
+}
+
 func TestConnectionRefused(t *testing.T) {
 	t.Parallel()
-	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
-	c := testkit.Must(relayclient.New("http://"+l.Addr().String(), relayclient.Options{}))
-	l.Close()
+	c := testkit.Must(relayclient.New("http://"+refusingAddr(t), relayclient.Options{}))
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, m := range methods() {

@@ -32,7 +32,7 @@ func newRig(t *testing.T, change ...func(l *relay.Limits)) *rig {
 		f(&r.Limits)
 	}
 	r.Start()
-	r.client = testkit.Must(relayclient.New(r.Serve(relaytest.AnyPort).URL+"/", relayclient.Options{Now: func() time.Time {
+	r.client = testkit.Must(relayclient.New(r.Serve(relaytest.AnyPort).URL+"/", relayclient.Options{Timeout: testkit.Timeout, Now: func() time.Time {
 		return r.Clock.Now().Add(time.Duration(r.ahead.Load()) * time.Millisecond)
 	}}))
 	t.Cleanup(func() { r.client.Close() })

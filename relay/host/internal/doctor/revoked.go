@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -48,7 +49,7 @@ func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
 
 // askRelay adds the IDs of the peers that the relay has revoked to reported.
 func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, reported map[string]bool) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(askTimeout))
 	defer cancel()
 	client, err := relayclient.New(r.URL, *c.opts.Client)
 	if err != nil {
