@@ -22,7 +22,7 @@ import (
 func closedHome(t *testing.T) Options {
 	t.Helper()
 	o := Options{Home: filepath.Join(t.TempDir(), "alpha"), Now: func() time.Time { return t0 }}
-	testkit.NoError(t, Init(context.Background(), o, "alpha"))
+	writeHome(t, o.Home, "alpha")
 	return o
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -440,6 +441,7 @@ func TestHostileRelayCannotReplayAJoinOrReuseALink(t *testing.T) {
 func TestPairingSurvivesGeneratedFaults(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			storetest.SkipUnlessQuick(t, seed < 3)
 			w, random := newWorld(t), rand.New(rand.NewPCG(seed, 37))
 			home, work := w.host("home"), w.host("work")
 			restore := w.relay.snapshot()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -90,6 +91,7 @@ func TestLostKeyFailsDoctor(t *testing.T) {
 	} {
 		for _, release := range relayReleases {
 			t.Run(tt.name+"/"+release, func(t *testing.T) {
+				storetest.SkipUnlessQuick(t, release == "current" || tt.name == "rotated")
 				w := newWorld(t)
 				w.imitateRelease(release)
 				own := w.host("laptop")
@@ -154,6 +156,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 				continue
 			}
 			t.Run(name+"/"+release, func(t *testing.T) {
+				storetest.SkipUnlessQuick(t, release == "current" || name == "response lost")
 				w := newWorld(t)
 				w.imitateRelease(release)
 				h := w.host("laptop")
@@ -200,6 +203,7 @@ func TestDaemonFindsALostKeyLater(t *testing.T) {
 	} {
 		for _, release := range []string{"current", "0.8.0", "0.7.0"} {
 			t.Run(name+"/"+release, func(t *testing.T) {
+				storetest.SkipUnlessQuick(t, release == "current" || name == "same store")
 				w := newWorld(t)
 				w.imitateRelease(release)
 				own := w.host("laptop")

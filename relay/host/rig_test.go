@@ -175,6 +175,15 @@ var newDB = sync.OnceValue(func() []byte {
 	return testkit.Must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
 })
 
+// writeHome creates a new home from newDB.
+func writeHome(t testing.TB, home, name string) {
+	t.Helper()
+	testkit.NoError(t, os.MkdirAll(home, 0o700))
+	testkit.NoError(t, os.WriteFile(filepath.Join(home, hostdb.FileName), newDB(), 0o600))
+	testkit.NoError(t, testkit.Must(hostdir.NewKeyring()).Write(filepath.Join(home, hostdir.KeysFile)))
+	testkit.NoError(t, hostdir.WriteConfig(home, hostdir.Config{V: 1, Host: name}))
+}
+
 // host creates a host that uses the world's relay.
 func (w *world) host(name string) *testHost {
 	w.t.Helper()
@@ -185,10 +194,7 @@ func (w *world) host(name string) *testHost {
 	if w.relay != nil {
 		h.opts.RelayURL = w.relay.url
 	}
-	testkit.NoError(w.t, os.MkdirAll(h.opts.Home, 0o700))
-	testkit.NoError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), newDB(), 0o600))
-	testkit.NoError(w.t, testkit.Must(hostdir.NewKeyring()).Write(filepath.Join(h.opts.Home, hostdir.KeysFile)))
-	testkit.NoError(w.t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: name}))
+	writeHome(w.t, h.opts.Home, name)
 	h.open()
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {

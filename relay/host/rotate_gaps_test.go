@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -16,6 +17,7 @@ func TestRestoreWithAGapInTheChain(t *testing.T) {
 	const rotations = 4
 	for online := range 1 << rotations { // bit i: the host reaches the relay after rotation i
 		t.Run(fmt.Sprintf("%04b", online), func(t *testing.T) {
+			storetest.SkipUnlessQuick(t, online == 0b0101 || online == 0b1010)
 			w := newWorld(t)
 			alpha, beta := relayOnlyPair(w)
 			waiting := alpha.sendByRelay(beta, "before the backup")

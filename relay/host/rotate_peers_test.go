@@ -26,6 +26,7 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 		wipe      bool
 	}{{"once", 1, false}, {"60 times", 60, false}, {"the relay has lost the records", 3, true}} {
 		t.Run(c.name, func(t *testing.T) {
+			storetest.SkipUnlessQuick(t, c.rotations < 60)
 			w := newWorld(t)
 			alpha, beta := relayOnlyPair(w)
 			var fromBeta []string
