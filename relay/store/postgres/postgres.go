@@ -16,6 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -66,7 +67,9 @@ type Store struct {
 	watcher     *watcher
 	listener    *listener
 
-	writerSettings string // tests replace it before the first write
+	// These differ from the defaults only in tests; see package testlimit.
+	writerSettings string
+	pollTimeout    time.Duration
 
 	member       atomic.Pointer[store.Member]
 	recurring    sync.Map // the last tables.QueryLog of each store.Recurring name
@@ -126,7 +129,10 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s := &Store{
 		key: o.Key, log: o.Log, committed: o.Committed, scans: semaphore.NewWeighted(maxScans),
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
-		writerSettings: writerSettings,
+		writerSettings: writerSettings, pollTimeout: pollTimeout,
+	}
+	if limit, ok := testlimit.From(ctx); ok {
+		s.writerSettings, s.pollTimeout = writerSettingsWith(limit), limit
 	}
 	s.id.Store(rand.Int64())
 	s.closing, s.stop = context.WithCancel(context.Background())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -45,16 +46,11 @@ func openWith(t *testing.T, o Options) *Store {
 // openWithLongTimeouts is Open for a store that does not take a pause of a few seconds for a
 // frozen writer or an outage.
 func openWithLongTimeouts(ctx context.Context, o Options) (*Store, error) {
-	s, err := Open(ctx, o)
-	if err == nil {
-		s.writerSettings = longWriterSettings
-		s.watcher.session.timeout, s.listener.sender.timeout = testkit.Timeout, testkit.Timeout
-	}
-	return s, err
+	return Open(testlimit.With(ctx, testkit.Timeout), o)
 }
 
 // longWriterSettings let a writer be idle, and wait for the write lock, for a long time.
-var longWriterSettings = localSettings(setting("application_name", writerName), idleLimit(testkit.Timeout), timeout("lock_timeout", testkit.Timeout))
+var longWriterSettings = writerSettingsWith(testkit.Timeout)
 
 // openWithLockWait opens a store whose writer looks for a frozen holder after the usual time.
 func openWithLockWait(t *testing.T, url string) *Store {

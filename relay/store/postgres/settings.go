@@ -77,3 +77,8 @@ var (
 	// bulkSettings are for work on a whole store.
 	bulkSettings = localSettings(essentials(true)...)
 )
+
+// writerSettingsWith returns writerSettings with limit in place of idleWriter and lockWait.
+func writerSettingsWith(limit time.Duration) string {
+	return localSettings(setting("application_name", writerName), idleLimit(limit), timeout("lock_timeout", limit))
+}

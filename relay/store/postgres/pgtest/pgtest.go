@@ -7,6 +7,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // URL returns a new, empty database whose owner is not a superuser.
@@ -20,14 +22,14 @@ func URL(t testing.TB) string {
 }
 
 // Open opens or creates a store, and closes it at the end of the test. If o has no URL,
-// it uses a new database.
+// it uses a new database. The store does not take a pause of the machine for an outage.
 func Open(t testing.TB, o postgres.Options) *postgres.Store {
 	t.Helper()
 	o.Create = true
 	if o.URL == "" {
 		o.URL = URL(t)
 	}
-	s, err := postgres.Open(t.Context(), o)
+	s, err := postgres.Open(testlimit.With(t.Context(), testkit.Timeout), o)
 	if err != nil {
 		t.Fatalf("open the PostgreSQL store: %v", err)
 	}
