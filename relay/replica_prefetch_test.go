@@ -29,6 +29,11 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	}
 	forwarder := postgrestest.Shared(t).Forward(t)
 	c.url = forwarder.Via(c.url) + "&pool_max_conns=1"
+	// A read's ROLLBACK is sent after the call returns, so each count waits for it.
+	settledCount := func() int64 {
+		testkit.WaitUntil(t, "the end of all transactions", forwarder.Idle)
+		return forwarder.RoundTrips()
+	}
 	roundTrips := func(request func(*relay.Relay) error) int64 {
 		o := c.open(hosted).Options
 		r := relay.Detached(o)
@@ -39,9 +44,11 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		}))
 		_, err := r.Info(t.Context(), nil)
 		testkit.Succeeds(t, "info", err)
-		before := forwarder.RoundTrips()
+		before := settledCount()
 		testkit.Succeeds(t, "request", request(r))
-		return forwarder.RoundTrips() - before
+		n := settledCount() - before
+		t.Log(n)
+		return n
 	}
 	sender := running.caller(hosts[0])
 	var items []wire.PushItem
@@ -61,8 +68,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		page, err = r.Pull(t.Context(), receiver, relay.PullQuery{})
 		return err
 	}
-	// A pause of the machine can add a round trip. Each pull has a new replica, so none is cached.
-	if n := min(roundTrips(pull), roundTrips(pull), roundTrips(pull)); n > 3 || len(page.Items) != 24 {
+	if n := roundTrips(pull); n > 3 || len(page.Items) != 24 {
 		t.Errorf("a pull of %d items took %d round trips; want 24 items and at most 3", len(page.Items), n)
 	}
 	if n := roundTrips(func(r *relay.Relay) error {

@@ -21,6 +21,7 @@ type Forwarder struct {
 	listener   net.Listener
 	delay      atomic.Int64
 	roundTrips atomic.Int64
+	busy       atomic.Int64 // connections with a request or a transaction in progress
 	received   atomic.Int64
 	sent       atomic.Int64
 	ownIDs     atomic.Bool
@@ -123,8 +124,12 @@ func (f *Forwarder) LoseResponse(text string) { f.cutAfter.Store(&text) }
 // very long delay imitates a network that drops packets, until [Forwarder.Cut].
 func (f *Forwarder) SetDelay(d time.Duration) { f.delay.Store(int64(d)) }
 
-// RoundTrips returns how often a server has begun to respond to a client, in total.
+// RoundTrips returns how many requests clients have begun, in total. A request lasts until
+// the server is ready for the next, however many packets it takes.
 func (f *Forwarder) RoundTrips() int64 { return f.roundTrips.Load() }
+
+// Idle reports whether no connection has a request or a transaction in progress.
+func (f *Forwarder) Idle() bool { return f.busy.Load() == 0 }
 
 // Received returns how many bytes servers have sent, in total.
 func (f *Forwarder) Received() int64 { return f.received.Load() }
@@ -154,9 +159,11 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 		due  time.Time
 	}
 	var (
-		requests    = make(chan request, 1024)
-		asked, lose atomic.Bool
+		requests = make(chan request, 1024)
+		lose     atomic.Bool
+		progress = exchange{forwarder: f}
 	)
+	defer progress.close()
 	go func() {
 		defer close(requests)
 		_, _ = io.Copy(writer(func(b []byte) error {
@@ -177,7 +184,7 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 			if ctx.Err() != nil {
 				return
 			}
-			asked.Store(true)
+			progress.requestSent()
 			f.sent.Add(int64(len(r.data)))
 			if _, err := server.Write(r.data); err != nil {
 				return
@@ -194,14 +201,12 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 					key[0], changeID = key[0]^0x40, false
 				}
 			}
-			if asked.Swap(false) {
-				f.roundTrips.Add(1)
-			}
+			complete := progress.responseReceived(b)
 			if !lose.Load() {
 				_, err := client.Write(b)
 				return err
 			}
-			if n := len(b) - len(readyForQuery) - 1; n >= 0 && bytes.HasPrefix(b[n:], readyForQuery) {
+			if complete {
 				return io.EOF
 			}
 			return nil
@@ -209,9 +214,6 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 	}()
 	<-ctx.Done()
 }
-
-// readyForQuery starts the last message of a response. One status byte follows.
-var readyForQuery = []byte("Z\x00\x00\x00\x05")
 
 // backendKeyData starts the message that announces the process ID.
 var backendKeyData = []byte("K\x00\x00\x00\x0c")
