@@ -22,11 +22,13 @@ type cluster struct {
 	t   *testing.T
 	url string
 	key wire.PrivateKey
+	// began is the time on every replica's clock. Different times could fall in different minutes.
+	began time.Time
 }
 
 func newCluster(t *testing.T) cluster {
 	t.Parallel()
-	return cluster{t, pgtest.URL(t), testkit.Must(wire.GenerateKey())}
+	return cluster{t, pgtest.URL(t), testkit.Must(wire.GenerateKey()), time.Now()}
 }
 
 // twoReplicas starts two replicas on a new database.
@@ -36,10 +38,10 @@ func twoReplicas(t *testing.T, change ...func(*setup)) (a, b *rig) {
 }
 
 // open returns a rig with its own connections and no relay. Its clock is stopped at the
-// real time, which the database also uses.
+// cluster's start, near the real time that the database uses.
 func (c cluster) open(change ...func(*setup)) *rig {
 	r := &rig{Rig: relaytest.New(c.t), t: c.t}
-	r.Clock.Set(time.Now())
+	r.Clock.Set(c.began)
 	r.Key, r.StoreNow = c.key, nil
 	for _, f := range change {
 		f(&r.Config)

@@ -124,7 +124,7 @@ func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 	_, url, err := primary.OwnedDatabase(t.Context())
 	testkit.Succeeds(t, "create a database", err)
 	network := primary.Forward(t)
-	c := cluster{t, network.Via(url), testkit.Must(wire.GenerateKey())}
+	c := cluster{t, network.Via(url), testkit.Must(wire.GenerateKey()), time.Now()}
 	a, b := c.start(), c.start()
 	alpha, beta := a.Enrol("alpha"), a.Enrol("beta")
 	standby := primary.StartStandby(t)
