@@ -143,6 +143,51 @@ func (r *rig) heldRef(h *wiretest.Host) (ref relay.ItemRef) {
 	return ref
 }
 
+// mergeRecordOf merges the revocation record of a later store, as a recovery from the bucket does.
+func (r *rig) mergeRecordOf(later *rig) {
+	ctx := r.t.Context()
+	record := testkit.Must(later.Store.RevocationRecord(ctx))
+	testkit.Succeeds(r.t, "merge", r.Store.Update(ctx, func(tx store.Tx) error {
+		_, _, err := revocation.Merge(ctx, tx, []revocation.Record{record}, r.Clock.Now())
+		return err
+	}))
+}
+
+// A host that uses its next key before its rotation arrives leaves two copies of an item in one
+// queue. The record lists them as one.
+func TestRecordHoldsEveryCopyOfAnItem(t *testing.T) {
+	t.Parallel()
+	for _, rotating := range []string{"sender", "target"} {
+		t.Run(rotating, func(t *testing.T) {
+			t.Parallel()
+			r, older := newRig(t), newRig(t)
+			sender, target, bystander := wiretest.NewHost("sender"), wiretest.NewHost("target"), wiretest.NewHost("bystander")
+			former, next := sender, wiretest.NewHost(rotating)
+			nextSender, nextTarget := next, target
+			if rotating == "target" {
+				former, nextSender, nextTarget = target, sender, next
+			}
+			draft := sender.Draft(target, "hello", "twice")
+			for _, r := range []*rig{r, older} {
+				for _, h := range []*wiretest.Host{sender, target, next, bystander} {
+					testkit.Succeeds(t, "enrol", r.TryEnrol(h, ""))
+				}
+				r.pushed(sender, relaytest.Sealed(sender, draft, target), "accepted")
+				r.pushed(nextSender, relaytest.Sealed(nextSender, draft, nextTarget), "accepted")
+				sameID := bystander.Draft(target, "hello", "unrelated")
+				sameID.ID = draft.ID
+				r.pushed(bystander, relaytest.Sealed(bystander, sameID, target), "accepted")
+				testkit.Must(r.rotate(former, next))
+				testkit.Equal(t, "queued", len(r.queue(nextTarget)), 3)
+			}
+			r.changeSenderMail(nextSender, relay.MailHold, operator)
+			older.mergeRecordOf(r)
+			testkit.Equal(t, "deliverable after the hold", len(r.queue(nextTarget)), 1)
+			testkit.Equal(t, "deliverable after the recovery", len(older.queue(nextTarget)), 1)
+		})
+	}
+}
+
 // A store that went back in time has half of the copies queued, and gets the others again.
 func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 	t.Parallel()
@@ -162,11 +207,7 @@ func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
 		}
 	}
 	older.pushed(sender, relaytest.Sealed(sender, draft, first...), "accepted")
-	record := testkit.Must(r.Store.RevocationRecord(t.Context()))
-	testkit.Succeeds(t, "merge", older.Store.Update(t.Context(), func(tx store.Tx) error {
-		_, _, err := revocation.Merge(t.Context(), tx, []revocation.Record{record}, older.Clock.Now())
-		return err
-	}))
+	older.mergeRecordOf(r)
 	older.pushed(sender, relaytest.Sealed(sender, draft, second...), "accepted")
 	for _, h := range hosts {
 		testkit.Equal(t, "deliverable items of "+h.Name, len(older.queue(h)), 0)

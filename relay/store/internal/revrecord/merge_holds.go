@@ -37,50 +37,115 @@ func (m *Merger) ApplyHold(it store.ItemMark, alreadyHeld bool, h Hold) error {
 	return m.Tx.Hold(it.Target, it.Seq, h.At, h.Actor, h.Reason)
 }
 
+// sentItem identifies an item within one queue, by its sender's current key.
+type sentItem struct {
+	sender wire.PublicKey
+	id     string
+}
+
+// withheldItems has what store.PolicyWithheld records about the items of one queue.
+type withheldItems map[sentItem]store.WithheldCopy
+
+// queuePage is how many items holdQueued reads at a time.
+const queuePage = 1000
+
 // holdWithheldItems holds the queued items that store.PolicyWithheld names. The policy records
 // no actor or reason, so an item that is already held keeps its own.
 func (m *Merger) holdWithheldItems() error {
-	var list []store.Policy
-	if err := m.Tx.Policies(store.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
+	byTarget, err := m.readWithheld()
+	if err != nil {
 		return err
 	}
-	for _, p := range list {
-		var copies []store.WithheldCopy
-		if err := json.Unmarshal(p.Value, &copies); err != nil {
-			return fmt.Errorf("read the policy of %q: %w", p.Subject, err)
+	for target, withheld := range byTarget {
+		if err := m.markSendersOfLostItems(target, withheld); err != nil {
+			return err
 		}
-		for _, c := range copies {
-			id := cmp.Or(c.ItemID, strings.TrimPrefix(p.Subject, store.WithheldPrefix))
-			if err := m.holdWithheld(id, c); err != nil {
-				return err
-			}
+		if err := m.holdQueued(target, withheld); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// holdWithheld holds one copy if it is queued.
-func (m *Merger) holdWithheld(id string, c store.WithheldCopy) error {
-	sender, senderErr := m.Tx.CurrentKey(c.Sender)
-	target, targetErr := m.Tx.CurrentKey(c.Target)
-	if err := errors.Join(senderErr, targetErr); err != nil {
+// readWithheld returns the copies in store.PolicyWithheld, by their target's current key.
+func (m *Merger) readWithheld() (map[wire.PublicKey]withheldItems, error) {
+	var list []store.Policy
+	if err := m.Tx.Policies(store.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
+		return nil, err
+	}
+	byTarget := map[wire.PublicKey]withheldItems{}
+	for _, p := range list {
+		var copies []store.WithheldCopy
+		if err := json.Unmarshal(p.Value, &copies); err != nil {
+			return nil, fmt.Errorf("read the policy of %q: %w", p.Subject, err)
+		}
+		for _, c := range copies {
+			sender, senderErr := m.Tx.CurrentKey(c.Sender)
+			target, targetErr := m.Tx.CurrentKey(c.Target)
+			if err := errors.Join(senderErr, targetErr); err != nil {
+				return nil, err
+			}
+			if byTarget[target] == nil {
+				byTarget[target] = withheldItems{}
+			}
+			item := sentItem{sender, cmp.Or(c.ItemID, strings.TrimPrefix(p.Subject, store.WithheldPrefix))}
+			c.Discarded = c.Discarded || byTarget[target][item].Discarded
+			byTarget[target][item] = c
+		}
+	}
+	return byTarget, nil
+}
+
+// holdQueued holds the withheld items in one queue. It reads the whole queue, because hosts
+// that used two keys before their rotation arrived can have several copies of an item in it.
+func (m *Merger) holdQueued(target wire.PublicKey, withheld withheldItems) error {
+	ids := map[string]bool{}
+	for item := range withheld {
+		ids[item.id] = true
+	}
+	for after := int64(0); ; {
+		page, err := m.Tx.QueueItems(target, after, queuePage)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		after = page[len(page)-1].Seq
+		for _, it := range page {
+			if it.Held || !ids[it.ID] {
+				continue
+			}
+			if err := m.holdIfWithheld(it, withheld); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (m *Merger) holdIfWithheld(it store.Item, withheld withheldItems) error {
+	sender, err := m.Tx.CurrentKey(it.Sender)
+	if err != nil {
 		return err
 	}
-	d, err := m.Tx.Dedup(sender, id, target)
-	if errors.Is(err, store.ErrNotFound) { // the store has lost the copy, so its sender will push it again
-		return m.markWithheldSender(sender)
-	} else if err != nil {
-		return err
-	}
-	it, err := m.Tx.Item(target, d.Seq)
-	if errors.Is(err, store.ErrNotFound) {
+	c, listed := withheld[sentItem{sender, it.ID}]
+	if !listed {
 		return nil
 	}
-	if err != nil || it.ID != id {
-		return err
-	}
 	h := Hold{Discarded: c.Discarded, At: m.At, Actor: store.ActorRestore, Reason: c.Reason()}
-	return m.ApplyHold(store.ItemMark{Target: target, Seq: d.Seq}, false, h)
+	return m.ApplyHold(store.ItemMark{Target: it.Target, Seq: it.Seq}, false, h)
+}
+
+// markSendersOfLostItems marks the senders of the withheld items that the store has lost,
+// because they will push them again.
+func (m *Merger) markSendersOfLostItems(target wire.PublicKey, withheld withheldItems) error {
+	for item := range withheld {
+		_, err := m.Tx.Dedup(item.sender, item.id, target)
+		if errors.Is(err, store.ErrNotFound) {
+			err = m.markWithheldSender(item.sender)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // markWithheldSender makes the relay compare the sender's pushes with store.PolicyWithheld.
