@@ -1,7 +1,6 @@
 package hostdir
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -30,16 +29,19 @@ func LockDaemon(home string) (*flock.Flock, error) {
 		return nil, err
 	}
 	// Retry briefly, because DaemonRuns in another process may hold the lock for a moment.
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer cancel()
-	ok, err := l.TryLockContext(ctx, 20*time.Millisecond)
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		return nil, err
+	// A deadline could pass before the first attempt, if this process pauses.
+	const attempts, interval = 15, 20 * time.Millisecond
+	for range attempts {
+		locked, err := l.TryLock()
+		if err != nil {
+			return nil, err
+		}
+		if locked {
+			return l, nil
+		}
+		time.Sleep(interval)
 	}
-	if !ok {
-		return nil, ErrDaemonRuns
-	}
-	return l, nil
+	return nil, ErrDaemonRuns
 }
 
 // ErrDaemonRuns is returned when another process is the home's daemon.
