@@ -1,7 +1,6 @@
 package devissuer
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/agentmbx/agentmbx/relay/internal/filelock"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -125,10 +125,8 @@ func lockFolder(dir string) (*flock.Flock, error) {
 		return nil, err
 	}
 	l := flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600))
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond) // wait for a previous issuer that is exiting
-	defer cancel()
-	ok, err := l.TryLockContext(ctx, 20*time.Millisecond)
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+	ok, err := filelock.TryBriefly(l) // a previous issuer may be exiting
+	if err != nil {
 		return nil, fmt.Errorf("lock the issuer's folder: %w", err)
 	}
 	if !ok {

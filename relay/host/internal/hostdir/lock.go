@@ -5,11 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/gofrs/flock"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/filelock"
 )
 
 // lockFlags neither follow a link nor wait for a FIFO that has replaced a checked lock file.
@@ -28,20 +28,14 @@ func LockDaemon(home string) (*flock.Flock, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Retry briefly, because DaemonRuns in another process may hold the lock for a moment.
-	// A deadline could pass before the first attempt, if this process pauses.
-	const attempts, interval = 15, 20 * time.Millisecond
-	for range attempts {
-		locked, err := l.TryLock()
-		if err != nil {
-			return nil, err
-		}
-		if locked {
-			return l, nil
-		}
-		time.Sleep(interval)
+	locked, err := filelock.TryBriefly(l) // DaemonRuns in another process may hold the lock for a moment
+	if err != nil {
+		return nil, err
 	}
-	return nil, ErrDaemonRuns
+	if !locked {
+		return nil, ErrDaemonRuns
+	}
+	return l, nil
 }
 
 // ErrDaemonRuns is returned when another process is the home's daemon.
