@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -94,23 +95,44 @@ func TestMalformedResponses(t *testing.T) {
 	}
 }
 
-// countingTransport counts the bytes that are read from response bodies.
-type countingTransport struct{ bytes atomic.Int64 }
+// countingTransport counts the bytes that are read from each response's body.
+type countingTransport struct {
+	mu     sync.Mutex
+	bodies []*countingBody
+}
 
 func (c *countingTransport) RoundTrip(in *http.Request) (*http.Response, error) {
 	res, err := http.DefaultTransport.RoundTrip(in)
-	if err == nil {
-		res.Body = struct {
-			io.Reader
-			io.Closer
-		}{io.TeeReader(res.Body, c), res.Body}
+	if err != nil {
+		return nil, err
 	}
-	return res, err
+	body := &countingBody{ReadCloser: res.Body}
+	res.Body = body
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bodies = append(c.bodies, body)
+	return res, nil
 }
 
-func (c *countingTransport) Write(b []byte) (int, error) {
-	c.bytes.Add(int64(len(b)))
-	return len(b), nil
+// largest returns the most bytes that were read from one body.
+func (c *countingTransport) largest() (n int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, body := range c.bodies {
+		n = max(n, body.bytes.Load())
+	}
+	return n
+}
+
+type countingBody struct {
+	io.ReadCloser
+	bytes atomic.Int64
+}
+
+func (b *countingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.bytes.Add(int64(n))
+	return n, err
 }
 
 // The host stops reading a 40 MB page when it reaches the size limit.
@@ -129,7 +151,7 @@ func TestHugePage(t *testing.T) {
 	})
 	r := beta.tick().Relay
 	testkit.Equal(t, "state", r.State, hostdb.RelayBadResponse)
-	if n := read.bytes.Load(); n > 36<<20 {
+	if n := read.largest(); n > 20<<20 {
 		t.Errorf("%d bytes of a page were read; want it given up at the bound", n)
 	}
 	w.relay.intercept(nil)
