@@ -46,9 +46,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		testkit.Succeeds(t, "info", err)
 		before := settledCount()
 		testkit.Succeeds(t, "request", request(r))
-		n := settledCount() - before
-		t.Log(n)
-		return n
+		return settledCount() - before
 	}
 	sender := running.caller(hosts[0])
 	var items []wire.PushItem
