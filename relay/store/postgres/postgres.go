@@ -16,7 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -67,7 +67,7 @@ type Store struct {
 	watcher     *watcher
 	listener    *listener
 
-	// These differ from the defaults only in tests; see package testlimit.
+	// These differ from the defaults only in tests; see package timeouts.
 	writerSettings string
 	pollTimeout    time.Duration
 
@@ -131,7 +131,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
 		writerSettings: writerSettings, pollTimeout: pollTimeout,
 	}
-	if limit, ok := testlimit.From(ctx); ok {
+	if limit, ok := timeouts.From(ctx); ok {
 		s.writerSettings, s.pollTimeout = writerSettingsWith(limit), limit
 	}
 	s.id.Store(rand.Int64())

@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -46,7 +46,7 @@ func openWith(t *testing.T, o Options) *Store {
 // openWithLongTimeouts is Open for a store that does not take a pause of a few seconds for a
 // frozen writer or an outage.
 func openWithLongTimeouts(ctx context.Context, o Options) (*Store, error) {
-	return Open(testlimit.With(ctx, testkit.Timeout), o)
+	return Open(timeouts.With(ctx, testkit.Timeout), o)
 }
 
 // longWriterSettings let a writer be idle, and wait for the write lock, for a long time.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
-	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/testlimit"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -29,7 +29,7 @@ func Open(t testing.TB, o postgres.Options) *postgres.Store {
 	if o.URL == "" {
 		o.URL = URL(t)
 	}
-	s, err := postgres.Open(testlimit.With(t.Context(), testkit.Timeout), o)
+	s, err := postgres.Open(timeouts.With(t.Context(), testkit.Timeout), o)
 	if err != nil {
 		t.Fatalf("open the PostgreSQL store: %v", err)
 	}

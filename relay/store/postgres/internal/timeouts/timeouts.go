@@ -1,6 +1,6 @@
-// Package testlimit lets a test replace the limits of a few seconds after which a PostgreSQL
+// Package timeouts lets a test replace the limits of a few seconds after which a PostgreSQL
 // store assumes a frozen writer or an outage. A busy test machine can pause for that long.
-package testlimit
+package timeouts
 
 import (
 	"context"
