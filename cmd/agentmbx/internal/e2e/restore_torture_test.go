@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -328,16 +330,34 @@ func (x *torture) backupHasRevocation(file string) bool {
 }
 
 // backups returns every restorable file, including rollback copies.
-func (x *torture) backups() (files []string) {
+func (x *torture) backups() []string {
 	x.t.Helper()
-	for _, dir := range []string{filepath.Join(x.dir, "backups"), filepath.Join(x.dir, "rollback"), x.unprunedDir} {
-		receipts, err := filepath.Glob(filepath.Join(dir, "*.db.json"))
-		if err != nil {
-			x.t.Fatal(err)
-		}
-		for _, r := range receipts {
-			files = append(files, strings.TrimSuffix(r, ".json"))
-		}
+	return slices.Concat(x.filesWithManifests(filepath.Join(x.dir, "backups")), x.rollbackCopies(), x.filesWithManifests(x.unprunedDir))
+}
+
+// rollbackCopies returns the replaced stores. A restore that is killed while it removes an old
+// one can leave its manifest, but only when three others are kept.
+func (x *torture) rollbackCopies() []string {
+	x.t.Helper()
+	listed := x.filesWithManifests(filepath.Join(x.dir, "rollback"))
+	kept := slices.DeleteFunc(slices.Clone(listed), func(file string) bool {
+		_, err := os.Lstat(file)
+		return errors.Is(err, fs.ErrNotExist)
+	})
+	if len(kept) < min(len(listed), 3) {
+		x.t.Fatalf("round %d: of the rollback copies %q, only %q exist", x.round, listed, kept)
+	}
+	return kept
+}
+
+func (x *torture) filesWithManifests(dir string) (files []string) {
+	x.t.Helper()
+	manifests, err := filepath.Glob(filepath.Join(dir, "*.db.json"))
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	for _, m := range manifests {
+		files = append(files, strings.TrimSuffix(m, ".json"))
 	}
 	return files
 }
