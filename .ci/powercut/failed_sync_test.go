@@ -5,7 +5,6 @@ package powercut
 import (
 	"sync"
 	"testing"
-	"time"
 )
 
 const (
@@ -25,13 +24,11 @@ func (l *ledger) pushUntil(r *relay, f *fault, b batch) {
 
 // requireRefusal checks that the relay stops after a failed sync. If another thread made
 // the sync, up to grace pushes may succeed before that thread sees the error.
-// More may succeed within the first 30 seconds, because that thread can pause.
 func (l *ledger) requireRefusal(r *relay, f *fault, grace int) {
 	m := r.m
 	m.Helper()
-	deadline := time.Now().Add(30 * time.Second)
 	for accepted := 0; l.push(r, l.idle, oneMessage); accepted++ {
-		if accepted >= grace && (grace == 0 || time.Now().After(deadline)) {
+		if accepted == grace {
 			m.Errorf("the relay still accepts mail after a failed sync")
 			r.stop() // the audit then shows the damage
 			break

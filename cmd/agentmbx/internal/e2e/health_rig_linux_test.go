@@ -25,9 +25,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// noticeWithin is how soon the status and an alert must show any fault. The relay's own timers
-// take up to 90 seconds, and the rest allows for a loaded machine.
-const noticeWithin = 3 * time.Minute
+// noticeWithin is how soon the status and an alert must show any fault.
+const noticeWithin = 90 * time.Second
 
 // watchedRelay is a relay with an alert channel and a heartbeat URL.
 type watchedRelay struct {
