@@ -184,7 +184,7 @@ func TestStalledObjectsDelayButDoNotBlock(t *testing.T) {
 		<-q.Context().Done()
 	})
 	relay := r.as(m)
-	relay.client.readTimeout = func(at Location) time.Duration {
+	*relay.client.readTimeout = func(at Location) time.Duration {
 		if slices.Contains(stalled, at.Key) {
 			return time.Second
 		}
