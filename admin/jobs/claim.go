@@ -165,7 +165,7 @@ func (r *Runner) finishShared(tx store.Tx, l *localRun, run Run, why error) (id 
 	} else if err != nil {
 		return 0, err
 	}
-	run.ID, row.FinishedAt, row.Outcome, row.Detail = row.ID, run.FinishedAt, run.Outcome, run.Detail
+	run.ID, row.FinishedAt, row.Outcome, row.Detail = row.ID, run.FinishedAt, run.Outcome, r.storedRow(l).Detail
 	if _, _, err := writeEnd(tx, row, l.requestID, l.job.rowsToKeep()); err != nil {
 		return 0, err
 	}

@@ -134,7 +134,8 @@ func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono
 	fails, last := 0, time.Time{}
 	counting := len(j.successTimes) == 0 && j.failures == 0 // the job has not yet run in this process
 	for _, row := range rows {
-		if row.Outcome == "" && row.Holder == holder {
+		ownUnfinished := row.Outcome == "" && row.Holder == holder
+		if ownUnfinished || wasRefused(row) {
 			continue
 		}
 		if row.Outcome == "" {

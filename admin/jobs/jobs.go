@@ -109,7 +109,7 @@ type State struct {
 	Schedule string    `json:"schedule"` // Job.Cron, an interval or AsNeeded; "" if it runs only on request
 	Next     time.Time `json:"next,omitzero"`
 	Running  *Run      `json:"running,omitempty"`
-	Last     *Run      `json:"last,omitempty"`    // the last finished run
+	Last     *Run      `json:"last,omitempty"`    // the last finished run that was not refused
 	LastOK   *Run      `json:"last_ok,omitempty"` // the last successful run
 	Wanted   string    `json:"wanted,omitempty"`  // why a run is pending outside the schedule; see MarkDue
 }
@@ -138,6 +138,9 @@ type Options struct {
 	Jobs  []Job
 	// Code, if not nil, classifies a run's error for remote callers.
 	Code func(error) string
+	// Refused, if not nil, reports whether the error of a requested run only concerns that
+	// request. Such a run is listed, but does not count as a failure of its job.
+	Refused func(Run) bool
 	// Asked, if not nil, is called in the transaction that records the start of a requested run.
 	Asked func(tx store.Tx, run Run, q Request) error
 	// Jumped, if not nil, is called when the wall clock has moved more than ClockJumpThreshold

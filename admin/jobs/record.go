@@ -73,7 +73,7 @@ func (r *Runner) storedRow(l *localRun) store.Run {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := store.Run{Job: l.run.Job, AskedBy: l.run.AskedBy, Holder: r.holder, StartedAt: l.run.StartedAt,
-		FinishedAt: l.run.FinishedAt, Outcome: l.run.Outcome, Detail: l.run.Detail}
+		FinishedAt: l.run.FinishedAt, Outcome: l.run.Outcome, Detail: l.storedDetail()}
 	if l.run.ID > 0 {
 		s.ID = l.run.ID
 	}

@@ -43,6 +43,7 @@ type localRun struct {
 	// Guarded by Runner.mu.
 	run      Run
 	err      error         // why it failed
+	refused  bool          // see Options.Refused
 	changed  chan struct{} // closed at the next change; nil if there are no waiters
 	returned bool          // Job.Do has returned
 	done     bool          // recordEnd has returned too, even if it failed
@@ -181,10 +182,15 @@ func (r *Runner) executeRun(l *localRun) {
 		end.Outcome, end.Detail, end.Err = store.OutcomeFailed, cmp.Or(err.Error(), "unknown error"), err
 	}
 	end.Detail = truncateDetail(end.Detail)
-	r.logEnd(l, end, err)
+	refused := err != nil && end.AskedBy != BySchedule && r.o.Refused != nil && r.o.Refused(end)
+	if refused {
+		r.log.Info("job refused", "job", end.Job, "asked_by", end.AskedBy, "err", err)
+	} else {
+		r.logEnd(l, end, err)
+	}
 	r.notifyEnded(&end)
 	r.mu.Lock()
-	l.run, l.err, l.returned = end, err, true
+	l.run, l.err, l.refused, l.returned = end, err, refused, true
 	r.mu.Unlock()
 	// Write the row before releasing the job, so that the next run finds the store up to date.
 	if err := r.recordEnd(l); err != nil {
@@ -203,7 +209,11 @@ func (r *Runner) executeRun(l *localRun) {
 // noteEnd updates the job's state after a run has ended.
 func (j *job) noteEnd(l *localRun, mono time.Duration) {
 	run := l.run
-	j.running, j.triedRequest, j.seen, j.last = nil, l.requestID, newestRun{}, &run
+	j.running, j.triedRequest, j.seen = nil, l.requestID, newestRun{}
+	if l.refused {
+		return
+	}
+	j.last = &run
 	if l.run.Outcome != store.OutcomeOK {
 		j.failures++
 		j.retryAt = mono + j.retryDelay(j.failures)

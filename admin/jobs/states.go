@@ -148,7 +148,7 @@ func (r *Runner) StatesOf(ctx context.Context, names ...string) ([]State, error)
 
 func (r *Runner) readRows(rd store.Reader, job string) (found stateRows, err error) {
 	for _, outcome := range []string{store.OutcomeOK, store.OutcomeFailed, store.OutcomeCrashed} {
-		row, err := rd.LastRun(job, outcome)
+		row, err := lastUnrefused(rd, job, outcome, found.ok.ID)
 		if errors.Is(err, store.ErrNotFound) {
 			continue
 		}

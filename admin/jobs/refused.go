@@ -1,0 +1,42 @@
+package jobs
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// refusedDetail starts the stored detail of a refused run; see Options.Refused. It is stored
+// data, and the only sign in a row, because the store has no such outcome.
+const refusedDetail = "the request was not carried out: "
+
+func wasRefused(row store.Run) bool {
+	return row.Outcome == store.OutcomeFailed && strings.HasPrefix(row.Detail, refusedDetail)
+}
+
+// storedDetail returns the detail for the run's row. The caller must hold Runner.mu.
+func (l *localRun) storedDetail() string {
+	if l.refused {
+		return truncateDetail(refusedDetail + l.run.Detail)
+	}
+	return l.run.Detail
+}
+
+// lastUnrefused is like store.Reader.LastRun, but skips refused runs. It need not find a run
+// that is older than lastOK.
+func lastUnrefused(rd store.Reader, job, outcome string, lastOK int64) (store.Run, error) {
+	last, err := rd.LastRun(job, outcome)
+	if err != nil || !wasRefused(last) || last.ID < lastOK {
+		return last, err
+	}
+	earlier, err := rd.Runs(job, last.ID, keepRuns)
+	if err != nil {
+		return store.Run{}, err
+	}
+	i := slices.IndexFunc(earlier, func(row store.Run) bool { return row.Outcome == outcome && !wasRefused(row) })
+	if i < 0 {
+		return store.Run{}, store.ErrNotFound
+	}
+	return earlier[i], nil
+}
