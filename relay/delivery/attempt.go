@@ -23,12 +23,14 @@ import (
 
 // attemptDelivery makes one attempt and returns the delivery's new state and the reason it
 // did not arrive. The state is "" if no attempt was made, because the delivery changed
-// concurrently or must wait for a quiet period to end. err reports a store failure.
+// concurrently or was deferred. err reports a store failure.
 func (dp *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
 	now := dp.now()
-	if at := dp.settings.Load().afterQuiet(d, now); at.After(now) {
-		updated := d
-		updated.NextAt = at
+	updated, deferred, err := dp.deferDelivery(ctx, ch, d, now)
+	if err != nil {
+		return "", nil, err
+	}
+	if deferred {
 		return "", nil, ignoreChanged(dp.commitTransition(ctx, transition{d, updated}))
 	}
 	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: dp.options.Relay, Alerts: d.Alerts, At: d.CreatedAt}

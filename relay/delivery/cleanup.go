@@ -104,7 +104,7 @@ func (dp *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int
 // no rule matches it any more. It is rescheduled if it is due later than any rule allows.
 func (dp *Dispatcher) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
 	s := dp.settings.Load()
-	rule, wanted := s.ruleFor(d.Kind, d.Channel)
+	rule, wanted := s.ruleForAlert(d.Kind, d.Subject, d.Channel)
 	why := ""
 	switch {
 	case s.findChannel(d.Channel) == nil:

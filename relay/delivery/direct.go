@@ -35,7 +35,7 @@ func (dp *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool)
 	var waiting atomic.Bool
 	s := dp.settings.Load()
 	for _, ch := range s.Channels {
-		if rule, ok := s.ruleForAlert(a, ch.Name()); ok {
+		if rule, ok := s.ruleForAlert(a.Kind, a.Subject, ch.Name()); ok {
 			group.Go(func() {
 				if !dp.sendDirectTo(ctx, ch, rule, a) {
 					waiting.Store(true)
@@ -55,19 +55,13 @@ func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a
 	if last.alertAt.Equal(a.At) {
 		return true
 	}
-	sentRecently := now.Sub(last.sentAt).Abs() < rule.Repeat
+	sentRecently := a.Kind != KindResolved && now.Sub(last.sentAt).Abs() < rule.Repeat
 	inQuietHours := rule.Quiet.nextAllowed(now).After(now)
 	backingOff := now.Before(last.retryAt) && last.retryAt.Sub(now) <= maxRetryAfter
 	if sentRecently || inQuietHours || backingOff {
 		return false
 	}
-	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: dp.options.Relay, Alerts: 1, At: a.At}
-	parts, err := dp.splitMessage(ch, m, &store.Delivery{})
-	m.Parts = len(parts)
-	sent := 0
-	for ; sent < len(parts) && isConfirmed(err); sent++ {
-		err = dp.sendPart(ctx, ch, m, sent, parts[sent])
-	}
+	sent, err := dp.sendWhole(ctx, ch, a)
 	details := []any{"kind", a.Kind, "channel", ch.Name(), "to", ch.To()}
 	if done = sent > 1 || err == nil || ClassOf(err) != NotSent; done {
 		last = directSend{sentAt: now, alertAt: a.At}
@@ -77,6 +71,10 @@ func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a
 	}
 	dp.mu.Lock()
 	dp.direct[key] = last
+	if done && a.Kind == KindResolved { // the next alert begins a new episode
+		kind, subject := Topic(a.Kind, a.Subject)
+		delete(dp.direct, directKey{ch.Name(), kind, subject})
+	}
 	dp.mu.Unlock()
 	if err == nil {
 		dp.log.Info("alert delivered without the store", details...)
@@ -84,4 +82,35 @@ func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a
 		dp.log.Error("cannot deliver an alert without the store", append(details, "retry", !done, "err", safeErrorText(err))...)
 	}
 	return done
+}
+
+// sendWhole sends the parts of an alert until one fails, and returns how many it tried.
+func (dp *Dispatcher) sendWhole(ctx context.Context, ch Channel, a store.Alert) (sent int, sendErr error) {
+	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: dp.options.Relay, Alerts: 1, At: a.At}
+	parts, sendErr := dp.splitMessage(ch, m, &store.Delivery{})
+	m.Parts = len(parts)
+	for ; sent < len(parts) && isConfirmed(sendErr); sent++ {
+		sendErr = dp.sendPart(ctx, ch, m, sent, parts[sent])
+	}
+	return sent, sendErr
+}
+
+// Notify makes one attempt to send an alert to a channel, without the store, and reports whether
+// it arrived. The result counts towards [Dispatcher.FailingChannels]. The rules apply only so
+// far that a channel which gets no kind of alert does not get this one.
+func (dp *Dispatcher) Notify(ctx context.Context, channel string, a store.Alert) (arrived bool) {
+	s := dp.settings.Load()
+	ch := s.findChannel(channel)
+	if ch == nil || !s.sendsAnyTo(channel) {
+		return false
+	}
+	_, err := dp.sendWhole(ctx, ch, a)
+	if isConfirmed(err) {
+		err = nil
+		dp.log.Info("alert delivered without the store", "kind", a.Kind, "channel", channel, "to", ch.To())
+	} else {
+		dp.log.Warn("the alert channel still does not work", "channel", channel, "to", ch.To(), "err", safeErrorText(err))
+	}
+	dp.recordHealth(channel, err)
+	return err == nil
 }

@@ -43,6 +43,7 @@ type Dispatcher struct {
 	mu            sync.Mutex
 	unsaved       []transition             // changes that could not be committed; at most one per channel
 	health        map[string]channelHealth // by channel
+	confirmed     map[string]bool          // the channels that have confirmed an alert
 	cleanedAt     time.Time                // when the last cleanup finished
 	cleanedWith   *Settings                // the settings that the last cleanup used
 	direct        map[directKey]directSend // see SendDirect
@@ -55,7 +56,8 @@ func New(o Options) *Dispatcher {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	c := &Dispatcher{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}, direct: map[directKey]directSend{}}
+	c := &Dispatcher{options: o, log: o.Log, passLock: make(chan struct{}, 1),
+		health: map[string]channelHealth{}, confirmed: map[string]bool{}, direct: map[directKey]directSend{}}
 	c.settings.Store(&o.Settings)
 	c.shared = capability.Open(o.Store).IsShared()
 	return c

@@ -7,7 +7,7 @@
 // and is not sent again until the operator calls [Resolve]. Exactly-once delivery is
 // impossible, because the confirmation can be lost. Backups omit pending deliveries,
 // which a restore would send again. While the store fails, [Dispatcher.SendDirect] sends
-// alerts without it.
+// alerts without it. A message from [Resolved] follows the alert that it ends.
 //
 // # Failures
 //

@@ -30,6 +30,19 @@ func (dp *Dispatcher) FailingChannels() map[string]string {
 	return failing
 }
 
+// UnconfirmedChannels returns the names of the channels that have confirmed no alert to this
+// Dispatcher. An earlier process may know that they fail.
+func (dp *Dispatcher) UnconfirmedChannels() (names []string) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	for _, ch := range dp.settings.Load().Channels {
+		if !dp.confirmed[ch.Name()] {
+			names = append(names, ch.Name())
+		}
+	}
+	return names
+}
+
 // recordHealth records the result of an attempt and reports whether the channel is now
 // paused. A MaybeSent failure pauses it with growing backoff, because otherwise the whole
 // queue of a hanging channel would need review. A service's Retry-After also pauses it.
@@ -38,6 +51,7 @@ func (dp *Dispatcher) recordHealth(channel string, sendErr error) (paused bool) 
 	defer dp.mu.Unlock()
 	if sendErr == nil {
 		delete(dp.health, channel)
+		dp.confirmed[channel] = true
 		return false
 	}
 	now, p := dp.options.Now(), dp.health[channel]

@@ -15,16 +15,20 @@ type Kind struct {
 // KindTest is the kind of a test alert. Rules do not apply to it and cannot name it.
 const KindTest = "test"
 
+// KindResolved is the kind of the messages from [Resolved]. Rules cannot name it.
+const KindResolved = "resolved"
+
 // kindChannelFailed is the kind of an alert whose subject is a failing channel.
 const kindChannelFailed = "channel-failed"
 
-// Kinds lists every kind of alert. An ongoing problem alerts when it starts, then once a day.
+// Kinds lists every kind of alert. An ongoing problem alerts when it starts, then once a day,
+// and is resolved when it ends.
 var Kinds = []Kind{
 	{"backup-failed", "a backup or its verification failed", false},
 	{"backup-overdue", "a scheduled backup is overdue", false},
 	{"backup-folder", "the backup folder is missing, not responding or not writable", false},
 	{"backup-space", "disk space is too low to keep backups or restore the newest", false},
-	{"offsite-failed", "the bucket cannot be updated, does not match the store, or is used by a second relay", false},
+	{"offsite-failed", "the bucket is unset, cannot be updated, does not match the store, or is used by a second relay", false},
 	{"drill-failed", "a restore drill failed", false},
 	{"drill-overdue", "a scheduled restore drill is overdue", false},
 	{"sweep-stopped", "nothing expires: the sweep failed, or paused after a clock jump", false},
@@ -48,10 +52,11 @@ var Kinds = []Kind{
 	{"degraded", "any other condition has no alert kind of its own", false},
 	{kindChannelFailed, "another alert channel does not work", false},
 	{"summary", "alert deliveries are unresolved", false},
+	{KindResolved, "the problem of an earlier alert has ended", false},
 	{KindTest, "you test a channel", false},
 }
 
 // isRuleKind reports whether rules can name a kind.
 func isRuleKind(name string) bool {
-	return name != KindTest && slices.ContainsFunc(Kinds, func(k Kind) bool { return k.Name == name })
+	return name != KindTest && name != KindResolved && slices.ContainsFunc(Kinds, func(k Kind) bool { return k.Name == name })
 }

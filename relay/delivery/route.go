@@ -65,15 +65,18 @@ func (dp *Dispatcher) convertAlerts(tx store.Tx, alerts []store.Alert, now time.
 	return tx.DropAlerts(ids)
 }
 
-// groupAlerts groups alerts by kind and subject, in order of first appearance.
+// groupAlerts groups alerts by kind and subject, in order of first appearance. A resolution
+// ends the group of its alert, so that the two keep their order.
 func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
-	type subject struct{ kind, subject string }
-	at := map[subject]int{}
+	type topic struct{ kind, subject string }
+	at := map[topic]int{}
 	for _, a := range alerts {
-		i, ok := at[subject{a.Kind, a.Subject}]
-		if !ok {
+		var t topic
+		t.kind, t.subject = Topic(a.Kind, a.Subject)
+		i, ok := at[t]
+		if !ok || groups[i][0].Kind != a.Kind {
 			i = len(groups)
-			at[subject{a.Kind, a.Subject}], groups = i, append(groups, nil)
+			at[t], groups = i, append(groups, nil)
 		}
 		groups[i] = append(groups[i], a)
 	}
@@ -84,39 +87,59 @@ func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
 // adds them to a delivery that awaits its first attempt, or else creates one.
 func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
 	kind, subject := alerts[0].Kind, alerts[0].Subject
-	rule, ok := s.ruleForAlert(alerts[0], ch.Name())
+	rule, ok := s.ruleForAlert(kind, subject, ch.Name())
 	if !ok {
 		return nil
 	}
-	last, err := lastDelivery(tx, ch, kind, subject)
+	counterpart, err := lastCounterpart(tx, ch, kind, subject)
 	if err != nil {
 		return err
 	}
-	if !awaitsFirstAttempt(last) && subject != "" {
-		waiting, err := tx.DeliveryCounts()
-		if err != nil {
-			return err
-		}
-		if waiting[store.DeliveryPending] >= maxPending {
-			subject = ""
-			if last, err = lastDelivery(tx, ch, kind, ""); err != nil {
-				return err
-			}
-		}
+	if err := s.endEpisode(tx, counterpart, now); err != nil {
+		return err
+	}
+	last, subject, err := findGroup(tx, ch, kind, subject)
+	if err != nil {
+		return err
 	}
 	if awaitsFirstAttempt(last) {
 		return tx.PutDelivery(appendAlerts(last, alerts))
 	}
+	returned := kind != KindResolved && counterpart.CreatedAt.After(last.CreatedAt)
+	if returned && last.State == store.DeliveryPending { // the earlier alert is still retried, and is true again
+		return nil
+	}
+	next := now
+	if !returned && kind != KindResolved {
+		next = nextRepeatTime(last, rule.Repeat, now)
+	}
 	// Keep CreatedAt increasing even if the clock was set back, so that LastDelivery finds
-	// this delivery.
+	// this delivery, and so that it follows its counterpart.
 	created := alerts[0].At
-	if !created.After(last.CreatedAt) {
-		created = last.CreatedAt.Add(time.Millisecond)
+	for _, earlier := range []store.Delivery{last, counterpart} {
+		if !created.After(earlier.CreatedAt) {
+			created = earlier.CreatedAt.Add(time.Millisecond)
+		}
 	}
 	return tx.PutDelivery(appendAlerts(store.Delivery{
 		ID: newID(), Channel: ch.Name(), To: ch.To(), Kind: kind, Subject: subject,
-		State: store.DeliveryPending, CreatedAt: created, NextAt: rule.Quiet.nextAllowed(nextRepeatTime(last, rule.Repeat, now)),
+		State: store.DeliveryPending, CreatedAt: created, NextAt: rule.Quiet.nextAllowed(next),
 	}, alerts))
+}
+
+// findGroup returns the subject under which an alert is delivered, and the last delivery with
+// that subject. The subject is "" while too many deliveries are pending.
+func findGroup(tx store.Tx, ch Channel, kind, subject string) (last store.Delivery, _ string, err error) {
+	last, err = lastDelivery(tx, ch, kind, subject)
+	if err != nil || awaitsFirstAttempt(last) || subject == "" || kind == KindResolved {
+		return last, subject, err
+	}
+	waiting, err := tx.DeliveryCounts()
+	if err != nil || waiting[store.DeliveryPending] < maxPending {
+		return last, subject, err
+	}
+	last, err = lastDelivery(tx, ch, kind, "")
+	return last, "", err
 }
 
 // lastDelivery returns the channel's newest delivery of a kind and subject, or the zero Delivery.

@@ -42,17 +42,38 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	return r, true
 }
 
-// ruleForAlert is like ruleFor, but sends no channel an alert about its own failure.
-func (s Settings) ruleForAlert(a store.Alert, channel string) (Rule, bool) {
-	if a.Kind == kindChannelFailed && a.Subject == channel {
+// ruleForAlert is like ruleFor, but a resolution follows the rule of its alert, and no channel
+// gets an alert about its own failure.
+func (s Settings) ruleForAlert(kind, subject, channel string) (Rule, bool) {
+	kind, subject = Topic(kind, subject)
+	if kind == kindChannelFailed && subject == channel {
 		return Rule{}, false
 	}
-	return s.ruleFor(a.Kind, channel)
+	return s.ruleFor(kind, channel)
+}
+
+// sendsAnyTo reports whether some kind of alert goes to a channel.
+func (s Settings) sendsAnyTo(channel string) bool {
+	return slices.ContainsFunc(Kinds, func(k Kind) bool {
+		_, matched := s.ruleFor(k.Name, channel)
+		return matched && isRuleKind(k.Name)
+	})
+}
+
+// Channels returns the names of the channels that the rules select for an alert.
+func (dp *Dispatcher) Channels(a store.Alert) (names []string) {
+	s := dp.settings.Load()
+	for _, ch := range s.Channels {
+		if _, ok := s.ruleForAlert(a.Kind, a.Subject, ch.Name()); ok {
+			names = append(names, ch.Name())
+		}
+	}
+	return names
 }
 
 // afterQuiet returns the first time at or after t when d may be sent.
 func (s Settings) afterQuiet(d store.Delivery, t time.Time) time.Time {
-	if r, ok := s.ruleFor(d.Kind, d.Channel); ok && !d.Asked {
+	if r, ok := s.ruleForAlert(d.Kind, d.Subject, d.Channel); ok && !d.Asked {
 		return r.Quiet.nextAllowed(t)
 	}
 	return t
