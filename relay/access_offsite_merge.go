@@ -58,6 +58,16 @@ func (r *Relay) checkMerged(v store.Reader) error {
 	return nil
 }
 
+// noteAwaitedMerge records for [Relay.Ready] whether hosts wait for a merge.
+func (r *Relay) noteAwaitedMerge(v store.Reader) error {
+	err := r.checkMerged(v)
+	r.awaitsMerge.Store(errors.Is(err, errAwaitingMerge))
+	if errors.Is(err, errAwaitingMerge) || errors.Is(err, errStoreReplaced) {
+		return nil
+	}
+	return err
+}
+
 // mergeEntry is the change in the relay log's "merge" entry.
 type mergeEntry struct {
 	Lacked   int      `json:"lacked"`

@@ -87,12 +87,13 @@ type Relay struct {
 	lastSeen   telemetry.LastSeen
 	history    *telemetry.History
 
-	started   time.Time
-	heartbeat atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
-	skew      atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration
-	outage    atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
-	accepting atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
-	storeLost atomic.Bool  // the last check found the store moved or replaced
+	started     time.Time
+	heartbeat   atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
+	skew        atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration
+	outage      atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
+	accepting   atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
+	storeLost   atomic.Bool  // the last check found the store moved or replaced
+	awaitsMerge atomic.Bool  // as of the last Status
 }
 
 // New returns a running relay and writes its first heartbeat. o.Store must be bound to

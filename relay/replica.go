@@ -59,13 +59,15 @@ func (r *Relay) databaseTime(v store.Reader) (time.Time, error) {
 	return storeio.Time(now), err
 }
 
-// skewProblem reports a clock that differed from the database's at the last heartbeat.
-func (r *Relay) skewProblem() string {
-	skew := time.Duration(r.skew.Load()).Abs()
-	if skew <= heartbeatMaxAhead {
-		return ""
+// checkSkew finds a clock that differed from the database's at the last heartbeat. The relay
+// stays ready, because the wrong clock may be the database's.
+func (r *Relay) checkSkew() (_ Finding, found bool) {
+	skew, id := time.Duration(r.skew.Load()).Abs(), "clock-skew"
+	if skew > wire.HopSkew { // no host's signature is then timely
+		id = "clock-wrong"
 	}
-	return fmt.Sprintf("this replica's clock differs from the database's by %s: correct the wrong clock", skew.Round(time.Second))
+	text := fmt.Sprintf("this replica's clock differs from the database's by %s: correct the wrong clock", skew.Round(time.Second))
+	return Finding{id, text}, skew > heartbeatMaxAhead
 }
 
 // batchSize returns how many rows one bulk transaction handles, at most n.

@@ -57,6 +57,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Move, err = ReadMove(v); err != nil {
 			return err
 		}
+		if err := r.noteAwaitedMerge(v); err != nil {
+			return err
+		}
 		jump, err = r.clockWatch.currentJump(v)
 		return err
 	})
@@ -79,6 +82,10 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	return s, nil
 }
 
+// Ready reports whether the relay can serve hosts: it is [Relay.Writable], it is not
+// [Relay.Suspended], and it did not wait for a merge at the last call of [Relay.Status].
+func (r *Relay) Ready() bool { return r.Writable() && !r.Suspended() && !r.awaitsMerge.Load() }
+
 // Finding is an entry of Status.Problems, with the stable ID of its condition.
 type Finding struct{ ID, Text string }
 
@@ -95,8 +102,8 @@ func (r *Relay) Findings(s Status) (list []Finding) {
 	case !r.Writable():
 		list = append(list, Finding{"heartbeat-stale", "no recent heartbeat was written to the store: check the relay's log and the disk"})
 	}
-	if problem := r.skewProblem(); problem != "" {
-		list = append(list, Finding{"clock-skew", problem})
+	if finding, found := r.checkSkew(); found {
+		list = append(list, finding)
 	}
 	if r.shortage.isProblem(r.now()) {
 		list = append(list, Finding{"memory-short", "the memory budget is used up: large requests are refused, new connections are delayed, or long polls cannot wait"})

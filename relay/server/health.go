@@ -19,7 +19,7 @@ import (
 // restart of the relay would not repair.
 func (c *call) handleHealthz() error { return c.sendOK(nil) }
 
-// handleReadyz reports whether the store accepts writes; see [relay.Relay.Writable]. A nearly full
+// handleReadyz reports whether hosts can be served; see [relay.Relay.Ready]. A nearly full
 // disk is listed but leaves the relay ready, because pulls and acks free space.
 func (c *call) handleReadyz() error {
 	problems, ready := c.checkReadiness()
@@ -59,7 +59,7 @@ func (c *call) checkReadiness() (problems []string, ready bool) {
 	default:
 		problems = h.status.PublicProblems()
 	}
-	return append(problems, h.jobs...), h.err == nil && c.relay.Writable() && !c.relay.Suspended()
+	return append(problems, h.jobs...), h.err == nil && c.relay.Ready()
 }
 
 // health is what /readyz reads from the store.
