@@ -96,10 +96,10 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 		case e.isFailed() && rank >= f.Keep:
 			d.Remove, d.Why = true, fmt.Sprintf("failed, and older than the last %d verified", f.Keep)
 		case !e.Verified && e.Receipt.Verified:
-			d.Why = e.Problem + ": kept; check it with agentmbx relay verify"
+			d.Why = e.Problem + ": kept; check it with agentmbx relay verify FILE"
 			ours++
 		case !e.Verified:
-			d.Why = "not verified: kept; check it with agentmbx relay verify"
+			d.Why = "not verified: kept; check it with agentmbx relay verify FILE"
 			ours++
 		default:
 			rank++

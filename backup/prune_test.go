@@ -94,9 +94,9 @@ func TestPlan(t *testing.T) {
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
 			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
 			"7 keep: it belongs to another relay, " + another.Fingerprint() + ": never pruned",
-			"6 keep: its file is missing: kept; check it with agentmbx relay verify",
-			"5 keep: it has 4 bytes, its manifest says 5: kept; check it with agentmbx relay verify",
-			"4 keep: not verified: kept; check it with agentmbx relay verify",
+			"6 keep: its file is missing: kept; check it with agentmbx relay verify FILE",
+			"5 keep: it has 4 bytes, its manifest says 5: kept; check it with agentmbx relay verify FILE",
+			"4 keep: not verified: kept; check it with agentmbx relay verify FILE",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"files of the operator's choosing", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
@@ -121,18 +121,18 @@ func TestPlan(t *testing.T) {
 			backuptest.WriteFile(t, f.addFake(t, 4, nil), make([]byte, 4))
 			backuptest.WriteFile(t, f.addFake(t, 5, nil), []byte("MAIL"))
 		}, []string{
-			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
-			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
+			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
+			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
 			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
 		{"all were overwritten", 1, func(t *testing.T, f *Folder) {
 			backuptest.WriteFile(t, f.addFake(t, 1, nil), make([]byte, 4))
 			backuptest.WriteFile(t, f.addFake(t, 2, nil), make([]byte, 4))
 		}, []string{
-			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify",
-			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify"}, ErrRefused},
+			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
+			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE"}, ErrRefused},
 		{"no verified one would be left", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, func(r *Manifest) { r.Verified = false })
-		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify"}, ErrRefused},
+		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify FILE"}, ErrRefused},
 		{"to keep none", 0, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, nil, ErrRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {

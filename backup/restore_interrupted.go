@@ -28,7 +28,7 @@ func CheckInterruptedRestore(storeDir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("restore into %s: %w: run agentmbx relay restore again, or remove %s to start with an empty store", storeDir, sqlite.ErrInterrupted, work)
+	return fmt.Errorf("restore into %s: %w: run agentmbx relay restore FILE again, or remove %s to start with an empty store", storeDir, sqlite.ErrInterrupted, work)
 }
 
 // SweepRestore recovers from an interrupted restore. It completes one that had already

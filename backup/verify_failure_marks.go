@@ -145,7 +145,7 @@ func (f *Folder) readFailure(path, sum string) (Failure, bool) {
 		}
 		var failure Failure
 		if b, err := readSmall(name, maxManifestBytes); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
-			return Failure{sum, st.ModTime().UTC(), "run agentmbx relay verify for details"}, true
+			return Failure{sum, st.ModTime().UTC(), "run agentmbx relay verify FILE for details"}, true
 		}
 		if failure.SHA256 == sum {
 			return failure, true

@@ -153,14 +153,14 @@ func (c *checker) checkBackupDir() {
 		c.warn("backups", fmt.Sprintf("%s is not on the volume, so the next deploy deletes the backups", c.Settings.BackupDir), "set MBX_BACKUP_DIR to a folder in "+c.Platform.Volume+", or unset it")
 		return
 	}
-	c.ok("backups", c.Settings.BackupDir+" is on the volume and would be lost with it; to use a bucket, see agentmbx railway vars --bucket")
+	c.ok("backups", c.Settings.BackupDir+" is on the volume and would be lost with it; to use a bucket, see agentmbx railway vars --bucket NAME")
 }
 
 // checkBucket reports whether the relay recovers from the bucket after losing the place of its store.
 func (c *checker) checkBucket(place string) {
 	switch s := c.Settings; {
 	case len(s.Recovery) > 0:
-		c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket prints")
+		c.warn("backups", strings.Join(s.Recovery, "; "), "set the variables that agentmbx railway vars --bucket NAME prints")
 	case !s.RestoreIfEmpty:
 		c.warn("backups", "backups go to "+s.BackupURL+", but an empty "+place+" is not restored from it", "set MBX_RELAY_RESTORE_IF_EMPTY=true")
 	default:

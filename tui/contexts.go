@@ -122,7 +122,7 @@ func (m contextsScreen) goBack() (_ screen, closed bool) {
 
 func (m contextsScreen) view(w, h int) string {
 	m.list.table.Preview = true // an error rarely fits in its row
-	return m.list.view(w, h, "to add a relay, run agentmbx relay context add", "", m.contextRow)
+	return m.list.view(w, h, "to add a relay, run agentmbx relay context add NAME --url URL", "", m.contextRow)
 }
 
 func (m contextsScreen) contextRow(c Context) widget.Row {

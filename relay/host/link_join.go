@@ -32,7 +32,7 @@ func linkRefusal(reason, inviter string) error {
 	step := "run agentmbx pair on " + inviter + " for a new link"
 	switch reason {
 	case wire.PairTaken:
-		step = "remove that peer there with agentmbx peers remove, then " + step
+		step = "remove that peer there with agentmbx peers remove NAME, then " + step
 	case wire.CodeLinkUnknown: // as after a restore of the relay or a rotation
 		step = "try again after the daemon of " + inviter + " has run, or " + step
 	}

@@ -115,7 +115,7 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 	}
 	if p.Addr != "" {
 		if err := h.lan.client.Unpair(ctx, h.lan.signingCaller(), p.Addr); err != nil {
-			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.Name, "err", err)
+			h.log.Info("could not notify the removed peer: run agentmbx peers remove NAME there too", "peer", p.Name, "err", err)
 		}
 	}
 	return hostdb.WriteValue(ctx, h.db, func(t *tx) (int, error) { return h.dropPeer(t, p, "peer.removed") })

@@ -88,7 +88,7 @@ func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 		return err
 	}
 	if n >= maxQuarantine || bytes >= maxQuarantineBytes {
-		return &relayError{state: hostdb.RelayQuarantineFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
+		return &relayError{state: hostdb.RelayQuarantineFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard ID to receive mail again", display.Plural(n, "item"), bytes)}
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (rt *relayTransport) readInvite(url string) (string, error) {
 	}
 	var saved savedInvite
 	if json.Unmarshal(data, &saved) != nil {
-		return "", fmt.Errorf("%s is malformed: run agentmbx relay set --invite again", inviteFile)
+		return "", fmt.Errorf("%s is malformed: run agentmbx relay set URL --invite INVITE again", inviteFile)
 	}
 	if saved.Relay != url {
 		return "", nil

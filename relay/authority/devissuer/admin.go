@@ -19,7 +19,7 @@ var (
 	ErrNotFound   = errors.New("not found")
 	ErrRefused    = errors.New("refused")
 	ErrBadCall    = errors.New("bad call")
-	ErrNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev")
+	ErrNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev --dir DIR --relay URL")
 )
 
 // adminError wraps one of those errors with a message for the operator.

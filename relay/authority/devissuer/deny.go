@@ -140,9 +140,9 @@ func (s state) findHosts(who string) (found []int, err error) {
 	}
 	switch {
 	case len(found) == 0:
-		return nil, adminError{ErrNotFound, "no such host or client: see agentmbx accounts hosts"}
+		return nil, adminError{ErrNotFound, "no such host or client: see agentmbx accounts hosts --dir DIR"}
 	case len(keys) > 1:
-		return nil, adminError{ErrBadCall, "several hosts have this name: use a fingerprint or client ID from agentmbx accounts hosts"}
+		return nil, adminError{ErrBadCall, "several hosts have this name: use a fingerprint or client ID from agentmbx accounts hosts --dir DIR"}
 	case len(active) > 0:
 		return active, nil
 	}

@@ -105,14 +105,14 @@ func (i *Issuer) handleDeviceToken(r *request) (any, error) {
 	now := i.options.Now()
 	l := i.codes[hashOf(v["device_code"])]
 	if l == nil {
-		return nil, refuse(http.StatusBadRequest, codeGrant, "the device code was already used or the issuer restarted: run agentmbx login again")
+		return nil, refuse(http.StatusBadRequest, codeGrant, "the device code was already used or the issuer restarted: run agentmbx login --base-url URL again")
 	}
 	since := now.Sub(l.polledAt)
 	fast := !l.polledAt.IsZero() && since >= 0 && since < l.interval
 	l.polledAt = now
 	switch {
 	case !now.Before(l.expires):
-		return nil, refuse(http.StatusBadRequest, codeExpired, "the login was not approved in time: run agentmbx login again")
+		return nil, refuse(http.StatusBadRequest, codeExpired, "the login was not approved in time: run agentmbx login --base-url URL again")
 	case fast:
 		l.interval += pollInterval
 		return nil, refuse(http.StatusBadRequest, codeSlowDown, "wait %d seconds between requests", seconds(l.interval))
@@ -153,7 +153,7 @@ func (i *Issuer) decideLogin(code string, apply func(*login)) (Login, error) {
 	defer i.mu.Unlock()
 	l := i.logins[normaliseUserCode(code)]
 	if l == nil || !i.options.Now().Before(l.expires) {
-		return Login{}, adminError{ErrNotFound, "no pending login has this code: run agentmbx login again on the host"}
+		return Login{}, adminError{ErrNotFound, "no pending login has this code: run agentmbx login --base-url URL again on the host"}
 	}
 	if l.denied || l.account != "" {
 		return Login{}, adminError{ErrRefused, "this login was already approved or denied"}

@@ -143,7 +143,7 @@ func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 			s.Keys, i.keys = s.Keys[:1], i.keys[:1]
 			return nil
 		case len(s.Keys) >= maxKeys:
-			return adminError{ErrRefused, fmt.Sprintf("the key set is full (%d keys): remove the old keys with agentmbx accounts rotate --drop", len(s.Keys))}
+			return adminError{ErrRefused, fmt.Sprintf("the key set is full (%d keys): remove the old keys with agentmbx accounts rotate --drop --dir DIR", len(s.Keys))}
 		}
 		return i.addKey(s)
 	})

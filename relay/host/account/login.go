@@ -21,8 +21,8 @@ const clientID = "agentmbx-cli"
 
 // Errors that Login returns when the user does not approve the sign-in.
 var (
-	ErrDenied  = errors.New("the sign-in was denied: run agentmbx login again if that was a mistake")
-	ErrExpired = errors.New("the code expired before it was approved: run agentmbx login again")
+	ErrDenied  = errors.New("the sign-in was denied: run agentmbx login --base-url URL again if that was a mistake")
+	ErrExpired = errors.New("the code expired before it was approved: run agentmbx login --base-url URL again")
 )
 
 // Prompt holds the page that the user must open and the code to enter there. Its text comes

@@ -192,7 +192,7 @@ func CheckInterruptedImport(dir string) error {
 	} else if err != nil {
 		return err
 	}
-	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrInterrupted, path)
+	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import FILE again, or remove %s to start with an empty store", dir, ErrInterrupted, path)
 }
 
 // removeImportFiles removes the files of an interrupted import. The caller holds the store's lock.

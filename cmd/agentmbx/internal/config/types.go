@@ -244,7 +244,7 @@ func recipients(to *string) value {
 }
 
 func tokenHash(to *api.TokenHash) value {
-	return field[api.TokenHash]{to, form{expected: "the SHA-256 of a token, 64 hexadecimal digits (see agentmbx relay admin token)"}, func(s string) (api.TokenHash, error) {
+	return field[api.TokenHash]{to, form{expected: "the SHA-256 of a token, 64 hexadecimal digits (see agentmbx relay admin token -h)"}, func(s string) (api.TokenHash, error) {
 		hash, err := api.ParseTokenHash(strings.TrimSuffix(s, "  -")) // as sha256sum prints it
 		return hash, validIf(err == nil)
 	}}

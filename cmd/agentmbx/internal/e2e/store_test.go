@@ -13,8 +13,8 @@ import (
 // store. Every host that uses its address would stop exchanging mail.
 func TestTruncatedStoreIsNotRecreated(t *testing.T) {
 	for _, tt := range []struct{ name, left, again string }{
-		{"an import", "relay.db.import.partial", "relay import again"},
-		{"a restore", "restore.partial/relay.db", "relay restore again"},
+		{"an import", "relay.db.import.partial", "relay import FILE again"},
+		{"a restore", "restore.partial/relay.db", "relay restore FILE again"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -79,7 +79,7 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 	if s.Platform.Init {
 		return nil
 	}
-	const next = "restore a backup with agentmbx relay restore or MBX_RELAY_RESTORE_FROM"
+	const next = "restore a backup with agentmbx relay restore FILE or MBX_RELAY_RESTORE_FROM"
 	wal := filepath.Join(s.StoreDir, sqlite.FileName+"-wal")
 	for _, dir := range []string{"backups", "rollback"} {
 		entries, _ := os.ReadDir(filepath.Join(s.StoreDir, dir)) // most stores have no such folder

@@ -145,7 +145,7 @@ func (m *migration) verifySource(ctx context.Context, path, name string) (store.
 }
 
 func damagedSource(name, fault string) error {
-	return errkind.Unhealthy(fmt.Errorf("%s is damaged and was not migrated: %s; restore a backup with agentmbx relay restore", name, fault))
+	return errkind.Unhealthy(fmt.Errorf("%s is damaged and was not migrated: %s; restore a backup with agentmbx relay restore FILE", name, fault))
 }
 
 func (m *migration) path(name string) string { return filepath.Join(m.s.StoreDir, name) }

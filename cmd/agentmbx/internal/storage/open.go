@@ -42,7 +42,7 @@ func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
 	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
 
-const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
+const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore URL"
 
 // upgradeOptions applies the backup settings to the copy taken before a schema migration.
 func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
@@ -53,7 +53,7 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, Verify: func(ctx context.Context, path string) error {
 		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
-			return errkind.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore", sqlite.ErrDamaged, report.Fault()))
+			return errkind.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore FILE", sqlite.ErrDamaged, report.Fault()))
 		}
 		return err
 	}}, nil

@@ -23,7 +23,7 @@ const recordTimeout = 30 * time.Second
 // unreadableStore refuses a rekey. Afterwards the relay would ignore the bucket's record, which
 // may be the only good copy of the revocations.
 func unreadableStore(err error) error {
-	return errkind.Unhealthy(fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w; if the store is damaged, first run agentmbx relay restore", err))
+	return errkind.Unhealthy(fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w; if the store is damaged, first run agentmbx relay restore FILE", err))
 }
 
 // mergeOldRecord merges the refusals in the bucket's record for the old key, which the relay

@@ -186,7 +186,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		switch {
 		case err == nil:
 		case required || ctx.Err() != nil:
-			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore with --force", err)
+			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore FILE with --force", err)
 		default:
 			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
 		}

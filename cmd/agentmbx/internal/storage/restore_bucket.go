@@ -147,7 +147,7 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 			return receipt, err
 		}
 	}
-	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify on each for details", folder.URL(), backup.ErrBad, len(list))
+	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify URL on each for details", folder.URL(), backup.ErrBad, len(list))
 }
 
 func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {

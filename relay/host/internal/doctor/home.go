@@ -45,7 +45,7 @@ func (c *checker) checkHome() bool {
 			c.fail("home", dir+" has no host", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
 			return false
 		}
-		c.fail("home", dir+" has no "+hostdir.ConfigFile, "restore it from a backup, or run agentmbx init --name with this host's name, which keeps the existing keys and mail")
+		c.fail("home", dir+" has no "+hostdir.ConfigFile, "restore it from a backup, or run agentmbx init --name NAME with this host's name, which keeps the existing keys and mail")
 		return true
 	}
 	if c.checkWritable("home", dir) {

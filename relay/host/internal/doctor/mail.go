@@ -217,7 +217,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 		return err
 	}
 	if len(refusing) > 0 {
-		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
+		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: remove the peer on both sides with agentmbx peers remove NAME, then agentmbx pair and join")
 	}
 	var oldest int64 // the same in every row
 	names, err := hostdb.Collect(t, func(name *string) []any { return []any{name, &oldest} },

@@ -110,7 +110,7 @@ func (m *Merger) revokeUnconfirmedTokens() error {
 			return err
 		}
 	}
-	m.Warn("revoked %s, because revocations since the backup are unknown: create new ones with agentmbx relay admin tokens create",
+	m.Warn("revoked %s, because revocations since the backup are unknown: create new ones with agentmbx relay admin tokens create NAME",
 		display.Plural(len(unconfirmed), "admin token"))
 	return nil
 }

@@ -83,7 +83,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		if a.File != "" && target.Remote() {
-			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
+			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download NAME FILE", cmdutil.RelayName(cmd)))
 		}
 		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.age_recipient")
 		if *dryRun {

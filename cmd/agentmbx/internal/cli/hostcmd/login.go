@@ -61,7 +61,7 @@ the issuer, and warns if it cannot.`,
 		r, err := h.Login(ctx, *base, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
 		switch {
 		case errors.Is(err, context.Canceled):
-			return errors.New("the sign-in was interrupted: run agentmbx login again")
+			return errors.New("the sign-in was interrupted: run the same command again")
 		case err != nil:
 			return err
 		}

@@ -70,7 +70,7 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 		if len(args) == 0 {
 			url, err = h.AccountRelay()
 			if errors.Is(err, account.ErrNoRecord) {
-				return nil, errkind.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
+				return nil, errkind.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login --base-url URL"))
 			}
 			if err != nil {
 				return nil, err
