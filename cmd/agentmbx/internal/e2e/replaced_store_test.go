@@ -101,8 +101,10 @@ func TestPostgresDatabaseEmptiedUnderAReplicaIsAccepted(t *testing.T) {
 	r.run(r.dir, append(acknowledge, "--dry-run")...).want(t, 0, "would acknowledge")
 	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 0, "acknowledged")
 	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 4, "")
-	newClient("laptop").enrol(t, r.first.url)
-	testkit.WaitUntil(t, "the other replica serves hosts", func() bool { return newClient("desktop").enrolInvited(t, blank.url, "") == http.StatusOK })
+	// The command uses the database itself if the first replica has not registered in the new store yet.
+	for _, p := range []*process{r.first, blank} {
+		testkit.WaitUntil(t, "the replica serves hosts", func() bool { return newClient("laptop").enrolInvited(t, p.url, "") == http.StatusOK })
+	}
 	r.takeBackup()
 }
 
