@@ -107,11 +107,11 @@ func TestCreateInviteRefusesBadLifetimes(t *testing.T) {
 func TestPendingHostsAlertOnce(t *testing.T) {
 	r := newApprovalRig(t)
 	r.apply("first")
-	r.RunJob(admin.JobAlerts, nil)
+	r.monitor()
 	r.wantAlerts(t, "the first host", "enrolment-pending: a host is waiting for approval")
 	r.Clock.Advance(time.Hour)
 	r.apply("second")
-	r.RunJob(admin.JobAlerts, nil)
+	r.monitor()
 	r.wantAlerts(t, "the second host")
 	if s, err := r.Status(t.Context()); err != nil || s.Pending != 2 {
 		t.Errorf("status: got %d pending hosts, %v; want 2", s.Pending, err)

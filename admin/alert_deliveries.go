@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -37,6 +35,12 @@ type directDispatcher interface {
 	SendDirect(ctx context.Context, a store.Alert) (done bool)
 	// FailingChannels returns the last error of each channel that does not work, by name.
 	FailingChannels() map[string]string
+	// UnconfirmedChannels returns the channels that have confirmed no alert to this process.
+	UnconfirmedChannels() []string
+	// Channels returns the names of the channels that get an alert.
+	Channels(a store.Alert) []string
+	// Notify tries once to send an alert to one channel.
+	Notify(ctx context.Context, channel string, a store.Alert) (arrived bool)
 }
 
 // Delivery tracks the sending of one alert, or a group of similar alerts, to one
@@ -206,26 +210,4 @@ func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResul
 		return DeliveryResult{}, err
 	}
 	return DeliveryResult{deliveryView(d), a.DryRun}, nil
-}
-
-// oldestUnresolved returns the delivery that has waited longest for the operator, or nil if
-// none is waiting.
-func oldestUnresolved(r store.Reader) (*store.Delivery, error) {
-	d, err := r.WaitingDelivery()
-	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil
-	}
-	return &d, err
-}
-
-// describeUnresolved describes the deliveries that need review or have failed.
-func describeUnresolved(counts map[string]int64, since time.Time) string {
-	var what []string
-	if n := counts[store.DeliveryReview]; n > 0 {
-		what = append(what, fmt.Sprintf("%d to review", n))
-	}
-	if n := counts[store.DeliveryFailed]; n > 0 {
-		what = append(what, fmt.Sprintf("%d failed", n))
-	}
-	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), display.Time(since))
 }

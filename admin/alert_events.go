@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/alerting"
-	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
@@ -60,13 +58,30 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// RecordKeyMismatch stores an alert that a start was refused because of a wrong key. It is sent
-// when a relay next serves the store.
+// keyMismatchState names the state row that holds the last keyMismatch.
+const keyMismatchState = "key-mismatch"
+
+// keyMismatch is a start that was refused because of a wrong key.
+type keyMismatch struct {
+	Fingerprint string    `json:"fingerprint"`
+	At          time.Time `json:"at"`
+}
+
+// RecordKeyMismatch stores an alert that a start was refused because of a wrong key, at most once
+// a day while that key is tried. It is sent when a relay next serves the store.
 func RecordKeyMismatch(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
-	now = storeio.Time(now)
+	event := keyMismatch{given.Fingerprint(), storeio.Time(now)}
 	return st.Update(ctx, func(tx store.Tx) error {
-		return alerting.RaiseIn(tx, now, alerting.Known(health.Condition{Kind: &health.Kind{Alert: alertKeyMismatch}, Subject: given.Fingerprint(),
-			Cause: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
-				display.Time(now), given.Fingerprint(), own.Fingerprint())}))
+		last, err := storeio.StateJSON[keyMismatch](tx, keyMismatchState)
+		repeated := last.Fingerprint == event.Fingerprint && event.At.Sub(last.At).Abs() < 24*time.Hour
+		if err != nil || repeated {
+			return err
+		}
+		if err := storeio.SetStateJSON(tx, keyMismatchState, event); err != nil {
+			return err
+		}
+		return tx.AddAlert(store.Alert{At: event.At, Kind: alertKeyMismatch, Subject: event.Fingerprint,
+			Text: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
+				display.Time(event.At), event.Fingerprint, own.Fingerprint())})
 	})
 }

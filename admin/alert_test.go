@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -23,7 +25,26 @@ type idleDispatcher struct{ *delivery.Dispatcher }
 
 func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false, nil }
 func (idleDispatcher) Pass(context.Context) (string, error)      { return "", nil }
-func withIdleDispatcher(o *admin.Options)                        { o.Courier = idleDispatcher{} }
+
+func withIdleDispatcher(o *admin.Options) {
+	o.Courier = idleDispatcher{delivery.New(delivery.Options{})}
+}
+
+// monitorFor checks the relay's health, advances the clock by d, and checks it again.
+func (r *rig) monitorFor(d time.Duration) {
+	r.T.Helper()
+	for _, step := range []time.Duration{0, d} {
+		r.Clock.Advance(step)
+		testkit.NoError(r.T, r.Relay.WriteHeartbeat(r.T.Context()))
+		admin.CheckHealth(r.T.Context(), r.Local)
+	}
+}
+
+// monitor gives new conditions the time to alert, and those that ended for the first time the
+// time to be resolved.
+func (r *rig) monitor() { r.T.Helper(); r.monitorFor(15 * time.Second) }
+
+// wantAlerts takes the stored alerts, and compares them with prefixes of "KIND SUBJECT: TEXT".
 func (r *rig) wantAlerts(t *testing.T, what string, want ...string) {
 	t.Helper()
 	var got []string
@@ -55,67 +76,120 @@ func (r *rig) wantAlerts(t *testing.T, what string, want ...string) {
 // A failing job alerts at once and then daily, until it succeeds.
 func TestAlertsOfJobs(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	folder := r.Dir + "/backups"
-	if err := os.WriteFile(folder, nil, 0o600); err != nil { // a file blocks the backup folder
-		t.Fatal(err)
-	}
+	var source *failingSource
+	r := newRig(t, withoutSchedules, func(o *admin.Options) { source = &failingSource{Store: o.Store}; o.Store = source })
+	run := func(job string, args any) { t.Helper(); r.RunJob(job, args); r.monitor() }
 	const failed = "backup-failed backup: the backup failed; recent data may not be backed up; for details, see run "
-	r.RunJob(admin.JobBackup, nil)
+	source.err = errors.New("a gremlin")
+	run(admin.JobBackup, nil)
 	r.wantAlerts(t, "a backup", failed)
+	run(admin.JobBackup, map[string]int{"n": 1})
+	r.wantAlerts(t, "an invalid request after it")
 	r.Clock.Advance(23 * time.Hour)
-	r.RunJob(admin.JobBackup, nil)
+	run(admin.JobBackup, nil)
 	r.wantAlerts(t, "again the same day")
 	r.Clock.Advance(time.Hour)
-	r.RunJob(admin.JobBackup, nil)
+	run(admin.JobBackup, nil)
 	r.wantAlerts(t, "a day later", failed)
-	testkit.NoError(t, os.Remove(folder))
-	r.RunJob(admin.JobBackup, nil)
-	r.wantAlerts(t, "after a success")
-	r.RunJob(admin.JobBackup, map[string]int{"n": 1})
-	r.wantAlerts(t, "an invalid request")
-	r.RunJob(admin.JobBackupFile, admin.BackupArgs{File: folder})
+	source.err = nil
+	run(admin.JobBackup, nil)
+	r.wantAlerts(t, "after a success", "resolved backup-failed backup: resolved after 24h1m: the last backup failed")
+	run(admin.JobBackupFile, admin.BackupArgs{File: r.Dir + "/backups"})
 	r.wantAlerts(t, "a backup to a chosen file")
-	for _, job := range []string{admin.JobDrill, admin.JobSweep} {
-		refusing := newRig(t, func(o *admin.Options) {
-			o.Relay = relay.Detached(relay.Options{Store: o.Store.(store.Store), Version: "test", Limits: relay.DefaultLimits(), Now: o.Now})
-		})
-		if run := refusing.RunJob(job, nil); run.Outcome != store.OutcomeFailed {
-			t.Errorf("a %s without a backup or a relay: got %+v; want it refused", job, run)
-		}
-		refusing.wantAlerts(t, "a refused "+job)
-	}
 
 	list, err := r.Backups(t.Context())
 	if err != nil || len(list) != 1 {
 		t.Fatalf("got %v, %v; want a backup", list, err)
 	}
 	testkit.NoError(t, os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600))
-	r.RunJob(admin.JobDrill, admin.DrillArgs{})
+	run(admin.JobDrill, admin.DrillArgs{})
 	r.wantAlerts(t, "a drill", "drill-failed drill: the drill failed")
 }
 
-// A backup that a crash interrupted raises an alert.
-func TestAlertsOfInterruptedRuns(t *testing.T) {
+// failingSource is a store that cannot be copied while err is set.
+type failingSource struct {
+	admin.Store
+	err error
+}
+
+func (s *failingSource) Copy(ctx context.Context, path string, o sqlite.CopyOptions) error {
+	if s.err != nil {
+		return s.err
+	}
+	return s.Store.Copy(ctx, path, o)
+}
+
+func TestRefusedRequestIsNoFailedRun(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	for name, change := range map[string]func(*admin.Options){"a folder": func(*admin.Options) {}, "a bucket": admintest.StartBucket(t).Use} {
+		r := newRig(t, change)
+		for job, args := range map[string]any{admin.JobDrill: nil, admin.JobBackup: map[string]int{"n": 1}} {
+			if run := r.RunJob(job, args); run.Outcome != store.OutcomeFailed || run.Code == "" {
+				t.Errorf("%s, %s: got %+v; want it refused", name, job, run)
+			}
+		}
+		r.monitor()
+		r.wantAlerts(t, name)
+		r.wantConditions()
+	}
+}
+
+// A backup that an outage or a crash made fail alerts only if its retry does not succeed.
+func TestAlertWaitsForARetry(t *testing.T) {
+	t.Parallel()
+	var source *failingSource
+	r := newRig(t, func(o *admin.Options) { source = &failingSource{Store: o.Store}; o.Store = source })
 	r.Update(func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: admin.JobBackup, AskedBy: jobs.BySchedule, Holder: "another process", StartedAt: r.Now()})
 		return err
 	})
-	stop := r.RunScheduler()
-	testkit.WaitUntil(t, "the first poll has finished", func() bool {
-		s, err := r.Status(t.Context())
-		testkit.NoError(t, err)
-		return s.Job(admin.JobSweep).LastOK != nil
-	})
-	stop()
+	r.monitorFor(5 * time.Minute)
+	r.wantAlerts(t, "until the retry")
+	r.monitorFor(time.Minute)
 	r.wantAlerts(t, "after a crash", "backup-failed backup: the backup failed: the process exited before the job finished; recent data may not be backed up; for details, see run 1: agentmbx relay admin jobs runs backup")
+
+	r = newRig(t, func(o *admin.Options) {
+		source = &failingSource{Store: o.Store, err: store.ErrUnavailable}
+		o.Store = source
+	})
+	r.RunJob(admin.JobBackup, nil)
+	r.monitorFor(5 * time.Minute)
+	r.wantConditions("backup-failed")
+	source.err = nil
+	r.MustRunJob(admin.JobBackup, nil)
+	r.monitorFor(time.Hour)
+	r.wantAlerts(t, "after an outage")
+}
+
+// A run that a shutdown interrupted does not show that backups work again.
+func TestInterruptedRetryResolvesNothing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for _, detail := range []string{"a gremlin", jobs.ErrStopped.Error()} {
+		r.Update(func(tx store.Tx) error {
+			run := store.Run{Job: admin.JobBackup, AskedBy: "anna", Holder: "another process", StartedAt: r.Now()}
+			id, err := tx.StartRun(run)
+			run.ID, run.FinishedAt, run.Outcome, run.Detail = id, r.Now(), store.OutcomeFailed, detail
+			return errors.Join(err, tx.FinishRun(run, 9))
+		})
+		r.monitorFor(time.Hour)
+	}
+	r.wantAlerts(t, "a failure and an interruption", "backup-failed")
+}
+
+func TestKeyMismatchAlertsOnceADay(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for _, wait := range []time.Duration{0, time.Hour, 23 * time.Hour} {
+		r.Clock.Advance(wait)
+		testkit.NoError(t, admin.RecordKeyMismatch(t.Context(), r.Store, key("wrong"), r.Key.Public(), r.Now()))
+	}
+	r.wantAlerts(t, "three starts", "key-mismatch", "key-mismatch")
 }
 
 func TestAlertOfAHeldSweep(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newRig(t, withoutSchedules)
 	r.Update(func(tx store.Tx) error {
 		for n := range 150 {
 			if _, err := put(tx, "hub", fmt.Sprintf("item number %04d", n), "sender", r.Now()); err != nil {
@@ -128,6 +202,7 @@ func TestAlertOfAHeldSweep(t *testing.T) {
 	testkit.NoError(t, r.Relay.SuspectClock(t.Context(), "a test"))
 	r.RunJob(admin.JobSweep, nil)
 	r.RunJob(admin.JobSweep, nil)
+	r.monitor()
 	r.wantAlerts(t, "held", "sweep-stopped sweep: 150 of 150 items would expire after a clock jump: the sweep is held until")
 }
 
@@ -145,22 +220,22 @@ func TestAlertsOfEffects(t *testing.T) {
 	r.wantAlerts(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
 }
 
-// sizedStore is a store that reports the disk size z.
+// sizedStore is a store that reports a given disk size.
 type sizedStore struct {
-	admin.Store
-	z store.Size
+	store.Store
+	size store.Size
 }
 
-func (s *sizedStore) Size(context.Context) (store.Size, error) { return s.z, nil }
+func (s *sizedStore) Size(context.Context) (store.Size, error) { return s.size, nil }
 
 func TestAlertsOfTheDisk(t *testing.T) {
 	t.Parallel()
-	var d *sizedStore
-	r := newRig(t, func(o *admin.Options) { d = &sizedStore{Store: o.Store}; o.Store = d })
+	var disk *sizedStore
+	r := newRigWithRelay(t, func(o *relay.Options) { disk = &sizedStore{Store: o.Store}; o.Store = disk }, withoutSchedules)
 	checkDisk := func(free int64, low bool) {
 		t.Helper()
-		d.z = store.Size{Free: free << 20, Disk: 1000 << 20, Low: low}
-		r.RunJob(admin.JobDisk, nil)
+		disk.size = store.Size{Free: free << 20, Disk: 1000 << 20, Low: low}
+		r.monitorFor(time.Minute)
 	}
 	checkDisk(101, false)
 	r.wantAlerts(t, "enough space")
@@ -177,85 +252,84 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	checkDisk(19, true)
 	r.wantAlerts(t, "a day later", "store-full")
 	checkDisk(200, false)
-	r.wantAlerts(t, "enough space again")
+	r.wantAlerts(t, "enough space again", "resolved disk-low", "resolved store-full")
 	checkDisk(50, false)
 	r.wantAlerts(t, "and less", "disk-low")
 }
 
-// The alerts job reports an ongoing problem when it first finds it, then once a day.
+// An ongoing problem alerts when it is first found, then once a day.
 func TestAlertsOfOngoingProblems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withIdleDispatcher)
-	runAlerts := func() { t.Helper(); r.RunJob(admin.JobAlerts, nil) }
-	runAlerts()
+	r.monitor()
 	r.wantAlerts(t, "a new store")
 	r.Clock.Advance(27 * time.Hour)
-	runAlerts()
-	runAlerts()
+	r.monitor()
+	r.monitor()
 	r.wantAlerts(t, "overdue", "backup-overdue backup: no backup has succeeded yet, and the store is 27h0m0s old")
 	r.RunJob(admin.JobBackup, nil)
-	runAlerts()
+	r.monitor()
 	r.Clock.Advance(9 * 24 * time.Hour)
-	runAlerts()
-	r.wantAlerts(t, "both", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
+	r.monitor()
+	r.wantAlerts(t, "both", "resolved backup-overdue", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
 	r.RunJob(admin.JobBackup, nil)
 	r.RunJob(admin.JobDrill, nil)
-	runAlerts()
-	r.wantAlerts(t, "neither")
+	r.monitorFor(time.Minute)
+	r.wantAlerts(t, "neither", "resolved backup-overdue", "resolved drill-overdue")
 
 	// The summary is sent daily at 08:00, if a delivery was already unresolved by then.
 	r.Clock.Set(time.Date(2026, 11, 1, 7, 0, 0, 0, time.UTC))
 	r.RunJob(admin.JobBackup, nil)
 	r.RunJob(admin.JobDrill, nil)
 	r.Update(func(tx store.Tx) error { return tx.PutDelivery(inReview("a", r.Now())) })
-	runAlerts()
+	r.monitor()
 	r.wantAlerts(t, "at seven")
 	r.Clock.Advance(time.Hour)
-	runAlerts()
-	runAlerts()
+	r.monitor()
+	r.monitor()
 	const summary = "summary: unresolved alert deliveries: 1 to review, the oldest since 2026-11-01T07:00:00"
 	r.wantAlerts(t, "at eight", summary)
-	r.Clock.Advance(23*time.Hour + 59*time.Minute)
-	runAlerts()
+	r.Clock.Advance(23*time.Hour + 58*time.Minute)
+	r.monitor()
 	r.wantAlerts(t, "a minute before eight")
 	r.Clock.Advance(2 * time.Minute)
-	runAlerts()
+	r.monitor()
 	r.wantAlerts(t, "the next day", summary)
 	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{Action: admin.Action{Actor: "me"}, ID: "a", As: "delivered"}); err != nil {
 		t.Fatal(err)
 	}
 	r.RunJob(admin.JobBackup, nil)
-	r.Clock.Advance(time.Hour)
+	r.monitorFor(time.Hour)
+	r.wantAlerts(t, "once it is resolved", "resolved summary")
 	r.Update(func(tx store.Tx) error { return tx.PutDelivery(inReview("b", r.Now())) })
-	runAlerts()
+	r.monitor()
 	r.wantAlerts(t, "a delivery after today's summary")
 }
 
 // An overdue job alerts once a day, however often the relay restarts. After a start, the
-// relay waits half an hour before it alerts, unless the job's last run failed.
+// relay waits half an hour before it alerts. A failed run alerts in its place, without that wait.
 func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	t.Parallel()
 	var o admin.Options
 	r := newRig(t, withIdleDispatcher, func(x *admin.Options) { o = *x })
-	runAlerts := func() { t.Helper(); r.RunJob(admin.JobAlerts, nil) }
 	restart := func() {
 		t.Helper()
 		testkit.NoError(t, r.Close())
 		l, err := admin.NewLocal(o)
 		testkit.NoError(t, err)
 		r.Local = l
-		runAlerts()
+		r.monitor()
 	}
 	r.Clock.Advance(27 * time.Hour)
 	restart()
 	r.wantAlerts(t, "a start after a day away")
 	r.Clock.Advance(31 * time.Minute)
-	runAlerts()
+	r.monitor()
 	r.wantAlerts(t, "half an hour later", "backup-overdue")
 	for range 3 {
 		restart()
 		r.Clock.Advance(31 * time.Minute)
-		runAlerts()
+		r.monitor()
 		r.wantAlerts(t, "half an hour after another start")
 	}
 	r.Update(func(tx store.Tx) error {
@@ -268,10 +342,10 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 		r.Clock.Advance(10 * time.Minute)
 		restart()
 		if n == 0 {
-			r.wantAlerts(t, "the same day")
+			r.wantAlerts(t, "the failure, which explains the delay", "backup-failed")
 		}
 	}
-	r.wantAlerts(t, "a relay that keeps restarting", "backup-overdue")
+	r.wantAlerts(t, "a relay that keeps restarting", "backup-failed")
 }
 
 // The summary orders unresolved deliveries by when they ended, not by when they were created.
@@ -286,19 +360,18 @@ func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 	const summary = "summary: unresolved alert deliveries: 2 failed, the oldest since 2026-11-01T09:00:00"
 	for _, examinedEight := range []bool{false, true} {
 		r := newRig(t, withIdleDispatcher)
-		runAlerts := func() { t.Helper(); r.RunJob(admin.JobAlerts, nil) }
 		r.Clock.Set(on(2, 7, 0))
 		r.RunJob(admin.JobBackup, nil)
 		r.RunJob(admin.JobDrill, nil)
 		r.Update(failed("b", on(1, 9, 0), on(1, 9, 0)))
 		if examinedEight {
 			r.Clock.Set(on(2, 8, 1))
-			runAlerts()
+			r.monitor()
 			r.wantAlerts(t, "at eight", "summary: unresolved alert deliveries: 1 failed, the oldest since 2026-11-01T09:00:00")
 		}
 		r.Clock.Set(on(2, 8, 30))
 		r.Update(failed("a", on(1, 8, 15), on(2, 8, 20))) // created first, failed last
-		runAlerts()
+		r.monitor()
 		if examinedEight {
 			r.wantAlerts(t, "the same day")
 		} else {
@@ -307,14 +380,14 @@ func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 		if _, err := r.resolve("a", "discard", false); err != nil {
 			t.Fatal(err)
 		}
-		runAlerts()
+		r.monitor()
 		r.wantAlerts(t, "after one was resolved")
 	}
 }
 
 func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, withIdleDispatcher)
+	r := newRig(t, withoutSchedules)
 	n := 0
 	hold := func(more int) {
 		t.Helper()
@@ -331,15 +404,16 @@ func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 			}
 			return nil
 		})
-		r.RunJob(admin.JobAlerts, nil)
+		r.monitor()
 	}
 	hold(19)
 	r.wantAlerts(t, "a few")
 	hold(1)
 	hold(1)
 	r.wantAlerts(t, "from none to twenty", "quarantine-growing: 20 entries need review: 20 held items, 0 alerts")
-	r.Update(func(tx store.Tx) error { return tx.SetState("alarm", []byte(fmt.Sprintf(`{"crowd":{"n":%d}}`, n))) })
-	r.Clock.Advance(10 * time.Minute)
+	r.Clock.Advance(24 * time.Hour)
+	r.monitor()
+	r.wantAlerts(t, "once 21 is the baseline", "resolved quarantine-growing")
 	hold(20)
 	r.wantAlerts(t, "41 of 21")
 	hold(1)
@@ -368,4 +442,31 @@ func TestAlertOfACrash(t *testing.T) {
 	r.Update(func(tx store.Tx) error { return tx.AppendLog(r.Now(), "restore", []byte("{}")) })
 	start()
 	r.wantAlerts(t, "on a restored store")
+}
+
+// A new process does not know that a channel fails, and must not conclude that it works.
+func TestFailingChannelOutlastsARestart(t *testing.T) {
+	t.Parallel()
+	settings, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":"http://%s/"}}}`, testkit.RefusingAddr(t)), delivery.ChannelOptions{})
+	testkit.NoError(t, err)
+	var o admin.Options
+	withDispatcher := func(x *admin.Options) {
+		x.Courier = delivery.New(delivery.Options{Store: x.Store.(store.Store), Settings: settings, Now: x.Now})
+		o = *x
+	}
+	r := newRig(t, withoutSchedules, withDispatcher)
+	r.Update(func(tx store.Tx) error {
+		return tx.AddAlert(store.Alert{At: r.Now(), Kind: "crashed", Text: "any alert"})
+	})
+	for range 2 {
+		r.MustRunJob(admin.JobAlerts, nil)
+		r.monitor()
+	}
+	r.wantAlerts(t, "after two attempts", "channel-failed ops")
+	testkit.NoError(t, r.Close())
+	withDispatcher(&o)
+	r.Local = testkit.Must(admin.NewLocal(o))
+	r.monitorFor(5 * time.Minute)
+	r.wantAlerts(t, "after a restart")
+	r.wantConditions("alert-channel-failing")
 }

@@ -9,9 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,16 +57,3 @@ func MergeBucket(ctx context.Context, o MergeOptions) error {
 // bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
 // has a leader, the upload is left to it.
 func (l *Local) FlushRevocations(ctx context.Context) error { return l.backups.FlushRevocations(ctx) }
-
-// warnIfBucketUnset logs a warning if the store has used a bucket, but the relay now has none.
-func (l *Local) warnIfBucketUnset(ctx context.Context) {
-	if l.o.Offsite != nil || l.o.ReadOnlyBucket != "" {
-		return
-	}
-	state, err := storeio.View(ctx, l.store, func(r store.Reader) ([]byte, error) { return storeio.State(r, offsite.StateName) })
-	if err != nil {
-		l.log.Warn("cannot check whether this store has used a bucket", "err", err)
-	} else if state != nil {
-		l.log.Warn("this store has used a bucket, but MBX_BACKUP_URL is not set: new revocations are not uploaded, and those that only the bucket has do not apply")
-	}
-}

@@ -48,8 +48,8 @@ func TestUnmountedFolder(t *testing.T) {
 			}
 		}
 		r.MustRunJob(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
-		r.RunJob(admin.JobDisk, nil)
-		r.wantAlerts(t, "unmounted", "backup-failed", "drill-failed", "backup-folder: the backup folder is not the one")
+		r.monitor()
+		r.wantAlerts(t, "unmounted", "backup-folder: the backup folder is not the one")
 		if left, _ := os.ReadDir(mount); len(left) > 0 || !strings.Contains(r.problems(), "mount its disk") {
 			t.Errorf("got %v under the mount point, problems %q; want nothing there and a problem", left, r.problems())
 		}
@@ -163,6 +163,7 @@ func TestRetentionShortfall(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", where, got, want)
 		}
 	}
+	r.monitor()
 	r.wantAlerts(t, "short of space", "backup-space: "+want)
 	free.Store(1 << 30)
 	testkit.WaitUntil(t, "the problems clear", func() bool { return r.problems() == "" })

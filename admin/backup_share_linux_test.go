@@ -40,8 +40,8 @@ func TestHungShare(t *testing.T) {
 		t.Errorf("got %+v; want a failed backup", run)
 	}
 	r.MustRunJob(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
-	r.RunJob(admin.JobDisk, nil)
-	r.wantAlerts(t, "hung", "backup-failed", "backup-folder: the backup folder is not responding")
+	r.monitor()
+	r.wantAlerts(t, "hung", "backup-folder: the backup folder is not responding")
 	if after := runtime.NumGoroutine(); after > before+10 {
 		t.Errorf("got %d goroutines; want about %d", after, before)
 	}

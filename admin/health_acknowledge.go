@@ -41,6 +41,8 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 		return AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", ErrNotFound, a.ID)
 	case kind == health.StoreReplaced:
 		return l.acceptStore(ctx, a)
+	case kind == health.BucketUnset:
+		return l.dismissBucket(ctx, a)
 	case kind != health.RecoveryDegraded:
 		return AcknowledgeResult{}, fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
 	}

@@ -20,7 +20,8 @@ type Probes struct {
 	Listener func(context.Context) error
 	// Log returns an error if the process's log cannot be written.
 	Log func(context.Context) error
-	// Heartbeat notifies an outside service. It is called only while the relay is healthy.
+	// Heartbeat notifies an outside service. It is not called while a condition is critical,
+	// or while no alert channel can deliver a warning.
 	Heartbeat func(context.Context) error
 }
 
@@ -51,8 +52,7 @@ func (l *Local) reportRun(run jobs.Run) {
 	if l.o.Ended != nil {
 		l.o.Ended(run)
 	}
-	rejected := wasRefused(run.Err) || errors.Is(run.Err, ErrBadRequest)
-	requesterErred := rejected && run.AskedBy != jobs.BySchedule
+	requesterErred := run.AskedBy != jobs.BySchedule && concernsOnlyRequest(run)
 	if run.Outcome == store.OutcomeCrashed || errors.Is(run.Err, jobs.ErrStopped) || requesterErred {
 		return
 	}
@@ -65,9 +65,21 @@ func (l *Local) reportRun(run jobs.Run) {
 		l.monitor.Report(health.SchedulerFailing, run.Job, run.Err)
 	case JobSweep:
 		l.monitor.Report(health.SweepFailed, "", unlessExplained(run.Err))
+		l.monitor.WakeIfChanged(health.SweepHeld.If(errors.As(run.Err, new(*relay.HeldSweepError))))
 	default:
 		l.monitor.Report(health.JobFailing, run.Job, unlessExplained(run.Err))
 	}
+}
+
+// concernsOnlyRequest reports whether a requested run was refused. The requester sees that
+// error, and any lasting cause has its own condition. A held sweep and a purge that cannot go on
+// count as failures, because their work is still to be done.
+func concernsOnlyRequest(run jobs.Run) bool {
+	if run.Job == JobPurge || errors.As(run.Err, new(*relay.HeldSweepError)) {
+		return false
+	}
+	refusals := []error{ErrBadRequest, ErrRefused, ErrNotFound, relay.ErrDetached, backupjobs.ErrGivenIdentity}
+	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(run.Err, refusal) })
 }
 
 // unlessExplained returns nil for the error of a run that found a held sweep or a full disk.
@@ -101,18 +113,19 @@ func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 
 func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 	s, err := m.runSurvey(ctx, true, checkedJobs...)
-	if err != nil {
+	if err != nil && m.o.Relay.Damaged() { // the damage may be what made the survey fail
+		return health.Survey{Found: []health.Condition{health.StoreDamaged.When(relay.DamageProblem)}}, err
+	} else if err != nil {
 		return health.Survey{}, err
 	}
 	if s.Issuer != nil && s.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way
 		s.found = slices.DeleteFunc(s.found, func(c health.Condition) bool { return c.Kind == health.IssuerUnusable })
 	}
-	peerHasProblem := func(p liveReplica) bool {
-		return !p.Self && slices.ContainsFunc(p.Conditions, func(c Condition) bool {
-			return c.Replica != "" && c.Severity != SeverityNotice && c.ID != health.HeartbeatURL.ID
-		})
+	result := health.Survey{Found: s.found, Unsettled: s.unsettled, Peers: s.listPeerConditions(), Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines}
+	for _, p := range s.live {
+		result.Replicas = append(result.Replicas, p.ID)
 	}
-	return health.Survey{Found: s.found, Leader: s.isLeader(), PeersHealthy: !slices.ContainsFunc(s.live, peerHasProblem)}, nil
+	return result, nil
 }
 
 // conditionLogEntry is the relay log entry for the beginning or the end of a condition.
@@ -127,8 +140,9 @@ type conditionLogEntry struct {
 	Until    time.Time `json:"until,omitzero"`
 }
 
-func (m monitored) Save(ctx context.Context, active []health.Condition, changes []health.Change, alerts []store.Alert) error {
-	if !m.store.IsShared() && len(changes)+len(alerts) == 0 {
+func (m monitored) Save(ctx context.Context, active []health.Condition, changes []health.Change, update *health.Update) error {
+	routine := len(changes) == 0 && update == nil
+	if !m.store.IsShared() && routine {
 		return nil
 	}
 	now, report := m.now(), m.newReport(ctx, active)
@@ -138,28 +152,43 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 			if !change.Ended.IsZero() {
 				op = "condition-end"
 			}
-			entry := conditionLogEntry{newLogHeader(op, now, Action{Actor: relayActor}), c.ID, c.Severity, c.Subject, c.Replica, change.Message(), c.Since, change.Ended}
+			entry := conditionLogEntry{newLogHeader(op, now, Action{Actor: relayActor}), c.ID, c.Severity, c.Subject, c.Replica, change.ShortText(), c.Since, change.Ended}
 			if err := storeio.AppendLog(tx, now, op, entry); err != nil {
 				return err
 			}
 		}
-		for _, a := range alerts {
-			if err := tx.AddAlert(m.signAlert(a)); err != nil {
-				return err
-			}
+		if err := m.storeAlerts(tx, update); err != nil {
+			return err
 		}
 		if !m.store.IsShared() {
 			return nil
 		}
-		if len(changes)+len(alerts) == 0 {
+		if routine {
 			storeio.MarkRoutine(tx)
 		}
 		return m.replicas.publishReport(tx, report)
 	})
 }
 
+// storeAlerts commits update, which may be nil, and stores its alerts.
+func (m monitored) storeAlerts(tx store.Tx, update *health.Update) error {
+	if update == nil {
+		return nil
+	}
+	alerts, err := update.Commit(tx)
+	if err != nil {
+		return err
+	}
+	for _, a := range alerts {
+		if err := tx.AddAlert(m.signAlert(a)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (l *Local) newReport(ctx context.Context, active []health.Condition) replicaReport {
-	report := replicaReport{Conditions: l.exportConditions(active),
+	report := replicaReport{Conditions: l.exportConditions(active), ReachesURL: l.reachesURL.Load(),
 		NeedsBucket: l.o.Offsite == nil && l.o.ReadOnlyBucket == "" && l.backups.Policy().Backup.Spec != ""}
 	if l.o.Offsite != nil {
 		report.Bucket = l.o.Offsite.Folder.URL()
@@ -177,6 +206,15 @@ func (m monitored) SendDirect(ctx context.Context, a store.Alert) (done bool) {
 	dispatcher, ok := m.o.Courier.(directDispatcher)
 	return !ok || dispatcher.SendDirect(ctx, m.signAlert(a))
 }
+
+func (m monitored) Channels(a store.Alert) []string {
+	if dispatcher, ok := m.o.Courier.(directDispatcher); ok {
+		return dispatcher.Channels(a)
+	}
+	return nil
+}
+
+func (m monitored) IsStandby() bool { return m.replicas.elector != nil && m.replicas.elector.Follows() }
 
 // signAlert names the replica that raises an alert.
 func (m monitored) signAlert(a store.Alert) store.Alert {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -55,12 +57,25 @@ func (l *Local) jobList() []jobs.Job {
 		list = append(list, jobs.Job{Name: JobJWKS, Every: time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.o.Issuer.Refresh)})
 	}
 	if l.o.Courier != nil {
-		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alerts.hasWork, Timeout: 10 * time.Minute, Do: l.alerts.checkAndSend})
+		list = append(list, jobs.Job{Name: JobAlerts, Due: l.hasAlertsToSend, Timeout: 10 * time.Minute, Do: withoutTask(l.o.Courier.Pass)})
 	}
 	if l.o.Projector != nil {
 		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: withoutTask(l.o.Projector.Pass)})
 	}
 	return list
+}
+
+// hasAlertsToSend is the Due function of the alerts job. The scheduler calls it soon after any
+// change of the store, so it also wakes the monitor for the conditions that hosts cause.
+func (l *Local) hasAlertsToSend(r store.Reader, now time.Time) (bool, error) {
+	if due, err := l.o.Courier.Due(r, now); due || err != nil {
+		return due, err
+	}
+	pending, errPending := l.o.Relay.AnyPending(r)
+	queues, errQueues := l.o.Relay.FullQueues(r)
+	l.monitor.WakeIfChanged(health.EnrolmentPending.If(pending))
+	l.monitor.WakeIfChanged(health.QueueFull.If(slices.ContainsFunc(queues, relay.QuotaUsage.NearlyFull)))
+	return false, cmp.Or(errPending, errQueues)
 }
 
 // awaitsNoRetry reports that no alert or evidence will be due before the next idle poll.
@@ -128,13 +143,12 @@ func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	alertErr := errors.Join(l.alerts.checkDisk(ctx, size), l.backups.CheckFolder(ctx))
 	detail := fmt.Sprintf("%s free, %s of data, %s of write-ahead log", display.Size(size.Free), display.Size(size.Data), display.Size(size.Log))
 	if size.Disk == 0 {
 		detail = display.Size(size.Data) + " of data; free space is unknown"
 	}
 	if size.Low {
-		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), alertErr)
+		return "", fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail)
 	}
-	return detail, alertErr
+	return detail, nil
 }

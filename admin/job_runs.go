@@ -113,7 +113,7 @@ func logJobRequest(tx store.Tx, r jobs.Run, q jobs.Request) error {
 var jobEffects = map[string]string{
 	JobHeartbeat:  "write a heartbeat and sample the statistics",
 	JobCheckpoint: "checkpoint the WAL",
-	JobDisk:       "check the free disk space and the backup folder",
+	JobDisk:       "check the free disk space",
 	JobDeny:       "update the deny list",
 	JobPurge:      "continue the purges of accounts that are in progress",
 	JobJWKS:       "fetch the issuer's keys",

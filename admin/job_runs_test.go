@@ -92,13 +92,16 @@ func TestJobsThatFail(t *testing.T) {
 	if b, err := os.ReadFile(there); string(b) != "mine" {
 		t.Errorf("got %q, %v; want the file as it was", b, err)
 	}
-	s, err := r.Status(t.Context())
-	if err != nil || !strings.Contains(strings.Join(s.Problems, "\n"), "the last backup failed: ") {
-		t.Errorf("got %q, %v; want the failed backup among the problems", s.Problems, err)
-	}
+	r.wantConditions() // only the requests were wrong
+}
+
+func TestFailedBackupIsAProblem(t *testing.T) {
+	r := newRig(t, func(o *admin.Options) { o.Store = &failingSource{o.Store, errors.New("a gremlin in /var/lib")} })
+	r.RunJob(admin.JobBackup, nil)
+	testkit.Contains(t, "the problems", r.problems(), "the last backup failed: ")
 	// /readyz is public, so it reports the failures without paths.
-	if got := r.Problems(t.Context()); !slices.Equal(got, []string{"the last backup failed", "the last drill failed"}) {
-		t.Errorf("for anyone: got %q; want both failures and no detail", got)
+	if got := r.Problems(t.Context()); !slices.Equal(got, []string{"the last backup failed"}) {
+		t.Errorf("for anyone: got %q; want the failure without its detail", got)
 	}
 }
 

@@ -30,7 +30,6 @@ func (l *Local) Started(ctx context.Context) error {
 	l.syncOrigin(ctx)
 	l.syncAuthority(ctx)
 	l.backups.RecordEncryption(ctx)
-	l.warnIfBucketUnset(ctx)
 	if l.store.IsShared() {
 		if l.o.Offsite == nil && l.o.BackupSchedule != "" {
 			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")

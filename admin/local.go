@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -50,6 +49,11 @@ type Options struct {
 	Offsite *Offsite
 	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
 	ReadOnlyBucket string
+	// RestoreIfEmpty is set if the relay is meant to restore itself from a bucket.
+	RestoreIfEmpty bool
+	// Rehearsal is set if the caller has turned the alerts and the heartbeat off, because the
+	// relay may be a copy with production's settings.
+	Rehearsal bool
 	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
 	// older than a shared store, the relay refuses hosts until the operator decides.
 	StoreTraces []StoreTrace
@@ -63,6 +67,8 @@ type Options struct {
 	BackupSchedule, DrillSchedule string
 	// PublicURL is where hosts reach the relay, without a trailing slash, or "" if unknown.
 	PublicURL string
+	// CheckPublicURL makes RunJobs request PublicURL regularly, and report if it stops working.
+	CheckPublicURL bool
 	// InviteLinks makes the CLI print an invite as a link even when its output is not a terminal.
 	InviteLinks bool
 	// Hosted is set if hosts enrol with account tokens, so that their sessions end.
@@ -102,6 +108,8 @@ type Options struct {
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
 	// or returns "". It is nil without TLS.
 	CertificateProblem func() string
+	// CertificateInvalid reports whether that problem keeps hosts from connecting. It may be nil.
+	CertificateInvalid func() bool
 	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
 	// Public health checks never show it. It is nil unless this process serves the relay.
 	EnrolmentProblem func() string
@@ -132,7 +140,6 @@ type Local struct {
 	jobs     *jobs.Runner
 	backups  *backupjobs.Manager
 	replicas *replicaSet
-	alerts   *alertChecker
 	issuer   *issuerSync
 	monitor  *health.Monitor
 	origin   originCheck
@@ -140,6 +147,7 @@ type Local struct {
 	statusCall fault.Single[Status] // shared by concurrent calls of Conditions
 
 	backupWarning atomic.Value // a string
+	reachesURL    atomic.Bool  // see replicaReport
 }
 
 // NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do
@@ -157,20 +165,18 @@ func NewLocal(o Options) (l *Local, err error) {
 		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
 		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
 		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
-		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity,
+		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
 		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
 			states, err := l.jobs.States(ctx)
 			return Status{Jobs: states}.Job(JobBackup), err
 		},
 	})
-	l.alerts = &alertChecker{o: o, store: l.store, policy: l.backups.Policy}
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
 		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
-		Recorded: func(tx store.Tx, run jobs.Run, err error) error {
-			return errors.Join(l.backups.RecordRun(tx, run), l.alerts.alertOnFailedRun(tx, run, err))
-		},
+		Refused:  concernsOnlyRequest,
+		Recorded: func(tx store.Tx, run jobs.Run, _ error) error { return l.backups.RecordRun(tx, run) },
 		Jumped: func(ctx context.Context, by time.Duration) {
 			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
 			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
@@ -212,10 +218,13 @@ func (l *Local) RunJobs(ctx context.Context) error {
 	group.Go(func() { l.backups.Run(ctx) })
 	group.Go(func() { l.monitor.Run(ctx) })
 	group.Go(func() { l.followOrigin(ctx) })
+	group.Go(func() { l.followPublicURL(ctx) })
 	group.Go(func() { l.followAuthority(ctx) })
 	group.Go(func() { l.backfillApprovals(ctx) })
 	if elector := l.replicas.elector; elector != nil {
 		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
+	} else {
+		group.Go(func() { l.followUpDeliveries(ctx) })
 	}
 	defer group.Wait()
 	defer stop()
@@ -228,7 +237,8 @@ func (l *Local) runAsLeader(ctx context.Context) {
 	l.backups.BeginTerm()
 	l.monitor.Wake()
 	defer l.monitor.EndAll(health.JobFailing, health.SweepFailed, health.SchedulerFailing, health.TaskFailing) // the next leader retries them
-	group.Go(func() { l.backups.SyncBucket(ctx) })
+	group.Go(func() { l.backups.Lead(ctx) })
+	group.Go(func() { l.followUpDeliveries(ctx) })
 	l.jobs.Lead(ctx, func() bool { return l.replicas.elector.Steady(ctx) })
 	group.Wait()
 }

@@ -13,16 +13,32 @@ func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Clock.Advance(59 * time.Minute)
-	r.RunJob(admin.JobAlerts, nil)
+	r.monitor()
 	r.wantAlerts(t, "within the hour")
 	r.Clock.Advance(time.Minute)
-	r.RunJob(admin.JobAlerts, nil)
+	r.monitor()
 	r.wantAlerts(t, "after an hour", "maintenance: maintenance mode has refused new mail for over an hour")
 }
 
 func TestCertificateProblemAlertsOnce(t *testing.T) {
 	r := newRig(t, withIdleDispatcher, withoutSchedules, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
-	r.RunJob(admin.JobAlerts, nil)
-	r.RunJob(admin.JobAlerts, nil)
+	r.monitor()
+	r.monitor()
 	r.wantAlerts(t, "two checks", "certificate: it expires")
+}
+
+// A certificate that expires after its warning alerts again, because hosts are now refused.
+func TestExpiredCertificateIsCritical(t *testing.T) {
+	problem := "it expires"
+	r := newRig(t, withoutSchedules, func(o *admin.Options) {
+		o.CertificateProblem = func() string { return problem }
+		o.CertificateInvalid = func() bool { return problem == "it expired" }
+	})
+	r.monitor()
+	problem = "it expired"
+	r.monitor()
+	r.wantConditions("certificate-invalid")
+	problem = ""
+	r.monitor()
+	r.wantAlerts(t, "from the warning to the renewal", "certificate: it expires", "certificate: it expired", "resolved certificate")
 }

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,7 +30,7 @@ func TestQueueFullAlert(t *testing.T) {
 	check := func(what string, problem bool, alerts ...string) {
 		t.Helper()
 		r.Clock.Advance(time.Second)
-		r.RunJob(admin.JobAlerts, nil)
+		r.monitor()
 		r.wantAlerts(t, what, alerts...)
 		s, err := r.Status(t.Context())
 		if got := strings.Contains(strings.Join(s.Problems, " "), "admin quotas"); err != nil || got != problem {
@@ -59,7 +60,7 @@ func TestQueueFullAlert(t *testing.T) {
 	r.Clock.Advance(24 * time.Hour)
 	check("a day later", true, first)
 	limit("h0", 12)
-	check("drained", false)
+	check("drained", false, "resolved queue-full")
 	limit("h0", 8)
 	check("full", true, "queue-full: host h0 ("+key("h0").Fingerprint()+") is full and rejects mail: 8 of 8 items")
 	limit("h1", 10)
@@ -70,6 +71,37 @@ func TestQueueFullAlert(t *testing.T) {
 	check("twelve more", true, "queue-full: host h10 ")
 	limit("h14", 8)
 	check("one more than are remembered", true)
+}
+
+// The queue of a host that is off fills up. It alerts once a day, and never stops the heartbeat,
+// although this relay has no alert channel.
+func TestHostThatIsOffForAWeek(t *testing.T) {
+	t.Parallel()
+	heartbeats := 0
+	r := newRig(t, withoutSchedules, func(o *admin.Options) {
+		o.Probes.Heartbeat = func(context.Context) error { heartbeats++; return nil }
+	})
+	r.enrol("laptop")
+	r.setQuota(relay.QuotaSubject{Host: key("laptop")}, 7*24)
+	for hour := range 7 * 24 {
+		r.Update(func(tx store.Tx) error {
+			_, err := put(tx, "laptop", fmt.Sprint(hour), "sender", r.Now())
+			return err
+		})
+		before := heartbeats
+		r.monitorFor(time.Hour)
+		if heartbeats == before {
+			t.Fatalf("got no heartbeat in hour %d", hour)
+		}
+	}
+	r.wantAlerts(t, "from 80% on the sixth day", "queue-full", "queue-full")
+	r.Update(func(tx store.Tx) error {
+		_, err := tx.AckThrough(key("laptop"), testkit.Must(tx.Head(key("laptop"))))
+		return err
+	})
+	r.monitor()
+	r.wantAlerts(t, "once it is back", "resolved queue-full")
+	r.wantConditions()
 }
 
 func TestQuotasListAndWarnings(t *testing.T) {

@@ -23,11 +23,11 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 		{"off", "", "", 30 * 24 * time.Hour, nil},
 		{"just turned on", "@daily", "", 20 * time.Minute, nil},
 		{"reloaded unchanged", "@daily", "", 20 * time.Minute, []string{"backup-overdue"}},
-		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue"}},
+		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue", "resolved backup-overdue"}},
 	} {
 		testkit.NoError(t, r.SetBackupPolicy(step.backup, step.drill, 2))
 		r.Clock.Advance(step.wait)
-		r.RunJob(admin.JobAlerts, nil)
+		r.monitor()
 		r.wantAlerts(t, step.name, step.alerts...)
 	}
 }

@@ -39,6 +39,7 @@ type replicaReport struct {
 	SettingsSince time.Time         `json:"settings_since"`
 	NeedsBucket   bool              `json:"needs_bucket,omitempty"` // it takes backups, and has no bucket
 	Bucket        string            `json:"bucket,omitempty"`       // the URL of its folder in the bucket
+	ReachesURL    bool              `json:"reaches_url,omitempty"`  // its last probe of the public URL succeeded
 	Backup        *backup.Manifest  `json:"backup,omitempty"`       // the newest verified one in its folder
 }
 
@@ -234,6 +235,23 @@ func (s *survey) listConditions() []Condition {
 			} else if i < 0 && s.l.o.Offsite == nil && strings.HasPrefix(c.ID, "bucket-") { // this process cannot check it
 				list = append(list, c)
 			}
+		}
+	}
+	return list
+}
+
+// listPeerConditions returns the conditions that other replicas report of themselves.
+func (s *survey) listPeerConditions() (list []health.Condition) {
+	for _, p := range s.live {
+		for _, c := range p.Conditions {
+			if p.Self || c.Replica == "" {
+				continue
+			}
+			kind := health.Lookup(c.ID)
+			if kind.ID != c.ID { // it is from a later release
+				kind = &health.Kind{ID: c.ID, Severity: health.Severity(c.Severity)}
+			}
+			list = append(list, health.Condition{Kind: kind, Subject: c.Subject, Cause: c.Cause, Since: c.Since})
 		}
 	}
 	return list

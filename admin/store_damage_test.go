@@ -55,9 +55,9 @@ func TestDamagedPageShowsInStatusAndAlerts(t *testing.T) {
 	})
 	defer testdb.Damage(t, r.SQLite, invert) // for the check at the end of the test
 	r.RunJob(admin.JobBackup, nil)
-	r.RunJob(admin.JobAlerts, nil)
-	r.RunJob(admin.JobAlerts, nil)
-	r.wantAlerts(t, "damage", "backup-failed", "store-damaged: "+relay.DamageProblem)
+	r.monitor()
+	r.monitor()
+	r.wantAlerts(t, "damage", "store-damaged: "+relay.DamageProblem)
 	s, err := r.Status(t.Context())
 	if err != nil || !slices.Contains(s.Problems, relay.DamageProblem) || !slices.Contains(s.PublicProblems(), relay.DamageProblem) {
 		t.Errorf("got %q, %v; want the damage listed", s.Problems, err)

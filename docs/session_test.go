@@ -105,6 +105,7 @@ func newSession(t *testing.T) *session {
 		"PATH=" + stubs + string(os.PathListSeparator) + os.Getenv("PATH"),
 		"HOME=" + filepath.Join(dir, "home"), "TMPDIR=" + filepath.Join(dir, "tmp"), "LC_ALL=C",
 		"MBX_RELAY_PORT=" + port[0],
+		"MBX_RELAY_CHECK_PUBLIC_URL=false", // the examples' URLs are not on loopback
 		"DOCS_BINARY=" + testkit.Program(t), "DOCS_ROOT=" + dir, "DOCS_TREE=" + tree, "DOCS_STUBS=" + stubs,
 		"DOCS_STATE=" + filepath.Join(dir, "state"), "DOCS_SQL=" + os.Args[0], "DOCS_PORT=" + port[0], "DOCS_HOSTED_PORT=" + port[2], "DOCS_LAN_PORT=" + port[3],
 	}

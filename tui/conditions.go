@@ -68,6 +68,7 @@ func describeCondition(c admin.Condition) openMsg {
 var acknowledgeWarnings = map[string]string{
 	"recovery-degraded": "This ends the condition. First check the revocations and blocks in Hosts (3).",
 	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
+	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",
 }
 
 func acknowledgeDialog(p pane, rows []admin.Condition) dialog {
@@ -103,7 +104,7 @@ func screenFor(c admin.Condition) openMsg {
 		return openMsg{newRuns, job, "enter shows a run; fix the cause, then n runs the " + job + " again"}
 	case "job-failing":
 		return openMsg{newRuns, c.Subject, "enter shows a run; fix the cause, then n runs the job again"}
-	case "backup-overdue", "backup-missing", "bucket-backup-missing":
+	case "backup-overdue", "backup-missing", "backup-recipient-changed", "bucket-backup-missing":
 		return openMsg{backups, "", "b takes a backup now"}
 	case "backup-bad", "bucket-backup-damaged":
 		return openMsg{backups, "", "v verifies a backup again; b takes another"}
@@ -117,7 +118,7 @@ func screenFor(c admin.Condition) openMsg {
 		return openMsg{pending, relay.StateUnreviewed, "a approves a host; to revoke it, use Hosts (3)"}
 	case "alert-channel-failing":
 		return openMsg{newAlerts, c.Subject, "repair the channel, then t tests it"}
-	case "alerts-unresolved":
+	case "alerts-unresolved", "alerts-to-review":
 		return openMsg{quarantine, kindAlert, "a marks an alert as delivered; s resends it"}
 	case "evidence-poison":
 		return openMsg{quarantine, kindEvent, "fix the cause, then s resends an event"}
@@ -125,7 +126,7 @@ func screenFor(c admin.Condition) openMsg {
 		return openMsg{quarantine, "", "A marks all; l releases and x discards held items"}
 	case "purge-stuck":
 		return openMsg{newAccounts, "", c.Next}
-	case "no-leader", "replica-mismatch", "replica-not-reporting", "clock-skew":
+	case "no-leader", "replica-mismatch", "replica-not-reporting", "clock-skew", "clock-wrong":
 		return openMsg{newReplicas, "", c.Next}
 	}
 	return describeCondition(c)

@@ -161,6 +161,7 @@ func (s *sandbox) startIssuer() server {
 // startHosted runs a relay that requires tokens from issuer.
 func (s *sandbox) startHosted(issuer server) server {
 	s.env = append(s.env, "MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL="+audience, "MBX_RELAY_ISSUER="+issuer.url())
+	s.env = append(s.env, "HTTPS_PROXY="+issuer.url()) // keeps the probe of the public URL on loopback
 	return s.startRelay()
 }
 

@@ -78,6 +78,12 @@ func (p *Pair) Problem() string {
 	return ""
 }
 
+// Invalid reports whether the certificate has expired or is not valid yet.
+func (p *Pair) Invalid() bool {
+	leaf, now := p.currentCert().Leaf, p.now()
+	return now.After(leaf.NotAfter) || now.Before(leaf.NotBefore)
+}
+
 // maxWarning limits how early Problem reports a long-lived certificate.
 const maxWarning = 14 * 24 * time.Hour
 

@@ -39,7 +39,7 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
 	defer func() {
 		manifest, _ := o.result.(backup.Manifest) // zero after a failure
-		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At})
+		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At, plain: a.Plain})
 	}()
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
 	if m.bucket == nil {

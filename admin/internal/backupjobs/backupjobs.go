@@ -24,6 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -57,6 +58,10 @@ type Options struct {
 	Leader                  *leader.Elector // nil unless the store is shared
 	Started                 time.Time       // when this process started
 	Serving                 *atomic.Bool    // false in a command that has opened a stopped relay's store
+	// NeedsIdentity is set if the relay is meant to restore itself, and so needs an age identity.
+	NeedsIdentity bool
+	// Changed is called after each sync of the bucket, which may have changed its conditions.
+	Changed func()
 	// BackupState returns the state of JobBackup.
 	BackupState func(context.Context) (*jobs.State, error)
 	// RecoveryDegraded reports whether a degraded recovery is waiting to be acknowledged.
@@ -84,15 +89,25 @@ func New(o Options) *Manager {
 }
 
 // Run does the background work until ctx ends. With a shared store, the leader must also
-// call [Manager.SyncBucket].
+// call [Manager.Lead].
 func (m *Manager) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { m.folder.checkAtStart(ctx) })
 	if m.Leader == nil {
 		group.Go(func() { m.folder.guardSpace(ctx) })
-		group.Go(func() { m.SyncBucket(ctx) })
+		group.Go(func() { m.Lead(ctx) })
 	}
 	group.Wait()
+}
+
+// Lead does the background work that only one process of a store may do, until ctx ends.
+func (m *Manager) Lead(ctx context.Context) {
+	if err := m.followRecipients(ctx); ctx.Err() == nil {
+		fault.Task(m.Log, "check whether the age recipient has changed", err)
+	}
+	if m.bucket != nil {
+		m.bucket.keepInSync(ctx)
+	}
 }
 
 // Begin removes temporary files and tests the backup folder; see admin.Local.Begin.
@@ -100,9 +115,6 @@ func (m *Manager) Begin() { m.folder.beginCleanup() }
 
 // Close waits briefly for the work that Begin started.
 func (m *Manager) Close() { m.folder.awaitCleanup(m.FolderTimeout) }
-
-// CheckFolder logs and alerts if the backup folder is unusable or short of space.
-func (m *Manager) CheckFolder(ctx context.Context) error { return m.folder.checkHealth(ctx) }
 
 // Outcome is the result of a job. Jobs return it instead of writing to their task,
 // because a job that hangs is abandoned and may finish later.

@@ -37,8 +37,11 @@ type BucketStatus struct {
 const (
 	offsitePoll  = time.Second
 	offsiteAudit = time.Hour
-	maxLag       = 10 * time.Second
-	checkInPause = 5 * time.Second // keeps two relays from triggering each other's check-ins endlessly
+	// idleListEvery is how often the bucket is listed while no other relay uses it. Providers
+	// bill each listing. It must be less than the time for which a silent rival is reported.
+	idleListEvery = time.Minute
+	maxLag        = 10 * time.Second
+	checkInPause  = 5 * time.Second // keeps two relays from triggering each other's check-ins endlessly
 )
 
 // bucket keeps the off-site backups and the revocation record current.
@@ -71,14 +74,6 @@ func (b *bucket) requestAudit() {
 	select {
 	case b.wake <- struct{}{}:
 	default:
-	}
-}
-
-// SyncBucket keeps the revocation record in the bucket current until ctx ends. It returns
-// at once if there is no bucket.
-func (m *Manager) SyncBucket(ctx context.Context) {
-	if m.bucket != nil {
-		m.bucket.keepInSync(ctx)
 	}
 }
 
@@ -115,7 +110,8 @@ func (b *bucket) keepInSync(ctx context.Context) {
 		if failures == 0 && now.Before(auditAt) {
 			due := false
 			if !now.Before(watchAt) {
-				watchAt, due = now.Add(offsite.PollEvery), b.pollForRivals(ctx)
+				due = b.pollForRivals(ctx)
+				watchAt = now.Add(b.listInterval())
 			}
 			if due || b.needsCheckIn(now.Sub(checkedAt)) {
 				auditAt = now
@@ -138,7 +134,7 @@ func (b *bucket) keepInSync(ctx context.Context) {
 				retryAt = time.Now().Add(backoff.Double(time.Second, 4*time.Second, failures-1))
 				auditAt = time.Now().Add(backoff.Double(time.Second, 15*time.Second, failures-1))
 			} else if audit {
-				auditAt, watchAt, checkedAt = now.Add(offsiteAudit), now.Add(offsite.PollEvery), now
+				auditAt, watchAt, checkedAt = now.Add(offsiteAudit), now.Add(b.listInterval()), now
 			}
 		}
 		select {
@@ -228,8 +224,7 @@ func (b *bucket) requestBackup(ctx context.Context, why string) error {
 	return b.Store.Update(ctx, func(tx store.Tx) error { return jobs.MarkDue(tx, JobBackup, why) })
 }
 
-// noteSync records the result of a sync, raises or clears the alert, and returns the
-// number of failures in a row.
+// noteSync records the result of a sync, and returns the number of failures in a row.
 func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	b.mu.Lock()
 	recovered := err == nil && b.failures > 0
@@ -255,9 +250,7 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	if retryUpload {
 		noteErr = errors.Join(noteErr, b.requestBackup(ctx, "the bucket is available again"))
 	}
-	if noteErr == nil && failures != 1 { // one failure is not worth an alert
-		noteErr = b.raiseAlerts(ctx, v.listConditions())
-	}
+	b.Changed()
 	if ctx.Err() == nil {
 		fault.Task(b.Log, "record the state of the bucket", noteErr)
 	}

@@ -128,6 +128,16 @@ func (b *bucket) pollForRivals(ctx context.Context) (audit bool) {
 	return err != nil || b.rivalRunning
 }
 
+// listInterval returns how long to wait before the next pollForRivals.
+func (b *bucket) listInterval() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.rivalRunning {
+		return offsite.PollEvery
+	}
+	return idleListEvery
+}
+
 // logConflict logs a conflict when it begins, changes or ends.
 func (b *bucket) logConflict(v bucketView) {
 	b.mu.Lock()

@@ -21,7 +21,6 @@ type bucketView struct {
 	suspicion    string // see relay.AwaitingMerge
 	mergeLate    bool   // this process has known of the suspicion for over maxLag
 	earlierStore bool   // the bucket has backups only of another store with this key
-	wrongID      bool   // see Options.WrongIdentity
 	damaged      bool   // this store's newest backup is not good
 	rival        offsite.Conflict
 	conflict     string // describes rival, or is empty
@@ -58,7 +57,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	v.BucketStatus, v.damaged, v.missing = newBucketStatus(b.Bucket.URL(), listing, sync, change, now), contents.Damaged, sync.Missing
 	v.late = change.Count > 0 && min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag
-	v.wrongID, v.conflict = b.WrongIdentity, conflictText(state, now)
+	v.conflict = conflictText(state, now)
 	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil
 }
@@ -74,8 +73,8 @@ func (b *bucket) timeWaited(epoch string, now time.Time) time.Duration {
 	return now.Sub(b.waitSince).Abs()
 }
 
-// listConditions returns one entry for each condition that has its own alert, also if it is
-// absent. The alerts contain no addresses.
+// listConditions returns the conditions of the bucket, some of which may be absent. Their
+// alerts contain no addresses.
 func (v bucketView) listConditions() []health.Condition {
 	const seeStatus = "; see: agentmbx relay status"
 	when := func(present bool, kind *health.Kind, text, private, alertOnly string) health.Condition {
@@ -90,7 +89,8 @@ func (v bucketView) listConditions() []health.Condition {
 	mergeStuck := v.Error != "" || v.mergeLate
 	waiting := v.suspicion != "" && mergeStuck
 	if waiting {
-		ahead = "hosts are refused until the bucket's revocations are merged: the store may lack some, because " + v.suspicion
+		ahead = "hosts are refused until the bucket's revocations are merged: the store may lack some, because " + v.suspicion +
+			"; repair the bucket, or unset MBX_BACKUP_URL to serve without them"
 	}
 	return []health.Condition{
 		when(v.Error != "", health.BucketFailing, health.BucketFailing.Summary, ": "+v.Error, seeStatus),
@@ -98,7 +98,6 @@ func (v bucketView) listConditions() []health.Condition {
 		when(v.missing > 0 || waiting, health.BucketAhead, ahead, "", ""),
 		when(v.conflict != "", health.BucketConflict, v.conflict, "", ""),
 		health.BucketEarlierStore.If(v.earlierStore),
-		health.BucketIdentity.If(v.wrongID),
 		health.BucketDamaged.If(v.damaged),
 	}
 }

@@ -1,7 +1,6 @@
 package backupjobs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,6 +76,9 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 	if remote {
 		r, err = m.drillOffsite(ctx, a.File, opts)
 	}
+	if newestInBucket && errors.Is(err, fs.ErrNotExist) && t.AskedBy != jobs.BySchedule {
+		return o, fmt.Errorf("%w: %w", errkind.ErrNotFound, err)
+	}
 	awaitsFirstUpload := errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule
 	if !remote || awaitsFirstUpload {
 		r, err = m.drillLocal(ctx, t, a.File, opts)
@@ -89,7 +91,12 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 		return o, err
 	}
 	if !r.Passed {
-		return o, fmt.Errorf("%w: the drill of %s failed: %s", errkind.ErrUnhealthy, filepath.Base(r.File), r.FirstFault())
+		err := fmt.Errorf("%w: the drill of %s failed: %s", errkind.ErrUnhealthy, filepath.Base(r.File), r.FirstFault())
+		givenIdentity := a.Identity != "" || len(t.Secret) > 0
+		if givenIdentity && len(m.Folder.Recipients) > 0 && !backup.Decrypts(ids, m.Folder.Recipients) {
+			err = fmt.Errorf("%w; %w for this relay's backups", err, ErrGivenIdentity)
+		}
+		return o, err
 	}
 	o.detail = fmt.Sprintf("%s: %d checks passed, restored in %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO)
 	if r.Source == drill.FromOffsiteHash {
@@ -137,14 +144,24 @@ func (m *Manager) chooseDrillFile(ctx context.Context, t *jobs.Task, canDecrypt 
 	return "", "", fmt.Errorf("%w: there is no verified backup to drill in %s: take one first with agentmbx relay backup", errkind.ErrNotFound, m.Folder.Dir)
 }
 
+// ErrGivenIdentity means that the identity which a request sent or named is unreadable or wrong.
+var ErrGivenIdentity = errors.New("cannot use the given identity")
+
 // readIdentities returns the identities that decrypt a backup: those sent with the request,
 // those in file, or the configured ones. They are read only now, so mail never depends on them.
-func (m *Manager) readIdentities(t *jobs.Task, file string) ([]age.Identity, error) {
-	if len(t.Secret) > 0 {
-		return backup.ParseIdentities(file, t.Secret)
-	}
-	if file = cmp.Or(file, m.IdentityFile); file == "" {
+func (m *Manager) readIdentities(t *jobs.Task, file string) (ids []age.Identity, err error) {
+	switch {
+	case len(t.Secret) > 0:
+		ids, err = backup.ParseIdentities(file, t.Secret)
+	case file != "":
+		ids, err = backup.ReadIdentities(file)
+	case m.IdentityFile != "":
+		return backup.ReadIdentities(m.IdentityFile)
+	default:
 		return m.Identities, nil
 	}
-	return backup.ReadIdentities(file)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrGivenIdentity, err)
+	}
+	return ids, nil
 }

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/alerting"
-	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -72,10 +70,6 @@ func (e *env) now() time.Time { return storeio.Time(e.Now()) }
 
 // isLeader reports whether ctx belongs to the one process that does the store's background work.
 func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }
-
-func (e *env) raiseAlerts(ctx context.Context, list []health.Condition) error {
-	return alerting.Raise(ctx, e.Store, e.now(), alerting.Known(list...))
-}
 
 func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
 	s, ok := e.Source.(interface {

@@ -20,7 +20,7 @@ func failedBackups(list []backup.Entry) (found []health.Condition) {
 		superseded := good != nil && good.Receipt.At.After(e.FailedAt)
 		if !e.FailedAt.IsZero() && !superseded {
 			name := filepath.Base(e.Path)
-			c := health.BackupBad.When(fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", name))
+			c := health.BackupBad.When(fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify FILE, or run: agentmbx relay backup", name))
 			c.Subject = name
 			found = append(found, c)
 		}

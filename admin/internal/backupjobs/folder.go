@@ -54,7 +54,6 @@ type folder struct {
 	scan    *folderScan // nil while none runs
 	cleanup *folderScan // the scan that beginCleanup started
 	view    folderView
-	logged  string // the last problem written to the log
 }
 
 func (f *folder) acquire(ctx context.Context) error {
@@ -249,12 +248,11 @@ func (f *folder) checkReady(ctx context.Context) error {
 	return cmp.Or(v.err, v.unwritable)
 }
 
-// listConditions returns the condition of the folder, followed by that of its space if that
-// is known. Either may be absent.
-func (f *folder) listConditions(v folderView) []health.Condition {
+// checkCondition returns what is wrong with the folder or its space. It may be absent.
+func (f *folder) checkCondition(v folderView) health.Condition {
 	err := cmp.Or(v.err, v.unwritable)
 	if err == nil {
-		return []health.Condition{health.BackupFolder.If(false), health.BackupSpace.When(f.shortfallProblem(v.shortfall))}
+		return health.BackupSpace.When(f.shortfallProblem(v.shortfall))
 	}
 	why := "cannot be used"
 	for _, known := range []error{safefile.ErrNotResponding, backup.ErrFolderGone} {
@@ -264,46 +262,13 @@ func (f *folder) listConditions(v folderView) []health.Condition {
 	}
 	c := health.BackupFolder.When(err.Error())
 	c.AlertText = "the backup folder " + why + ", so backups will fail; see: agentmbx relay status"
-	return []health.Condition{c}
+	return c
 }
 
-// checkHealth logs and alerts when the folder becomes unusable or short of space.
-func (f *folder) checkHealth(ctx context.Context) error {
-	v := f.scanNow(ctx, jobTimeouts*f.FolderTimeout)
-	if ctx.Err() != nil {
-		return nil
-	}
-	conditions := f.listConditions(v)
-	f.logProblem(conditions[0].Cause)
-	if !f.isLeader(ctx) { // each replica has its own folder, and would clear the others' alerts
-		return nil
-	}
-	return f.raiseAlerts(ctx, conditions)
-}
-
-// logProblem logs when the folder's problem changes; "" means none.
-func (f *folder) logProblem(problem string) {
-	f.mu.Lock()
-	before := f.logged
-	f.logged = problem
-	f.mu.Unlock()
-	if problem == before {
-		return
-	}
-	if problem == "" {
-		f.Log.Info("the backup folder is usable again", "dir", f.Folder.Dir)
-	} else {
-		f.Log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
-	}
-}
-
-// checkAtStart reports the state of the folder when the relay starts.
+// checkAtStart scans the folder when the relay starts, and forgets any previous folder.
 func (f *folder) checkAtStart(ctx context.Context) {
-	if v := f.scanNow(ctx, f.FolderTimeout); v.err != nil && ctx.Err() == nil {
-		f.logProblem(v.err.Error())
-	}
+	f.scanNow(ctx, f.FolderTimeout)
 	if err := f.Folder.ForgetOthers(); err != nil { // the setting has changed
 		f.Log.Warn("cannot remove the record of a previous backup folder; will retry at the next start", "err", err)
 	}
-	_ = f.checkHealth(ctx) // the disk job repeats it, and reports errors
 }

@@ -23,8 +23,8 @@ func (f *folder) runExclusive(ctx context.Context, job func(context.Context) (Ou
 		defer f.release()
 		return job(ctx)
 	})
-	if err == nil { // a failure has its own alert
-		_ = f.checkHealth(ctx) // the disk job repeats it, and reports errors
+	if err == nil { // the job has changed the folder
+		f.scanNow(ctx, jobTimeouts*f.FolderTimeout)
 	}
 	return o, err
 }

@@ -29,7 +29,7 @@ func (m *Manager) FolderStatus(ctx context.Context, scan bool) FolderStatus {
 	if scan {
 		v = m.folder.scanNow(ctx, m.FolderTimeout)
 	}
-	return FolderStatus{v.list, v.listed, health.OnlyActive(append(m.folder.listConditions(v), failedBackups(v.list)...))}
+	return FolderStatus{v.list, v.listed, health.OnlyActive(append(failedBackups(v.list), m.folder.checkCondition(v)))}
 }
 
 // NewestVerified returns the first verified backup in list, or nil.

@@ -79,7 +79,7 @@ func (f *folder) freeForMail(ctx context.Context, reusable int64) bool {
 		return len(done) > 0, nil
 	})
 	if removed {
-		_ = f.checkHealth(ctx) // the disk job repeats it, and reports errors
+		f.scanNow(ctx, jobTimeouts*f.FolderTimeout) // so that status shows the change
 	}
 	return removed
 }

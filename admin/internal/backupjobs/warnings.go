@@ -24,6 +24,8 @@ type LastBackup struct {
 	Warned bool `json:"warned"` // a step after the backup failed
 	// TakenAt is the time in the backup's manifest. It is zero if an earlier release took it.
 	TakenAt time.Time `json:"taken_at,omitzero"`
+
+	plain bool // the request turned encryption off; not stored
 }
 
 // CoveredBy reports whether e, which may be nil, is that backup or a newer one.
@@ -57,6 +59,11 @@ func (m *Manager) RecordRun(tx store.Tx, run jobs.Run) error {
 	last := m.last.Load()
 	if run.Job != JobBackup || run.Outcome != store.OutcomeOK || last == nil {
 		return nil
+	}
+	if !last.plain {
+		if err := m.saveRecipients(tx); err != nil {
+			return err
+		}
 	}
 	return storeio.SetStateJSON(tx, warningsState, lastBackupRecord{run.ID, run.StartedAt, *last})
 }

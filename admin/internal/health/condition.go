@@ -1,8 +1,9 @@
 // Package health is the registry of everything that can be wrong with a relay.
 //
 // A [Kind] declares a condition. A [Registry] holds the conditions that are active in this
-// process, and a [Monitor] keeps it current, records its changes and sends its alerts. The
-// status, /readyz, the metrics, the TUI and the runbook all derive from these.
+// process, and a [Monitor] keeps it current and records its changes. The status, /readyz, the
+// metrics, the TUI and the runbook all derive from these. Checks only return conditions: the
+// Monitor alone raises and resolves their alerts, and keeps the open ones in a [Ledger].
 //
 // A condition is either found or reported. A check finds it in the relay's state, and it
 // ends when the check no longer finds it. Or an operation reports an error, and the
@@ -13,7 +14,10 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Severity says how urgent a condition is.
@@ -38,7 +42,7 @@ type Kind struct {
 	// Shared means that every replica finds the same condition, so only the leader records
 	// it and alerts.
 	Shared bool
-	// FollowsStore means that a failing store can cause it. It is then part of StoreFailing.
+	// FollowsStore means that a failing, full or damaged store can cause it.
 	FollowsStore bool
 	// BlocksAlerts means that stored alerts may not be sent while it lasts.
 	BlocksAlerts bool
@@ -46,22 +50,40 @@ type Kind struct {
 	// operations that nothing may try again.
 	Expires time.Duration
 
+	// HostCaused means that one enrolled host can cause it, so it never stops the heartbeat.
+	HostCaused bool
+
 	// Alert is the kind of its alert. The default is "failing" for a critical condition and
-	// "degraded" for any other.
+	// "degraded" for any other, with the condition's ID at the start of the subject.
 	Alert string
-	// OwnAlert means that the check which finds it raises the alert, at a time of its own
-	// choice and with AlertSubject as the subject. Otherwise the Monitor does.
-	OwnAlert     bool
+	// AlertSubject replaces the condition's subject in an alert that is not of those two kinds.
 	AlertSubject string
+	// AlertAfter is how long it lasts before it alerts. The default is 10 seconds.
+	AlertAfter time.Duration
+	// Retried means that its operation runs again by itself, so only a second failure alerts.
+	Retried bool
 }
+
+// The default kinds of alert.
+const (
+	alertFailing  = "failing"
+	alertDegraded = "degraded"
+)
+
+// Values of Kind.AlertAfter.
+const (
+	promptly   = 2 * time.Second // for a condition that does not pass by itself
+	alertDelay = 10 * time.Second
+	afterRetry = 90 * time.Second // for the failure of a call that is repeated within a minute
+)
 
 var kinds []*Kind
 
 func declare(k Kind) *Kind {
 	if k.Severity == Critical {
-		k.Alert = cmp.Or(k.Alert, "failing")
+		k.Alert = cmp.Or(k.Alert, alertFailing)
 	}
-	k.Alert = cmp.Or(k.Alert, "degraded")
+	k.Alert, k.AlertAfter = cmp.Or(k.Alert, alertDegraded), cmp.Or(k.AlertAfter, alertDelay)
 	kinds = append(kinds, &k)
 	return &k
 }
@@ -84,9 +106,11 @@ type Condition struct {
 	Cause   string    // what is wrong; "" if the condition is absent
 	Since   time.Time // when it began; a check that does not know leaves it zero
 
-	// AlertText replaces the text of the alert, for a cause that must stay on the machine.
+	// AlertText replaces the text of the alert, as for a cause that must stay on the machine.
 	AlertText string
-	// RepeatAt replaces the daily repeat of an own alert: it repeats if the last was earlier.
+	// AlertAt delays the alert until that time, if it is later than Kind.AlertAfter allows.
+	AlertAt time.Time
+	// RepeatAt replaces the daily repeat of the alert: it repeats if the last was earlier.
 	RepeatAt time.Time
 
 	lacksNext bool // Cause does not say what to do
@@ -129,11 +153,25 @@ func (c Condition) Text() string {
 // folders matches the folders of an absolute path.
 var folders = regexp.MustCompile(`(^|[\s"'(=])/([^\s/]+/)*`)
 
-// Message returns the text of the condition's alert. Alerts leave the machine, so they name
-// files without their folders.
-func (c Condition) Message() string {
-	return cmp.Or(c.AlertText, folders.ReplaceAllString(c.Text(), "$1"))
+// ShortText is like Text, but names files without their folders.
+func (c Condition) ShortText() string { return folders.ReplaceAllString(c.Text(), "$1") }
+
+// Message returns the text of the condition's alert. Alerts leave the machine, so they have no paths.
+func (c Condition) Message() string { return cmp.Or(c.AlertText, c.ShortText()) }
+
+func (c Condition) alertSubject() string {
+	if c.Alert == alertFailing || c.Alert == alertDegraded {
+		return strings.TrimSpace(c.ID + " " + c.Subject)
+	}
+	return cmp.Or(c.AlertSubject, c.Subject)
 }
+
+func (c Condition) alert(at time.Time) store.Alert {
+	return store.Alert{At: at, Kind: c.Alert, Subject: c.alertSubject(), Text: c.Message()}
+}
+
+// alertKey identifies the condition's alert in a Ledger. Conditions may share one.
+func (c Condition) alertKey() string { return c.Alert + " " + c.alertSubject() }
 
 // OnlyActive removes the absent conditions from list.
 func OnlyActive(list []Condition) []Condition {

@@ -1,6 +1,9 @@
 package health
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // The kinds without a name are those of relay.Findings, which Lookup finds by ID.
 //
@@ -17,25 +20,29 @@ var (
 		Summary: "the relay has run out of file descriptors, so new connections wait", Next: "raise the limit on open files, or limit connections at the proxy"})
 	RequestFailing = declare(Kind{ID: "request-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
-	_ = declare(Kind{ID: "memory-short", Severity: Warning,
+	_ = declare(Kind{ID: "memory-short", Severity: Warning, HostCaused: true,
 		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "memory.md#when-memory-is-short"})
-	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", OwnAlert: true,
+	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "queues.md#pause-new-mail"})
-	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, Alert: "queue-full", OwnAlert: true,
+	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,
 		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "queues.md#change-a-quota"})
-	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", OwnAlert: true,
-		Summary: "the TLS certificate is invalid or expires soon", Next: "replace its files", Docs: "proxy.md#tls-without-a-proxy"})
+	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", AlertAfter: promptly,
+		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "proxy.md#tls-without-a-proxy"})
+	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: "certificate", AlertAfter: promptly,
+		Summary: "the TLS certificate is invalid, so hosts cannot connect", Next: "replace its files, or correct the clock", Docs: "proxy.md#tls-without-a-proxy"})
+	PublicURLFailing = declare(Kind{ID: "public-url-failing", Severity: Critical, FollowsStore: true, AlertAfter: 20 * time.Second,
+		Summary: "the public URL no longer reaches this relay", Next: "check the proxy, the DNS record and the certificate", Docs: "watching.md#the-public-url"})
 )
 
 // The store.
 var (
 	StoreFailing = declare(Kind{ID: "store-failing", Severity: Critical, BlocksAlerts: true,
 		Summary: "the store cannot be written or read", Next: "repair the disk or the database; restart the relay only if you change a setting or replace the store"})
-	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, FollowsStore: true, Alert: "store-damaged", OwnAlert: true,
+	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, Alert: "store-damaged", AlertAfter: promptly,
 		Summary: "the database is damaged", Next: "stop the relay and restore a backup", Docs: "storage.md#the-database-is-damaged"})
-	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, FollowsStore: true, Alert: "store-full", OwnAlert: true,
+	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, Alert: "store-full", AlertAfter: promptly,
 		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "storage.md#the-disk-is-full"})
-	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", OwnAlert: true,
+	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
 		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "storage.md#the-disk-is-full"})
 	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
 		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "storage.md#network-shares"})
@@ -43,7 +50,7 @@ var (
 		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "restore.md"})
 	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
-	_ = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
+	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "runbook.md#the-clock-jumped"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
 		Summary: "a restore could not recover everything", Next: "check the revocations and blocks, then run agentmbx relay admin conditions acknowledge recovery-degraded",
@@ -60,16 +67,18 @@ var (
 		Summary: "a new store has replaced an earlier one and lacks its revocations, so hosts are refused",
 		Next:    "stop all replicas and restore a backup, or keep the new store with agentmbx relay admin conditions acknowledge store-replaced",
 		Docs:    "postgresql.md#if-the-database-is-lost"})
-	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, BlocksAlerts: true,
+	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
 	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,
 		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "watching.md#on-postgresql"})
-	ReplicaSilent = declare(Kind{ID: "replica-not-reporting", Severity: Critical, Shared: true,
+	ReplicaSilent = declare(Kind{ID: "replica-not-reporting", Severity: Critical, Shared: true, FollowsStore: true,
 		Summary: "a running replica has stopped reporting its health", Next: "check its log, and restart it"})
 	NoBucket = declare(Kind{ID: "replicas-without-bucket", Severity: Warning, Shared: true, Private: true,
 		Summary: "the replicas have no bucket, so each backup is only on the disk of the replica that took it", Next: "set MBX_BACKUP_URL", Docs: "offsite.md"})
 	_ = declare(Kind{ID: "clock-skew", Severity: Warning,
 		Summary: "this replica's clock differs from the database's", Next: "correct the wrong clock"})
+	_ = declare(Kind{ID: "clock-wrong", Severity: Critical,
+		Summary: "this replica's clock is over five minutes from the database's, so it may refuse every host", Next: "correct the wrong clock"})
 )
 
 // Access.
@@ -83,23 +92,23 @@ var (
 		Docs: "upgrade.md#confirm-who-may-enrol"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
 		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "access.md#change-the-authority"})
-	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", OwnAlert: true,
+	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", AlertAfter: promptly,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "access.md#approve-a-host"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
 		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "accounts.md#what-happens-when"})
-	IssuerFailing = declare(Kind{ID: "issuer-failing", Severity: Warning,
+	IssuerFailing = declare(Kind{ID: "issuer-failing", Severity: Warning, AlertAfter: afterRetry,
 		Summary: "the last fetch of the accounts issuer's keys failed", Next: "repair the issuer within an hour", Docs: "accounts.md#what-happens-when"})
 	TokenCheckFailing = declare(Kind{ID: "token-check-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "the relay cannot check the proofs of hosts that enrol", Next: "fix the cause, or report it with the relay's log"})
-	DenyListStale = declare(Kind{ID: "deny-list-stale", Severity: Warning, Shared: true,
+	DenyListStale = declare(Kind{ID: "deny-list-stale", Severity: Warning, Shared: true, FollowsStore: true,
 		Summary: "the deny list has not been fetched for over 10 minutes", Next: "check MBX_RELAY_DENY_URL", Docs: "accounts.md#what-happens-when"})
 )
 
 // Backups.
 var (
-	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, Alert: "backup-failed", OwnAlert: true, AlertSubject: "backup",
+	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "backup-failed", AlertSubject: "backup", AlertAfter: promptly,
 		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
-	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", OwnAlert: true, AlertSubject: "backup",
+	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", AlertSubject: "backup", AlertAfter: promptly,
 		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
 	BackupIncomplete = declare(Kind{ID: "backup-incomplete", Severity: Warning, Shared: true,
 		Summary: "a step after the last backup failed", Next: "fix the cause, then run agentmbx relay backup"})
@@ -107,76 +116,97 @@ var (
 		Summary: "the last backup no longer exists", Next: "run agentmbx relay backup"})
 	BackupBad = declare(Kind{ID: "backup-bad", Severity: Warning,
 		Summary: "a backup failed a verification or drill", Next: "verify it again, or take another", Docs: "backups.md#verify-and-drill"})
-	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: "backup-folder", OwnAlert: true,
+	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: "backup-folder",
 		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "backups.md#the-backup-folder"})
-	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, Alert: "backup-space", OwnAlert: true,
+	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: "backup-space", AlertAfter: promptly,
 		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "backups.md#disk-space"})
 	BackupUnencrypted = declare(Kind{ID: "backup-recipient", Severity: Warning, Private: true,
 		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "backups.md#encrypt-backups"})
-	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, Alert: "drill-failed", OwnAlert: true, AlertSubject: "drill",
+	BackupRecipientChanged = declare(Kind{ID: "backup-recipient-changed", Severity: Warning, Shared: true, Private: true, AlertAfter: time.Hour,
+		Summary: "the age recipient has changed, so the current identity may decrypt no backup", Next: "keep the earlier identity until the next backup, or run agentmbx relay backup",
+		Docs: "offsite.md#check-that-it-could-recover"})
+	IdentityMissing = declare(Kind{ID: "backup-identity-missing", Severity: Warning, Private: true,
+		Summary: "the age identity is missing, so the relay cannot restore its backups", Next: "set MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE",
+		Docs: "offsite.md#check-that-it-could-recover"})
+	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "drill-failed", AlertSubject: "drill", AlertAfter: promptly,
 		Summary: "the last drill failed", Next: "take another backup if this one is damaged, then run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
-	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: "drill-overdue", OwnAlert: true, AlertSubject: "drill",
+	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: "drill-overdue", AlertSubject: "drill", AlertAfter: promptly,
 		Summary: "the scheduled drill is overdue", Next: "run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
 )
 
 // declareBucket declares a condition of the bucket. They share one kind of alert.
-func declareBucket(id, alertSubject, summary, next string) *Kind {
-	return declare(Kind{ID: id, Severity: Warning, Shared: true, Summary: summary, Next: next, Docs: "offsite.md#fix-bucket-problems",
-		Alert: "offsite-failed", OwnAlert: alertSubject != "", AlertSubject: alertSubject})
+func declareBucket(k Kind) *Kind {
+	k.Severity, k.Shared, k.Alert, k.Docs = cmp.Or(k.Severity, Warning), true, "offsite-failed", "offsite.md#fix-bucket-problems"
+	return declare(k)
 }
 
 // The bucket.
 var (
-	BucketFailing = declareBucket("bucket-failing", "bucket",
-		"the bucket cannot be updated, so new revocations and backups would be lost with the volume", "check the bucket and its credentials")
-	BucketLag = declareBucket("bucket-lag", "lag",
-		"a revocation has waited over 10 seconds for its upload to the bucket", "check the connection to the bucket")
-	BucketAhead = declareBucket("bucket-ahead", "rollback",
-		"the store may lack admin changes that the bucket has", "make the bucket readable to every replica and the store writable, and the relay merges them")
-	BucketConflict = declareBucket("bucket-conflict", "two relays",
-		"another relay uses the same key and bucket", "stop the copy, or take over")
-	BucketEarlierStore = declareBucket("bucket-earlier-store", "earlier store",
-		"this store started empty, but the bucket has backups of an earlier one", "restore the newest, or run agentmbx relay backup to keep this store")
-	BucketIdentity = declareBucket("bucket-identity", "identity",
-		"the age identity does not match the recipient, so a restore would fail", "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT")
-	BucketDamaged = declareBucket("bucket-backup-damaged", "damaged",
-		"the newest off-site backup is damaged", "check it again with agentmbx relay verify, or take another with agentmbx relay backup")
-	BucketBackupMissing = declareBucket("bucket-backup-missing", "",
-		"the bucket lacks the last backup", "run agentmbx relay backup")
+	BucketFailing = declareBucket(Kind{ID: "bucket-failing", AlertSubject: "bucket", AlertAfter: time.Minute,
+		Summary: "the bucket cannot be updated, so new revocations and backups would be lost with the volume", Next: "check the bucket and its credentials"})
+	BucketLag = declareBucket(Kind{ID: "bucket-lag", AlertSubject: "lag", AlertAfter: time.Minute, FollowsStore: true,
+		Summary: "a revocation has waited over 10 seconds for its upload to the bucket", Next: "check the connection to the bucket"})
+	BucketAhead = declareBucket(Kind{ID: "bucket-ahead", Severity: Critical, AlertSubject: "rollback", FollowsStore: true,
+		Summary: "the store may lack admin changes that the bucket has", Next: "make the bucket readable to every replica and the store writable, and the relay merges them"})
+	BucketConflict = declareBucket(Kind{ID: "bucket-conflict", AlertSubject: "two relays", AlertAfter: promptly,
+		Summary: "another relay uses the same key and bucket", Next: "stop the copy, or take over"})
+	BucketEarlierStore = declareBucket(Kind{ID: "bucket-earlier-store", AlertSubject: "earlier store", AlertAfter: promptly,
+		Summary: "this store started empty, but the bucket has backups of an earlier one", Next: "restore the newest, or run agentmbx relay backup to keep this store"})
+	BucketDamaged = declareBucket(Kind{ID: "bucket-backup-damaged", AlertSubject: "damaged",
+		Summary: "the newest off-site backup is damaged", Next: "check it again with agentmbx relay verify FILE, or take another with agentmbx relay backup"})
+	BucketBackupMissing = declareBucket(Kind{ID: "bucket-backup-missing", AlertSubject: "bucket-backup-missing",
+		Summary: "the bucket lacks the last backup", Next: "run agentmbx relay backup"})
+
+	// Each replica has its own settings, so these are not shared.
+	BucketIdentity = declare(Kind{ID: "bucket-identity", Severity: Warning, Alert: "offsite-failed", AlertSubject: "identity", AlertAfter: promptly,
+		Summary: "the age identity does not match the recipient, so a restore would fail", Next: "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT",
+		Docs: "offsite.md#check-that-it-could-recover"})
+	BucketUnset = declare(Kind{ID: "bucket-unset", Severity: Warning, Private: true, Alert: "offsite-failed", AlertSubject: "unset",
+		Summary: "the relay has used a bucket or expects one, but has none, so revocations and backups stay on the volume, and revocations that only the bucket has do not apply",
+		Next:    "set MBX_BACKUP_URL, or stay without a bucket with agentmbx relay admin conditions acknowledge bucket-unset",
+		Docs:    "offsite.md#check-that-it-could-recover"})
+	Rehearsal = declare(Kind{ID: "rehearsal", Severity: Notice,
+		Summary: "this relay is a rehearsal: it uploads nothing, and sends no alerts and no heartbeat", Next: "stop it when you are done, or unset MBX_BACKUP_READ_ONLY",
+		Docs: "backups.md#rehearse-a-recovery"})
+	BucketReadOnly = declare(Kind{ID: "bucket-read-only", Severity: Warning,
+		Summary: "read-only mode was left on: revocations and backups stay on the volume, and alerts and the heartbeat are off",
+		Next:    "unset MBX_BACKUP_READ_ONLY, or set MBX_RELAY_STAGING on a staging copy", Docs: "offsite.md#check-that-it-could-recover"})
 )
 
 // Background work and reporting.
 var (
-	JobFailing = declare(Kind{ID: "job-failing", Severity: Warning, FollowsStore: true,
+	JobFailing = declare(Kind{ID: "job-failing", Severity: Warning, FollowsStore: true, Retried: true,
 		Summary: "a background job failed", Next: "fix the cause; the job is retried"})
-	TaskFailing = declare(Kind{ID: "task-failing", Severity: Warning, FollowsStore: true, Expires: time.Hour,
+	TaskFailing = declare(Kind{ID: "task-failing", Severity: Warning, FollowsStore: true, Retried: true, Expires: time.Hour,
 		Summary: "a background task failed", Next: "fix the cause; the task is retried"})
-	SchedulerFailing = declare(Kind{ID: "scheduler-failing", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+	SchedulerFailing = declare(Kind{ID: "scheduler-failing", Severity: Critical, FollowsStore: true, Retried: true, BlocksAlerts: true,
 		Summary: "jobs cannot be scheduled, or stored alerts cannot be sent", Next: "fix the cause, or report it with the relay's log"})
-	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
+	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Retried: true, Alert: "sweep-stopped", AlertSubject: "sweep",
 		Summary: "the last sweep failed, so expired mail is not removed", Next: "fix the cause, then run agentmbx relay admin jobs run sweep"})
-	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true,
+	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
-	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, Alert: "evidence-poison", OwnAlert: true,
+	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: "evidence-poison", AlertAfter: promptly,
 		Summary: "some evidence events cannot be projected", Next: "see agentmbx relay admin evidence list", Docs: "evidence.md"})
-	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true,
+	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "evidence events are waiting because the last projection failed", Next: "fix the cause; no event is lost"})
 	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
 		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "evidence.md#recover-a-lost-evidencedb"})
 	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
-		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test", Docs: "alerts.md#add-a-channel"})
-	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", OwnAlert: true,
+		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test CHANNEL", Docs: "alerts.md#add-a-channel"})
+	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", AlertAfter: promptly,
 		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "alerts.md#resolve-a-delivery"})
-	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", OwnAlert: true,
+	AlertsToReview = declare(Kind{ID: "alerts-to-review", Severity: Notice, Shared: true, Alert: "summary", AlertAfter: promptly,
+		Summary: "some alerts may not have arrived, and their channels have been notified of that", Next: "see agentmbx relay admin alerts", Docs: "alerts.md#resolve-a-delivery"})
+	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", AlertAfter: promptly,
 		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
 	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,
 		Summary: "the relay's log cannot be written", Next: "repair or restart the program that reads it"})
-	HeartbeatURL = declare(Kind{ID: "heartbeat-url-failing", Severity: Warning,
+	HeartbeatURL = declare(Kind{ID: "heartbeat-url-failing", Severity: Warning, Retried: true, AlertAfter: 75 * time.Second,
 		Summary: "the heartbeat URL cannot be called", Next: "check MBX_HEARTBEAT_URL and its service", Docs: "watching.md#notice-a-dead-relay"})
 	StatusUnreadable = declare(Kind{ID: "status-unreadable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "the relay's state cannot be read", Next: "check the relay's log"})
 	ChecksStalled = declare(Kind{ID: "checks-stalled", Severity: Critical,
-		Summary: "the relay has stopped checking itself", Next: "save the output of agentmbx relay admin profile stacks, and restart the relay"})
+		Summary: "the relay has stopped checking itself", Next: "save its stacks with agentmbx relay admin profile stacks FILE, and restart the relay"})
 	SocketSilent = declare(Kind{ID: "not-responding", Severity: Critical,
 		Summary: "the relay does not respond on its admin socket, so it is frozen or out of file descriptors", Next: "check its log, and restart it"})
 	Exited = declare(Kind{ID: "exited", Severity: Critical,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +19,7 @@ const (
 	// MaxAge is how long a check counts as evidence.
 	MaxAge = 3 * CheckEvery
 
-	retryEvery  = 5 * time.Second // between checks while something fails or is about to alert
+	retryEvery  = 5 * time.Second // between checks while something fails
 	minPause    = time.Second     // between any two checks
 	stepTimeout = 10 * time.Second
 	stepGrace   = 250 * time.Millisecond // for a step to return its own error after the timeout
@@ -35,22 +34,35 @@ type Probe struct {
 
 // Survey is the result of checking the relay's state.
 type Survey struct {
-	Found        []Condition
-	Leader       bool // this process records shared conditions
-	PeersHealthy bool // no other replica reports a problem
+	Found []Condition
+	// Unsettled lists absent conditions whose open alerts must not be resolved yet.
+	Unsettled []Condition
+	// Peers lists the conditions that other replicas report of themselves.
+	Peers []Condition
+	// Replicas has the IDs of the live replicas.
+	Replicas []string
+
+	Leader bool // this process records shared conditions and resolves stored alerts
+
+	Ledger    Ledger    // the store's
+	Baselines Baselines // to store in it
 }
 
 // Relay is what a Monitor needs from the relay. Its methods may hang.
 type Relay interface {
 	// ProbeStore writes and reads the store. full reports whether it refuses new mail.
 	ProbeStore(ctx context.Context) (full bool, err error)
-	// Survey checks the relay's state.
+	// Survey checks the relay's state. With an error, it may still return some conditions.
 	Survey(ctx context.Context) (Survey, error)
-	// Save stores changes and alerts in one transaction, and shows the active conditions to
-	// other replicas.
-	Save(ctx context.Context, active []Condition, changes []Change, alerts []store.Alert) error
+	// Save stores changes and commits update, which may be nil, in one transaction. It also
+	// shows the active conditions to other replicas.
+	Save(ctx context.Context, active []Condition, changes []Change, update *Update) error
 	// SendDirect sends an alert without the store. It returns false if it must be called again.
 	SendDirect(ctx context.Context, a store.Alert) (done bool)
+	// Channels returns the names of the channels that get an alert. It does not block.
+	Channels(a store.Alert) []string
+	// IsStandby reports whether another replica led when the store last worked. It does not block.
+	IsStandby() bool
 }
 
 // Monitor checks a relay, records the changes in its Registry and sends its alerts. No fault
@@ -59,7 +71,8 @@ type Monitor struct {
 	*Registry
 	Relay  Relay
 	Probes []Probe
-	// Ping, if not nil, is called about every CheckEvery while the relay is healthy.
+	// Ping, if not nil, is the heartbeat. It is called about every CheckEvery, except while
+	// a condition is critical, or no channel can deliver the alert of a warning.
 	Ping func(context.Context) error
 
 	steps     sync.Map                  // the *fault.Single of each step, by name
@@ -67,7 +80,8 @@ type Monitor struct {
 	checkedAt atomic.Pointer[time.Time] // by the system clock; nil until Run begins
 
 	// Only Check uses these.
-	leader             bool
+	survey             Survey // the last that succeeded
+	alerter            alerter
 	unsaved            []Change
 	probedAt, pingedAt time.Time
 }
@@ -99,7 +113,7 @@ func (m *Monitor) Stalled() Condition {
 
 // Check does one round of Run, and returns the time until the next. Calls must not overlap.
 func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
-	if m.failing.Load() > 0 || m.isDue(m.probedAt) {
+	if m.failing.Load() > 0 || m.isDue(m.probedAt) || m.hasNewProblem() {
 		m.probedAt = m.now()
 		m.runProbes(ctx)
 	}
@@ -107,26 +121,49 @@ func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
 	if ctx.Err() != nil {
 		return 0
 	}
-	if m.Report(StatusUnreadable, "", err); err == nil {
-		if survey.Leader && !m.leader {
-			m.relistShared()
-		}
-		m.leader = survey.Leader
-		m.setFound(survey.Found)
+	m.Report(StatusUnreadable, "", err)
+	m.setFound(survey.Found, err == nil)
+	if err == nil {
+		m.adoptSurvey(survey)
 	}
-	waiting := m.saveAndAlert(ctx)
-	healthy := !slices.ContainsFunc(m.Active(), func(c Condition) bool { return c.Severity != Notice && c.Kind != HeartbeatURL })
-	if healthy && survey.PeersHealthy && m.Ping != nil && m.isDue(m.pingedAt) {
+	next := m.saveAndAlert(ctx)
+	if m.Ping != nil && m.isDue(m.pingedAt) && !m.alerter.stopsHeartbeat(m.readSituation()) {
 		m.pingedAt = m.now()
 		m.runProbe(ctx, Probe{HeartbeatURL, m.Ping})
 	}
 	if m.checkedAt.Load() != nil {
 		m.checkedAt.Store(new(time.Now()))
 	}
-	if waiting || m.failing.Load() > 0 {
-		return retryEvery
+	pause = CheckEvery - m.now().Sub(m.probedAt)
+	if m.failing.Load() > 0 {
+		pause = retryEvery
 	}
-	return min(CheckEvery, max(minPause, CheckEvery-m.now().Sub(m.probedAt)))
+	if !next.IsZero() {
+		pause = min(pause, next.Sub(m.now()))
+	}
+	return min(CheckEvery, max(minPause, pause))
+}
+
+// hasNewProblem reports whether a problem has begun since the last probes, which may find its
+// cause before it alerts.
+func (m *Monitor) hasNewProblem() bool {
+	return slices.ContainsFunc(m.listObservations(), func(o observation) bool {
+		return o.active && o.Severity != Notice && !o.began.Before(m.probedAt)
+	})
+}
+
+func (m *Monitor) adoptSurvey(s Survey) {
+	if s.Leader && !m.survey.Leader {
+		m.relistShared()
+	}
+	if !slices.Equal(s.Replicas, m.survey.Replicas) {
+		m.alerter.forgetAbsence()
+	}
+	m.survey, m.alerter.stored = s, s.Ledger
+}
+
+func (m *Monitor) readSituation() situation {
+	return situation{Survey: m.survey, own: m.listObservations(), now: m.now(), standby: m.Relay.IsStandby()}
 }
 
 // isDue reports whether something that was last done at the given time is due again.
@@ -168,65 +205,36 @@ func (m *Monitor) Recheck(ctx context.Context) {
 }
 
 // saveAndAlert stores the changes and the alerts that are due. If stored alerts may not be
-// sent, it sends them itself. It reports whether some of that work is left for later.
-func (m *Monitor) saveAndAlert(ctx context.Context) (waiting bool) {
+// sent, it sends them itself. It returns when more may be due, or the zero time.
+func (m *Monitor) saveAndAlert(ctx context.Context) (next time.Time) {
 	for _, c := range m.takeChanges() {
-		responsible := m.leader || !c.Shared
+		responsible := m.survey.Leader || !c.Shared
 		if responsible && len(m.unsaved) < maxUnsaved {
 			m.unsaved = append(m.unsaved, c)
 		}
 	}
-	active := m.Active()
-	direct := slices.ContainsFunc(active, func(c Condition) bool { return c.BlocksAlerts })
-	due, waiting := m.dueAlerts()
-	due = slices.DeleteFunc(due, func(c dueAlert) bool { return !m.mustAlert(c.Condition, direct) })
-	var alerts []store.Alert
-	if !direct {
-		for _, c := range due {
-			alerts = append(alerts, c.alert())
-		}
+	m.alerter.relay = m.Relay
+	p := m.alerter.makePlan(m.readSituation())
+	active, changes, update := m.Active(), m.unsaved, &p.stored
+	ledger, _, changed := update.apply(m.alerter.stored)
+	if !changed {
+		update = nil
 	}
-	changes := m.unsaved
 	_, err := runStep(ctx, m, "save", stepTimeout, func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, m.Relay.Save(ctx, active, changes, alerts)
+		return struct{}{}, m.Relay.Save(ctx, active, changes, update)
 	})
 	if ctx.Err() != nil {
-		return false
+		return time.Time{}
 	}
-	if m.Report(TaskFailing, "record the relay's conditions", err); err == nil {
-		m.unsaved = nil
+	m.Report(TaskFailing, "record the relay's conditions", err)
+	if err == nil {
+		m.unsaved, m.alerter.stored = nil, ledger
+	} else {
+		isOpen := func(o observation) bool { return m.alerter.stored.IsOpen(o.Condition) }
+		p.direct.raise = append(p.direct.raise, slices.DeleteFunc(slices.Clone(p.stored.raise), isOpen)...)
 	}
-	stored := !direct && err == nil
-	for _, c := range due {
-		if stored || m.Relay.SendDirect(ctx, c.alert()) {
-			m.markAlerted(c.Condition)
-		} else {
-			waiting = true
-		}
-	}
-	return waiting
-}
-
-// mustAlert reports whether this Monitor is responsible for the alert of c. direct means
-// that stored alerts may not be sent.
-func (m *Monitor) mustAlert(c Condition, direct bool) bool {
-	switch {
-	case c.Shared && !m.leader:
-		return false
-	case c.OwnAlert && !m.leader: // only the leader runs the check that would alert
-		return true
-	case c.OwnAlert: // that check uses the store
-		return direct && c.FollowsStore && c.Severity == Critical
-	}
-	return !c.FollowsStore || !m.Has(StoreFailing)
-}
-
-func (c dueAlert) alert() store.Alert {
-	subject := c.Subject
-	if c.Kind != ChannelFailing { // the dispatcher reads that subject as the channel's name
-		subject = strings.TrimSpace(c.ID + " " + c.Subject)
-	}
-	return store.Alert{At: c.at, Kind: c.Alert, Subject: subject, Text: c.Message()}
+	m.alerter.sendDirect(ctx, p)
+	return p.next
 }
 
 // runStep returns an error if step panics or takes longer than timeout. A step that still

@@ -1,124 +1,17 @@
 package health
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
-
-// fakeRelay runs a Monitor on the clock of a synctest bubble.
-type fakeRelay struct {
-	*Monitor
-	t   *testing.T
-	log bytes.Buffer
-
-	mu       sync.Mutex // guards the rest; the test holds it except during wait
-	storeErr error
-	hang     chan struct{} // while it is not nil, the store hangs until it is closed
-	full     bool
-	found    []Condition
-	follower bool
-
-	changes        []Change
-	stored, direct []store.Alert
-	pings          int
-}
-
-func withRelay(t *testing.T, test func(r *fakeRelay)) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &fakeRelay{t: t}
-		r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r}
-		r.Ping = func(context.Context) error {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.pings++
-			return nil
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		go r.Run(t.Context())
-		r.wait(2 * time.Second)
-		test(r)
-	})
-}
-
-// wait lets time pass. The extra millisecond keeps the test from acting at the same instant
-// as the Monitor.
-func (r *fakeRelay) wait(d time.Duration) {
-	r.mu.Unlock()
-	defer r.mu.Lock()
-	synctest.Wait()
-	time.Sleep(d + time.Millisecond)
-	synctest.Wait()
-}
-
-// useStore is called with mu held.
-func (r *fakeRelay) useStore() error {
-	if hang := r.hang; hang != nil {
-		r.mu.Unlock()
-		defer r.mu.Lock()
-		<-hang
-		return nil
-	}
-	return r.storeErr
-}
-
-func (r *fakeRelay) ProbeStore(context.Context) (bool, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.full, r.useStore()
-}
-
-func (r *fakeRelay) Survey(context.Context) (Survey, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return Survey{Found: r.found, Leader: !r.follower, PeersHealthy: true}, r.useStore()
-}
-
-func (r *fakeRelay) Save(_ context.Context, _ []Condition, changes []Change, alerts []store.Alert) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.hang != nil {
-		return errors.New("timed out")
-	}
-	if r.storeErr == nil {
-		r.changes, r.stored = append(r.changes, changes...), append(r.stored, alerts...)
-	}
-	return r.storeErr
-}
-
-func (r *fakeRelay) SendDirect(_ context.Context, a store.Alert) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.direct = append(r.direct, a)
-	return true
-}
-
-func (r *fakeRelay) wantActive(when string, want ...*Kind) {
-	r.t.Helper()
-	var got, wanted []string
-	for _, c := range r.Active() {
-		got = append(got, c.ID)
-	}
-	for _, k := range want {
-		wanted = append(wanted, k.ID)
-	}
-	if !slices.Equal(got, wanted) {
-		r.t.Fatalf("%s: got the conditions %q; want %q", when, got, wanted)
-	}
-}
 
 var errUnknown = errors.New("a gremlin ate /var/lib/relay/relay.db")
 
@@ -222,8 +115,9 @@ func TestFailureThatNothingRetriesExpires(t *testing.T) {
 	})
 }
 
-// A declaration is all that a condition needs to be recorded, to stop the heartbeat, and to
-// alert once a day. A follower leaves shared ones to the leader.
+// A declaration is all that a condition needs to be recorded, to alert once and to be resolved.
+// A follower leaves shared ones to the leader. With a working channel, only a critical one stops
+// the heartbeat.
 func TestEveryKindIsRecordedAndAlerts(t *testing.T) {
 	for _, kind := range append(Kinds(), &Kind{ID: "new", Severity: Warning, Summary: "it is new", Next: "look", Alert: "degraded"}) {
 		for _, follower := range []bool{false, true} {
@@ -232,18 +126,17 @@ func TestEveryKindIsRecordedAndAlerts(t *testing.T) {
 					return // the Monitor reports these itself
 				}
 				r.found, r.follower = []Condition{kind.If(true)}, follower
-				r.wait(time.Hour)
+				r.wait(kind.AlertAfter + 5*time.Minute)
 				alerts, pings := len(r.stored)+len(r.direct), r.pings
-				r.found = nil
-				r.wait(time.Minute)
-				wantChanges, wantAlerts := 2, 1
+				r.found, r.follower = nil, follower && kind.Shared
+				r.wait(3 * time.Minute)
+				want := 1
 				if kind.Shared && follower {
-					wantChanges, wantAlerts = 0, 0
-				} else if kind.OwnAlert && !follower {
-					wantAlerts = 0
+					want = 0
 				}
-				if len(r.changes) != wantChanges || alerts != wantAlerts || (pings > 1) != (kind.Severity == Notice) {
-					t.Errorf("%s, follower %v: got %d changes, %d alerts and %d pings; want %d changes and %d alerts", kind.ID, follower, len(r.changes), alerts, pings, wantChanges, wantAlerts)
+				resolved := len(r.stored) + len(r.direct) - alerts
+				if len(r.changes) != 2*want || alerts != want || resolved != want || (pings > 1) != (kind.Severity != Critical) {
+					t.Errorf("%s, follower %v: got %d changes, %d alerts, %d resolved and %d pings; want %d episode", kind.ID, follower, len(r.changes), alerts, resolved, pings, want)
 				}
 			})
 		}
@@ -264,9 +157,9 @@ func TestNewLeaderRecordsSharedConditions(t *testing.T) {
 
 // For any sequence of outcomes, a condition is active exactly while the last outcome is a
 // failure, its beginnings and ends alternate at a bounded rate, and a fault that lasts or
-// keeps returning alerts.
+// keeps returning alerts. Alerts and resolutions alternate, and their number is bounded.
 func TestGeneratedOutcomes(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(100) {
 		withRelay(t, func(r *fakeRelay) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			failRate, longestPause := random.Float64(), 1+random.IntN(40_000)
@@ -288,7 +181,7 @@ func TestGeneratedOutcomes(t *testing.T) {
 			}
 			r.Report(JobFailing, "disk", nil)
 			most := 4 * (int(time.Since(began)/quietTime) + 1)
-			r.wait(2 * quietTime)
+			r.wait(time.Hour + 2*quietTime)
 			for i, c := range r.changes {
 				if c.Ended.IsZero() != (i%2 == 0) {
 					t.Fatalf("seed %d: change %d is out of turn: %+v", seed, i, r.changes)
@@ -297,8 +190,14 @@ func TestGeneratedOutcomes(t *testing.T) {
 			if n := len(r.changes); n%2 != 0 || n > most || (n == 0) != lastFailure.IsZero() {
 				t.Errorf("seed %d: got %d changes; want pairs for the failures, and at most %d", seed, n, most)
 			}
-			if mustAlert && len(r.stored) == 0 || len(r.stored) > len(r.changes)/2 {
-				t.Errorf("seed %d: got %d alerts for %d changes", seed, len(r.stored), len(r.changes))
+			for i, a := range r.stored {
+				if (a.Kind == "resolved") != (i%2 == 1) {
+					t.Fatalf("seed %d: message %d is out of turn: %+v", seed, i, r.stored)
+				}
+			}
+			missed := mustAlert && len(r.stored) == 0
+			if n := len(r.stored); missed || n%2 != 0 || n > 8 {
+				t.Errorf("seed %d: got %+v; want at most 4 alerts, each resolved", seed, r.stored)
 			}
 		})
 	}

@@ -22,10 +22,7 @@ const (
 	// quietTime is how long a condition must stay away before its return counts as a new
 	// episode. It keeps an intermittent fault from flooding the logs and from escaping its alert.
 	quietTime = time.Minute
-	// alertDelay is how long an episode lasts before it alerts.
-	alertDelay  = 10 * time.Second
-	repeatEvery = 24 * time.Hour
-	maxCause    = 500 // bytes of an error's text
+	maxCause  = 500 // bytes of an error's text
 )
 
 // Registry holds the conditions of one process. It is safe for concurrent use.
@@ -51,7 +48,9 @@ func (c Condition) key() key { return key{c.Kind, c.Subject} }
 type episode struct {
 	Condition
 	err      error     // the last failure; nil for a condition that a check found
+	began    time.Time // when this process first saw it, which may be after Since
 	lastSeen time.Time // when it last failed or was found
+	failures int       // how often that was
 	ended    time.Time // zero while it is active
 	returned bool      // it has ended and begun again
 
@@ -59,9 +58,7 @@ type episode struct {
 	unlisted  bool // it is active or was active, and takeChanges has not listed that
 	open      bool // takeChanges has listed its beginning, but not its end
 	loggedAt  time.Time
-	unlogged  int       // failures since then
-	dueAt     time.Time // when the alert that is not yet sent became due
-	alertedAt time.Time
+	unlogged  int // failures since then
 }
 
 func (e *episode) isActive() bool { return e.ended.IsZero() }
@@ -126,7 +123,7 @@ func (r *Registry) Report(kind *Kind, subject string, err error) {
 // store worked. The caller holds r.mu.
 func (r *Registry) blameStore(e *episode) {
 	if !e.confirmed {
-		e.ended, e.unlisted, e.lastSeen = r.now(), false, e.Since
+		e.ended, e.unlisted, e.lastSeen, e.failures = r.now(), false, e.began, 0
 		r.countFailing(e, -1)
 	}
 }
@@ -137,7 +134,7 @@ func (r *Registry) raise(c Condition, err error) {
 	begins := e == nil || !e.isActive()
 	finished := e != nil && e.isOver(now) && !e.open
 	if e == nil || finished {
-		e = &episode{Condition: Condition{Since: cmp.Or(c.Since, now)}}
+		e = &episode{Condition: Condition{Since: cmp.Or(c.Since, now)}, began: now}
 		r.episodes[c.key()] = e
 	} else if begins {
 		e.returned = true
@@ -149,6 +146,7 @@ func (r *Registry) raise(c Condition, err error) {
 		r.Wake()
 	}
 	e.Condition, e.lastSeen = c, now
+	e.failures++
 	if e.err != nil {
 		e.err = cmp.Or(err, e.err)
 	}
@@ -204,12 +202,13 @@ func (r *Registry) reportStore(began time.Time, full bool, err error) {
 	}
 }
 
-// setFound replaces the conditions that checks have found.
-func (r *Registry) setFound(list []Condition) {
+// setFound records the conditions that checks have found. If the list is complete, the
+// earlier ones that it lacks end.
+func (r *Registry) setFound(list []Condition, complete bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for k, e := range r.episodes {
-		if e.err == nil && !slices.ContainsFunc(list, func(c Condition) bool { return c.key() == k }) {
+		if complete && e.err == nil && !slices.ContainsFunc(list, func(c Condition) bool { return c.key() == k }) {
 			r.end(e)
 		}
 	}
@@ -269,6 +268,13 @@ func (r *Registry) EndAll(list ...*Kind) {
 
 // Has reports whether a condition without a subject is active.
 func (r *Registry) Has(kind *Kind) bool { return r.has(key{kind: kind}) }
+
+// WakeIfChanged wakes the Monitor if c has begun or ended since its last check.
+func (r *Registry) WakeIfChanged(c Condition) {
+	if c.Active() != r.has(c.key()) {
+		r.Wake()
+	}
+}
 
 // IsNewProblem reports whether c makes the relay unhealthy and is not active yet.
 func (r *Registry) IsNewProblem(c Condition) bool { return c.Severity != Notice && !r.has(c.key()) }
@@ -332,41 +338,23 @@ func (r *Registry) relistShared() {
 	}
 }
 
-// dueAlert is a condition whose alert has been due since a given time.
-type dueAlert struct {
+// observation is a copy of an episode, which may have ended less than quietTime ago.
+type observation struct {
 	Condition
-	at time.Time
+	active, reported bool
+	began, lastSeen  time.Time
+	failures         int
 }
 
-// dueAlerts returns the conditions that have lasted alertDelay without an alert, or a day
-// since their last. soon reports whether another is about to be due.
-func (r *Registry) dueAlerts() (list []dueAlert, soon bool) {
+func (r *Registry) listObservations() (list []observation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
 	for _, e := range r.sorted() {
-		lasted := e.lastSeen.Sub(e.Since)
-		if e.isActive() {
-			lasted = now.Sub(e.Since)
+		if e.began.After(now) { // the clock was set back
+			e.began, e.lastSeen = now, now
 		}
-		if !e.alertedAt.IsZero() && now.Sub(e.alertedAt).Abs() < repeatEvery {
-			continue
-		}
-		if lasted.Abs() >= alertDelay {
-			e.dueAt = cmp.Or(e.dueAt, now)
-			list = append(list, dueAlert{e.Condition, e.dueAt})
-		} else if e.isActive() {
-			soon = true
-		}
+		list = append(list, observation{e.Condition, e.isActive(), e.err != nil, e.began, e.lastSeen, e.failures})
 	}
-	return list, soon
-}
-
-// markAlerted records that the alert for c has been stored or sent.
-func (r *Registry) markAlerted(c Condition) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if e := r.episodes[c.key()]; e != nil {
-		e.alertedAt, e.dueAt = r.now(), time.Time{}
-	}
+	return list
 }

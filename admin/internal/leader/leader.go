@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
@@ -47,6 +48,7 @@ type Elector struct {
 	firstExpiry time.Time // of the replicas' entries, when they were last checked
 
 	renewals liveness.Observer
+	follows  atomic.Bool
 }
 
 // New returns an Elector that has not joined yet.
@@ -150,6 +152,16 @@ func (e *Elector) holdLease(tx capability.Tx, held int64) (int64, error) {
 	return held, tx.SetLease(store.Lease{Holder: e.ID, Term: held, Expires: now.Add(e.LeaseTime)})
 }
 
+func (e *Elector) isHeldByAnother(tx capability.Tx) (bool, error) {
+	now, errNow := tx.Now()
+	lease, err := tx.Lease()
+	return lease.Holder != e.ID && Held(lease, now), errors.Join(errNow, err)
+}
+
+// Follows reports whether another process had the lease at the last renewal that succeeded. It
+// does not block, and does not change while the database is down or read-only.
+func (e *Elector) Follows() bool { return e.follows.Load() }
+
 // releaseLease frees the lease if this process holds it.
 func (e *Elector) releaseLease(tx capability.Tx) error {
 	lease, err := tx.Lease()
@@ -174,12 +186,19 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	}
 	began := time.Now()
 	var info store.Info
+	var follows bool
 	err := e.Update(ctx, func(tx capability.Tx) (err error) {
 		if info, err = tx.Info(); err != nil {
 			return err
 		}
-		if err = e.Register(tx); err == nil && wantsLease {
+		if err := e.Register(tx); err != nil {
+			return err
+		}
+		if wantsLease {
 			has, err = e.holdLease(tx, had)
+			follows = has == 0
+		} else {
+			follows, err = e.isHeldByAnother(tx)
 		}
 		if err != nil {
 			return err
@@ -194,6 +213,7 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	e.follows.Store(follows)
 	// The term ends here before the lease expires in the database.
 	left := e.LeaseTime*9/10 - time.Since(began)
 	switch {

@@ -13,7 +13,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
@@ -86,12 +85,8 @@ func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []eviden
 	})
 }
 
-// alertPoison is the kind of alert about events that became poison.
-const alertPoison = "evidence-poison"
-
-// Finish implements [evidence.Outbox]. Poison events raise an alert in the same
-// transaction. Those of a purged host are dropped instead: they count as done, and their
-// State in outcomes is cleared.
+// Finish implements [evidence.Outbox]. Poison events of a purged host are dropped: they count
+// as done, and their State in outcomes is cleared.
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
 	now := backend.Now(o.Now)
 	var lost, dropped []int
@@ -102,7 +97,6 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 	})
 	err = o.store.Update(ctx, func(tx store.Tx) error {
 		lost, dropped = nil, nil
-		var poison []store.Evidence
 		for i, end := range outcomes {
 			e, err := tx.Evidence(end.ID)
 			if err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -132,16 +126,12 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 					dropped = append(dropped, i)
 					continue
 				}
-				poison = append(poison, e)
 			}
 			if err := tx.MoveEvidence(e); err != nil {
 				return err
 			}
 		}
-		if len(poison) == 0 {
-			return nil
-		}
-		return tx.AddAlert(store.Alert{At: now, Kind: alertPoison, Text: poisonText(poison)})
+		return nil
 	})
 	if err != nil {
 		return 0, err
@@ -155,15 +145,6 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 // isCurrentClaim reports whether e is still held by the claim that the outcome ends.
 func isCurrentClaim(e store.Evidence, end evidence.Outcome) bool {
 	return e.State == store.EvidenceInFlight && e.Attempts == end.Attempts && e.ClaimedAt.Equal(end.ClaimedAt)
-}
-
-func poisonText(list []store.Evidence) string {
-	what := "an evidence event"
-	if n := len(list); n > 1 {
-		what = fmt.Sprintf("%d evidence events", n)
-	}
-	e := list[0]
-	return fmt.Sprintf("%s cannot be projected (%s, ID %d: %s); to requeue or discard, see: agentmbx relay admin evidence list", what, e.Type, e.ID, e.Reason)
 }
 
 // recoverBatchSize limits the claims recovered in one transaction. There are never more

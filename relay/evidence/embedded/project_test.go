@@ -84,15 +84,6 @@ func TestProject(t *testing.T) {
 		t.Fatal(err)
 	}
 	step("an unknown session", true, "1 poison", "", map[string]int64{delivered: 4, poison: 1})
-	if err := r.Store.View(t.Context(), func(v store.Reader) error {
-		alerts, err := v.Alerts(9)
-		if len(alerts) != 1 || alerts[0].Kind != "evidence-poison" {
-			t.Errorf("got %+v; want one alert about the poison", alerts)
-		}
-		return err
-	}); err != nil {
-		t.Error(err)
-	}
 	eve := r.Enrol("eve")
 	r.push(ann, mail(ann, eve, "four"))
 	if _, err := outbox.Claim(t.Context(), 10, now); err != nil { // as if by a relay that then crashed

@@ -3,7 +3,6 @@ package embedded_test
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -57,10 +56,9 @@ func TestPurgeTombstonesAndForgetDoesNot(t *testing.T) {
 	}
 	testkit.NoError(t, r.Store.View(t.Context(), func(v store.Reader) error {
 		counts, err := v.EvidenceCounts()
-		alerts, alertsErr := v.Alerts(1)
-		if n := counts.ByState[store.EvidencePoison] + counts.ByState[store.EvidencePending]; n > 0 || len(alerts) > 0 {
-			t.Errorf("got %d events left and alerts %v; want none", n, alerts)
+		if n := counts.ByState[store.EvidencePoison] + counts.ByState[store.EvidencePending]; n > 0 {
+			t.Errorf("got %d events left; want none", n)
 		}
-		return errors.Join(err, alertsErr)
+		return err
 	}))
 }

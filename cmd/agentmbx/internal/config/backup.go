@@ -124,17 +124,31 @@ func (s Settings) CheckBackups() error {
 		errs = append(errs, offsite.NewClient(s.S3).Err())
 	}
 	// The recipient may be in the configuration file that the start is about to restore.
-	if exists, _ := sqlite.Exists(s.StoreDir); exists || !s.RestoresAtStart() {
+	exists, _ := sqlite.Exists(s.StoreDir)
+	if exists || !s.RestoresAtStart() {
 		errs = append(errs, s.CheckEncryption())
 	}
-	if s.RestoreIfEmpty && s.BackupURL == "" {
-		errs = append(errs, errors.New("MBX_RELAY_RESTORE_IF_EMPTY requires a bucket to restore from: set MBX_BACKUP_URL"))
+	if !exists && s.DatabaseURL == "" { // the start checks a database
+		errs = append(errs, s.CheckRestoreSource())
 	}
 	if s.AgeIdentity != "" && s.AgeIdentityFile != "" {
 		errs = append(errs, errors.New("MBX_BACKUP_AGE_IDENTITY and MBX_BACKUP_AGE_IDENTITY_FILE are both set: unset one"))
 	}
 	return errkind.Usage(errors.Join(errs...))
 }
+
+// CheckRestoreSource returns a usage error if a relay without a store could not restore one as
+// the settings ask. A relay that has its store may serve without its bucket.
+func (s Settings) CheckRestoreSource() error {
+	if s.RestoreIfEmpty && s.BackupURL == "" {
+		return errkind.Usage(errors.New("MBX_RELAY_RESTORE_IF_EMPTY requires a bucket to restore from: set MBX_BACKUP_URL"))
+	}
+	return nil
+}
+
+// IsRehearsal reports whether the relay may be a copy that has production's alert channels and
+// heartbeat URL, and so must not use them.
+func (s Settings) IsRehearsal() bool { return s.S3.ReadOnly && !s.Staging }
 
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
 func (s Settings) CheckEncryption() error {
@@ -163,6 +177,9 @@ func (r *Reader) settingsOnVolume(s Settings) string {
 // CheckRecovery returns why a relay with a bucket could not come back by itself after
 // losing its volume. These are warnings: the operator may keep secrets elsewhere.
 func (s Settings) CheckRecovery() (warnings []string) {
+	if err := s.CheckRestoreSource(); err != nil {
+		return []string{err.Error()}
+	}
 	if s.BackupURL == "" {
 		return nil
 	}

@@ -23,6 +23,7 @@ type Settings struct {
 	TLSCert, TLSKey string // both "" for plain HTTP
 	TrustProxy      string // "" trusts no header
 	PublicURL       string // without a trailing slash
+	CheckPublicURL  bool
 	InviteLinks     bool
 	LogFormat       string
 	LogLevel        string
@@ -39,6 +40,7 @@ type Settings struct {
 	AllowUnencrypted              bool
 	BackupURL                     string // "" keeps backups only in BackupDir
 	S3                            offsite.Config
+	Staging                       bool   // see IsRehearsal
 	RestoreFrom                   string // a path or an s3:// URL
 	RestoreIfEmpty                bool
 

@@ -69,6 +69,7 @@ func TestSettingsDefaults(t *testing.T) {
 		StoreDir:       expand("$HOME/.local/share/agentmbx-relay"),
 		Port:           7374,
 		Bind:           "127.0.0.1",
+		CheckPublicURL: true,
 		LogFormat:      "text",
 		LogLevel:       "info",
 		Accounts:       AccountSettings{Authority: "host-key"},

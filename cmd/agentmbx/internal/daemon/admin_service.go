@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -36,11 +37,11 @@ type servingOptions struct {
 	jobEnded   func(jobs.Run)
 	live       *liveRelay // nil in a command
 
-	certificateProblem func() string // nil without TLS
-	replicaName        string        // in the list of replicas
-	agreedSettings     func() map[string]string
-	probes             admin.Probes
-	faults             *fault.Hub
+	certificate    *certfile.Pair // nil without TLS
+	replicaName    string         // in the list of replicas
+	agreedSettings func() map[string]string
+	probes         admin.Probes
+	faults         *fault.Hub
 }
 
 // newLocal returns the admin service for a store that this process has open.
@@ -61,11 +62,15 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
 		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
 	}
-	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
+	if cert := serve.certificate; cert != nil {
+		o.CertificateProblem, o.CertificateInvalid = cert.Problem, cert.Invalid
+	}
+	o.AllowUnencrypted, o.ReplicaName = s.AllowUnencrypted, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
+	o.RestoreIfEmpty, o.Rehearsal = s.RestoreIfEmpty, s.IsRehearsal()
 	o.DatabaseDigest = postgres.URLDigest(s.DatabaseURL)
-	o.PublicURL, o.InviteLinks = s.PublicURL, s.InviteLinks
+	o.PublicURL, o.CheckPublicURL, o.InviteLinks = s.PublicURL, s.CheckPublicURL, s.InviteLinks
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err

@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -32,6 +34,16 @@ func RelayName(url string, key wire.PublicKey) string {
 	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
 }
 
+// alertSettings returns the channels and rules of a serving relay. A rehearsal keeps its
+// channels for the operator's tests, but gets a rule that matches no alert.
+func alertSettings(s config.Settings) (delivery.Settings, error) {
+	alerts, err := s.Alerts.Delivery()
+	if s.IsRehearsal() {
+		alerts.Rules = []delivery.Rule{{Kinds: []string{delivery.KindTest}}}
+	}
+	return alerts, err
+}
+
 // recordStart records the start in the store and recovers the alert deliveries that the
 // previous process left unfinished. Failures are logged and do not stop the relay.
 func (lr *liveRelay) recordStart(ctx context.Context) {
@@ -47,7 +59,7 @@ func (lr *liveRelay) recordStart(ctx context.Context) {
 	for _, c := range lr.alerts.Channels {
 		channels = append(channels, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
 	}
-	if len(channels) > 0 {
+	if len(channels) > 0 && !lr.settings.IsRehearsal() {
 		lr.log.Info("alerts are enabled", "channels", strings.Join(channels, ", "))
 	}
 }
@@ -77,20 +89,39 @@ type startAlarm struct {
 	dispatcher *delivery.Dispatcher
 	began      time.Time
 	marker     alertMarker
+	raised     bool // by this process, or by one that it has replaced
 }
 
-func (s *starter) newStartAlarm() startAlarm {
+const startAlertKind, startAlertSubject = "failing", "start"
+
+func (s *starter) newStartAlarm() *startAlarm {
 	dispatcher := delivery.New(delivery.Options{Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, wire.PublicKey{}), Log: s.log})
-	return startAlarm{dispatcher, time.Now(), newAlertMarker("start", s.log)}
+	marker := newAlertMarker("start", s.log)
+	return &startAlarm{dispatcher, time.Now(), marker, !marker.due()}
 }
 
 // raise is called after each failed attempt. why must be safe to show publicly.
-func (a startAlarm) raise(ctx context.Context, why string) {
+func (a *startAlarm) raise(ctx context.Context, why string) {
 	if time.Since(a.began) < startAlertDelay || !a.marker.due() {
 		return
 	}
-	if a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: "failing", Subject: "start", Text: "the relay cannot start: " + why + "; see its log"}) {
+	a.raised = true
+	if a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: startAlertKind, Subject: startAlertSubject, Text: "the relay cannot start: " + why + "; see its log"}) {
 		a.marker.recordSent()
+	}
+}
+
+// resolve is called once the relay serves. If an alert was raised, it returns when every
+// channel has the message that resolves it, or when ctx ends.
+func (a *startAlarm) resolve(ctx context.Context) {
+	if !a.raised {
+		return
+	}
+	resolved := delivery.Resolved(startAlertKind, startAlertSubject, "resolved: the relay has started", time.Now())
+	for !a.dispatcher.SendDirect(ctx, resolved) {
+		if backoff.Sleep(ctx, retryDelay) != nil {
+			return
+		}
 	}
 }
 

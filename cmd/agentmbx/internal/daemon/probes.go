@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"io"
 	"net/http"
 	"net/url"
 
@@ -25,49 +27,57 @@ func (lr *liveRelay) currentSettings() config.Settings { return *lr.current.Load
 func (lr *liveRelay) callSelf(ctx context.Context) error {
 	// The certificate names the public host, and its validity has its own condition.
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
-	err := callURL(ctx, transport, (&url.URL{Scheme: lr.settings.Scheme(), Host: lr.listening.String(), Path: "/healthz"}).String())
+	_, err := callURL(ctx, transport, (&url.URL{Scheme: lr.settings.Scheme(), Host: lr.listening.String(), Path: "/healthz"}).String())
 	lr.spare.releaseIfNeeded(err)
 	return err
 }
 
 func (lr *liveRelay) callHeartbeatURL(ctx context.Context) error {
-	if address := lr.currentSettings().HeartbeatURL; address != "" {
-		return callURL(ctx, outbound.Transport(&http.Transport{}), address)
+	s := lr.currentSettings()
+	if s.HeartbeatURL == "" || s.IsRehearsal() {
+		return nil
+	}
+	body, err := callURL(ctx, outbound.Transport(&http.Transport{}), s.HeartbeatURL)
+	if err != nil {
+		return err
+	}
+	return checkHeartbeatResponse(body)
+}
+
+// checkHeartbeatResponse finds the failures that heartbeat services report with status 200.
+func checkHeartbeatResponse(body []byte) error {
+	if string(bytes.TrimSpace(body)) == "OK (not found)" { // healthchecks.io
+		return errors.New("the service has no such check")
+	}
+	var result struct{ OK *bool } // Uptime Kuma
+	if json.Unmarshal(body, &result) == nil && result.OK != nil && !*result.OK {
+		return errors.New("the service did not accept the call; the check may be paused or deleted")
 	}
 	return nil
 }
 
-// callURL gets address and requires a 2xx status. Its error quotes neither the URL, which may
-// be secret, nor the response.
-func callURL(ctx context.Context, transport *http.Transport, address string) error {
+// maxProbeResponse is how much of a response callURL reads.
+const maxProbeResponse = 4 << 10
+
+// callURL gets address, requires a 2xx status, and returns the start of the body. Its error
+// quotes neither the URL, which may be secret, nor the response.
+func callURL(ctx context.Context, transport *http.Transport, address string) ([]byte, error) {
 	transport.DisableKeepAlives = true
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return errors.New("the URL is invalid")
+		return nil, errors.New("the URL is invalid")
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
-		return describeCallError(err)
+		return nil, outbound.Describe(err)
 	}
 	defer response.Body.Close()
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("it returned status %d", response.StatusCode)
+		return nil, fmt.Errorf("it returned status %d", response.StatusCode)
 	}
-	return nil
-}
-
-func describeCallError(err error) error {
-	if proxyErr := outbound.Failure(err); proxyErr != nil {
-		return proxyErr
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxProbeResponse))
+	if err != nil {
+		return nil, outbound.Describe(err)
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return errors.New("the request timed out")
-	}
-	if network, ok := errors.AsType[*net.OpError](err); ok {
-		return network
-	}
-	if certificate, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return certificate
-	}
-	return errors.New("the connection ended without a valid response")
+	return body, nil
 }

@@ -21,7 +21,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	}
 	s, applied, needRestart := lr.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
-	alerts, err := s.Alerts.Delivery()
+	alerts, err := alertSettings(s)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -77,9 +77,12 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if err != nil {
 		return err
 	}
-	alerts, err := s.Alerts.Delivery()
+	alerts, err := alertSettings(s)
 	if err != nil {
 		return err
+	}
+	if s.IsRehearsal() {
+		log.Warn("MBX_BACKUP_READ_ONLY is set, so this relay sends no alerts and no heartbeat; if it is a staging copy with its own monitors, set MBX_RELAY_STAGING=true")
 	}
 	cert, err := loadCertificate(s, log)
 	if err != nil {

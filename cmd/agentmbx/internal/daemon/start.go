@@ -77,6 +77,8 @@ type liveRelay struct {
 
 	projector *embedded.Projector // nil without evidence
 
+	startAlarm *startAlarm
+
 	keySource string     // where the relay key was loaded from
 	info      relay.Info // at the start
 
@@ -108,6 +110,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		stopExtending()
 		if err == nil {
 			alarm.marker.reset()
+			up.startAlarm = alarm
 			muted.Store(false)
 			if lastError != "" {
 				log.Info("the start-up error is resolved")
@@ -282,10 +285,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	lr.current.Store(&s.configured)
 	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
-		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings}
-	if s.cert != nil {
-		serve.certificateProblem = s.cert.Problem
-	}
+		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings, certificate: s.cert}
 	projector := newProjector(s.settings, st, log)
 	if projector != nil {
 		serve.projector = projector
@@ -352,6 +352,7 @@ func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	g.Go(func() error { return lr.adminServer.serve(ctx, lr.spare) })
 	g.Go(func() error { return lr.admin.RunJobs(ctx) })
 	g.Go(func() error { lr.settings.SecretFiles.Watch(ctx, lr.log); return nil })
+	g.Go(func() error { lr.startAlarm.resolve(ctx); return nil })
 	systemd.Ready(lr.log) // the listeners are open, so commands wait for the goroutines above
 	lr.reloadOnHangup(ctx)
 	return g.Wait()

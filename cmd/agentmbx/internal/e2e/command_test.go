@@ -16,9 +16,12 @@ import (
 func plainProgram(t testing.TB, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(testkit.Program(t), args...)
-	cmd.Env = append(os.Environ(), env...)
+	cmd.Env = slices.Concat(os.Environ(), []string{checkPublicURL + "=false"}, env)
 	return cmd
 }
+
+// checkPublicURL is off unless a test sets it, because most public URLs are not on loopback.
+const checkPublicURL = "MBX_RELAY_CHECK_PUBLIC_URL"
 
 var highRateLimits = []string{"MBX_RELAY_LIMIT_PUSHES_PER_MINUTE=1000000", "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}
 

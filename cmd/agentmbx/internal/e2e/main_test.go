@@ -52,6 +52,7 @@ func TestScripts(t *testing.T) {
 			for _, name := range []string{"GORACE", "GOGC", "GOMAXPROCS"} {
 				env.Setenv(name, os.Getenv(name))
 			}
+			env.Setenv(checkPublicURL, "false")
 			env.Values[testKey{}] = env.T()
 			env.Setenv("port", quietPort(t)) // for a process that restarts
 			return nil

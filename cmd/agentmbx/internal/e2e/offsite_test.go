@@ -79,9 +79,8 @@ func TestBucketCommands(t *testing.T) {
 }
 
 func TestDrillWithoutTheIdentity(t *testing.T) {
-	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY=")
+	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY=", "MBX_RELAY_RESTORE_IF_EMPTY=")
 	r.serveHosts()
-	wantSubstrings(t, r.Output.String(), "cannot decrypt backups until MBX_BACKUP_AGE_IDENTITY is set")
 	_, key := r.backup()
 	r.run("drill").want(t, 0, "checked only the hash")
 	r.run("status").want(t, 0, "checked only the hash")

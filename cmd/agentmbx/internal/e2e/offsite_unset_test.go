@@ -8,7 +8,6 @@ import (
 )
 
 func TestStartReportsAMissingBucketSetting(t *testing.T) {
-	const warning = "this store has used a bucket, but MBX_BACKUP_URL is not set"
 	withoutBucket := []string{"MBX_BACKUP_URL=", "MBX_RELAY_RESTORE_IF_EMPTY="}
 	r := newBucketRelay(t)
 	for i, start := range []struct {
@@ -19,8 +18,9 @@ func TestStartReportsAMissingBucketSetting(t *testing.T) {
 		if start.env == nil {
 			r.backup()
 		}
+		conditions := r.run("admin", "conditions").out
 		r.Stop()
-		if got := strings.Contains(r.Output.String(), warning); got != start.warn {
+		if got := strings.Contains(conditions, "bucket-unset"); got != start.warn {
 			t.Errorf("start %d: got a warning: %t; want %t\n%s", i+1, got, start.warn, r.Output)
 		}
 	}

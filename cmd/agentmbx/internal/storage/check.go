@@ -75,7 +75,7 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 	in, err := InfoOf(ctx, l)
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
-		return nil
+		return l.s.CheckRestoreSource()
 	case err == nil && !key.IsZero() && in.RelayKey != key:
 		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
 	}

@@ -47,6 +47,9 @@ type startup struct {
 // prepareStore does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
 func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, err error) {
+	if err := s.settings.CheckRestoreSource(); err != nil && !exists {
+		return false, err
+	}
 	switch {
 	case s.settings.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.

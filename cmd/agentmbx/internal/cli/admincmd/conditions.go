@@ -47,8 +47,8 @@ func newAcknowledge(e cmdutil.Streams) *cobra.Command {
 		Short: "End a condition that only you can judge",
 		Long: `End the condition recovery-degraded, once you have checked what the restore may have
 lost. End store-replaced to keep the new store, without the earlier one's revocations,
-approvals and queued mail. Other conditions end when their cause is repaired, and cannot
-be acknowledged.`,
+approvals and queued mail. End bucket-unset to stay without a bucket. Other conditions end
+when their cause is repaired, and cannot be acknowledged.`,
 		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
 		Args:    cobra.ExactArgs(1),
 	}

@@ -1,4 +1,4 @@
-package alerting
+package health
 
 import "time"
 
@@ -9,15 +9,15 @@ const (
 	smallBacklog = 20
 )
 
-// Backlog is an earlier count of the entries that wait for the operator.
-type Backlog struct {
+// BacklogCount is an earlier count of the entries that wait for the operator.
+type BacklogCount struct {
 	N     int64     `json:"n"`
 	Since time.Time `json:"since,omitzero"` // when the count first differed from N
 }
 
 // Observe compares b with the current count n. A day after the count has changed, the
 // current count becomes the new baseline.
-func (b Backlog) Observe(n int64, at time.Time) (next Backlog, growing bool) {
+func (b BacklogCount) Observe(n int64, at time.Time) (next BacklogCount, growing bool) {
 	expired := b.Since.After(at) || at.Sub(b.Since) >= 24*time.Hour // true for the zero time
 	baselineValid := !expired || b.Since.IsZero()
 	doubled := baselineValid && n >= smallBacklog && n >= 2*b.N
@@ -26,7 +26,7 @@ func (b Backlog) Observe(n int64, at time.Time) (next Backlog, growing bool) {
 	case n != b.N && b.Since.IsZero():
 		b.Since = at
 	case !b.Since.IsZero() && expired:
-		b = Backlog{N: n}
+		b = BacklogCount{N: n}
 	}
 	return b, growing
 }

@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// This file checks what fills up: queues, the disk, and the lists that wait for the operator.
+
+func (s *survey) checkQueues(r store.Reader) error {
+	queues, err := s.l.o.Relay.FullQueues(r)
+	if err != nil {
+		return err
+	}
+	s.checkQuotas(queues)
+	stuck, err := purgeCondition(r, s.Job(JobPurge))
+	if err != nil {
+		return err
+	}
+	s.add(stuck)
+	return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
+}
+
+// maxAlertedQueues is how many queues are remembered as alerted. While that many are
+// nearly full, further ones wait for the daily reminder.
+const maxAlertedQueues = 10
+
+// checkQuotas finds the queues that are nearly full. They share one alert, which repeats early
+// only when another queue fills. A queue counts as new again once it has drained so far that
+// Relay.FullQueues omits it.
+func (s *survey) checkQuotas(list []relay.QuotaUsage) {
+	var covered []string
+	var fresh, old []relay.QuotaUsage
+	for _, u := range list {
+		if slices.Contains(s.ledger.FullQueues, u.Name()) {
+			old, covered = append(old, u), append(covered, u.Name())
+		} else if u.NearlyFull() {
+			fresh = append(fresh, u)
+		}
+	}
+	c := health.QueueFull.When(fullQueuesText(list))
+	c.AlertText = fullQueuesText(slices.Concat(fresh, old))
+	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
+		covered, c.RepeatAt = append(covered, u.Name()), s.l.now()
+	}
+	s.baselines.FullQueues = slices.Sorted(slices.Values(covered))
+	s.add(c)
+	if len(old) > 0 { // a queue just below the threshold does not resolve the alert
+		s.unsettled = append(s.unsettled, c)
+	}
+}
+
+// checkNotices finds the conditions that leave the relay healthy.
+func (s *survey) checkNotices(r store.Reader) error {
+	if !s.thorough {
+		return nil
+	}
+	s.checkDisk()
+	s.checkBacklog()
+	pending, err := s.l.o.Relay.Pending(r)
+	s.Pending = len(pending)
+	if s.Pending > 0 { // one condition for all, so that unenrolled hosts cannot multiply the alerts
+		s.add(health.EnrolmentPending.When("a host is waiting for approval: " + seePending))
+	}
+	return err
+}
+
+// checkDisk finds that the disk is nearly full. It then counts as low until free space is 25%
+// above the threshold, so that hovering around the threshold alerts only once.
+func (s *survey) checkDisk() {
+	size := s.Store
+	if size.Low || size.Disk == 0 { // a full disk has its own condition, and 0 means unknown
+		return
+	}
+	size.Free += size.Reusable
+	if s.l.monitor.Has(health.DiskLow) || s.ledger.IsOpen(health.DiskLow.If(true)) {
+		size.Free -= size.Free / 5
+	}
+	if isDiskLow(size) {
+		s.add(health.DiskLow.When("the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store)))
+	}
+}
+
+// isDiskLow reports whether less than a tenth of the disk is free, or less than twice the
+// space at which the store refuses new mail.
+func isDiskLow(size store.Size) bool {
+	return size.Free < max(size.Disk/10, 2*store.LeastFree(size.Disk))
+}
+
+func describeFreeSpace(size store.Size) string {
+	return fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)
+}
+
+// checkBacklog finds that the held items and the alerts to review are piling up.
+func (s *survey) checkBacklog() {
+	held, toReview := s.Totals.Held, s.Deliveries[store.DeliveryReview]
+	var growing bool
+	s.baselines.Backlog, growing = s.ledger.Backlog.Observe(held+toReview, s.l.now())
+	if growing {
+		s.add(health.Backlog.When(fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts",
+			held+toReview, held, toReview)))
+	}
+}

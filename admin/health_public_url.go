@@ -1,0 +1,32 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/internal/leader"
+	"github.com/agentmbx/agentmbx/admin/internal/publicurl"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// followPublicURL probes the public URL until ctx ends. It is not a probe of the monitor, whose
+// checks would all wait for it on a network that drops such requests.
+func (l *Local) followPublicURL(ctx context.Context) {
+	if !l.o.CheckPublicURL || l.o.PublicURL == "" {
+		return
+	}
+	target := publicurl.Target{URL: l.o.PublicURL, Key: l.o.Backups.Key,
+		Epoch: func(ctx context.Context) (string, error) { return leader.Epoch(ctx, l.store) }}
+	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
+	w.Report = func(reached bool, problem error) {
+		l.reachesURL.Store(reached)
+		l.monitor.Report(health.PublicURLFailing, "", problem)
+	}
+	w.Run(ctx)
+}
+
+func (l *Local) peerReachesURL(ctx context.Context) bool {
+	peers, _ := storeio.View(ctx, l.store, l.replicas.readPeers) // the monitor reports a failing store
+	return slices.ContainsFunc(peers, func(p liveReplica) bool { return p.ReachesURL })
+}

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// checkRecoverable finds settings with which the relay could not be recovered after the loss of
+// its volume. A command may lack the relay's settings, so it checks none.
+func (s *survey) checkRecoverable(r store.Reader) error {
+	if !s.thorough || !s.l.serving.Load() {
+		return nil
+	}
+	changed, err := s.l.backups.CheckRecipients(r, *s.Job(JobBackup))
+	s.add(changed, s.l.checkRehearsal())
+	if err != nil || s.l.hasBucket() {
+		return err
+	}
+	use, err := s.l.readBucketUse(r)
+	s.add(health.BucketUnset.If(use != ""))
+	return err
+}
+
+// longestRehearsal is how long a rehearsal runs before its setting counts as left on.
+const longestRehearsal = time.Hour
+
+// checkRehearsal finds a rehearsal. One that lasts or accepts mail may be production.
+func (l *Local) checkRehearsal() health.Condition {
+	inUse := l.o.Now().Sub(l.started) > longestRehearsal || l.o.Relay.Counts().Accepted > 0
+	if inUse {
+		return health.BucketReadOnly.If(l.o.Rehearsal)
+	}
+	return health.Rehearsal.If(l.o.Rehearsal)
+}
+
+// checkIdentity reads the identity's file only in a thorough survey of a serving relay.
+func (s *survey) checkIdentity() {
+	if s.thorough {
+		s.add(s.l.backups.CheckIdentity(s.l.serving.Load()))
+	} else {
+		s.add(health.BucketIdentity.If(s.l.monitor.Has(health.BucketIdentity)))
+	}
+}
+
+func (l *Local) hasBucket() bool { return l.o.Offsite != nil || l.o.ReadOnlyBucket != "" }
+
+// dismissedBucketState names the state row with the result of readBucketUse at the time that
+// the operator chose to stay without a bucket.
+const dismissedBucketState = "bucket-dismissed"
+
+// readBucketUse returns a digest that changes whenever the store uses a bucket. It returns "" if
+// the relay neither has used nor expects one, or if the operator has dismissed it since.
+func (l *Local) readBucketUse(r store.Reader) (string, error) {
+	state, err := storeio.State(r, offsite.StateName)
+	expected := state != nil || l.o.RestoreIfEmpty
+	if err != nil || !expected {
+		return "", err
+	}
+	digest := fmt.Sprintf("%x", sha256.Sum256(state))
+	dismissed, err := storeio.StateJSON[string](r, dismissedBucketState)
+	if err != nil || dismissed == digest {
+		return "", err
+	}
+	return digest, nil
+}
+
+// dismissBucket ends the condition BucketUnset.
+func (l *Local) dismissBucket(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		use, err := l.readBucketUse(tx)
+		if err != nil {
+			return nil, err
+		}
+		if use == "" || l.hasBucket() {
+			return nil, fmt.Errorf("%w: the relay has not lost a bucket", ErrNotFound)
+		}
+		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, dismissedBucketState, use)
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return AcknowledgeResult{Condition: l.exportCondition(health.BucketUnset.If(true)), DryRun: a.DryRun}, nil
+}

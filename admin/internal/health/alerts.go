@@ -1,0 +1,271 @@
+package health
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const (
+	// standbyDelay is how long a follower leaves the alert for a failing store to the leader.
+	// Without the store, it cannot know whether the leader has sent it.
+	standbyDelay = 5 * time.Minute
+	// These are how long a process waits for a condition that it has not seen, but whose alert
+	// is open, as after a restart. A reported one returns only when its operation runs again.
+	foundSettleTime    = 30 * time.Second
+	reportedSettleTime = 2 * time.Minute
+	retriedSettleTime  = 6 * time.Minute
+	// eagerRetryTime is how long an unsent direct alert makes the checks more frequent.
+	eagerRetryTime = 2 * time.Minute
+)
+
+// alerter decides when alerts are raised and resolved. Only Monitor.Check uses it.
+type alerter struct {
+	relay Relay
+
+	stored Ledger // the store's, as last seen
+	direct Ledger // for the alerts that this process sends without the store
+	// unsent has the newest direct message of each alert, until every channel has it.
+	unsent map[string]store.Alert
+	// absentSince says when the condition of an alert ended. It is zero while that is present.
+	absentSince map[string]time.Time
+	// explainedAt says when another condition last explained each current episode.
+	explainedAt map[key]time.Time
+	// outage is the current episode of StoreFailing. The leader may change when it ends, so the
+	// role at its beginning decides who alerts.
+	outage struct {
+		began   time.Time
+		standby bool
+	}
+}
+
+// situation is what one check knows.
+type situation struct {
+	Survey  // the last that succeeded
+	now     time.Time
+	own     []observation
+	standby bool // see Relay.IsStandby
+}
+
+// present returns the active conditions of this process and of its peers.
+func (s situation) present() []Condition {
+	list := slices.Clone(s.Peers)
+	for _, o := range s.own {
+		if o.active {
+			list = append(list, o.Condition)
+		}
+	}
+	return list
+}
+
+// blocksAlerts reports whether stored alerts may not be sent.
+func (s situation) blocksAlerts() bool {
+	return slices.ContainsFunc(s.own, func(o observation) bool { return o.active && o.BlocksAlerts })
+}
+
+// plan is the work of one check.
+type plan struct {
+	stored, direct Update
+	next           time.Time // when more may be due; zero if nothing waits
+}
+
+// isDue reports whether a time has come. If not, it asks for a check at that time.
+func (p *plan) isDue(at time.Time) bool {
+	if !at.After(p.stored.now) {
+		return true
+	}
+	if p.next.IsZero() || at.Before(p.next) {
+		p.next = at
+	}
+	return false
+}
+
+func (a *alerter) makePlan(s situation) *plan {
+	p := &plan{stored: Update{now: s.now}, direct: Update{now: s.now}}
+	blocked := s.blocksAlerts()
+	a.trackEpisodes(s)
+	for _, o := range s.own {
+		at, alerts := a.alertTime(s, o)
+		if !alerts || !p.isDue(at) {
+			continue
+		}
+		switch {
+		case a.direct.IsOpen(o.Condition):
+			p.direct.raise = append(p.direct.raise, o)
+		case !blocked && !o.BlocksAlerts: // such a fault may return before a stored alert is sent
+			p.stored.raise = append(p.stored.raise, o)
+		case !a.stored.IsOpen(o.Condition):
+			p.direct.raise = append(p.direct.raise, o)
+		}
+	}
+	a.trackAbsence(s)
+	p.direct.resolve = a.listEnded(a.direct, p)
+	if s.Leader && !blocked {
+		p.stored.resolve, p.stored.baselines = a.listEnded(a.stored, p), &s.Baselines
+	}
+	return p
+}
+
+// trackEpisodes updates explainedAt and outage.
+func (a *alerter) trackEpisodes(s situation) {
+	next := map[key]time.Time{}
+	for _, o := range s.own {
+		next[o.key()] = a.explainedAt[o.key()]
+		if a.isExplained(s, o) {
+			next[o.key()] = s.now
+		}
+		if o.Kind == StoreFailing && !o.began.Equal(a.outage.began) {
+			a.outage.began, a.outage.standby = o.began, s.standby
+		}
+	}
+	a.explainedAt = next
+}
+
+func (a *alerter) isOpen(c Condition) bool { return a.stored.IsOpen(c) || a.direct.IsOpen(c) }
+
+// alertTime returns from when this process must have an alert open for o, if at all.
+func (a *alerter) alertTime(s situation, o observation) (at time.Time, alerts bool) {
+	leftToLeader := o.Shared && !s.Leader
+	explainedAt := a.explainedAt[o.key()]
+	if leftToLeader || explainedAt.Equal(s.now) {
+		return at, false
+	}
+	if a.isOpen(o.Condition) {
+		return o.AlertAt, o.active
+	}
+	at = o.began.Add(o.AlertAfter)
+	if o.Kind == StoreFailing && a.outage.standby {
+		at = o.began.Add(standbyDelay)
+	}
+	at = latest(at, o.AlertAt)
+	if o.reported && o.Retried && o.failures < 2 {
+		return at, false
+	}
+	if o.active {
+		return at, true
+	}
+	// An intermittent fault may be absent at every check.
+	key := o.alertKey()
+	resolvedAt := latest(a.stored.Episodes[key].ResolvedAt, a.direct.Episodes[key].ResolvedAt)
+	return at, !o.lastSeen.Before(at) && o.lastSeen.After(latest(resolvedAt, explainedAt))
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// isExplained reports whether the alert of another condition covers o on all of its channels.
+func (a *alerter) isExplained(s situation, o observation) bool {
+	return slices.ContainsFunc(s.own, func(cause observation) bool {
+		mayBeStuck := o.BlocksAlerts && a.stored.IsOpen(cause.Condition) // in the store, unsent
+		postponed := cause.AlertAt.After(s.now) && !a.isOpen(cause.Condition)
+		if !cause.canCause(o.Kind) || mayBeStuck || postponed {
+			return false
+		}
+		reached := a.relay.Channels(cause.alert(s.now))
+		return !slices.ContainsFunc(a.relay.Channels(o.alert(s.now)), func(name string) bool { return !slices.Contains(reached, name) })
+	})
+}
+
+// trackAbsence updates absentSince.
+func (a *alerter) trackAbsence(s situation) {
+	next := map[string]time.Time{}
+	open := map[string]AlertedEpisode{}
+	for _, l := range []Ledger{a.stored, a.direct} {
+		for key := range l.Alerted {
+			open[key], next[key] = l.Episodes[key], a.endOf(key, l.Episodes[key], s.now)
+		}
+	}
+	for _, o := range s.own { // it may have come and gone between two checks
+		next[o.alertKey()] = latest(next[o.alertKey()], o.lastSeen)
+	}
+	present := s.present()
+	for key, e := range open { // a cause may hide its consequence, which has then not ended
+		if slices.ContainsFunc(present, func(c Condition) bool { return c.canCause(Lookup(e.ID)) }) {
+			next[key] = time.Time{}
+		}
+	}
+	for _, c := range slices.Concat(present, s.Unsettled) {
+		next[c.alertKey()] = time.Time{}
+	}
+	a.absentSince = next
+}
+
+// forgetAbsence makes the stored alerts wait as after a restart, because a replica that has left
+// may return with its conditions.
+func (a *alerter) forgetAbsence() {
+	for key := range a.stored.Alerted {
+		delete(a.absentSince, key)
+	}
+}
+
+// endOf returns the time from which the absent condition of an open alert counts as ended.
+func (a *alerter) endOf(key string, e AlertedEpisode, now time.Time) time.Time {
+	since, seen := a.absentSince[key]
+	switch {
+	case !seen && Lookup(e.ID).Retried && e.ID != HeartbeatURL.ID: // the heartbeat runs at the start
+		return now.Add(retriedSettleTime)
+	case !seen && e.Reported:
+		return now.Add(reportedSettleTime)
+	case !seen:
+		return now.Add(foundSettleTime)
+	case since.IsZero(), since.Sub(now) > retriedSettleTime: // the clock was set back
+		return now
+	}
+	return since
+}
+
+// listEnded returns the open alerts of l that can be resolved.
+func (a *alerter) listEnded(l Ledger, p *plan) (list []endedAlert) {
+	for _, key := range slices.Sorted(maps.Keys(l.Alerted)) {
+		if since := a.absentSince[key]; !since.IsZero() && p.isDue(since.Add(l.Episodes[key].holdTime())) {
+			list = append(list, endedAlert{key, since})
+		}
+	}
+	return list
+}
+
+// sendDirect carries out the part of p that does not use the store, and retries what is unsent.
+func (a *alerter) sendDirect(ctx context.Context, p *plan) {
+	now := p.direct.now
+	next, alerts, _ := p.direct.apply(a.direct)
+	a.direct = next
+	if a.unsent == nil {
+		a.unsent = map[string]store.Alert{}
+	}
+	for _, alert := range alerts {
+		kind, subject := delivery.Topic(alert.Kind, alert.Subject)
+		a.unsent[kind+" "+subject] = alert
+	}
+	for _, key := range slices.Sorted(maps.Keys(a.unsent)) {
+		alert := a.unsent[key]
+		if age := now.Sub(alert.At).Abs(); age >= repeatEvery || a.relay.SendDirect(ctx, alert) {
+			delete(a.unsent, key)
+		} else if age < eagerRetryTime {
+			p.isDue(now.Add(retryEvery))
+		}
+	}
+}
+
+// stopsHeartbeat reports whether the operator must act and would not learn of it otherwise:
+// a condition is critical, or it is a warning whose alert no channel can deliver.
+func (a *alerter) stopsHeartbeat(s situation) bool {
+	present := s.present()
+	works := func(channel string) bool {
+		return !slices.ContainsFunc(present, func(c Condition) bool { return c.Kind == ChannelFailing && c.Subject == channel })
+	}
+	return slices.ContainsFunc(present, func(c Condition) bool {
+		if c.Severity == Critical {
+			return true
+		}
+		mustArrive := c.Severity == Warning && !c.HostCaused && c.Kind != HeartbeatURL
+		return mustArrive && a.isOpen(c) && !slices.ContainsFunc(a.relay.Channels(c.alert(s.now)), works)
+	})
+}

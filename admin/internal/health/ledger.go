@@ -1,0 +1,171 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+const (
+	ledgerState = "alarm" // names the state row
+	repeatEvery = 24 * time.Hour
+	// flapMemory is how long a resolved alert makes the next episode count as a return.
+	flapMemory = 6 * time.Hour
+)
+
+// Ledger records which alerts are open: sent, and not yet resolved. The store has one for all
+// replicas. If that is malformed, it counts as empty, which at worst repeats some alerts.
+//
+// Its maps are keyed by an alert's kind and subject. Its JSON is a stored format, and a
+// replica of 0.8.0 that writes it drops Episodes.
+type Ledger struct {
+	Alerted  map[string]time.Time      `json:"told,omitempty"` // when each open alert was last raised
+	Episodes map[string]AlertedEpisode `json:"episodes,omitempty"`
+	Baselines
+}
+
+// AlertedEpisode describes the condition behind an alert that is open or recently resolved.
+type AlertedEpisode struct {
+	ID         string    `json:"id"`
+	Subject    string    `json:"subject,omitempty"`
+	Since      time.Time `json:"since"`
+	Reported   bool      `json:"reported,omitempty"` // by an operation, not found by a check
+	Returns    int       `json:"returns,omitempty"`  // earlier episodes, each within flapMemory of the next
+	ResolvedAt time.Time `json:"resolved_at,omitzero"`
+}
+
+func (e AlertedEpisode) condition() Condition { return Lookup(e.ID).Because(e.Subject, "") }
+
+// holdTime returns how long the condition must stay away before its alert is resolved. It
+// grows with each return, which bounds the messages of a fault that flaps.
+func (e AlertedEpisode) holdTime() time.Duration {
+	return backoff.Step(e.Returns, 15*time.Second, time.Minute, 10*time.Minute, time.Hour)
+}
+
+// Baselines are the earlier results that some checks compare with.
+type Baselines struct {
+	Backlog    BacklogCount `json:"crowd,omitzero"`
+	FullQueues []string     `json:"full,omitempty"` // the queues that the queue-full alert covers, sorted
+}
+
+func (b Baselines) equal(other Baselines) bool {
+	return b.Backlog == other.Backlog && slices.Equal(b.FullQueues, other.FullQueues)
+}
+
+// ReadLedger returns the store's Ledger.
+func ReadLedger(r store.Reader) (Ledger, error) { return storeio.StateJSON[Ledger](r, ledgerState) }
+
+// IsOpen reports whether the alert of c has been raised and not resolved.
+func (l Ledger) IsOpen(c Condition) bool {
+	_, open := l.Alerted[c.alertKey()]
+	return open
+}
+
+// Update is a change of a Ledger. Applying it twice has no further effect, so replicas that
+// see the same condition raise one alert.
+type Update struct {
+	now       time.Time
+	raise     []observation
+	resolve   []endedAlert
+	baselines *Baselines // nil leaves them unchanged
+}
+
+// endedAlert is an open alert whose condition has stayed away for long enough.
+type endedAlert struct {
+	key string
+	at  time.Time // when the condition ended
+}
+
+// Commit applies u to the store's Ledger, and returns the alerts that tx must store with it.
+func (u *Update) Commit(tx store.Tx) ([]store.Alert, error) {
+	old, err := ReadLedger(tx)
+	if err != nil {
+		return nil, err
+	}
+	next, alerts, changed := u.apply(old)
+	if !changed {
+		return nil, nil
+	}
+	return alerts, storeio.SetStateJSON(tx, ledgerState, next)
+}
+
+// apply returns the ledger after u, and the alerts that this makes due. It does not change old.
+func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed bool) {
+	next = Ledger{Alerted: map[string]time.Time{}, Episodes: map[string]AlertedEpisode{}, Baselines: old.Baselines}
+	maps.Copy(next.Alerted, old.Alerted)
+	maps.Copy(next.Episodes, old.Episodes)
+	maps.DeleteFunc(next.Episodes, func(key string, e AlertedEpisode) bool {
+		_, open := next.Alerted[key]
+		return !open && u.now.Sub(e.ResolvedAt).Abs() > flapMemory
+	})
+	for _, o := range u.raise {
+		if next.raise(o, u.now) {
+			alerts = append(alerts, o.alert(u.now))
+		}
+	}
+	for _, ended := range u.resolve {
+		if a, ok := next.resolve(ended, u.now); ok {
+			alerts = append(alerts, a)
+		}
+	}
+	if u.baselines != nil {
+		next.Baselines = *u.baselines
+	}
+	changed = !maps.Equal(old.Alerted, next.Alerted) || !maps.Equal(old.Episodes, next.Episodes) || !old.Baselines.equal(next.Baselines)
+	return next, alerts, changed
+}
+
+// raise records a condition as alerted, and reports whether an alert must be sent for it.
+func (l *Ledger) raise(o observation, now time.Time) (send bool) {
+	key := o.alertKey()
+	last, open := l.Alerted[key]
+	e, known := l.Episodes[key]
+	worsened := known && o.Severity == Critical && Lookup(e.ID).Severity != Critical
+	send = !open || worsened || o.mustRepeat(last, now)
+	if send {
+		l.Alerted[key] = now
+	}
+	if !open && known {
+		e.Returns++
+	}
+	if !open || !known || worsened {
+		l.Episodes[key] = AlertedEpisode{ID: o.ID, Subject: o.Subject, Since: o.Since, Reported: o.reported, Returns: e.Returns}
+	}
+	return send
+}
+
+// mustRepeat reports whether an open alert that was last raised at the given time is due again.
+func (c Condition) mustRepeat(last, now time.Time) bool {
+	switch {
+	case last.Sub(now) > time.Hour: // the clock was set back; less may be another replica's skew
+		return true
+	case !c.RepeatAt.IsZero():
+		return last.Before(c.RepeatAt)
+	}
+	return now.Sub(last) >= repeatEvery
+}
+
+// resolve closes an alert, and returns the message that says so. There is none if the alert is
+// not open, or if an earlier release raised it and its condition has not been seen since.
+func (l *Ledger) resolve(ended endedAlert, now time.Time) (a store.Alert, send bool) {
+	_, open := l.Alerted[ended.key]
+	e, known := l.Episodes[ended.key]
+	delete(l.Alerted, ended.key)
+	if !open || !known {
+		return a, false
+	}
+	e.ResolvedAt = now
+	l.Episodes[ended.key] = e
+	lasted := max(ended.at.Sub(e.Since), time.Second).Round(time.Second)
+	text := fmt.Sprintf("resolved after %s: %s", display.Duration(lasted), e.condition().Cause)
+	kind, subject, _ := strings.Cut(ended.key, " ")
+	return delivery.Resolved(kind, subject, text, now), true
+}

@@ -1,0 +1,120 @@
+// Package publicurl notices when a relay's public URL stops reaching it.
+//
+// Some networks cannot reach their own public address, so a failure counts only if the same
+// URL has worked for the same store before.
+package publicurl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+const (
+	probeEvery = 30 * time.Second
+	retryEvery = 5 * time.Second // while it fails, and until it first works after a start
+	// startGrace is how long a proxy or a platform may take to route to a new process.
+	startGrace = time.Minute
+)
+
+// stateName names the state row that holds a record.
+const stateName = "public-url"
+
+// record says that a URL has reached the relay.
+type record struct {
+	URL string    `json:"url"`
+	At  time.Time `json:"at"`
+}
+
+// Watcher probes a public URL.
+type Watcher struct {
+	URL   string
+	Probe func(context.Context) error
+	// PeerReaches reports whether the URL works for another replica.
+	PeerReaches func(context.Context) bool
+	// Report gets the result of each probe that counts. A failure that is no problem has no error.
+	Report func(reached bool, problem error)
+	Store  capability.Backend
+	Log    *slog.Logger
+	Now    func() time.Time
+
+	began    time.Time // the first probe
+	worked   bool      // for this process
+	recorded bool      // the store knows that it has worked
+	loaded   bool      // recorded was read from the store
+	logged   bool
+}
+
+// Run probes the URL until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		_ = backoff.Sleep(ctx, w.probeOnce(ctx)) // the loop checks ctx
+	}
+}
+
+// probeOnce reports the result of a probe if it counts, and returns the time until the next.
+func (w *Watcher) probeOnce(ctx context.Context) (pause time.Duration) {
+	w.began = cmp.Or(w.began, w.Now())
+	starting := w.Now().Sub(w.began).Abs() < startGrace
+	err := w.Probe(ctx)
+	w.worked = w.worked || err == nil
+	errStore := w.syncRecord(ctx)
+	if ctx.Err() != nil {
+		return 0
+	}
+	fault.Task(w.Log, "record that the public URL works", errStore)
+	switch {
+	case errors.Is(err, errBusy):
+		return probeEvery
+	case err == nil:
+		w.Report(true, nil)
+		return probeEvery
+	case starting && !w.worked:
+		return retryEvery
+	case !w.worked && w.recorded && w.PeerReaches(ctx): // this replica is on another network
+		w.Report(false, nil)
+	case w.worked || w.recorded:
+		w.Report(false, err)
+		return retryEvery
+	}
+	if !w.logged {
+		w.Log.Info("the relay cannot reach its own public URL; it reports failures only after that has worked once", "err", err)
+		w.logged = true
+	}
+	return probeEvery
+}
+
+// syncRecord reads the store's record once, and writes it once the URL has worked.
+func (w *Watcher) syncRecord(ctx context.Context) (err error) {
+	if !w.loaded {
+		if w.recorded, err = storeio.View(ctx, w.Store, w.readRecord); err != nil {
+			return err
+		}
+		w.loaded = true
+	}
+	if w.worked && !w.recorded {
+		err = w.Store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, record{w.URL, w.Now()}) })
+		w.recorded = err == nil
+	}
+	return err
+}
+
+// readRecord reports whether the URL has worked since the store was last restored, which may
+// have been on another network.
+func (w *Watcher) readRecord(r store.Reader) (bool, error) {
+	saved, err := storeio.StateJSON[record](r, stateName)
+	if err != nil || saved.URL != w.URL {
+		return false, err
+	}
+	restores, err := r.Log("restore", 0, 1)
+	restoredSince := len(restores) > 0 && restores[0].At.After(saved.At)
+	return err == nil && !restoredSince, err
+}
