@@ -62,7 +62,10 @@ func hookStatusScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	status, err := strconv.Atoi(args[1])
 	ts.Check(err)
-	h := hookOf(ts, args[0])
+	hookOf(ts, args[0]).setStatus(status)
+}
+
+func (h *webhook) setStatus(status int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.status = status

@@ -27,8 +27,12 @@ import (
 type healthFault struct {
 	name      string
 	condition string
-	cause     string // a regular expression
-	alert     string // a regular expression, if the alert does not have the cause
+	cause     string        // a regular expression
+	alert     string        // a regular expression, if the alert does not have the cause
+	delay     time.Duration // added to noticeWithin
+	// losesStore means that the repair replaces the store, with the record of the condition.
+	losesStore bool
+	muted      bool // the fault turns alerts off
 	// inject starts the relay and causes the fault.
 	inject func(r *watchedRelay) (repair func())
 }
@@ -48,7 +52,7 @@ var healthFaults = []healthFault{
 		r.wantPushToFail()
 		return func() { testkit.NoError(r.t, os.Remove(filepath.Join(volume, "stuffing"))) }
 	}},
-	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", inject: func(r *watchedRelay) func() {
+	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", losesStore: true, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.run("backup").want(r.t, 0, "")
 		testkit.NoError(r.t, os.Remove(filepath.Join(r.dir, "relay.db")))
@@ -74,7 +78,7 @@ var healthFaults = []healthFault{
 		r.serveHosts()
 		return r.dropConnections()
 	}},
-	{name: "refused bucket", condition: "bucket-failing", cause: "AccessDenied|denied", alert: "offsite-failed", inject: func(r *watchedRelay) func() {
+	{name: "refused bucket", condition: "bucket-failing", cause: "AccessDenied|denied", alert: "offsite-failed", delay: time.Minute, inject: func(r *watchedRelay) func() {
 		bucket := r.useBucket()
 		r.serveHosts()
 		bucket.SetFault(reject)
@@ -132,6 +136,102 @@ var healthFaults = []healthFault{
 	}},
 	{name: "unknown error on a peer", condition: "request-failing", cause: "POST /v2/relay/items.*ZZ999", inject: failPushesOnPeer("ZZ999")},
 	{name: "I/O error in one table", condition: "request-failing", cause: "POST /v2/relay/items.*unavailable", inject: failPushesOnPeer("58030")},
+	{name: "unreadable bucket after a rollback", condition: "bucket-ahead", cause: "hosts are refused", inject: refuseAllHosts},
+	{name: "dead proxy", condition: "public-url-failing", cause: "connection refused", inject: func(r *watchedRelay) func() {
+		proxy := r.serveBehindProxy()
+		proxy.close()
+		return proxy.open
+	}},
+	{name: "public URL of another relay", condition: "public-url-failing", cause: "another relay", inject: func(r *watchedRelay) func() {
+		proxy, other := r.serveBehindProxy(), newWatchedRelay(r.t)
+		other.serve()
+		proxy.leadTo("127.0.0.1:" + other.port)
+		return func() { proxy.leadTo("127.0.0.1:" + r.port) }
+	}},
+	{name: "proxy that does not return after a restart", condition: "public-url-failing", cause: "connection refused", delay: time.Minute, inject: func(r *watchedRelay) func() {
+		proxy := r.serveBehindProxy()
+		r.Stop()
+		proxy.close()
+		r.serve()
+		return proxy.open
+	}},
+	{name: "unknown heartbeat check", condition: "heartbeat-url-failing", cause: "no such check", delay: time.Minute, inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		r.heartbeats.respondWith("OK (not found)")
+		return func() { r.heartbeats.respondWith("OK") }
+	}},
+	{name: "lost bucket setting", condition: "bucket-unset", cause: "has used a bucket", inject: restartWith("MBX_BACKUP_URL=")},
+	{name: "read-only mode left on", condition: "bucket-read-only", cause: "left on", muted: true, inject: func(r *watchedRelay) func() {
+		repair := restartWith("MBX_BACKUP_READ_ONLY=true")(r)
+		testkit.NoError(r.t, r.push())
+		return repair
+	}},
+	{name: "missing age identity", condition: "backup-identity-missing", cause: "identity is missing", inject: func(r *watchedRelay) func() {
+		r.useBucket()
+		r.serveBackedUp()
+		r.restart("MBX_RELAY_RESTORE_IF_EMPTY=true")
+		return func() { r.restart() }
+	}},
+	{name: "replaced age identity", condition: "backup-recipient-changed", cause: "may decrypt no backup", alert: "backup-failed", inject: func(r *watchedRelay) func() {
+		bucket := r.useRecovery()
+		r.serveBackedUp()
+		bucket.SetFault(func(w http.ResponseWriter, request *http.Request, next http.Handler) {
+			if request.Method != http.MethodGet && strings.HasSuffix(request.URL.Path, ".db.age") {
+				reject(w, request, next)
+			} else {
+				next.ServeHTTP(w, request)
+			}
+		})
+		r.env = append(r.env, "MBX_BACKUP_AGE_IDENTITY="+newIdentity(r.t).String())
+		r.restart()
+		return func() {
+			bucket.SetFault(nil)
+			r.run("backup").want(r.t, 0, "")
+		}
+	}},
+}
+
+// restartWith restarts a relay that could recover itself, with changes to its settings.
+func restartWith(env ...string) func(*watchedRelay) (repair func()) {
+	return func(r *watchedRelay) func() {
+		r.useRecovery()
+		r.serveBackedUp()
+		r.restart(env...)
+		return func() { r.restart() }
+	}
+}
+
+// serveBehindProxy starts the relay, and waits until it has recorded that its public URL works.
+func (r *watchedRelay) serveBehindProxy() *gate {
+	proxy := r.useProxy()
+	r.serveHosts()
+	r.awaitUntil(time.Now().Add(noticeWithin), "a second probe follows the first", func() bool { return proxy.connections.Load() > 1 })
+	return proxy
+}
+
+// refuseAllHosts starts a relay that must merge a bucket which it cannot read. The repair is
+// the documented one for a bucket that does not come back.
+func refuseAllHosts(r *watchedRelay) (repair func()) {
+	bucket := r.useRecovery()
+	r.serveBackedUp()
+	r.Stop()
+	r.run("rotate-epoch").want(r.t, 0, "")
+	bucket.SetFault(reject)
+	r.serve()
+	r.wantPushToFail()
+	wantReadyz := func(want int) {
+		status, _, err := tryGet(r.url + "/readyz")
+		testkit.NoError(r.t, err)
+		testkit.Equal(r.t, "the status of /readyz", status, want)
+	}
+	wantReadyz(http.StatusServiceUnavailable)
+	return func() {
+		r.env = append(r.env, "MBX_BACKUP_URL=")
+		r.restart()
+		wantReadyz(http.StatusOK)
+		testkit.NoError(r.t, r.push())
+		r.run("admin", "conditions", "acknowledge", "bucket-unset", "--yes").want(r.t, 0, "")
+	}
 }
 
 // failPushesOnPeer makes the database refuse new items with an SQLSTATE code. The probe's own
@@ -183,7 +283,7 @@ func blockLog(r *watchedRelay) (repair func()) {
 // TestHealthMeansWorking runs on the real clock. Its cases mostly wait, so they all run at once.
 func TestHealthMeansWorking(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes a minute and a half")
+		t.Skip("takes three minutes")
 	}
 	t.Parallel()
 	testkit.Program(t)
@@ -192,6 +292,11 @@ func TestHealthMeansWorking(t *testing.T) {
 	for _, fault := range healthFaults {
 		cases.Go(func() { t.Run(fault.name, fault.test) })
 	}
+	for _, event := range ordinaryEvents {
+		cases.Go(func() { t.Run(event.name, event.test) })
+	}
+	cases.Go(func() { t.Run("an idle bucket", testIdleRelayListsRarely) })
+	cases.Go(func() { t.Run("a rehearsal", testRehearsalIsSilent) })
 	cases.Go(func() { t.Run("no false alarms on SQLite", func(t *testing.T) { testNoFalseAlarms(t, false) }) })
 	cases.Go(func() { t.Run("no false alarms on PostgreSQL", func(t *testing.T) { testNoFalseAlarms(t, true) }) })
 }
@@ -199,19 +304,25 @@ func TestHealthMeansWorking(t *testing.T) {
 func (f healthFault) test(t *testing.T) {
 	r := newWatchedRelay(t)
 	repair := f.inject(r)
-	deadline := time.Now().Add(noticeWithin)
+	began := time.Now()
+	deadline := began.Add(noticeWithin + f.delay)
 	// Wait for the alert first, because a status command could be what makes the relay notice.
 	alert := regexp.MustCompile(cmp.Or(f.alert, f.cause))
-	r.awaitUntil(deadline, "an alert arrives", func() bool { return alert.MatchString(r.alerts.received()) })
+	r.awaitUntil(deadline, "an alert arrives", func() bool { return f.muted || alert.MatchString(r.alerts.received()) })
 	r.awaitUntil(deadline, "status shows the cause", func() bool { return r.hasCondition(f.condition, regexp.MustCompile(f.cause)) })
-	t.Logf("noticed after %s", (noticeWithin - time.Until(deadline)).Round(time.Second))
+	t.Logf("noticed after %s", time.Since(began).Round(time.Second))
 
 	repair()
 	deadline = time.Now().Add(noticeWithin)
+	heartbeats := r.heartbeats.count()
+	r.awaitUntil(deadline, "the heartbeat goes on", func() bool { return r.heartbeats.count() > heartbeats })
 	r.awaitUntil(deadline, "status exits 0", func() bool { return r.run("status").code == 0 })
-	if f.name != "deleted store" { // the log was deleted with it
-		r.awaitUntil(deadline, "the relay log has the condition", func() bool { return strings.Contains(r.loggedConditions(), f.condition) })
+	if f.losesStore || f.muted { // nothing may have recorded it before the repair
+		return
 	}
+	r.awaitUntil(deadline, "the relay log has the condition", func() bool { return strings.Contains(r.loggedConditions(), f.condition) })
+	r.awaitUntil(deadline, "the alert is resolved", func() bool { return strings.Contains(r.alerts.received(), `"kind":"resolved"`) })
+	t.Logf("alerts: %q", r.listAlerts())
 }
 
 // testNoFalseAlarms checks that load, bad requests, a reload, a backup and a rolling restart
@@ -242,7 +353,7 @@ func testNoFalseAlarms(t *testing.T, replicas bool) {
 
 	// Outlast the time that a deploy may take, and see the probes pass twice.
 	r.awaitUntil(began.Add(2*noticeWithin), "the heartbeat URL is called again and again", func() bool {
-		return time.Since(began) > 62*time.Second && r.heartbeats.Load() >= int64(4*len(nodes))
+		return time.Since(began) > 62*time.Second && r.heartbeats.count() >= 4*len(nodes)
 	})
 	for _, n := range nodes {
 		n.run("status").want(t, 0, "")

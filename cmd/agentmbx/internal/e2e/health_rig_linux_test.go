@@ -1,16 +1,15 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -25,34 +24,32 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// noticeWithin is how soon the status and an alert must show any fault.
+// noticeWithin is how soon the status and an alert must show a fault, unless it has a known delay.
 const noticeWithin = 90 * time.Second
 
 // watchedRelay is a relay with an alert channel and a heartbeat URL.
 type watchedRelay struct {
 	*process
-	t           *testing.T
-	dir, port   string
-	env         []string
-	key         wire.PublicKey
-	alerts      *webhook
-	channels    string // the members of the channels object in MBX_ALERTS
-	heartbeats  *atomic.Int64
-	alpha, beta *client
+	t          *testing.T
+	dir, port  string
+	env        []string
+	key        wire.PublicKey
+	alerts     *webhook
+	channels   string // the members of the channels object in MBX_ALERTS
+	heartbeats *heartbeatService
+	// These lead to the alert channel and to the heartbeat service.
+	alertGate, heartbeatGate *gate
+	alpha, beta              *client
 }
 
 func newWatchedRelay(t *testing.T) *watchedRelay {
 	key, err := wire.GenerateKey()
 	testkit.NoError(t, err)
 	r := &watchedRelay{t: t, dir: filepath.Join(t.TempDir(), "store"), port: quietPort(t), key: key.Public(),
-		alerts: &webhook{status: http.StatusOK}, heartbeats: new(atomic.Int64), alpha: newClient("alpha"), beta: newClient("beta")}
-	mux := http.NewServeMux()
-	mux.Handle("/alerts", r.alerts)
-	mux.HandleFunc("/secret-ping", func(http.ResponseWriter, *http.Request) { r.heartbeats.Add(1) })
-	server := httptest.NewServer(mux)
-	t.Cleanup(server.Close)
-	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"%s/alerts"}`, server.URL)
-	r.env = []string{"MBX_RELAY_KEY=" + key.Seed(), "MBX_HEARTBEAT_URL=" + server.URL + "/secret-ping"}
+		alerts: &webhook{status: http.StatusOK}, heartbeats: &heartbeatService{last: time.Now()}, alpha: newClient("alpha"), beta: newClient("beta")}
+	r.alertGate, r.heartbeatGate = serveBehindGate(t, r.alerts), serveBehindGate(t, r.heartbeats)
+	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"http://%s/alerts"}`, r.alertGate.address)
+	r.env = []string{"MBX_RELAY_KEY=" + key.Seed(), "MBX_HEARTBEAT_URL=http://" + r.heartbeatGate.address + "/secret-ping"}
 	return r
 }
 
@@ -76,6 +73,57 @@ func (r *watchedRelay) useBucket() *s3test.Server {
 	bucket, identity := s3test.Start(r.t), newIdentity(r.t)
 	r.env = slices.Concat(r.env, bucket.Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_RECIPIENT=" + identity.Recipient().String()})
 	return bucket
+}
+
+// useRecovery is like useBucket, with the settings that let the relay restore itself.
+func (r *watchedRelay) useRecovery() *s3test.Server {
+	bucket := s3test.Start(r.t)
+	r.env = slices.Concat(r.env, bucket.Env(),
+		[]string{"MBX_BACKUP_URL=" + bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(r.t).String()})
+	return bucket
+}
+
+// useProxy gives the relay a public URL that leads through the returned gate.
+func (r *watchedRelay) useProxy() *gate {
+	g := newGate(r.t, "127.0.0.1:"+r.port)
+	r.env = append(r.env, "MBX_RELAY_PUBLIC_URL=http://"+g.address, checkPublicURL+"=true")
+	return g
+}
+
+// useGatedDatabase is like useDatabase, with a gate before the server.
+func (r *watchedRelay) useGatedDatabase() *gate {
+	server := postgrestest.Shared(r.t)
+	_, url, err := server.OwnedDatabase(r.t.Context())
+	testkit.NoError(r.t, err)
+	g := newGate(r.t, server.Forward(r.t).Address())
+	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+postgrestest.At(g.address, url))
+	return g
+}
+
+// restart stops the relay, and starts it with changes to its settings.
+func (r *watchedRelay) restart(env ...string) {
+	r.t.Helper()
+	r.Stop()
+	r.serve(env...)
+}
+
+// serveBackedUp is like serveHosts, and waits for a backup.
+func (r *watchedRelay) serveBackedUp() {
+	r.t.Helper()
+	r.serveHosts()
+	testkit.WaitUntil(r.t, "a backup succeeds", func() bool { return r.run("backup").code == 0 }) // the relay may be taking its first
+}
+
+// listAlerts returns the kind and subject of each alert that has arrived, in order.
+func (r *watchedRelay) listAlerts() (list []string) {
+	for line := range strings.Lines(r.alerts.received()) {
+		var a struct{ Kind, Subject string }
+		testkit.NoError(r.t, json.Unmarshal([]byte(line), &a))
+		if !strings.Contains(line, "disk-low") { // the test's own disk may be low
+			list = append(list, strings.TrimSpace(a.Kind+" "+a.Subject))
+		}
+	}
+	return list
 }
 
 func (r *watchedRelay) serveCommand(env ...string) *exec.Cmd {
