@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/internal/publicurl"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -16,14 +16,18 @@ func (l *Local) followPublicURL(ctx context.Context) {
 	if !l.o.CheckPublicURL || l.o.PublicURL == "" {
 		return
 	}
-	target := publicurl.Target{URL: l.o.PublicURL, Key: l.o.Backups.Key,
-		Epoch: func(ctx context.Context) (string, error) { return leader.Epoch(ctx, l.store) }}
+	target := publicurl.Target{URL: l.o.PublicURL, Key: l.o.Backups.Key, Epoch: l.readEpoch}
 	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
 	w.Report = func(reached bool, problem error) {
 		l.reachesURL.Store(reached)
 		l.monitor.Report(health.PublicURLFailing, "", problem)
 	}
 	w.Run(ctx)
+}
+
+func (l *Local) readEpoch(ctx context.Context) (string, error) {
+	in, err := storeio.View(ctx, l.store, store.Reader.Info)
+	return in.Epoch, err
 }
 
 func (l *Local) peerReachesURL(ctx context.Context) bool {
