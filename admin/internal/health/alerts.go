@@ -166,7 +166,8 @@ func (a *alerter) isExplained(s situation, o observation) bool {
 	return slices.ContainsFunc(s.own, func(cause observation) bool {
 		mayBeStuck := o.BlocksAlerts && a.stored.IsOpen(cause.Condition) // in the store, unsent
 		postponed := cause.AlertAt.After(s.now) && !a.isOpen(cause.Condition)
-		if !cause.canCause(o.Kind) || mayBeStuck || postponed {
+		wasBrief := !cause.active && cause.lastSeen.Sub(cause.began) < cause.AlertAfter
+		if !cause.canCause(o.Kind) || mayBeStuck || postponed || wasBrief {
 			return false
 		}
 		reached := a.relay.Channels(cause.alert(s.now))

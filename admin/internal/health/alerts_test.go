@@ -101,6 +101,14 @@ func TestConsequenceThatEndsSoonAfterItsCauseSendsNothing(t *testing.T) {
 	}
 }
 
+func TestCauseThatNeverAlertedDelaysNothing(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.find(3*time.Second, BackupFolder)
+		r.find(10*time.Second, BackupFailed)
+		r.wantMessages("soon after", "backup-failed backup")
+	})
+}
+
 func TestAlertThatMayBeStuckExplainsNoFaultOfTheDispatcher(t *testing.T) {
 	withRelay(t, func(r *fakeRelay) {
 		r.find(time.Minute, StoreDamaged)

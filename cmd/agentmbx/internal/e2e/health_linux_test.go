@@ -143,6 +143,7 @@ var healthFaults = []healthFault{
 		return proxy.open
 	}},
 	{name: "public URL of another relay", condition: "public-url-failing", cause: "another relay", inject: func(r *watchedRelay) func() {
+		r.useDatabase()
 		proxy, other := r.serveBehindProxy(), newWatchedRelay(r.t)
 		other.serve()
 		proxy.leadTo("127.0.0.1:" + other.port)
@@ -245,7 +246,11 @@ func failPushesOnPeer(code string) func(*watchedRelay) (repair func()) {
 		peer.serve()
 		server.Exec(r.t, server.AdminDSN(name), `CREATE FUNCTION gremlin() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE SQLSTATE ''`+code+`''; END';
 			CREATE TRIGGER gremlin BEFORE INSERT ON agentmbx_relay.items EXECUTE FUNCTION gremlin()`)
-		peer.wantPushToFail()
+		// A host tries again. The first push may share its transaction with a check of the store.
+		for range 3 {
+			peer.wantPushToFail()
+			time.Sleep(3 * time.Second)
+		}
 		return func() {
 			server.Exec(r.t, server.AdminDSN(name), "DROP FUNCTION gremlin CASCADE")
 			testkit.NoError(r.t, peer.push())
