@@ -16,7 +16,7 @@ import (
 type ordinaryEvent struct {
 	name   string
 	alerts []string // the kind and subject of each, in order
-	// happen starts the relay, and returns when the event is over.
+	// happen starts the relay, and returns when the event has ended.
 	happen func(r *watchedRelay)
 }
 
@@ -87,6 +87,13 @@ var ordinaryEvents = []ordinaryEvent{
 		database := r.useGatedDatabase()
 		r.serveReplicas()
 		database.close()
+		r.outlastStoreOutage()
+		database.open()
+	}},
+	{name: "a start before the database", alerts: []string{"failing start", "resolved failing start"}, happen: func(r *watchedRelay) {
+		database := r.useGatedDatabase()
+		database.close()
+		r.process = launch(r.t, r.serveCommand())
 		r.outlastStoreOutage()
 		database.open()
 	}},
