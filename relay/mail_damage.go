@@ -10,7 +10,7 @@ import (
 )
 
 // DamageProblem is the entry of Status.Problems for a damaged database.
-const DamageProblem = "the database is damaged: stop the relay and restore a backup with agentmbx relay restore FILE"
+const DamageProblem = "the database is damaged: stop the relay and restore a backup with agentmbx relay restore"
 
 // Damaged reports whether a read or write has found the database corrupt.
 func (r *Relay) Damaged() bool { return r.store.Damaged() }

@@ -106,9 +106,18 @@ func TestPrivateJSONFields(t *testing.T) {
 	}
 }
 
-// typeHomes returns path, and the packages of the types that its aliases name.
+// mergedPackages names the package that has taken over the types of a deleted internal one.
+var mergedPackages = map[string]string{"admin/internal/alerting": "admin/internal/health"}
+
+// typeHomes returns path, the package that it was merged into, and the packages of the types
+// that its aliases name.
 func typeHomes(pkgs []*packages.Package, path string) set {
 	homes := set{path: true}
+	for from, to := range mergedPackages {
+		if module, found := strings.CutSuffix(path, from); found {
+			homes[module+to] = true
+		}
+	}
 	for _, p := range pkgs {
 		if p.PkgPath != path {
 			continue
