@@ -91,18 +91,21 @@ func (job *createJob) prepareNumbered(ctx context.Context) error {
 	if job.manifest.Removed, err = job.freeForBackup(ctx, job.src); err != nil {
 		return err
 	}
-	// Another relay in the same folder may have used this number in this second.
+	// The name may be taken within this second: by another relay in the same folder, or by a
+	// backup whose manifest a power cut has lost.
 	for ; ; job.manifest.N++ {
 		job.path = filepath.Join(job.Dir, job.Folder.backupName(job.manifest.At, job.manifest.N))
-		if !slices.ContainsFunc(list, func(e Entry) bool { return e.Path == job.path && !e.Receipt.key.IsZero() && e.Receipt.key != job.Key }) {
-			break
+		if slices.ContainsFunc(list, func(e Entry) bool { return e.Path == job.path && !e.Receipt.key.IsZero() && e.Receipt.key != job.Key }) {
+			continue
+		}
+		job.plainPath = strings.TrimSuffix(job.path, ".age") + job.partialSuffix()
+		if err := job.sweepBackup(job.path); err != nil { // a run may have been killed in this same second
+			return err
+		}
+		if err := job.checkAbsent(); !errors.Is(err, ErrExists) || job.manifest.N >= maxBackupNumber {
+			return err
 		}
 	}
-	job.plainPath = strings.TrimSuffix(job.path, ".age") + job.partialSuffix()
-	if err := job.sweepBackup(job.path); err != nil { // a run may have been killed in this same second
-		return err
-	}
-	return job.checkAbsent()
 }
 
 // prepareNamed checks the destination that the operator chose, and marks the backup as pending.

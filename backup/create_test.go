@@ -290,3 +290,19 @@ func TestCreateWritesFail(t *testing.T) {
 		t.Errorf("got %+v, %v; want the backup before it good", report, err)
 	}
 }
+
+// A power cut can keep a backup or its manifest and lose the other.
+func TestHalfOfABackupDoesNotBlockTheNext(t *testing.T) {
+	t.Parallel()
+	for _, lost := range []string{"", manifestSuffix} {
+		s := filledStore(t, t.TempDir())
+		f := folderOf(t, s)
+		first := takeBackup(t, f, s)
+		if err := os.Remove(first.File + lost); err != nil {
+			t.Fatal(err)
+		}
+		if next := takeBackup(t, f, s); !next.Verified || !next.At.Equal(first.At) {
+			t.Errorf("without %s: got %+v; want a verified backup in the same second", first.File+lost, next)
+		}
+	}
+}

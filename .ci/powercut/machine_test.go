@@ -64,6 +64,13 @@ func (m *machine) check(err error) {
 	}
 }
 
+// Fatalf repeats the start of its message after the events, where a shortened log still shows it.
+func (m *machine) Fatalf(format string, args ...any) {
+	m.Helper()
+	m.note("FAILED: %.300q", fmt.Sprintf(format, args...))
+	m.TB.Fatalf(format, args...)
+}
+
 func (m *machine) note(format string, args ...any) {
 	m.events = append(m.events, fmt.Sprintf(format, args...))
 }
