@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay"
@@ -12,7 +14,7 @@ import (
 // This file checks what fills up: queues, the disk, and the lists that wait for the operator.
 
 func (s *survey) checkQueues(r store.Reader) error {
-	queues, err := s.l.o.Relay.FullQueues(r)
+	queues, err := s.l.fullQueues(r)
 	if err != nil {
 		return err
 	}
@@ -23,6 +25,39 @@ func (s *survey) checkQueues(r store.Reader) error {
 	}
 	s.add(stuck)
 	return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
+}
+
+// fullQueues is Relay.FullQueues without the floods that the operator has dealt with.
+func (l *Local) fullQueues(r store.Reader) (list []relay.QuotaUsage, err error) {
+	all, err := l.o.Relay.FullQueues(r)
+	if err != nil {
+		return nil, err
+	}
+	for _, u := range all {
+		if contained, err := isContained(r, u, l.now()); err != nil {
+			return nil, err
+		} else if !contained {
+			list = append(list, u)
+		}
+	}
+	return list, nil
+}
+
+// isContained reports whether u is a sender's share of a queue, and the sender is blocked or most
+// of that mail is held. A queue that held mail fills is still a problem, for its other senders.
+func isContained(r store.Reader, u relay.QuotaUsage, now time.Time) (bool, error) {
+	if u.Kind != relay.QuotaOfSender {
+		return false, nil
+	}
+	if _, err := r.Denied(u.Sender.Fingerprint, "", now); !errors.Is(err, store.ErrNotFound) {
+		return err == nil, err
+	}
+	q, err := r.Queue(u.Host.Key)
+	if err != nil {
+		return false, translateNotFound(err, nil)
+	}
+	// Held mail is not counted by sender, so assume that all the rest of the queue is this sender's.
+	return q.Held.Items > 0 && q.Items-q.Held.Items < u.Limit.Items/2 && q.Bytes-q.Held.Bytes < u.Limit.Bytes/2, nil
 }
 
 // maxAlertedQueues is how many queues are remembered as alerted. While that many are

@@ -188,7 +188,7 @@ func (m monitored) storeAlerts(tx store.Tx, update *health.Update) error {
 }
 
 func (l *Local) newReport(ctx context.Context, active []health.Condition) replicaReport {
-	report := replicaReport{Conditions: l.exportConditions(active), ReachesURL: l.reachesURL.Load(),
+	report := replicaReport{Conditions: l.exportConditions(active), ReachesURL: l.reachesURL.Load(), Setup: l.ownSetup(),
 		NeedsBucket: l.o.Offsite == nil && l.o.ReadOnlyBucket == "" && l.backups.Policy().Backup.Spec != ""}
 	if l.o.Offsite != nil {
 		report.Bucket = l.o.Offsite.Folder.URL()

@@ -28,6 +28,8 @@ type Status struct {
 	Leader   *Replica `json:"leader,omitempty"`
 	// Replica names the replica that responded. The version, uptime, long polls and issuer are its own.
 	Replica string `json:"replica,omitempty"`
+	// Setup is nil if no relay is running, or if its release does not report it.
+	Setup *Setup `json:"setup,omitempty"`
 	// Oldest is when the oldest queued item was accepted.
 	Oldest  time.Time `json:"oldest_item,omitzero"`
 	Denials int64     `json:"denials"`       // deny list entries, including those that expired in the last day
@@ -80,7 +82,7 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 	if l.o.BackupSettings != nil {
 		s.BackupSettings = l.o.BackupSettings()
 	}
-	s.Conditions = s.listConditions()
+	s.Setup, s.Conditions = s.findSetup(), s.listConditions()
 	s.Problems = ProblemsOf(s.Conditions)
 	return s.Status, nil
 }

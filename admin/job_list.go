@@ -72,7 +72,7 @@ func (l *Local) hasAlertsToSend(r store.Reader, now time.Time) (bool, error) {
 		return due, err
 	}
 	pending, errPending := l.o.Relay.AnyPending(r)
-	queues, errQueues := l.o.Relay.FullQueues(r)
+	queues, errQueues := l.fullQueues(r)
 	l.monitor.WakeIfChanged(health.EnrolmentPending.If(pending))
 	l.monitor.WakeIfChanged(health.QueueFull.If(slices.ContainsFunc(queues, relay.QuotaUsage.NearlyFull)))
 	return false, cmp.Or(errPending, errQueues)

@@ -103,6 +103,8 @@ type Options struct {
 	PlanReload func() (applied, needRestart []string, err error)
 	// Diagnostics describes this process. It is nil if the process does not serve.
 	Diagnostics func() (Diagnostics, error)
+	// Setup supplies Status.Setup. It is nil if the process does not serve.
+	Setup func() Setup
 	// BackupSettings supplies Status.BackupSettings. It may be nil.
 	BackupSettings func() map[string]string
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,

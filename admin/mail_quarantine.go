@@ -16,6 +16,8 @@ type Quarantined struct {
 	Kind    string         `json:"kind"` // QuarantineHeld or QuarantineRefused
 	Item    *Item          `json:"item,omitempty"`
 	Refusal *relay.Refusal `json:"refusal,omitempty"`
+	// Count is the number of held items that Item stands for. Only QuarantineFilter.BySender sets it.
+	Count int64 `json:"count,omitempty"`
 }
 
 // Values of Quarantined.Kind.
@@ -31,6 +33,9 @@ type QuarantineFilter struct {
 	Kind   string         `json:"kind,omitempty"` // "" means all
 	Target wire.PublicKey `json:"target,omitzero"`
 	Sender wire.PublicKey `json:"sender,omitzero"`
+	// BySender lists only the newest held item of each sender's key, with a count. It applies to
+	// each page on its own, so add up the counts of all pages.
+	BySender bool `json:"by_sender,omitempty"`
 }
 
 const (
@@ -67,7 +72,7 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 		}
 		match := itemFilter{ItemFilter{Target: f.Target, Sender: f.Sender}, senders}
 		if f.Kind != QuarantineRefused && at.List != listRefused {
-			if err := snap.listHeldItems(p, match, at, len(refused) > 0); err != nil || p.isFull() {
+			if err := snap.listHeldItems(p, match, f.BySender, at, len(refused) > 0); err != nil || p.isFull() {
 				return err
 			}
 			at = cursor{}
@@ -77,7 +82,8 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 }
 
 // listHeldItems lists the items in quarantine, most recently held first.
-func (snap *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, at cursor, more bool) error {
+func (snap *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, bySender bool, at cursor, more bool) error {
+	listed := map[wire.PublicKey]int{} // the position of each sender in the page
 	return fillPage(p, at, rowSource[store.HeldItem, Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
 			return snap.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
@@ -86,8 +92,16 @@ func (snap *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, at curs
 			if !f.matchesItem(h.Item) {
 				return q, false, nil
 			}
+			if i, ok := listed[h.Sender]; ok {
+				p.page.Items[i].Count++
+				return q, false, nil
+			}
+			if bySender {
+				listed[h.Sender], q.Count = len(p.page.Items), 1
+			}
 			it, err := snap.heldItemView(h)
-			return Quarantined{Kind: QuarantineHeld, Item: &it}, true, err
+			q.Kind, q.Item = QuarantineHeld, &it
+			return q, true, err
 		},
 		cursorOf: func(h store.HeldItem) cursor {
 			return cursor{List: listHeld, Key: h.Target, N: h.Seq, At: h.HeldAt.UnixMilli()}

@@ -41,6 +41,7 @@ type replicaReport struct {
 	Bucket        string            `json:"bucket,omitempty"`       // the URL of its folder in the bucket
 	ReachesURL    bool              `json:"reaches_url,omitempty"`  // its last probe of the public URL succeeded
 	Backup        *backup.Manifest  `json:"backup,omitempty"`       // the newest verified one in its folder
+	Setup         *Setup            `json:"setup,omitempty"`
 }
 
 // readReport returns the zero report for a replica that has none, such as one of an earlier

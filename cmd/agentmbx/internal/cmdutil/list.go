@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
@@ -254,16 +255,12 @@ func (r *Rows[T]) countText() string {
 // TimeOrDash formats a time for display, or returns "-" for the zero time.
 func TimeOrDash(t time.Time) string { return display.Time(t) }
 
-// TimeAndAge is like TimeOrDash, and adds "(3 hours ago)" or "(in 13 days)".
-func TimeAndAge(t time.Time) string {
-	switch age := time.Since(t); {
-	case t.IsZero():
-		return "-"
-	case age < 0:
-		return fmt.Sprintf("%s (in %s)", display.Time(t), display.Approx(time.Until(t)))
-	default:
-		return fmt.Sprintf("%s (%s ago)", display.Time(t), display.Approx(age))
-	}
+// Describer describes a result as of now, with the age of each time.
+func Describer() describe.Describer { return describe.Describer{Now: time.Now()} }
+
+// RowDescriber is like [Describer] for a row of a table, where a time is one word.
+func RowDescriber() describe.Describer {
+	return describe.Describer{Now: time.Now(), TimeFormat: display.Time}
 }
 
 // PageByID returns a page of a list that is ordered by ID, newest first. The cursor is the
@@ -287,4 +284,14 @@ func PageByID[T any](p admin.Paging, id func(T) int64, fetch func(before int64, 
 // PrintFields prints names and values, a line each.
 func PrintFields(out io.Writer, lines ...[2]string) error {
 	return PrintTable(out, "", lines, func(l [2]string) []string { return l[:] })
+}
+
+// PrintFacts prints a description, a line for each fact.
+func PrintFacts(out io.Writer, facts describe.Facts) error {
+	return PrintTable(out, "", facts, func(f describe.Fact) []string { return []string{f.Label, f.Value} })
+}
+
+// Describe returns a result whose text is a description.
+func Describe[T any](value T, facts func(describe.Describer, T) describe.Facts) *Result {
+	return Render(value, func(e Streams, value T) error { return PrintFacts(e.Out, facts(Describer(), value)) })
 }

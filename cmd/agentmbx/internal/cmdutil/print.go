@@ -5,14 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
 
-	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // YesNo formats a boolean for a table.
@@ -54,23 +51,8 @@ func EscapeJSON(doc []byte) []byte {
 	return append(out, doc[done:]...)
 }
 
-// QuoteValue quotes an invalid value for an error message, truncating a long one. It hides
-// a value that may contain a password, token or secret key.
-func QuoteValue(v string) string {
-	switch {
-	case v == "":
-		return "empty"
-	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // a schedule such as @daily is not a secret
-		return "refused (not shown, it may hold a password)"
-	case strings.Contains(v, api.TokenPrefix), strings.Contains(v, wire.InvitePrefix), strings.Contains(v, wire.LinkPrefix):
-		return "refused (not shown, it may be a token)"
-	case strings.Contains(strings.ToUpper(v), "SECRET") || strings.Contains(v, "PRIVATE KEY"): // an age identity or a PEM key
-		return "refused (not shown, it may be a secret key)"
-	case len(v) > 100:
-		return strconv.Quote(v[:100]) + "…"
-	}
-	return strconv.Quote(v)
-}
+// QuoteValue quotes an invalid value for an error message; see [describe.Input].
+func QuoteValue(v string) string { return describe.Input(v) }
 
 // NewTable returns a writer that aligns tab-separated columns when it is flushed.
 func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 2, ' ', 0) }

@@ -40,3 +40,9 @@ func ProgressBar(e Streams, title string) (show func(stage string, done, total i
 	}
 	return show, finish
 }
+
+// CountingBar is [ProgressBar] for work on a known number of rows.
+func CountingBar(e Streams, title, rows string, total int) (show func(done int), finish func()) {
+	bar, finish := ProgressBar(e, title)
+	return func(done int) { bar(rows, int64(done), int64(total)) }, finish
+}

@@ -92,3 +92,12 @@ func CheckOutputFile(file, hint string) error {
 	}
 	return nil
 }
+
+// BadFlag returns the usage error for an error of package workflow, which starts with the name
+// of a flag. It returns nil for nil.
+func BadFlag(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errkind.Usage(fmt.Errorf("--%w", err))
+}

@@ -58,7 +58,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	if lr := serve.live; lr != nil {
 		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
-		o.Diagnostics = lr.diagnostics
+		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
 		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
 		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
 	}

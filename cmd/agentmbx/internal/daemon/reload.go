@@ -39,6 +39,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	lr.relay.SetLimits(s.Limits)
 	lr.relay.SetMemory(lr.applyMemory(s.Memory))
 	lr.dispatcher.SetSettings(alerts)
+	lr.alertChannels.Store(channelNames(alerts))
 	lr.adminServer.setTokens(s.Admin)
 	lr.hooks.applySettings(next)
 	lr.current.Store(&s)

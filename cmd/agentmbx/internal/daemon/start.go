@@ -86,6 +86,8 @@ type liveRelay struct {
 
 	reloading sync.Mutex                      // held during a reload, which uses reader
 	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
+
+	alertChannels atomic.Pointer[[]string] // the names of the current channels
 }
 
 // reportProgress shows why the relay is not serving yet, in health checks and in systemd.
@@ -284,6 +286,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
 	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	lr.current.Store(&s.configured)
+	lr.alertChannels.Store(channelNames(s.alerts))
 	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
 		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings, certificate: s.cert}
 	projector := newProjector(s.settings, st, log)

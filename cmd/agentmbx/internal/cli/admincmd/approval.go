@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -89,7 +88,7 @@ of a host that enrolled without approval.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin hosts approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
   agentmbx relay admin hosts approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
 	}
-	return bindDecision(e, cmd, "approve", relay.StateApproved, admin.API.Approve)
+	return bindDecision(e, cmd, "approve", relay.StateApproved)
 }
 
 func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
@@ -102,13 +101,11 @@ The reason is logged and is not sent to the host. For an enrolled host, use bloc
 revoke.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin hosts reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
 	}
-	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.API.Reject)
+	return bindDecision(e, cmd, "reject", relay.StateRejected)
 }
 
 // bindDecision makes cmd approve or reject its arguments.
-func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
-	decide func(admin.API, context.Context, admin.ApprovalAction) (admin.ApprovalResult, error),
-) *cobra.Command {
+func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string) *cobra.Command {
 	cmd.Args = cmdutil.NArgs(1, -1, "the fingerprint, name or key of a host")
 	f := cmdutil.BindAction(cmd, state == relay.StateRejected)
 	piped := bindPipedHosts(e, cmd)
@@ -122,7 +119,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 		for _, arg := range args {
 			a.Hosts = append(a.Hosts, input.Trim(arg))
 		}
-		r, err := decide(svc, ctx, a)
+		r, err := workflow.Decide(ctx, svc, state, a)
 		if err == nil && !f.DryRun {
 			// Act on the keys and names that were shown: the pending list may change meanwhile.
 			a.Hosts, a.DryRun = nil, false
@@ -134,7 +131,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 			if err := f.Ask(e); err != nil {
 				return nil, err
 			}
-			r, err = decide(svc, ctx, a)
+			r, err = workflow.Decide(ctx, svc, state, a)
 		}
 		var lines []string
 		for _, h := range r.Hosts {
@@ -148,49 +145,8 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 	})
 }
 
-// explainPending replaces the error for a host that was not found if it is pending or approved.
-func explainPending(ctx context.Context, svc admin.API, host string, err error) error {
-	if errkind.Of(err) != errkind.KindNotFound {
-		return err
-	}
-	if _, err := findApproved(ctx, svc, host, err); err != nil {
-		return err
-	}
-	return errkind.NotFound(fmt.Errorf("%s is approved, but has not enrolled: revoke or reject it to keep it out", cmdutil.QuoteValue(host)))
-}
-
-// findApproved looks up host, a name or a fingerprint, among the keys that are approved but have
-// not enrolled. The error says so if the host is still pending, and is notFound if it is unknown.
-func findApproved(ctx context.Context, svc admin.API, host string, notFound error) (key wire.PublicKey, err error) {
-	var found []relay.JoinRequest
-	for _, state := range []string{relay.StatePending, relay.StateApproved} {
-		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: host}
-		cursors := cmdutil.Cursors{}
-		for more := true; more; more = f.After != "" {
-			page, err := svc.JoinRequests(ctx, f)
-			loopErr := cursors.Follow(f.After, page.Next)
-			if err := cmp.Or(err, loopErr); err != nil {
-				return key, errkind.FromAdmin(err)
-			}
-			found, f.After = append(found, page.Items...), page.Next
-		}
-	}
-	found = slices.DeleteFunc(found, func(j relay.JoinRequest) bool {
-		return !strings.EqualFold(j.Name, host) && j.Fingerprint != fingerprintOf(host)
-	})
-	switch {
-	case len(found) == 0:
-		return key, notFound
-	case found[len(found)-1].State == relay.StatePending:
-		return key, errkind.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", cmdutil.QuoteValue(host)))
-	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
-		return key, errkind.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", cmdutil.QuoteValue(host)))
-	}
-	return found[0].Key, nil
-}
-
 func applicantLabel(h relay.Decision) string {
-	return cmdutil.Printable(hostLabel(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
+	return cmdutil.Printable(describe.HostLabel(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
 }
 
 // warnUnlessApproval warns if a running relay does not require approval. The authority

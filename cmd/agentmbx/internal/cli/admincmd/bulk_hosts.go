@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -30,25 +32,17 @@ var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or -
 // hostsAction is a change to a list of hosts.
 type hostsAction struct {
 	verb, past string
-	batch      int // hosts in one call of apply
 	find       func(context.Context, cmdutil.Streams, admin.API, string) (admin.Enrolment, error)
-	apply      func([]admin.Host) ([]relay.HostOutcome, error)
+	apply      applyToHosts
 	sentMail   func(items int64) // if set, adds the mail that the hosts have sent to the plan
 }
 
-// oneByOne adapts an admin call that takes one host. A host that is already in the
-// requested state counts as done, so an interrupted command can be repeated.
-func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.Host) ([]relay.HostOutcome, error) {
-	return func(hosts []admin.Host) ([]relay.HostOutcome, error) {
-		o := relay.HostOutcome{Key: hosts[0].Key, Name: hosts[0].Name}
-		r, err := call(o.Key)
-		if err == nil { // the host may have a new key or name by now
-			o = relay.HostOutcome{Key: r.Enrolment.Key, Name: r.Enrolment.Name, Done: true}
-		}
-		if errors.Is(err, admin.ErrNotFound) {
-			o.Problem, err = relay.ProblemNotEnrolled, nil
-		}
-		return []relay.HostOutcome{o}, err
+type applyToHosts func(hosts []admin.Host, progress func(done int)) (admin.HostsResult, error)
+
+// oneByOne adapts an admin call that takes one host.
+func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) applyToHosts {
+	return func(hosts []admin.Host, progress func(int)) (admin.HostsResult, error) {
+		return workflow.ChangeHosts(hosts, call, progress)
 	}
 }
 
@@ -98,7 +92,7 @@ func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc ad
 		show("find hosts", int64(i), int64(len(texts)))
 		h, err := a.find(ctx, e, svc, text)
 		switch {
-		case errkind.Of(err) == errkind.KindNotFound:
+		case errors.Is(err, admin.ErrNotFound):
 			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
 			return nil, 0, fmt.Errorf("%w; nothing was done", err)
@@ -115,7 +109,7 @@ func (a hostsAction) confirmHosts(e cmdutil.Streams, f *cmdutil.ActionFlags, hos
 	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, display.Plural(len(hosts), "host"), f.ReasonSuffix())
 	if !f.Yes && !f.DryRun { // otherwise the result lists them
 		for _, h := range hosts[:min(len(hosts), shown)] {
-			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(hostLabel(h)))
+			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(describe.HostLabel(h)))
 		}
 		if more := len(hosts) - shown; more > 0 {
 			fmt.Fprintf(e.Err, "  and %d more\n", more)
@@ -125,19 +119,11 @@ func (a hostsAction) confirmHosts(e cmdutil.Streams, f *cmdutil.ActionFlags, hos
 }
 
 func (a hostsAction) applyAll(e cmdutil.Streams, hosts []admin.Host, result *admin.HostsResult) error {
-	show, finish := cmdutil.ProgressBar(e, a.verb)
+	show, finish := cmdutil.CountingBar(e, a.verb, "hosts", len(hosts))
 	defer finish()
-	done := 0
-	for batch := range slices.Chunk(hosts, a.batch) {
-		show("hosts", int64(done), int64(len(hosts)))
-		outcomes, err := a.apply(batch)
-		if err != nil {
-			return err
-		}
-		result.Add(outcomes...)
-		done += len(batch)
-	}
-	return nil
+	changed, err := a.apply(hosts, show)
+	result.Add(changed.Outcomes...)
+	return err
 }
 
 func (a hostsAction) printOutcomes(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostsResult, total int) error {
@@ -208,14 +194,9 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 		if piped.hosts != nil {
 			args = piped.hosts
 		}
-		return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHostToChange,
-			apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {
-				a := admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}
-				for _, h := range hosts {
-					a.Keys = append(a.Keys, h.Key)
-				}
-				r, err := svc.Forget(ctx, a)
-				return r.Outcomes, err
+		return hostsAction{verb: "forget", past: "forgotten", find: findHostToChange,
+			apply: func(hosts []admin.Host, progress func(int)) (admin.HostsResult, error) {
+				return workflow.Forget(ctx, svc, admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}, hosts, progress)
 			},
 		}.run(ctx, e, svc, f, args)
 	})

@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
@@ -41,7 +43,7 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		if host != "" {
-			h, err := findDenialHost(ctx, e, svc, host)
+			h, err := finder(e, svc).FindToDeny(ctx, host)
 			if err != nil {
 				return nil, err
 			}
@@ -93,11 +95,11 @@ host, prefer "agentmbx relay admin hosts block".`,
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (_ *cmdutil.Result, err error) {
 		var h admin.Host
 		if host != "" {
-			if h, err = findDenialHost(ctx, e, svc, host); err != nil {
+			if h, err = finder(e, svc).FindToDeny(ctx, host); err != nil {
 				return nil, err
 			}
 		}
-		subject := denialSubject(h, clientID)
+		subject := describe.DenialSubject(h, clientID)
 		if err := f.Confirm(e, "deny "+subject+" "+untilText(*end, "removed")); err != nil {
 			return nil, err
 		}
@@ -106,20 +108,8 @@ host, prefer "agentmbx relay admin hosts block".`,
 		if !r.Changed {
 			text = subject + " is already denied"
 		}
-		return cmdutil.Lines(r, text+", "+denialText(r.Denial)), err
+		return cmdutil.Lines(r, text+", "+describe.Denial(r.Denial)), err
 	})
-}
-
-// denialSubject describes the host or client that a denial blocks. h is zero if the denial
-// names only a client.
-func denialSubject(h admin.Host, clientID string) string {
-	switch {
-	case h.Fingerprint == "":
-		return "client " + clientID
-	case clientID != "":
-		return hostLabel(h) + " as client " + clientID
-	}
-	return hostLabel(h)
 }
 
 func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
@@ -141,9 +131,7 @@ func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
 }
 
 func removeDenials(ctx context.Context, svc admin.API, f *cmdutil.ActionFlags, denials []admin.Denial) (*cmdutil.Result, error) {
-	done, err := applyEach(denials, func(d admin.Denial) (admin.Denial, error) {
-		return svc.Unblock(ctx, admin.UnblockAction{Action: f.Action(), ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt, DryRun: f.DryRun})
-	})
+	done, err := workflow.RemoveDenials(ctx, svc, f.Action(), denials, f.DryRun)
 	if err != nil && len(done) == 0 {
 		return nil, err
 	}

@@ -95,7 +95,9 @@ func parseHosts(in io.Reader) (list hostList, err error) {
 }
 
 func (l *hostList) addHost(text string) error {
-	if fingerprintOf(text) == "" && !wire.ValidHostName(text) {
+	_, notKey := wire.ParsePublicKey(text)
+	_, notFingerprint := wire.ParseFingerprint(text)
+	if notKey != nil && notFingerprint != nil && !wire.ValidHostName(text) {
 		return fmt.Errorf("%s is not a host name, fingerprint or key", cmdutil.QuoteValue(text))
 	}
 	if len(l.hosts) == maxRefs {

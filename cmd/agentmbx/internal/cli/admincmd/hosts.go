@@ -3,120 +3,216 @@ package admincmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"io"
-	"slices"
-	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hostFinder resolves a current or former name, fingerprint or key to one host. It reports
-// on stderr when it follows a former one.
-type hostFinder struct {
-	// Each field makes more hosts count when a name is checked for ambiguity.
-	applicants bool // pending and approved keys
-	revoked    bool // revoked hosts, even if a live one matches
+func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
+	list := listEnrolments(e, &cobra.Command{
+		Use:   "list",
+		Short: "List enrolled and revoked hosts",
+		Example: `  agentmbx relay admin hosts list --state revoked --all --json-lines
+  agentmbx relay admin hosts list --not-seen 90d`,
+	})
+	return listEnrolments(e, cmdutil.NewGroup(&cobra.Command{
+		Use:     "hosts",
+		Aliases: []string{"enrolments", "enrollments"},
+		Short:   "List, approve, block, revoke and forget hosts",
+		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
+last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.
+A former name or key selects the host that had it.`,
+		Example: `  agentmbx relay admin hosts --text lap
+  agentmbx relay admin hosts --state blocked --json
+  agentmbx relay admin hosts block laptop --for 24h --reason "flooding"`,
+	}, list, newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
+		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)))
 }
 
-var (
-	findHostToChange = hostFinder{applicants: true}.find      // for an action
-	findKeyToChange  = hostFinder{applicants: true}.findOrKey // for an action that needs no enrolment
-)
-
-// findHost finds a host to show. It reports nothing, because the host's history follows.
-func findHost(ctx context.Context, svc admin.API, text string) (admin.Enrolment, error) {
-	return hostFinder{}.find(ctx, cmdutil.Streams{Err: io.Discard}, svc, text)
+func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	var f admin.EnrolmentFilter
+	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organisation or client ID contains this `text`")
+	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
+	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
+	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
+	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
+	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
+		return cmdutil.List[admin.Enrolment]{
+			One: "host", Many: "hosts",
+			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
+			Cells: func(h admin.Enrolment) []string {
+				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, describe.HostState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOrDash(h.EnrolledAt),
+					cmdutil.TimeOrDash(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), display.Size(h.Bytes)}
+			},
+			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
+				f.Paging = p
+				return svc.Enrolments(ctx, f)
+			},
+		}, nil
+	})
 }
 
-func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (h admin.Enrolment, err error) {
-	if text = strings.TrimSpace(text); text == "" {
-		return h, errkind.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
+// sendersText formats the size of a sender list.
+func sendersText(n *int) string {
+	if n == nil {
+		return "no list"
 	}
-	found, err := svc.Resolve(ctx, text)
-	if err != nil {
-		return h, errkind.FromAdmin(err)
+	return fmt.Sprint(*n)
+}
+
+func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show HOST",
+		Short: "Show the details of a host",
+		Example: `  agentmbx relay admin hosts show laptop
+  agentmbx relay admin hosts show 1f3a-09bc-77d0-e214 --json`,
+		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	if len(found) == 0 {
-		return h, errkind.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin hosts", cmdutil.QuoteValue(text)))
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		h, err := workflow.Finder{Service: svc}.Find(ctx, args[0]) // without a note, because its history follows
+		return cmdutil.Describe(h, describe.Describer.Host), err
+	})
+}
+
+func newAdminBlock(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "block {HOST | -}",
+		Short: "Block a host temporarily, or end a flood",
+		Long: `Block a host until you unblock it, or until the time set with --for or --until. It
+cannot push or pull, and its open requests end immediately. Its mail stays queued. The
+host receives the reason and shows it to its users. To block a host that has not
+enrolled yet, give its key.
+
+To end a flood, add --hold or --discard. After the block, they apply to all mail that the
+host has sent, in every queue and under its former keys too. If the command fails
+partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
+		Example: `  agentmbx relay admin hosts block laptop --for 24h --reason "flooding" --yes
+  agentmbx relay admin hosts block laptop --discard --reason "mail loop"
+  agentmbx relay admin hosts block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
+		Args: hostsArg,
 	}
-	fp := fingerprintOf(text)
-	byName := fp == ""
-	if live := slices.DeleteFunc(slices.Clone(found), admin.Enrolment.IsRevoked); byName && !f.revoked && len(live) == 1 {
-		found = live
-	}
-	h = found[0]
-	var candidates []string
-	for _, c := range found {
-		candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", c.Name, c.Fingerprint, c.Key, enrolmentState(c)))
-	}
-	if f.applicants && byName {
-		for _, j := range h.HistoryOrZero().Namesakes {
-			candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", j.Name, j.Fingerprint, j.Key, j.State))
+	f := cmdutil.BindAction(cmd, true)
+	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to the host (required)"
+	end := bindEndTime(cmd, "block")
+	hold := cmd.Flags().Bool("hold", false, "also hold all queued mail that the host has sent")
+	discard := cmd.Flags().Bool("discard", false, "also delete all queued and held mail that the host has sent")
+	cmd.MarkFlagsMutuallyExclusive("hold", "discard")
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		changesMail := *hold || *discard
+		switch {
+		case changesMail && piped.hosts != nil:
+			return nil, errkind.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
+		case *hold:
+			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], admin.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
+		case *discard:
+			return changeSenderMail(ctx, e, svc, f, discardAction, args[0], admin.SenderMailPlan{Op: relay.MailDiscard, Block: true, Until: *end})
 		}
-	}
-	if len(candidates) > 1 {
-		return admin.Enrolment{}, errkind.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(candidates, ", ")))
-	}
-	current := cmp.Or(h.RotatedTo, h.Host)
-	if fp != current.Fingerprint && !strings.EqualFold(text, current.Name) {
-		fmt.Fprintf(e.Err, "%s is a former name or key of the host that is now %s\n", cmdutil.QuoteValue(text), cmdutil.Printable(hostLabel(current)))
-	}
-	return h, nil
+		block := func(key wire.PublicKey) (admin.HostResult, error) {
+			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
+		}
+		if piped.hosts != nil {
+			return hostsAction{verb: "block", past: "blocked", find: findKeyToChange, apply: oneByOne(block)}.run(ctx, e, svc, f, piped.hosts)
+		}
+		h, err := findKeyToChange(ctx, e, svc, args[0])
+		if err != nil {
+			return nil, err
+		}
+		if err := f.Confirm(e, "block "+describe.HostLabel(h.Host)+" "+untilText(*end, "unblocked")); err != nil {
+			return nil, err
+		}
+		r, err := block(h.Key)
+		return cmdutil.Lines(r, describe.HostChange(r, "block")), err
+	})
 }
 
-// fingerprintOf returns the fingerprint of a key or a fingerprint, and otherwise "".
-func fingerprintOf(text string) string {
-	if key, err := wire.ParsePublicKey(text); err == nil {
-		return key.Fingerprint()
-	}
-	fp, _ := wire.ParseFingerprint(text) // "" on failure
-	return fp
+// bindEndTime adds --for and --until, which set when a block or denial ends. Without them
+// the returned time stays zero.
+func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
+	length := cmd.Flags().String("for", "", "end the "+noun+" after this `duration`, such as 90m, 24h or 7d")
+	until := cmd.Flags().String("until", "", "end the "+noun+" at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
+	cmd.MarkFlagsMutuallyExclusive("for", "until")
+	end := new(time.Time)
+	cmdutil.Check(cmd, func([]string) error {
+		switch {
+		case *length != "":
+			d, err := cmdutil.Duration("--for", *length, false)
+			*end = time.Now().Add(d).UTC()
+			return err
+		case *until != "":
+			t, err := input.Future(*until, time.Now())
+			if err != nil {
+				return cmdutil.BadValue("--until", *until, err)
+			}
+			*end = t.UTC()
+		}
+		return nil
+	})
+	return end
 }
 
-// findKey resolves the host of a filter. A literal key need not be enrolled, and empty text
-// yields the zero key.
-func findKey(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (wire.PublicKey, error) {
-	if text == "" {
-		return wire.PublicKey{}, nil
+// untilText describes when a block or denial ends. If end is zero, it uses the verb lifted,
+// as in "until it is removed".
+func untilText(end time.Time, lifted string) string {
+	if end.IsZero() {
+		return "until it is " + lifted
 	}
-	h, err := hostFinder{}.findOrKey(ctx, e, svc, text)
-	return h.Key, err
+	return "until " + cmdutil.TimeOrDash(end)
 }
 
-// findOrKey is like find but also accepts a key that is not enrolled.
-func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Enrolment, error) {
-	h, err := f.find(ctx, e, svc, text)
-	if key, bad := wire.ParsePublicKey(text); bad == nil && errkind.Of(err) == errkind.KindNotFound {
-		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
-	}
-	return h, err
+// unblockOutput is what `relay admin hosts unblock --json` and `deny remove
+// --json` print.
+type unblockOutput struct {
+	Removed []admin.Denial `json:"removed"`
+	DryRun  bool           `json:"dry_run,omitempty"`
 }
 
-// findDenialHost resolves the host of a denial. A key or fingerprint need not be enrolled,
-// because a host can be blocked before it enrols.
-func findDenialHost(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Host, error) {
-	h, err := findHostToChange(ctx, e, svc, text)
-	if fp := fingerprintOf(text); fp != "" && errkind.Of(err) == errkind.KindNotFound {
-		return admin.Host{Fingerprint: fp}, nil
-	}
-	return cmp.Or(h.RotatedTo, h.Host), err
-}
+func newAdminUnblock(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "unblock HOST",
+		Short: "Unblock a host",
+		Long: `Remove every active denial of a host, even if the host has not enrolled yet. The exit
+code is 4 if it has none.
 
-func enrolmentState(h admin.Enrolment) string {
-	switch {
-	case !h.RevokedAt.IsZero():
-		return admin.StateRevoked
-	case h.Denial != nil || h.AccountBlocked:
-		return admin.StateBlocked
+A denial of only the host's client ID can apply to other hosts too, so it is reported
+but not removed. Remove it with "agentmbx relay admin deny remove".`,
+		Example: `  agentmbx relay admin hosts unblock laptop --yes`,
+		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
-	return admin.StateLive
-}
-
-// hostLabel formats a host as "name (fingerprint)".
-func hostLabel(h admin.Host) string {
-	return fmt.Sprintf("%s (%s)", cmp.Or(h.Name, "-"), h.Fingerprint)
+	f := cmdutil.BindAction(cmd, false)
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) error {
+		h, err := finder(e, svc).FindToDeny(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		denials, err := workflow.DenialsOf(ctx, svc, h)
+		if err != nil {
+			return err
+		}
+		if err := f.Confirm(e, "unblock "+describe.HostLabel(h)); err != nil {
+			return err
+		}
+		r, err := removeDenials(ctx, svc, f, denials)
+		writeErr := r.Write(e, f.JSON) // a partial result is printed too
+		if err = cmp.Or(err, writeErr); err != nil || f.DryRun {
+			return err
+		}
+		other, err := workflow.OtherBlock(ctx, svc, h)
+		if err != nil || other == "" {
+			return err
+		}
+		return cmdutil.PrintLines(e.Err, describe.HostLabel(h)+" is still "+other)
+	})
 }

@@ -3,13 +3,15 @@ package admincmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -68,22 +70,10 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d, or a date")
 	link := cmd.Flags().Bool("link", false, "print the link, or with --link=false the token")
 	var a admin.CreateInviteAction
-	cmdutil.Check(cmd, func([]string) error {
-		n, err := input.Int(*uses)
-		if err != nil || n < 1 || n > relay.MaxInviteUses {
-			return cmdutil.BadValue("--uses", *uses, fmt.Errorf("expected a number from 1 to %d", relay.MaxInviteUses))
-		}
-		now := time.Now()
-		end, err := input.Future(*expires, now)
-		if err != nil {
-			return cmdutil.BadValue("--expires", *expires, err)
-		}
-		life := end.Sub(now)
-		if life < time.Second || life > relay.MaxInviteLife {
-			return cmdutil.BadValue("--expires", *expires, errors.New("expected 1s to 365d"))
-		}
-		a = admin.CreateInviteAction{Action: f.Action(), Uses: int(n), ExpiresIn: int64(life / time.Second), DryRun: f.DryRun}
-		return nil
+	cmdutil.Check(cmd, func([]string) (err error) {
+		a, err = workflow.ParseInvite(*uses, *expires, time.Now())
+		a.Action, a.DryRun = f.Action(), f.DryRun
+		return cmdutil.BadFlag(err)
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		warnUnlessApproval(ctx, e, svc)
@@ -98,19 +88,14 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		if !cmd.Flags().Changed("link") {
 			*link = r.PreferLink || cmdutil.IsTerminal(e.Out)
 		}
-		text, advice := r.Token, "The token is shown only once. On the host, run this and paste it:\n  agentmbx relay set URL --key KEY --invite -\nKEY is the relay key that agentmbx relay status shows."
-		switch {
-		case r.Link == "":
-			advice += "\nTo get a link for agentmbx join instead, set MBX_RELAY_PUBLIC_URL on the relay."
-		case *link:
-			text, advice = r.Link, "The link is shown only once. On the host, run agentmbx join and paste it."
-		default:
-			advice += "\nTo get a link for agentmbx join instead, add --link."
+		secret, advice := describe.NewInvite(r, *link)
+		if r.Link != "" && !*link {
+			advice = append(advice, "To get a link for agentmbx join instead, add --link.")
 		}
 		if !f.JSON {
-			fmt.Fprintf(e.Err, "created invite %s %s\n%s\n", cmdutil.Printable(r.Invite.ID), terms, advice)
+			fmt.Fprintf(e.Err, "created invite %s %s\n%s\n", cmdutil.Printable(r.Invite.ID), terms, strings.Join(advice, "\n"))
 		}
-		return cmdutil.Lines(r, text), nil
+		return cmdutil.Lines(r, secret), nil
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -22,12 +21,7 @@ import (
 // serviceStub is an admin service with scripted results.
 type serviceStub struct {
 	admin.API // nil, so other methods panic
-	resolve   []admin.Enrolment
 	hold      func(admin.ItemAction) (admin.ItemResult, error)
-}
-
-func (d serviceStub) Resolve(context.Context, string) ([]admin.Enrolment, error) {
-	return d.resolve, nil
 }
 
 func (d serviceStub) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
@@ -284,58 +278,5 @@ func TestItemActionNotConfirmed(t *testing.T) {
 	err := runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12), nil)
 	if cmdutil.ExitCode(err) != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "hold 12 items in 2 queues, because: x\n") || !strings.HasSuffix(errw.String(), "  and 2 more\n") {
 		t.Errorf("got %v, %q, %q; want code 2 and what would be done", err, out.String(), errw.String())
-	}
-}
-
-func TestFindHost(t *testing.T) {
-	host := func(name string, revoked bool) admin.Enrolment {
-		h := admin.Enrolment{Host: admin.Host{Key: wiretest.NewHost(name).Pub(), Name: name}}
-		h.Fingerprint = h.Key.Fingerprint()
-		if revoked {
-			h.RevokedAt = time.Now()
-		}
-		return h
-	}
-	live, other, past := host("laptop", false), host("laptop", false), host("laptop", true)
-	tests := []struct {
-		name  string
-		text  string
-		found []admin.Enrolment
-		code  int
-	}{
-		{"one", "laptop", []admin.Enrolment{live}, 0},
-		{"a revoked one alone", "laptop", []admin.Enrolment{past}, 0},
-		{"one that is live", "laptop", []admin.Enrolment{live, past}, 0},
-		{"two that are live", "laptop", []admin.Enrolment{live, other, past}, cmdutil.CodeUsage},
-		{"two revoked", "laptop", []admin.Enrolment{past, host("laptop", true)}, cmdutil.CodeUsage},
-		{"two with one fingerprint", live.Fingerprint, []admin.Enrolment{live, past}, cmdutil.CodeUsage},
-		{"none", "laptop", nil, cmdutil.CodeNotFound},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			got, err := findHost(t.Context(), serviceStub{resolve: tt.found}, tt.text)
-			if cmdutil.ExitCode(err) != tt.code || err == nil && got.Key != tt.found[0].Key {
-				t.Fatalf("got %v, %v; want code %d, or the first", got, err, tt.code)
-			}
-			for _, h := range tt.found {
-				if want := h.Fingerprint + " " + h.Key.String(); err != nil && !strings.Contains(err.Error(), want) {
-					t.Errorf("got %v; want %s named", err, want)
-				}
-			}
-		})
-	}
-}
-
-func TestOutcomesAreReworded(t *testing.T) {
-	discard := itemAction{verb: "discard", past: "discarded"}
-	full := relay.Outcome{Problem: relay.ProblemSenderFull}
-	for got, want := range map[string]string{
-		outcomeText(discard, &cmdutil.ActionFlags{}, full):                                                  "not discarded: the notice does not fit",
-		outcomeText(discard, &cmdutil.ActionFlags{}, relay.Outcome{Done: true, Notice: relay.NoticeBefore}): "discarded, notice: already sent",
-		firstProblem(admin.ItemResult{Outcomes: []relay.Outcome{full}}):                                     "raise the sender's quota",
-	} {
-		if !strings.Contains(got, want) {
-			t.Errorf("got %q; want %q", got, want)
-		}
 	}
 }

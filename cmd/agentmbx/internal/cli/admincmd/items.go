@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -105,7 +106,7 @@ The exit code is 4 if the item does not exist.`,
 			return nil, err
 		}
 		it, err := svc.Item(ctx, relay.ItemRef{Target: key, Seq: seq})
-		return cmdutil.Render(it, printItem), err
+		return cmdutil.Describe(it, describe.Describer.Item), err
 	})
 }
 
@@ -119,16 +120,4 @@ func refPairArgs(cmd *cobra.Command, args []string) error {
 	}
 	_, err := parseSeq(args[1])
 	return err
-}
-
-func printItem(e cmdutil.Streams, i admin.Item) error {
-	lines := [][2]string{
-		{"target", hostLabel(i.TargetHost)}, {"seq", fmt.Sprint(i.Seq)}, {"id", i.ID}, {"kind", i.Kind},
-		{"sender", hostLabel(i.Sender)}, {"sent as", i.SenderHost}, {"sha256", i.Hash}, {"bytes", display.Size(i.Bytes)},
-		{"accepted", cmdutil.TimeAndAge(i.AcceptedAt)}, {"expires", cmdutil.TimeAndAge(i.ExpiresAt)},
-	}
-	if h := i.Held; h != nil {
-		lines = append(lines, [2]string{"held", fmt.Sprintf("%s by %s: %s", cmdutil.TimeOrDash(h.At), h.Actor, cmp.Or(h.Reason, "-"))})
-	}
-	return cmdutil.PrintFields(e.Out, lines...)
 }

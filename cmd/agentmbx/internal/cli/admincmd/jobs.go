@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminJobs(e cmdutil.Streams) *cobra.Command {
@@ -43,30 +43,8 @@ func printJobs(ctx context.Context, out io.Writer, svc admin.API, list []jobs.St
 		running = slices.ContainsFunc(replicas, func(r admin.Replica) bool { return r.Live })
 	}
 	return cmdutil.PrintTable(out, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL", list, func(j jobs.State) []string {
-		last, ended, detail := "-", "-", ""
-		if r := j.Last; r != nil {
-			last, ended, detail = r.Outcome, cmdutil.TimeOrDash(r.FinishedAt), r.Detail
-		}
-		if j.Wanted != "" {
-			detail = fmt.Sprintf("requested after %s; %s", j.Wanted, detail)
-		}
-		return []string{j.Name, cmp.Or(j.Schedule, "on request"), nextRun(j, running), last, ended, detail}
+		return cmdutil.RowDescriber().Job(j, running).Values("job", "schedule", "next", "last", "ended", "detail")
 	})
-}
-
-// nextRun describes a job's next scheduled run.
-func nextRun(j jobs.State, running bool) string {
-	switch {
-	case j.Running != nil:
-		return "running since " + display.Time(j.Running.StartedAt)
-	case !running:
-		return "relay not running"
-	case j.Next.IsZero():
-		return "-"
-	case j.Next.Before(time.Now()):
-		return "now"
-	}
-	return display.Time(j.Next)
 }
 
 func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
@@ -97,8 +75,7 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 		case err != nil:
 			return cmdutil.Lines(run).FailWith(err), nil
 		}
-		took := run.FinishedAt.Sub(run.StartedAt).Round(time.Millisecond)
-		return cmdutil.Lines(run, fmt.Sprintf("%s: run %d %s in %s: %s", run.Job, run.ID, run.Outcome, took, cmp.Or(run.Detail, "done"))), nil
+		return cmdutil.Lines(run, describe.Run(run)), nil
 	})
 }
 

@@ -1,7 +1,6 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,32 +52,15 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		return cmdutil.List[admin.Quarantined]{
 			One: "entry in quarantine", Many: "entries in quarantine",
 			Heading: "KIND\tHOST\tTARGET\tSEQ OR ID\tITEM\tSENDER\tSINCE\tBY\tREASON",
-			Cells:   quarantineCells,
+			Cells: func(q admin.Quarantined) []string {
+				return cmdutil.RowDescriber().Quarantined(q).Values("kind", "host", "target", "seq", "item", "sender", "since", "by", "reason")
+			},
 			Page: func(p admin.Paging) (admin.Page[admin.Quarantined], error) {
 				f.Paging = p
 				return svc.Quarantine(ctx, f)
 			},
 		}, nil
 	})
-}
-
-// quarantineCells returns the table row for q. For a refused push, the SEQ column shows the
-// refusal's ID.
-func quarantineCells(q admin.Quarantined) []string {
-	switch {
-	case q.Item != nil:
-		i, held := *q.Item, admin.Hold{}
-		if i.Held != nil {
-			held = *i.Held
-		}
-		return []string{q.Kind, cmp.Or(i.TargetHost.Name, "-"), i.TargetHost.Fingerprint, fmt.Sprint(i.Seq), i.ID, itemSender(i),
-			cmdutil.TimeOrDash(held.At), cmp.Or(held.Actor, "-"), held.Reason}
-	case q.Refusal != nil:
-		r := q.Refusal
-		return []string{q.Kind, "-", "-", fmt.Sprint(r.ID), cmp.Or(r.ItemID, "-"), fmt.Sprintf("%s (%s)", cmp.Or(r.Name, "-"), r.Sender.Fingerprint()),
-			cmdutil.TimeOrDash(r.At), "-", fmt.Sprintf("%s (%s)", r.Reason, display.PluralOf(r.Count, "push", "pushes"))}
-	}
-	return []string{q.Kind, "-", "-", "-", "-", "-", "-", "-", ""}
 }
 
 // dismissOutput is what `relay admin quarantine dismiss --json` prints.

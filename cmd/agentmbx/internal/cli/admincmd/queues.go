@@ -46,8 +46,9 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "queue", Many: "queues",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tITEMS\tBYTES\tHELD\tOLDEST\tACCOUNT",
 			Cells: func(q admin.Queue) []string {
-				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, queueState(q), fmt.Sprint(q.Items), display.Size(q.Bytes),
-					fmt.Sprint(q.HeldItems), cmdutil.TimeAndAge(q.Oldest), cmp.Or(q.Account, "-")}
+				facts := cmdutil.Describer().Queue(q)
+				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, facts.Value("state"), fmt.Sprint(q.Items), display.Size(q.Bytes),
+					fmt.Sprint(q.HeldItems), facts.Value("oldest"), facts.Value("account")}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Queue], error) {
 				f.Paging = p
@@ -55,13 +56,6 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 		}, nil
 	})
-}
-
-func queueState(q admin.Queue) string {
-	if q.Live {
-		return admin.StateLive
-	}
-	return "gone" // revoked, or never enrolled here
 }
 
 // queueOutput is what `relay admin queues show --json` prints.
@@ -118,19 +112,8 @@ func findQueue(ctx context.Context, e cmdutil.Streams, svc admin.API, text strin
 	return admin.Queue{Target: h.Host, Live: h.RevokedAt.IsZero(), Account: h.Account}, err
 }
 
-func queueQuota(q admin.Queue) string {
-	if q.Limit.Items == 0 { // from a relay that has no quotas
-		return "-"
-	}
-	return fmt.Sprintf("%s, %d%% used", admin.QuotaText(q.Limit), q.Percent)
-}
-
 func printQueue(e cmdutil.Streams, f queueOutput) error {
-	q := f.Queue
-	err := cmdutil.PrintFields(e.Out, [2]string{"host", hostLabel(q.Target)}, [2]string{"key", q.Target.Key.String()}, [2]string{"state", queueState(q)},
-		[2]string{"account", cmp.Or(q.Account, "-")}, [2]string{"items", fmt.Sprintf("%d, %s", q.Items, display.Size(q.Bytes))},
-		[2]string{"held", fmt.Sprintf("%d of them, %s", q.HeldItems, display.Size(q.HeldBytes))}, [2]string{"oldest", cmdutil.TimeAndAge(q.Oldest)},
-		[2]string{"head", fmt.Sprint(q.Head)}, [2]string{"acked", fmt.Sprint(q.Acked)}, [2]string{"quota", queueQuota(q)})
+	err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Queue(f.Queue))
 	if err != nil || len(f.Senders) == 0 {
 		return err
 	}

@@ -1,20 +1,21 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 func newAdminQuotas(e cmdutil.Streams) *cobra.Command {
@@ -48,6 +49,9 @@ func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.API, args []
 		return s, "", errkind.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
 	}
 	h, err := findKeyToChange(ctx, e, svc, args[0])
+	if errors.Is(err, admin.ErrNotFound) {
+		err = fmt.Errorf("%w; for an account, use --account", err)
+	}
 	return relay.QuotaSubject{Host: h.Key}, "host " + cmdutil.Printable(args[0]), err
 }
 
@@ -87,41 +91,14 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 		_, err := fmt.Fprintln(e.Err, "no quota is set, and no queue is nearly full")
 		return err
 	}
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "\nKIND\tNAME\tFINGERPRINT\tITEMS\tBYTES\tUSED")
-	for _, u := range q.Items {
-		name := cmp.Or(u.Host.Name, "-")
-		switch {
-		case u.Kind == relay.QuotaOfAccount:
-			name = u.Account
-		case u.Kind == relay.QuotaOfSender:
-			name = cmp.Or(u.Sender.Name, "-") + " to " + name
-		case !u.Host.Live:
-			name += " (gone)"
-		}
-		fmt.Fprintln(w, cmdutil.TableRow(u.Kind, name, cmp.Or(u.Host.Fingerprint, "-"),
-			usageText(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usageText(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
-	}
-	if err := w.Flush(); err != nil {
+	err = cmdutil.PrintTable(e.Out, "\nKIND\tNAME\tFINGERPRINT\tITEMS\tBYTES\tUSED", q.Items, func(u relay.QuotaUsage) []string {
+		return describe.Quota(u).Values("kind", "name", "fingerprint", "items", "bytes", "used")
+	})
+	if err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(e.Err, "* marks a limit set with \"quotas set\"")
 	return err
-}
-
-func usageText(format func(int64) string, used, limit, custom int64) string {
-	text := format(used) + "/" + format(limit)
-	if custom != 0 {
-		text += "*"
-	}
-	return text
-}
-
-func percentText(u relay.QuotaUsage) string {
-	if u.Full {
-		return fmt.Sprintf("%d%% full", u.Percent)
-	}
-	return fmt.Sprintf("%d%%", u.Percent)
 }
 
 func newQuotasSet(e cmdutil.Streams) *cobra.Command {
@@ -144,27 +121,9 @@ must fit both the host's quota and its account's.`,
 		if items == "" && size == "" {
 			return q, errkind.Usage(errors.New("no limit was given: add --items, --bytes or both"))
 		}
-		if q.Items, err = parseLimit("--items", items, input.Int); err != nil {
-			return q, err
-		}
-		q.Bytes, err = parseLimit("--bytes", size, func(s string) (int64, error) { return input.Bytes(s, 1) })
-		return q, err
+		q, err = workflow.ParseQuota(items, size)
+		return q, cmdutil.BadFlag(err)
 	})
-}
-
-// parseLimit returns 0 for a flag that was omitted.
-func parseLimit(flag, value string, parse func(string) (int64, error)) (int64, error) {
-	if value == "" {
-		return 0, nil
-	}
-	n, err := parse(value)
-	if err == nil && n < 1 {
-		err = errors.New(`a limit must be at least 1; "quotas unset" restores the default`)
-	}
-	if err != nil {
-		return 0, cmdutil.BadValue(flag, value, err)
-	}
-	return n, nil
 }
 
 func newQuotasUnset(e cmdutil.Streams) *cobra.Command {
@@ -229,14 +188,9 @@ func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error
 	if _, err := fmt.Fprintln(e.Out, cmdutil.Printable(headline)); err != nil {
 		return err
 	}
-	fields := [][2]string{{"limit", admin.QuotaText(u.Limit)}}
-	if u.Custom == (relay.Quota{}) {
-		fields[0][1] += " (default)"
-	}
-	if u.Kind == relay.QuotaOfHost {
-		fields = append(fields, [2]string{"from one sender", admin.QuotaText(u.SenderLimit)})
-	}
-	err := cmdutil.PrintFields(e.Out, append(fields, [2]string{"used", fmt.Sprintf("%s (%d%%)", admin.QuotaText(relay.Quota{Items: u.Items, Bytes: u.Bytes}), u.Percent)})...)
+	err := cmdutil.PrintFacts(e.Out, slices.DeleteFunc(describe.Quota(u), func(f describe.Fact) bool {
+		return slices.Contains([]string{"kind", "name", "fingerprint"}, f.Label) // the headline has them
+	}))
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
 	}

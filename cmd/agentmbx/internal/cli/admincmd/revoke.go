@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -49,22 +49,9 @@ type revocation struct {
 
 // findHost counts revoked hosts with --stolen, which changes them too.
 func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Enrolment, error) {
-	h, err := hostFinder{applicants: true, revoked: r.stolen}.find(ctx, e, svc, text)
-	key, notKey := wire.ParsePublicKey(text)
-	notFound := errkind.Of(err) == errkind.KindNotFound
-	if notFound && notKey != nil {
-		if key, err = findApproved(ctx, svc, text, err); err != nil {
-			return h, err
-		}
-	}
-	switch {
-	case notFound: // Resolve omits a host that is forgotten, or only approved
-		plan, err := svc.Revoke(ctx, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: true})
-		return plan.Enrolment, errkind.FromAdmin(err)
-	case notKey == nil && !slices.ContainsFunc(h.HistoryOrZero().Rotations, func(k admin.FormerKey) bool { return k.Key == key }):
-		h.Key = key // the relay cannot follow a published rotation backwards to revoke this key too
-	}
-	return h, err
+	f := finder(e, svc)
+	f.Revoked = r.stolen
+	return f.FindToRevoke(ctx, r.flags.Action(), text)
 }
 
 func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (*cmdutil.Result, error) {
@@ -72,13 +59,13 @@ func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (
 	if err != nil {
 		return nil, err
 	}
-	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", hostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
+	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", describe.HostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
 	r.planSentMail(h.HistoryOrZero().SentItems)
 	if err := r.flags.Confirm(r.e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 		return nil, err
 	}
 	result, notes, err := r.revokeKey(ctx, svc, h.Key)
-	lines := append([]string{hostResultText(r.flags, result.HostResult, "revoked", "revoke")}, notes...)
+	lines := append([]string{describe.HostChange(result.HostResult, "revoke")}, notes...)
 	if r.stolen {
 		return cmdutil.Lines(result, lines...), err
 	}
@@ -90,11 +77,11 @@ func (r revocation) revokeList(ctx context.Context, svc admin.API, hosts []strin
 	apply := oneByOne(func(key wire.PublicKey) (admin.HostResult, error) {
 		result, notes, err := r.revokeKey(ctx, svc, key)
 		for _, note := range notes {
-			fmt.Fprintln(r.e.Err, cmdutil.Printable(hostLabel(result.Enrolment.Host)+": "+note))
+			fmt.Fprintln(r.e.Err, cmdutil.Printable(describe.HostLabel(result.Enrolment.Host)+": "+note))
 		}
 		return result.HostResult, err
 	})
-	return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: r.findHost, apply: apply, sentMail: r.planSentMail}.run(ctx, r.e, svc, r.flags, hosts)
+	return hostsAction{verb: "revoke", past: "revoked", find: r.findHost, apply: apply, sentMail: r.planSentMail}.run(ctx, r.e, svc, r.flags, hosts)
 }
 
 func (r revocation) planSentMail(items int64) {
@@ -109,18 +96,12 @@ func (r revocation) planSentMail(items int64) {
 
 // revokeKey revokes one host. With --stolen, it returns notes on its mail, invites and peers.
 func (r revocation) revokeKey(ctx context.Context, svc admin.API, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
-	a := admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}
-	if !r.stolen {
-		result.HostResult, err = svc.Revoke(ctx, a)
-		if n := result.Enrolment.HistoryOrZero().SentItems; n > 0 {
-			fmt.Fprintf(r.e.Err, "warning: the relay still has %s from %s: repeat with --stolen to hold any that are queued\n",
-				display.Plural(n, "item"), cmdutil.Printable(hostLabel(result.Enrolment.Host)))
-		}
-		return result, nil, err
+	result, notes, err = workflow.Revoke(ctx, svc, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}, r.stolen)
+	if r.stolen {
+		return result, notes, err
 	}
-	if result, err = svc.RevokeStolen(ctx, a); err != nil {
-		return result, nil, err
+	for _, note := range notes {
+		fmt.Fprintf(r.e.Err, "warning: %s: repeat with --stolen to hold any that are queued\n", cmdutil.Printable(note))
 	}
-	held := fmt.Sprintf("%s %s that it sent: see agentmbx relay admin quarantine", r.flags.Would("held", "hold"), display.Plural(result.Held, "item"))
-	return result, append([]string{held}, result.Advice()...), nil
+	return result, nil, err
 }

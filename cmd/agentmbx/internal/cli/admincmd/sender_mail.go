@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
@@ -19,9 +20,11 @@ type blockMailOutput struct {
 // changeSenderMail counts a sender's mail, asks once, and carries out p. action supplies the wording.
 func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, action itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
 	// A revoked host may still have mail, so its name must not select a live namesake.
-	h, err := hostFinder{applicants: true, revoked: !p.Block}.findOrKey(ctx, e, svc, sender)
+	find := finder(e, svc)
+	find.Applicants, find.Revoked, find.AnyKey = true, !p.Block, true
+	h, err := find.Find(ctx, sender)
 	if err != nil {
-		return nil, explainPending(ctx, svc, sender, err)
+		return nil, err
 	}
 	p.HostAction = admin.HostAction{Action: f.Action(), Key: h.Key, DryRun: true}
 	run := func(title string, total int64) (admin.SenderMailResult, error) {
@@ -33,9 +36,9 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 	if err != nil {
 		return nil, err
 	}
-	plan := fmt.Sprintf("%s all %s mail from %s", action.verb, action.selects, hostLabel(h.Host))
+	plan := fmt.Sprintf("%s all %s mail from %s", action.verb, action.selects, describe.HostLabel(h.Host))
 	if p.Block {
-		plan = fmt.Sprintf("block %s %s, and %s all mail and receipts from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), action.verb)
+		plan = fmt.Sprintf("block %s %s, and %s all mail and receipts from it", describe.HostLabel(h.Host), untilText(p.Until, "unblocked"), action.verb)
 	}
 	if err := f.Confirm(e, plan+": now "+r.Summary(), strings.Fields(action.confirmWord)...); err != nil {
 		return nil, err
@@ -53,7 +56,7 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 	if !p.Block {
 		return cmdutil.Lines(r, done).StoppedBy(err), nil
 	}
-	lines := []string{hostResultText(f, *r.Block, "blocked", "block"), done, "the host is notified once it is unblocked",
+	lines := []string{describe.HostChange(*r.Block, "block"), done, "the host is notified once it is unblocked",
 		"before you unblock it, its owner can empty its outbox with agentmbx cancel --all"}
 	if action.verb == holdAction.verb {
 		lines[2] = "next: agentmbx relay admin quarantine {release | discard} --sender " + h.Fingerprint

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -60,7 +61,7 @@ published a sender list.`,
 }
 
 func printSenders(e cmdutil.Streams, s admin.SenderList) error {
-	err := cmdutil.PrintFields(e.Out, [2]string{"host", hostLabel(s.Target)}, [2]string{"issued", cmdutil.TimeOrDash(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)})
+	err := cmdutil.PrintFields(e.Out, [2]string{"host", describe.HostLabel(s.Target)}, [2]string{"issued", cmdutil.TimeOrDash(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)})
 	if err != nil || len(s.Senders) == 0 {
 		return err
 	}

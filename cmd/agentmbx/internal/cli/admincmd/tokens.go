@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -67,15 +68,13 @@ including the creation of further tokens.`,
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	var a admin.CreateTokenAction
-	cmd.Flags().BoolVar(&a.ReadOnly, "read-only", false, "allow no changes and no backup downloads")
+	readOnly := cmd.Flags().Bool("read-only", false, "allow no changes and no backup downloads")
 	expires := cmd.Flags().String("expires", "90d", "`duration` after which it expires, or a date, or never")
 	file := cmd.Flags().String("out", "", "new `file` for the token, instead of standard output")
 	cmdutil.Check(cmd, func(args []string) (err error) {
-		a.Action, a.Name, a.DryRun = f.Action(), input.Trim(args[0]), f.DryRun
-		if a.NeverExpires = strings.EqualFold(input.Trim(*expires), "never"); !a.NeverExpires {
-			a.ExpiresIn, err = secondsUntil(*expires)
-		}
-		return err
+		a, err = workflow.ParseToken(args[0], *expires, time.Now())
+		a.Action, a.ReadOnly, a.DryRun = f.Action(), *readOnly, f.DryRun
+		return cmdutil.BadFlag(err)
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		r, err := svc.CreateToken(ctx, a)
@@ -98,20 +97,6 @@ including the creation of further tokens.`,
 		r.Token = ""
 		return cmdutil.Lines(r, text+" in "+*file, advice), nil
 	})
-}
-
-// secondsUntil parses --expires as a duration or as a time in the future.
-func secondsUntil(value string) (int64, error) {
-	now := time.Now()
-	at, err := input.Future(value, now)
-	if err != nil {
-		return 0, cmdutil.BadValue("--expires", value, fmt.Errorf("%w, or never", err))
-	}
-	life := at.Sub(now)
-	if life < time.Second {
-		return 0, cmdutil.BadValue("--expires", value, errors.New("must be in the future, or never"))
-	}
-	return int64(life.Round(time.Second) / time.Second), nil
 }
 
 func newTokensRevoke(e cmdutil.Streams) *cobra.Command {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -77,11 +78,11 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.API, f admi
 		One: "message", Many: "messages",
 		Heading: "PUSHED\tID\tSENDER\tTARGET\tSTATE",
 		Cells: func(it admin.TracedItem) []string {
-			at := it.AcceptedAt
+			facts, pushed := cmdutil.RowDescriber().Traced(it), "accepted"
 			if it.Rejection != nil {
-				at = it.Rejection.FirstAt
+				pushed = "first rejected"
 			}
-			return []string{cmdutil.TimeOrDash(at), it.ID, hostLabel(it.Sender), targetLabel(it.Route), stateText(it)}
+			return []string{facts.Value(pushed), it.ID, describe.HostLabel(it.Sender), describe.RouteTarget(it.Route), facts.Value("state")}
 		},
 		Page: func(p admin.Paging) (admin.Page[admin.TracedItem], error) {
 			f.Paging = p
@@ -95,40 +96,18 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.API, f admi
 	})
 }
 
-func stateText(it admin.TracedItem) string { return strings.TrimSuffix(it.State+": "+it.Detail, ": ") }
-
 // printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
 func printTrace(e cmdutil.Streams, t admin.Trace) error {
-	w := cmdutil.NewTable(e.Out)
-	line := func(label, text string) { fmt.Fprintln(w, cmdutil.TableRow(label, text)) }
-	for _, it := range append(t.Targets, t.Receipts...) {
-		if it.Recipient != "" {
-			line("receipt", fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To()))
-		} else {
-			line("target", targetLabel(it.Route))
-			line("sender", hostLabel(it.Sender))
+	for _, it := range slices.Concat(t.Targets, t.Receipts) {
+		if err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Traced(it)); err != nil {
+			return err
 		}
-		if !it.AcceptedAt.IsZero() {
-			line("accepted", cmdutil.TimeOrDash(it.AcceptedAt))
-		}
-		line("state", stateText(it))
-		if it.Seq != 0 {
-			line("seq", fmt.Sprint(it.Seq))
-		}
-		fmt.Fprintln(w)
+		fmt.Fprintln(e.Out) // a failure shows below
 	}
 	if t.Truncated {
-		fmt.Fprint(w, "More copies or receipts exist than are shown.\n\n")
+		return cmdutil.PrintLines(e.Out, "More copies or receipts exist than are shown.", "", t.Diagnosis)
 	}
-	fmt.Fprintln(w, cmdutil.Printable(t.Diagnosis))
-	return w.Flush()
-}
-
-func targetLabel(r admin.Route) string {
-	if r.Target.Key.IsZero() {
-		return r.To()
-	}
-	return hostLabel(r.Target)
+	return cmdutil.PrintLines(e.Out, t.Diagnosis)
 }
 
 func newAdminRejections(e cmdutil.Streams) *cobra.Command {
@@ -170,7 +149,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "rejection", Many: "rejections",
 			Heading: "SENDER\tTARGET\tCOUNT\tLAST\tLAST ID\tREASON",
 			Cells: func(r admin.Rejection) []string {
-				return []string{hostLabel(r.Sender), targetLabel(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOrDash(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
+				return []string{describe.HostLabel(r.Sender), describe.RouteTarget(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOrDash(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
 				f.Paging = p

@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func NewBackup(e cmdutil.Streams) *cobra.Command {
@@ -140,33 +139,5 @@ func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.B
 }
 
 func printManifest(e cmdutil.Streams, r backup.Manifest) error {
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
-	if r.Offsite != "" {
-		fmt.Fprintf(w, "off-site\t%s\n", cmdutil.Printable(r.Offsite))
-	}
-	fmt.Fprintf(w, "size\t%s\n", display.Size(r.Bytes))
-	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))
-	fmt.Fprintf(w, "contains\t%d items (%s), %d hosts\n", r.Items, display.Size(r.ItemBytes), r.Enrolments)
-	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(r.Epoch))
-	fmt.Fprintf(w, "relay key\t%s (not in the backup: keep it elsewhere)\n", cmdutil.Printable(r.Fingerprint))
-	fmt.Fprintf(w, "taken\t%s, verified\n", display.Time(r.At))
-	if r.Encrypted {
-		fmt.Fprintf(w, "encrypted\tyes, with age\n")
-	}
-	if r.Redacted {
-		fmt.Fprintf(w, "redacted\tyes: alerts were omitted\n")
-	}
-	mayHaveSubjects := r.Items > 0 || r.Version != cmdutil.Version // the running relay may be older than this command
-	if r.Redacted && mayHaveSubjects {
-		fmt.Fprintf(w, "WARNING\tthe relay has version %s: before 0.8.0, a redacted backup still contains the subjects of mail\n", cmdutil.Printable(r.Version))
-	} else if r.Redacted {
-		fmt.Fprintf(w, "also omitted\tall mail and receipts, with their subjects, tags and notes\n")
-		fmt.Fprintf(w, "remains\tmetadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log\n")
-	}
-	fmt.Fprintf(w, "restore with\t%s\n", cmdutil.Printable(r.Restore))
-	if r.Warning != "" {
-		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(r.Warning))
-	}
-	return w.Flush()
+	return cmdutil.PrintFacts(e.Out, cmdutil.Describer().Manifest(r, cmdutil.Version))
 }

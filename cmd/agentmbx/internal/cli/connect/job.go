@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
@@ -30,10 +31,12 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Requ
 		if statusErr != nil || st.ReadOnly || other == nil {
 			return run, errors.Join(err, statusErr)
 		}
-		if other.Outcome != "" && other.StartedAt.Equal(seen) { // it had ended before this refusal
-			return run, err
+		if other.Outcome != "" {
+			if other.StartedAt.Equal(seen) { // it had ended before this refusal
+				return run, err
+			}
+			seen = other.StartedAt
 		}
-		seen = other.StartedAt
 		if other.Outcome == "" && other.ID > 0 {
 			fmt.Fprintf(e.Err, "waiting for the running %s job, started by %s\n", cmdutil.Printable(other.Job), cmdutil.Printable(other.AskedBy))
 		}
@@ -108,15 +111,5 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Req
 	default:
 		return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 	}
-	if run.Outcome != "ok" {
-		return run, errkind.FromAdmin(runError{admin.ErrorOfKind(run.Code, run.Detail), run.Err})
-	}
-	return run, nil
+	return run, errkind.FromAdmin(workflow.RunError(run))
 }
-
-// runError is the error of a failed run. It has the text and kind that the run records,
-// and also matches the job's own error if the job ran in this process.
-type runError struct{ recorded, cause error }
-
-func (e runError) Error() string { return e.recorded.Error() }
-func (e runError) Unwrap() error { return errors.Join(e.recorded, e.cause) }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -95,61 +96,41 @@ type logTail struct {
 
 // nextEntries returns the matching entries since its last successful call, oldest first.
 func (t *logTail) nextEntries(ctx context.Context) (entries []admin.LogEntry, err error) {
-	f := t.filter
-	newest, err := t.entryBefore(ctx, 0)
+	newest, err := t.svc.Log(ctx, admin.LogFilter{Limit: 1})
 	if err != nil {
 		return nil, err
 	}
-	if t.started && sameEntry(newest, t.last) {
-		return nil, nil
+	newest = append(newest, admin.LogEntry{}) // for an empty log
+	t.filter.Before = newest[0].ID + 1
+	if t.started {
+		entries, err = workflow.LogSince(ctx, t.svc, t.filter, t.last)
+	} else {
+		entries, err = t.firstEntries(ctx)
 	}
-	if !t.started {
-		if f.Op, err = logOp(ctx, t.svc, f.Op); err != nil {
-			return nil, err
-		}
-		t.filter.Op = f.Op
-	} else if err := t.resumeFilter(ctx, &f); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	f.Before = newest.ID + 1
+	t.started, t.last = true, newest[0]
+	slices.Reverse(entries)
+	return entries, nil
+}
+
+// firstEntries checks the filter's kind, and returns as many entries as its limit, newest first.
+func (t *logTail) firstEntries(ctx context.Context) (entries []admin.LogEntry, err error) {
+	f := t.filter
+	if f.Op, err = logOp(ctx, t.svc, f.Op); err != nil {
+		return nil, err
+	}
+	t.filter.Op = f.Op
 	for more := true; more && f.Limit > 0; {
 		var page []admin.LogEntry
 		if page, more, err = admin.LogPage(ctx, t.svc, f); err != nil {
 			return nil, err
 		}
-		entries = append(entries, page...)
+		entries, f.Limit = append(entries, page...), f.Limit-len(page)
 		if more {
 			f.Before = page[len(page)-1].ID
 		}
-		if !t.started {
-			f.Limit -= len(page)
-		}
 	}
-	t.started, t.last = true, newest
-	slices.Reverse(entries)
 	return entries, nil
 }
-
-// resumeFilter limits f to the entries after t.last: by ID, or by time if a restore has
-// renumbered the log.
-func (t *logTail) resumeFilter(ctx context.Context, f *admin.LogFilter) error {
-	found, err := t.entryBefore(ctx, t.last.ID+1)
-	f.Limit = admin.MaxLog
-	if sameEntry(found, t.last) {
-		f.After = t.last.ID
-	} else if !f.Since.After(t.last.At) {
-		f.Since = t.last.At.Add(time.Millisecond)
-	}
-	return err
-}
-
-// entryBefore returns the newest entry with an ID below id, or the zero entry. An id of 0 is no limit.
-func (t *logTail) entryBefore(ctx context.Context, id int64) (admin.LogEntry, error) {
-	list, err := t.svc.Log(ctx, admin.LogFilter{Before: id, Limit: 1})
-	if len(list) == 0 {
-		return admin.LogEntry{}, err
-	}
-	return list[0], err
-}
-
-func sameEntry(a, b admin.LogEntry) bool { return a.ID == b.ID && a.At.Equal(b.At) && a.Op == b.Op }

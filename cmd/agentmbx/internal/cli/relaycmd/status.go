@@ -5,24 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -32,14 +28,16 @@ func NewStatus(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether the relay is running and healthy",
-		Long: `Show whether the selected relay is running, and its health. The exit code is 5 if
-no relay is running or it reports a problem. With MBX_RELAY_DATABASE_URL set, the
-command reports on all replicas, wherever they run. For the start and the next step of
-each problem, see "relay admin conditions".`,
+		Long: `Show the selected relay's health and how it is set up: who may enrol, what is exposed,
+where backups go and who is alerted. The exit code is 5 if no relay is running or it
+reports a problem. With MBX_RELAY_DATABASE_URL set, the command reports on all
+replicas, wherever they run. For the start and the next step of each problem, see
+"relay admin conditions".`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
-	target := connect.Bind(cmd)
+	target, details := connect.Bind(cmd), DetailsFlag(cmd)
+	printStatus := func(e cmdutil.Streams, o StatusOutput) error { return cmdutil.PrintFacts(e.Out, o.facts(*details)) }
 	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		if target.Remote() {
 			c, err := target.Client()
@@ -205,156 +203,39 @@ func statusProblem(ctx context.Context, s config.Settings, o StatusOutput) error
 	return nil
 }
 
-func printStatus(e cmdutil.Streams, o StatusOutput) error {
+// DetailsFlag adds --details to a command that shows the status.
+func DetailsFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("details", false, "also show the store, its epoch and the memory plan")
+}
+
+// facts describes a running relay. A stopped one has no facts.
+func (o StatusOutput) facts(details bool) (list describe.Facts) {
 	if !o.Running {
 		return nil
 	}
-	w := cmdutil.NewTable(e.Out)
 	if o.Context != "" {
-		fmt.Fprintf(w, "context\t%s\n", o.Context)
+		list = append(list, describe.Fact{Label: "context", Value: o.Context})
 	}
 	if o.URL != "" {
-		fmt.Fprintf(w, "admin API\t%s\n", cmdutil.Printable(o.URL))
+		list = append(list, describe.Fact{Label: "admin API", Value: o.URL})
 	}
 	if o.Relay != nil {
-		printRelay(w, o)
-	}
-	for _, p := range o.problems() {
-		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
-	}
-	return w.Flush()
-}
-
-func printRelay(w io.Writer, o StatusOutput) {
-	st := o.Relay
-	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), cmp.Or(o.Dir, "SQLite"), st.LongPolls
-	if st.Backend == admin.BackendPostgreSQL {
-		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
-	}
-	fmt.Fprintf(w, "relay\t%s, %s\n", cmdutil.Printable(st.Version), up)
-	for _, r := range o.Replicas {
-		fmt.Fprintf(w, "replica\t%s: %s, %s, up %s\n", cmdutil.Printable(r.Name), r.Role(), cmdutil.Printable(r.Version), r.LastSeen.Sub(r.StartedAt).Round(time.Second))
-		if r.Live {
-			polls += r.LongPolls
+		d := cmdutil.Describer()
+		list = append(list, d.Status(*o.Relay, true)...)
+		for _, r := range o.Replicas {
+			list = append(list, describe.Fact{Label: "replica", Value: fmt.Sprintf("%s: %s, %s, up %s", r.Name, r.Role(), r.Version, r.LastSeen.Sub(r.StartedAt).Round(time.Second))})
+		}
+		if details {
+			list = append(list, d.StatusDetails(*o.Relay, o.Dir)...)
 		}
 	}
-	fmt.Fprintf(w, "store\t%s (schema %d)\n", where, st.Schema)
-	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(st.Epoch))
-	fmt.Fprintf(w, "relay key\t%s\n", cmdutil.Printable(st.Fingerprint))
-	fmt.Fprintf(w, "heartbeat\t%s\n", display.Time(st.Heartbeat))
-	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, polls)
-	printAuthority(w, st)
-	PrintEnrolment(w, st)
-	fmt.Fprintf(w, "queued\t%d items, %s\n", st.Totals.Items, display.Size(st.Totals.Bytes))
-	PrintDisk(w, st)
-	if st.Memory != nil {
-		fmt.Fprintf(w, "memory\t%s\n", cmdutil.Printable(st.Memory.String()))
-	}
-	if st.Edge != nil {
-		fmt.Fprintf(w, "cloudflare\t%d of %d host requests had the CF-Connecting-IP header\n", st.Edge.Cloudflare, st.Edge.Calls)
-	}
-	if st.Maintenance != nil {
-		fmt.Fprintf(w, "maintenance\t%s\n", cmdutil.Printable(st.Maintenance.String()))
-	}
-	PrintIssuer(w, st.Issuer)
-	PrintBackupJobs(w, st)
-	printAlerts(w, st.Deliveries)
+	return append(list, ProblemFacts(o.problems())...)
 }
 
-// printAuthority prints who may enrol, unless the approval or issuer row implies it.
-func printAuthority(w io.Writer, st *admin.Status) {
-	switch {
-	case st.Enrolment == relay.EnrolOpen:
-		fmt.Fprintln(w, "enrolment\topen: any host that can reach the relay may enrol")
-	case st.Enrolment == "" && st.Backend == admin.BackendPostgreSQL:
-		fmt.Fprintln(w, "enrolment\tunknown: only a replica can report who may enrol; run this command on a replica's machine")
+// ProblemFacts returns a line for each problem of a relay.
+func ProblemFacts(problems []string) (list describe.Facts) {
+	for _, p := range problems {
+		list = append(list, describe.Fact{Label: "PROBLEM", Value: p, Severity: admin.SeverityCritical})
 	}
-}
-
-// PrintDisk prints the store's size and, unless it is a database server's, the free space
-// and any warning about a network share.
-func PrintDisk(w io.Writer, st *admin.Status) {
-	if st.Backend == admin.BackendPostgreSQL {
-		fmt.Fprintf(w, "disk\t%s of data; free space is unknown\n", display.Size(st.Store.Data))
-		return
-	}
-	fmt.Fprintf(w, "disk\t%s of data, %s of log, %s free\n", display.Size(st.Store.Data), display.Size(st.Store.Log), display.Size(st.Store.Free))
-	for _, c := range st.Conditions {
-		if c.ID == "store-on-share" {
-			fmt.Fprintf(w, "notice\t%s\n", display.Line(c.Text))
-		}
-	}
-}
-
-// PrintIssuer prints the state of the accounts issuer's keys, if there is an issuer.
-func PrintIssuer(w io.Writer, st *relay.IssuerState) {
-	if st == nil {
-		return
-	}
-	keys := "no keys yet"
-	if !st.FetchedAt.IsZero() {
-		keys = fmt.Sprintf("%s, fetched %s ago", display.Plural(len(st.Keys), "key"), time.Since(st.FetchedAt).Round(time.Second))
-	}
-	if !st.Usable {
-		keys += "; new hosts are refused"
-	}
-	if st.Trouble != "" {
-		keys += "; the last fetch failed: " + st.Trouble
-	}
-	fmt.Fprintf(w, "issuer\t%s, %s\n", cmdutil.Printable(st.Issuer), cmdutil.Printable(keys))
-}
-
-// PrintBackupJobs prints the last and the next backup and drill.
-func PrintBackupJobs(w io.Writer, st *admin.Status) {
-	for _, name := range []string{admin.JobBackup, admin.JobDrill} {
-		j := st.Job(name)
-		if j == nil {
-			continue
-		}
-		last, next := "none yet", "on request only"
-		if j.LastOK != nil {
-			last = fmt.Sprintf("%s ago, %s", time.Since(j.LastOK.StartedAt).Round(time.Second), j.LastOK.Detail)
-		}
-		if !j.Next.IsZero() {
-			next = "next " + display.Time(j.Next)
-		}
-		fmt.Fprintf(w, "%s\t%s; %s\n", name, cmdutil.Printable(last), next)
-	}
-	printOffsite(w, st.Offsite)
-	if st.ReadOnlyBucket != "" {
-		fmt.Fprintf(w, "off-site\t%s: read-only (MBX_BACKUP_READ_ONLY); backups and revocations are not uploaded\n", cmdutil.Printable(st.ReadOnlyBucket))
-	}
-}
-
-func printOffsite(w io.Writer, o *admin.OffsiteStatus) {
-	if o == nil {
-		return
-	}
-	backups, revocations := "no backup yet", "up to date"
-	switch {
-	case o.CheckedAt.IsZero():
-		backups = "not listed yet"
-	case o.Backup != nil:
-		backups = fmt.Sprintf("%s, the newest %s old", display.Plural(o.Backups, "backup"), o.Backup.Age.Round(time.Second))
-	}
-	switch {
-	case o.Lag > 0:
-		revocations = fmt.Sprintf("%.0fs behind", math.Ceil(o.Lag))
-	case o.RevocationsAt.IsZero():
-		revocations = "not uploaded yet"
-	}
-	fmt.Fprintf(w, "off-site\t%s: %s; revocations %s\n", cmdutil.Printable(o.URL), backups, revocations)
-}
-
-// printAlerts prints the number of alert deliveries in each state, if there are any.
-func printAlerts(w io.Writer, counts map[string]int64) {
-	var list []string
-	for _, state := range store.DeliveryStates {
-		if n := counts[state]; n > 0 {
-			list = append(list, fmt.Sprintf("%d %s", n, state))
-		}
-	}
-	if len(list) > 0 {
-		fmt.Fprintf(w, "alerts\t%s\n", strings.Join(list, ", "))
-	}
+	return list
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -53,7 +54,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
 			Cells: func(d admin.Delivery) []string {
-				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOrDash(d.StartedAt), wire.TruncateUTF16(d.To, 30), cmp.Or(wire.TruncateUTF16(d.Error, 60), "-"), d.Text}
+				return []string{d.ID, d.State, d.Channel, d.Kind, cmdutil.RowDescriber().Alert(d).Value("confirmed"), cmdutil.TimeOrDash(d.StartedAt), wire.TruncateUTF16(d.To, 30), cmp.Or(wire.TruncateUTF16(d.Error, 60), "-"), d.Text}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Delivery], error) {
 				f.Paging = p
@@ -65,14 +66,6 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 		}, nil
 	})
-}
-
-// partsText formats how many of a delivery's parts the platform confirmed.
-func partsText(d admin.Delivery) string {
-	if d.Parts == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%d of %d", len(d.Confirmed), d.Parts)
 }
 
 func newAdminDeliveriesShow(e cmdutil.Streams) *cobra.Command {
@@ -92,32 +85,11 @@ check whether the recipient received it at about the time of the last attempt.`,
 }
 
 func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
-	state := d.State
-	if !d.EndedAt.IsZero() {
-		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOrDash(d.EndedAt), display.Age(time.Since(d.EndedAt)))
-	}
-	lines := [][2]string{
-		{"id", d.ID}, {"state", state}, {"channel", d.Channel}, {"to", d.To}, {"kind", strings.TrimSpace(d.Kind + " " + d.Subject)},
-		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOrDash(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOrDash(d.StartedAt), display.Plural(d.Attempts, "attempt"))},
-		{"next", cmdutil.TimeOrDash(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
-	}
-	for line := range strings.Lines(d.Text) {
-		lines = append(lines, [2]string{"text", strings.TrimRight(line, "\n")})
-	}
-	if err := cmdutil.PrintFields(e.Out, lines...); err != nil {
+	advice := describe.AlertAdvice(d)
+	if err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Alert(d)); err != nil || advice == "" {
 		return err
 	}
-	if d.State != store.DeliveryReview && d.State != store.DeliveryFailed {
-		return nil
-	}
-	advice := "the alert did not arrive; fix the cause"
-	switch {
-	case d.State == store.DeliveryReview:
-		advice = fmt.Sprintf("check whether %s received it at about %s", cmdutil.Printable(d.To), cmdutil.TimeOrDash(d.StartedAt))
-	case len(d.Confirmed) > 0:
-		advice = partsText(d) + " parts arrived; fix the cause"
-	}
-	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin alerts resolve %s --as %s\n", advice, cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
+	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin alerts resolve %s --as %s\n", cmdutil.Printable(advice), cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
 	return err
 }
 

@@ -1,10 +1,11 @@
-package admincmd
+package workflow
 
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -21,9 +22,9 @@ func (o singleHostService) Enrolment(context.Context, wire.PublicKey) (admin.Enr
 	return o.e, o.err
 }
 
-// clientDenial returns only a denial by client ID alone, because unblocking the host
+// OtherBlock reports only a denial by client ID alone, because unblocking the host
 // removes the others.
-func TestClientDenial(t *testing.T) {
+func TestOtherBlock(t *testing.T) {
 	h := admin.Host{Key: wire.PublicKey{1}}
 	for _, tt := range []struct {
 		name string
@@ -40,28 +41,9 @@ func TestClientDenial(t *testing.T) {
 		{"host never enrolled", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
 		{"service error", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {
-		d, err := clientDenial(t.Context(), tt.svc, tt.host)
-		otherDenial := d != nil && d.ID != tt.want
-		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || otherDenial {
-			t.Errorf("%s: got %+v, %v; want denial %d, failed %v", tt.name, d, err, tt.want, tt.fail)
-		}
-	}
-}
-
-func TestSessionText(t *testing.T) {
-	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	for _, tt := range []struct {
-		e    admin.Enrolment
-		want string
-	}{
-		{admin.Enrolment{}, "does not expire"},
-		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "expires at 2026-10-02T12:01:30Z, in 1m30s"},
-		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "expired at 2026-10-02T11:00:00Z: the host must enrol again"},
-		{admin.Enrolment{SessionOver: true}, "none: the host must enrol with an account token"},
-		{admin.Enrolment{RevokedAt: now, SessionEnds: now}, "-"},
-	} {
-		if got := sessionText(tt.e, now); got != tt.want {
-			t.Errorf("%+v: got %q; want %q", tt.e, got, tt.want)
+		got, err := OtherBlock(t.Context(), tt.svc, tt.host)
+		if (err != nil) != tt.fail || (got != "") != (tt.want != 0) || got != "" && !strings.HasSuffix(got, fmt.Sprint("deny remove ", tt.want)) {
+			t.Errorf("%s: got %q, %v; want denial %d, failed %v", tt.name, got, err, tt.want, tt.fail)
 		}
 	}
 }

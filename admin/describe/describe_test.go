@@ -1,0 +1,67 @@
+package describe
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+func TestSession(t *testing.T) {
+	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+	for _, tt := range []struct {
+		e    admin.Enrolment
+		want string
+	}{
+		{admin.Enrolment{}, "does not expire"},
+		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "expires at 2026-10-02T12:01:30Z, in 1m30s"},
+		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "expired at 2026-10-02T11:00:00Z: the host must enrol again"},
+		{admin.Enrolment{SessionOver: true}, "none: the host must enrol with an account token"},
+		{admin.Enrolment{RevokedAt: now, SessionEnds: now}, "-"},
+	} {
+		if got := (Describer{Now: now}).Host(tt.e).Value("session"); got != tt.want {
+			t.Errorf("%+v: got %q; want %q", tt.e, got, tt.want)
+		}
+	}
+}
+
+// A colleague who inherits a relay learns its set-up from the status.
+func TestStatus(t *testing.T) {
+	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+	complete := admin.Setup{PublicURL: "https://relay.example", Listen: "127.0.0.1:7374", Metrics: true, MetricsToken: true,
+		AdminListen: ":7375", AlertChannels: []string{"ops", "mail"}, Heartbeat: true}
+	bare := admin.Status{Setup: &admin.Setup{Listen: "0.0.0.0:7374", Metrics: true}, Status: relay.Status{Enrolment: relay.EnrolOpen}}
+	issuer := func(st relay.IssuerState) admin.Status { return admin.Status{Issuer: &st} }
+	for _, tt := range []struct {
+		st   admin.Status
+		want Fact
+	}{
+		{admin.Status{Setup: &complete}, Fact{"public URL", "https://relay.example", ""}},
+		{admin.Status{Setup: &complete}, Fact{"TLS", "served by a proxy at the public URL", ""}},
+		{admin.Status{Setup: &complete}, Fact{"exposed", "mail on 127.0.0.1:7374, metrics with a token; admin API on :7375", ""}},
+		{admin.Status{Setup: &complete, Deliveries: map[string]int64{"pending": 2}}, Fact{"alerts", "to ops, mail; 2 pending", ""}},
+		{admin.Status{Setup: &complete}, Fact{"heartbeat", "sent to an outside service", ""}},
+		{admin.Status{Setup: &admin.Setup{Heartbeat: true, Rehearsal: true}}, Fact{"heartbeat", "off, because this is a rehearsal", admin.SeverityWarning}},
+		{admin.Status{Setup: &admin.Setup{TLS: true}}, Fact{"TLS", "served by the relay", ""}},
+		{bare, Fact{"enrolment", "open: any host that can reach the relay may enrol", admin.SeverityWarning}},
+		{bare, Fact{"TLS", "none on the relay's port", admin.SeverityWarning}},
+		{bare, Fact{"exposed", "mail on 0.0.0.0:7374, metrics without a token; no admin API", ""}},
+		{bare, Fact{"off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL", admin.SeverityWarning}},
+		{bare, Fact{"alerts", "no channel, so nobody is notified; set MBX_ALERTS", admin.SeverityWarning}},
+		{admin.Status{}, Fact{"set-up", "unknown: only a running relay of 0.9.0 or later reports it", ""}},
+		{issuer(relay.IssuerState{Issuer: "https://a"}), Fact{"issuer", "https://a, no keys yet; new hosts are refused", admin.SeverityCritical}},
+		{issuer(relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: now.Add(-time.Hour), Usable: true, Trouble: "500"}),
+			Fact{"issuer", "i, 2 keys, fetched 1 hour ago; the last fetch failed: 500", admin.SeverityWarning}},
+	} {
+		if got := (Describer{Now: now}).Status(tt.st, true); !slices.Contains(got, tt.want) || got.Value("epoch") != "-" {
+			t.Errorf("got %q; want %q, and no epoch", got, tt.want)
+		}
+	}
+	// Without the relay's own settings, nothing may be reported as missing.
+	unknown := Describer{Now: now}.Status(admin.Status{}, false)
+	if got := unknown.Values("off-site", "alerts", "heartbeat"); !slices.Equal(got, []string{"-", "-", "-"}) {
+		t.Errorf("got %q for a stopped relay; want no such facts", got)
+	}
+}

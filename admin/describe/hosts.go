@@ -1,0 +1,131 @@
+package describe
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
+)
+
+// HostLabel formats a host as "name (fingerprint)".
+func HostLabel(h admin.Host) string {
+	return fmt.Sprintf("%s (%s)", cmp.Or(h.Name, "-"), h.Fingerprint)
+}
+
+// HostState returns admin.StateLive, admin.StateBlocked or admin.StateRevoked.
+func HostState(h admin.Enrolment) string {
+	switch {
+	case !h.RevokedAt.IsZero():
+		return admin.StateRevoked
+	case h.Denial != nil || h.AccountBlocked:
+		return admin.StateBlocked
+	}
+	return admin.StateLive
+}
+
+// Host describes a host's enrolment and history.
+func (d Describer) Host(h admin.Enrolment) (list Facts) {
+	list.add("host", HostLabel(h.Host))
+	list.add("key", h.Key.String())
+	list.addAs(criticalIf(HostState(h) != admin.StateLive), "state", HostState(h))
+	if h.Denial != nil {
+		list.addAs(admin.SeverityCritical, "blocked", Denial(*h.Denial))
+	}
+	if h.AccountBlocked {
+		list.addAs(admin.SeverityCritical, "blocked", "with its account: see agentmbx relay admin accounts")
+	}
+	list.add("owner (claim)", h.OwnerFP)
+	list.add("account", h.Account)
+	list.add("organisation", h.Org)
+	list.add("client id", h.ClientID)
+	list.add("authorized by", h.AuthorizedBy)
+	list.add("enrolled", d.Time(h.EnrolledAt))
+	list.addAs(criticalIf(h.SessionOver), "session", d.session(h))
+	list.add("revoked", d.timeIfSet(h.RevokedAt))
+	list.add("last seen", d.Time(h.LastSeen))
+	senders := "no list"
+	if h.Senders != nil {
+		senders = fmt.Sprint(*h.Senders)
+	}
+	list.add("allowed senders", senders)
+	list.add("queue", display.Plural(h.Items, "item")+", "+display.Size(h.Bytes))
+	for _, f := range h.HistoryFields(d.Time) {
+		list.add(f[0], f[1])
+	}
+	return list
+}
+
+// session describes when a host must enrol again.
+func (d Describer) session(h admin.Enrolment) string {
+	switch {
+	case !h.RevokedAt.IsZero():
+		return ""
+	case h.SessionOver && h.SessionEnds.IsZero():
+		return "none: the host must enrol with an account token"
+	case h.SessionOver:
+		return fmt.Sprintf("expired at %s: the host must enrol again", display.Time(h.SessionEnds))
+	case h.SessionEnds.IsZero():
+		return "does not expire"
+	}
+	return fmt.Sprintf("expires at %s, in %s", display.Time(h.SessionEnds), h.SessionEnds.Sub(d.Now).Round(time.Second))
+}
+
+// Denial describes a denial in one line: how long it lasts, who added it and why.
+func Denial(n admin.Denial) string {
+	until, client := "until it is removed", ""
+	if !n.Until.IsZero() {
+		until = "until " + display.Time(n.Until)
+	}
+	if n.ClientID != "" {
+		client = " of client " + n.ClientID
+	}
+	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", until, n.Source, cmp.Or(n.Reason, "-"), n.ID, client)
+}
+
+// DenialSubject names the host or client that a denial blocks. h is zero if it names only a client.
+func DenialSubject(h admin.Host, clientID string) string {
+	host := h.Fingerprint
+	if h.Name != "" {
+		host = HostLabel(h)
+	}
+	switch {
+	case host == "":
+		return "client " + clientID
+	case clientID != "":
+		return host + " as client " + clientID
+	}
+	return host
+}
+
+// HostChange describes the result of blocking or revoking a host. verb is "block" or "revoke".
+func HostChange(r admin.HostResult, verb string) string {
+	host, past := HostLabel(r.Enrolment.Host), map[string]string{"block": "blocked", "revoke": "revoked"}[verb]
+	text := past + " " + host
+	if r.DryRun {
+		text = "would " + verb + " " + host
+	}
+	switch n := r.Enrolment.Denial; {
+	case !r.Changed:
+		return host + " is already " + past
+	case verb == "block" && n != nil:
+		return text + ", " + Denial(*n)
+	}
+	return text
+}
+
+// NewInvite returns the secret of a new invite, and lines that say how to use it. The secret is
+// a link for "agentmbx join" if link is set and the relay has made one, and otherwise a token.
+func NewInvite(r admin.InviteResult, link bool) (secret string, advice []string) {
+	if link && r.Link != "" {
+		return r.Link, []string{"The link is shown only once. On the host, run agentmbx join and paste it."}
+	}
+	advice = []string{"The token is shown only once. On the host, run this and paste it:",
+		"  agentmbx relay set URL --key KEY --invite -",
+		"KEY is the relay key that agentmbx relay status shows."}
+	if r.Link == "" {
+		advice = append(advice, "To get a link for agentmbx join instead, set MBX_RELAY_PUBLIC_URL on the relay.")
+	}
+	return r.Token, advice
+}

@@ -1,0 +1,76 @@
+package describe
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// Job describes a job's schedule and last run. running says whether a relay runs the schedule.
+func (d Describer) Job(j jobs.State, running bool) (list Facts) {
+	next, detail := d.Time(j.Next), ""
+	switch {
+	case j.Running != nil:
+		next = "running, started " + d.Time(j.Running.StartedAt)
+	case !running:
+		next = "relay not running"
+	case !j.Next.IsZero() && !j.Next.After(d.Now):
+		next = "now"
+	}
+	list.add("job", j.Name)
+	list.add("schedule", cmp.Or(j.Schedule, "on request"))
+	list.add("next", next)
+	if r := j.Last; r != nil {
+		list.addAs(criticalIf(r.Outcome != store.OutcomeOK), "last", r.Outcome)
+		list.add("ended", d.Time(r.FinishedAt))
+		detail = r.Detail
+	}
+	if j.Wanted != "" {
+		detail = join("; ", "requested after "+j.Wanted, detail)
+	}
+	return append(list, Fact{Label: "detail", Value: detail})
+}
+
+// Run describes a finished run in one line.
+func Run(r jobs.Run) string {
+	took := ""
+	if !r.FinishedAt.IsZero() {
+		took = " in " + r.FinishedAt.Sub(r.StartedAt).Round(time.Millisecond).String()
+	}
+	return fmt.Sprintf("%s: run %d %s%s: %s", r.Job, r.ID, r.Outcome, took, cmp.Or(r.Detail, "done"))
+}
+
+// Manifest describes a backup. version is that of the program that shows it, which may be
+// newer than the relay that took the backup.
+func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
+	list.add("backup", m.File)
+	list.add("off-site", m.Offsite)
+	list.add("size", display.Size(m.Bytes))
+	list.add("sha256", m.SHA256)
+	list.add("contains", fmt.Sprintf("%d items (%s), %d hosts", m.Items, display.Size(m.ItemBytes), m.Enrolments))
+	list.add("epoch", m.Epoch)
+	list.add("relay key", m.Fingerprint+" (not in the backup: keep it elsewhere)")
+	list.add("taken", d.Time(m.At)+", verified")
+	if m.Encrypted {
+		list.add("encrypted", "yes, with age")
+	}
+	if m.Redacted {
+		list.add("redacted", "yes: alerts were omitted")
+	}
+	mayHaveSubjects := m.Items > 0 || m.Version != version
+	if m.Redacted && mayHaveSubjects {
+		list.addAs(admin.SeverityWarning, "WARNING", "the relay has version "+m.Version+": before 0.8.0, a redacted backup still contains the subjects of mail")
+	} else if m.Redacted {
+		list.add("also omitted", "all mail and receipts, with their subjects, tags and notes")
+		list.add("remains", "metadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log")
+	}
+	list.add("restore with", m.Restore)
+	list.addAs(admin.SeverityWarning, "WARNING", m.Warning)
+	return list
+}

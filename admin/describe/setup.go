@@ -1,0 +1,74 @@
+package describe
+
+import (
+	"net"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// addListeners describes how hosts reach the relay, and what else can be reached.
+func (list *Facts) addListeners(s *admin.Setup) {
+	if s == nil {
+		list.add("set-up", "unknown: only a running relay of 0.9.0 or later reports it")
+		return
+	}
+	if s.PublicURL == "" {
+		list.addAs(admin.SeverityWarning, "public URL", "not set, so invites have no link; set MBX_RELAY_PUBLIC_URL")
+	} else {
+		list.add("public URL", s.PublicURL)
+	}
+	host, _, _ := net.SplitHostPort(s.Listen) // "" is not a loopback address
+	isLocal := net.ParseIP(host).IsLoopback() || host == "localhost"
+	switch {
+	case s.TLS:
+		list.add("TLS", "served by the relay")
+	case strings.HasPrefix(s.PublicURL, "https://"):
+		list.add("TLS", "served by a proxy at the public URL")
+	default:
+		list.addAs(warningIf(!isLocal), "TLS", "none on the relay's port")
+	}
+	port, api := "mail on "+s.Listen, "no admin API"
+	switch {
+	case s.Metrics && s.MetricsToken:
+		port += ", metrics with a token"
+	case s.Metrics:
+		port += ", metrics without a token"
+	}
+	if s.AdminListen != "" {
+		api = "admin API on " + s.AdminListen
+	}
+	list.add("exposed", port+"; "+api)
+}
+
+// addMonitoring describes who hears of a problem.
+func (list *Facts) addMonitoring(st admin.Status) {
+	var counts []string
+	for _, state := range store.DeliveryStates {
+		counts = append(counts, countIfAny(st.Deliveries[state], state))
+	}
+	s, channels, severity := st.Setup, "", ""
+	switch {
+	case s == nil:
+	case s.Rehearsal:
+		channels, severity = "off, because this is a rehearsal", admin.SeverityWarning
+	case len(s.AlertChannels) == 0:
+		channels, severity = "no channel, so nobody is notified; set MBX_ALERTS", admin.SeverityWarning
+	default:
+		channels = "to " + strings.Join(s.AlertChannels, ", ")
+	}
+	if st.Waiting != nil {
+		severity = admin.SeverityCritical
+	}
+	list.addAs(severity, "alerts", join("; ", channels, join(", ", counts...)))
+	switch {
+	case s == nil:
+	case s.Rehearsal:
+		list.addAs(admin.SeverityWarning, "heartbeat", "off, because this is a rehearsal")
+	case s.Heartbeat:
+		list.add("heartbeat", "sent to an outside service")
+	default:
+		list.addAs(admin.SeverityWarning, "heartbeat", "none, so a dead relay goes unnoticed; set MBX_HEARTBEAT_URL")
+	}
+}

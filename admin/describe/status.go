@@ -1,0 +1,223 @@
+package describe
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// statusNotices are the notices that a status shows, although they are not problems.
+var statusNotices = []string{"authority-remembered", "enrolment-review", "store-on-share"}
+
+// Status describes how a relay is set up and what state it is in, apart from st.Problems.
+// running is false for the store of a stopped relay.
+func (d Describer) Status(st admin.Status, running bool) (list Facts) {
+	uptime := "not running"
+	if st.Backend == admin.BackendPostgreSQL { // any uptime would be that of one process
+		uptime = st.ReplicaSummary()
+	} else if running {
+		uptime = "up " + display.Approx(max(d.Now.Sub(st.StartedAt), 0))
+	}
+	list.add("relay", st.Version+", "+uptime)
+	list.add("relay key", st.Fingerprint)
+	list.addListeners(st.Setup)
+	if m := st.Move; m != nil {
+		list.addAs(admin.SeverityWarning, "moving to", m.URL+" since "+display.Time(m.Since))
+	}
+	if st.Edge != nil {
+		list.add("cloudflare", fmt.Sprintf("%d of %d host requests had the CF-Connecting-IP header", st.Edge.Cloudflare, st.Edge.Calls))
+	}
+	list.addEnrolment(st)
+	d.addIssuer(&list, st.Issuer)
+	list.add("hosts", fmt.Sprintf("%d enrolled", st.Totals.Enrolments))
+	list.add("queued", join("; ", display.Plural(st.Totals.Items, "item")+", "+display.Size(st.Totals.Bytes), countIfAny(st.Totals.Held, "of them held")))
+	if st.Maintenance != nil {
+		list.addAs(admin.SeverityWarning, "maintenance", st.Maintenance.String())
+	}
+	list.addDisk(st)
+	d.addBackup(&list, st)
+	d.addOffsite(&list, st)
+	d.addDrill(&list, st)
+	list.addMonitoring(st)
+	list.addEvidence(st.Evidence)
+	for _, c := range st.Conditions {
+		if slices.Contains(statusNotices, c.ID) {
+			list.addAs(admin.SeverityWarning, "notice", c.Text)
+		}
+	}
+	return list
+}
+
+// StatusDetails describes what only a diagnosis needs. where names the store, and may be "".
+func (d Describer) StatusDetails(st admin.Status, where string) (list Facts) {
+	backend := "SQLite"
+	if st.Backend == admin.BackendPostgreSQL {
+		backend, where = "PostgreSQL", ""
+	} else {
+		list.add("long polls", fmt.Sprint(st.LongPolls))
+	}
+	list.add("store", fmt.Sprintf("%s (schema %d)", join(" in ", backend, where), st.Schema))
+	list.add("created", d.timeIfSet(st.CreatedAt))
+	list.add("epoch", st.Epoch)
+	list.add("last write", d.Time(st.Heartbeat))
+	if st.Memory != nil {
+		list.add("memory", st.Memory.String())
+	}
+	return list
+}
+
+// Refusals describes the pushes that the relay has turned away. It is empty if there are none.
+func (d Describer) Refusals(v admin.Overview) (list Facts) {
+	if v.Refused > 0 {
+		list.add("refused", display.PluralOf(v.Refused, "push", "pushes")+" in the quarantine")
+	}
+	if r := v.Rejected; r.Count > 0 {
+		list.add("rejected", fmt.Sprintf("%s, the last %s; see agentmbx relay admin rejections", display.Plural(r.Count, "item"), d.age(r.LastAt)))
+	}
+	return list
+}
+
+func countIfAny(n int64, what string) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d %s", n, what)
+}
+
+func (list *Facts) addEnrolment(st admin.Status) {
+	switch {
+	case st.Enrolment == relay.EnrolOpen:
+		list.addAs(admin.SeverityWarning, "enrolment", "open: any host that can reach the relay may enrol")
+	case st.Enrolment == relay.EnrolByApproval:
+		list.add("enrolment", "private: a host needs an invite or your approval")
+	case st.Enrolment == relay.EnrolByAccount:
+		list.add("enrolment", "hosted: a host needs an account token")
+	case st.Backend == admin.BackendPostgreSQL:
+		list.add("enrolment", "unknown: only a replica can report who may enrol; run this command on a replica's machine")
+	}
+	if st.Pending > 0 {
+		list.addAs(admin.SeverityWarning, "approval", fmt.Sprintf("%d waiting: see agentmbx relay admin hosts pending", st.Pending))
+	}
+}
+
+func (d Describer) addIssuer(list *Facts, st *relay.IssuerState) {
+	if st == nil {
+		return
+	}
+	keys, severity := "no keys yet", warningIf(st.Trouble != "")
+	if !st.FetchedAt.IsZero() {
+		keys = display.Plural(len(st.Keys), "key") + ", fetched " + d.age(st.FetchedAt)
+	}
+	if !st.Usable {
+		keys, severity = keys+"; new hosts are refused", admin.SeverityCritical
+	}
+	if st.Trouble != "" {
+		keys += "; the last fetch failed: " + st.Trouble
+	}
+	list.addAs(severity, "issuer", st.Issuer+", "+keys)
+}
+
+func (list *Facts) addDisk(st admin.Status) {
+	s := st.Store
+	text := fmt.Sprintf("%s of data, %s of log, %s free", display.Size(s.Data), display.Size(s.Log), display.Size(s.Free))
+	if st.Backend == admin.BackendPostgreSQL {
+		text = display.Size(s.Data) + " of data; free space is unknown"
+	}
+	if s.Low {
+		text = "nearly full: " + text
+	}
+	list.addAs(criticalIf(s.Low), "disk", text)
+}
+
+// nextRun says when a job runs next.
+func (d Describer) nextRun(st admin.Status, job string) string {
+	switch j := st.Job(job); {
+	case j == nil:
+		return ""
+	case j.Running != nil:
+		return "running now"
+	case j.Next.IsZero():
+		return "on request only"
+	case !j.Next.After(d.Now):
+		return "due now"
+	default:
+		return "next in " + display.Approx(j.Next.Sub(d.Now))
+	}
+}
+
+func (d Describer) addBackup(list *Facts, st admin.Status) {
+	newest := st.Backup
+	if newest == nil && st.Offsite != nil {
+		newest = st.Offsite.Backup
+	}
+	last := "none yet"
+	if newest != nil {
+		encryption := "not encrypted"
+		if newest.Receipt.Encrypted {
+			encryption = "encrypted"
+		}
+		last = fmt.Sprintf("verified %s, %s, %s", d.age(newest.Receipt.At), display.Size(newest.Receipt.Bytes), encryption)
+	}
+	list.addAs(warningIf(newest == nil), "backup", join("; ", last, d.nextRun(st, admin.JobBackup)))
+}
+
+func (d Describer) addOffsite(list *Facts, st admin.Status) {
+	o := st.Offsite
+	switch {
+	case st.ReadOnlyBucket != "":
+		list.addAs(admin.SeverityWarning, "off-site", st.ReadOnlyBucket+": read-only (MBX_BACKUP_READ_ONLY); backups and revocations are not uploaded")
+		return
+	case o == nil && st.Setup == nil: // this process may lack the relay's settings
+		return
+	case o == nil:
+		list.addAs(admin.SeverityWarning, "off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL")
+		return
+	}
+	backups, revocations := "no backup yet", "up to date"
+	switch {
+	case o.CheckedAt.IsZero():
+		backups = "not listed yet"
+	case o.Backup != nil:
+		backups = fmt.Sprintf("%s, the newest %s old", display.Plural(o.Backups, "backup"), display.Approx(o.Backup.Age))
+	}
+	switch {
+	case o.Lag > 0:
+		revocations = fmt.Sprintf("%.0fs behind", math.Ceil(o.Lag))
+	case o.RevocationsAt.IsZero():
+		revocations = "not uploaded yet"
+	}
+	list.addAs(warningIf(o.Backup == nil || o.Error != ""), "off-site", fmt.Sprintf("%s: %s; revocations %s", o.URL, backups, revocations))
+}
+
+func (d Describer) addDrill(list *Facts, st admin.Status) {
+	last, severity := "none yet", admin.SeverityWarning
+	switch j := st.Job(admin.JobDrill); {
+	case j == nil:
+		return
+	case j.Last == nil:
+	case j.Last.Outcome != store.OutcomeOK:
+		last, severity = j.Last.Outcome+" "+d.age(j.Last.StartedAt), admin.SeverityCritical
+	case strings.HasSuffix(j.Last.Detail, drill.Receipt{Passed: true, Source: drill.FromOffsiteHash}.Verdict()):
+		last = "checked only the off-site hash " + d.age(j.Last.StartedAt)
+	default:
+		last, severity = "passed "+d.age(j.Last.StartedAt), ""
+	}
+	list.addAs(severity, "drill", join("; ", last, d.nextRun(st, admin.JobDrill)))
+}
+
+func (list *Facts) addEvidence(counts *evidence.Counts) {
+	if counts == nil {
+		return
+	}
+	n := counts.ByState
+	due, poison := n[evidence.Pending]+n[evidence.InFlight]+n[evidence.Failed], n[evidence.Poison]
+	list.addAs(criticalIf(poison > 0), "evidence", join("; ", countIfAny(poison, "cannot be projected"), countIfAny(due, "to be projected")))
+}

@@ -1,0 +1,33 @@
+package admin
+
+import "slices"
+
+// Setup is what a relay's settings say about how it is reached and watched. It has no secrets.
+type Setup struct {
+	PublicURL     string   `json:"public_url,omitempty"`
+	Listen        string   `json:"listen"`                 // the address of the port for hosts
+	TLS           bool     `json:"tls"`                    // the relay serves TLS on that port
+	Metrics       bool     `json:"metrics"`                // it also serves metrics there
+	MetricsToken  bool     `json:"metrics_token"`          // those require a token
+	AdminListen   string   `json:"admin_listen,omitempty"` // "" if there is only the admin socket
+	AlertChannels []string `json:"alert_channels,omitempty"`
+	Heartbeat     bool     `json:"heartbeat"`           // a heartbeat URL is set
+	Rehearsal     bool     `json:"rehearsal,omitempty"` // see Options.Rehearsal
+}
+
+// ownSetup returns nil unless this process serves the relay.
+func (l *Local) ownSetup() *Setup {
+	if l.o.Setup == nil {
+		return nil
+	}
+	return new(l.o.Setup())
+}
+
+// findSetup returns this process's set-up or, in a command, that of the oldest live replica.
+func (s *survey) findSetup() *Setup {
+	own := s.l.ownSetup()
+	if at := slices.IndexFunc(s.live, func(p liveReplica) bool { return p.Setup != nil }); own == nil && at >= 0 {
+		return s.live[at].Setup
+	}
+	return own
+}
