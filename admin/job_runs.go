@@ -83,6 +83,8 @@ func (l *Local) checkCanRun(ctx context.Context, job string) error {
 		if l.store.IsShared() { // a run would count as a failed backup
 			return l.checkMayBackUp(ctx)
 		}
+	case job == JobHeartbeat && l.o.Relay.IsDetached():
+		return fmt.Errorf("%s: %w", job, relay.ErrDetached)
 	case job == JobDrill:
 		l.peersForBackups(ctx)
 	case l.store.IsShared() && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{JobAlerts, JobEvidence, JobJWKS}, job):

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -122,14 +121,7 @@ func (job *createJob) prepareNamed(ctx context.Context, file string) error {
 	job.path = filepath.Clean(file)
 	dir := filepath.Dir(job.path)
 	job.writeDir = dir
-	st, err := os.Stat(dir)
-	switch {
-	case err != nil:
-		return fmt.Errorf("check the destination folder: %w", err)
-	case !st.IsDir():
-		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
-	}
-	if err := job.checkName(dir, filepath.Base(job.path)); err != nil {
+	if err := job.checkPath(); err != nil {
 		return err
 	}
 	// Clean up after a crashed backup to the same file.

@@ -10,14 +10,39 @@ import (
 	"unicode/utf8"
 )
 
-// CheckDestination returns [ErrRefused] or [ErrExists] if [Folder.Create] would refuse
-// to write a backup to the absolute path file because of its name.
+// CheckDestination makes the checks that [Folder.Create] starts with for the same file, and
+// changes nothing. It returns [ErrRefused] or [ErrExists] if the name cannot be used.
 func (f *Folder) CheckDestination(file string) error {
+	if file == "" {
+		return f.checkDir(false)
+	}
+	if strings.HasSuffix(file, "/") { // Create chooses the name
+		return checkParent(filepath.Clean(file))
+	}
 	job := &createJob{Folder: f, path: file}
-	if err := job.checkName(filepath.Dir(file), filepath.Base(file)); err != nil {
+	if err := job.checkPath(); err != nil {
 		return err
 	}
 	return job.checkAbsent()
+}
+
+// checkPath checks the name that the operator chose, and its folder.
+func (job *createJob) checkPath() error {
+	dir := filepath.Dir(job.path)
+	if err := checkParent(dir); err != nil {
+		return err
+	}
+	return job.checkName(dir, filepath.Base(job.path))
+}
+
+func checkParent(dir string) error {
+	switch st, err := os.Stat(dir); {
+	case err != nil:
+		return fmt.Errorf("check the destination folder: %w", err)
+	case !st.IsDir():
+		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
+	}
+	return nil
 }
 
 // checkName refuses names that are reserved for the store, numbered backups or temporary files.

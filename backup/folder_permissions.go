@@ -84,7 +84,11 @@ func (f *Folder) ownsFile(path string, st fs.FileInfo) bool {
 
 // prepareDir creates the backup folder if necessary. It refuses a folder that has been
 // replaced, and one that other users can write to.
-func (f *Folder) prepareDir() error {
+func (f *Folder) prepareDir() error { return f.checkDir(true) }
+
+// checkDir refuses a folder that backups must not be written to. With repair, it also creates
+// the folder and makes it private.
+func (f *Folder) checkDir(repair bool) error {
 	if !filepath.IsAbs(f.Dir) {
 		return fmt.Errorf("%w: the backup folder %s is not an absolute path", ErrRefused, f.Dir)
 	}
@@ -93,6 +97,9 @@ func (f *Folder) prepareDir() error {
 	}
 	st, err := os.Lstat(f.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
+		if !repair {
+			return nil
+		}
 		if err := owner.MkdirAll(f.Dir, 0o700); err != nil {
 			return fmt.Errorf("create the backup folder: %w", err)
 		}
@@ -112,7 +119,7 @@ func (f *Folder) prepareDir() error {
 	}
 	if exclusive, err := f.hasOnlyRelayFiles(); err != nil {
 		return err
-	} else if exclusive && owner.Ours(f.Dir, st) && os.Chmod(f.Dir, 0o700) == nil {
+	} else if exclusive && owner.Ours(f.Dir, st) && (!repair || os.Chmod(f.Dir, 0o700) == nil) {
 		return nil
 	}
 	if st.Mode().Perm()&0o022 == 0 || safefile.FSGroup(st) {

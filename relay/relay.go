@@ -156,6 +156,9 @@ func (r *Relay) checkCapabilities(v store.Reader) error {
 // was called on a relay from [Detached].
 var ErrDetached = errors.New("this requires a running relay")
 
+// IsDetached reports whether r comes from [Detached].
+func (r *Relay) IsDetached() bool { return r.detached }
+
 // Detached returns a Relay for admin commands on a store that no relay is serving.
 // Without o.Key, it supports only operations that sign nothing. It writes no heartbeat,
 // which would make an old copy of a store look current. It does not sweep, because only

@@ -55,17 +55,22 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
 }
 
-// runDrill rehearses a restore and logs the result.
-func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
+// checkDrill makes the checks that a drill starts with, and returns the identities that it uses.
+func (m *Manager) checkDrill(t *jobs.Task, a DrillArgs) ([]age.Identity, error) {
 	relativeFile := a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File)
 	relativeIdentity := a.Identity != "" && !filepath.IsAbs(a.Identity)
 	if relativeFile || relativeIdentity {
-		return o, fmt.Errorf("%w: file and identity must be absolute paths", errkind.ErrBadRequest)
+		return nil, fmt.Errorf("%w: file and identity must be absolute paths", errkind.ErrBadRequest)
 	}
 	if (m.Key == wire.PrivateKey{}) {
-		return o, fmt.Errorf("%w: a drill requires the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
+		return nil, fmt.Errorf("%w: a drill requires the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
 	}
-	ids, err := m.readIdentities(t, a.Identity)
+	return m.readIdentities(t, a.Identity)
+}
+
+// runDrill rehearses a restore and logs the result.
+func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
+	ids, err := m.checkDrill(t, a)
 	if err != nil {
 		return o, err
 	}

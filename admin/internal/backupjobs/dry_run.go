@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
+	"io/fs"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
@@ -15,6 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
+// planTimeout limits a plan, because the backup folder may hang.
+const planTimeout = 10 * time.Second
+
 // PlanJob describes what a backup, drill or verification would do, or returns why it would be refused.
 func (m *Manager) PlanJob(ctx context.Context, q jobs.Request) (string, error) {
 	var a BackupArgs
@@ -22,13 +25,35 @@ func (m *Manager) PlanJob(ctx context.Context, q jobs.Request) (string, error) {
 	case len(q.Args) > 0 && json.Unmarshal(q.Args, &a) != nil:
 		return "", fmt.Errorf("%w: the job's arguments are invalid", errkind.ErrBadRequest)
 	case q.Job == "drill":
-		return "test a restore of the newest verified backup, and remove old backups if that needs their disk space", nil
+		return safefile.Within(planTimeout, func() (string, error) { return m.planDrill(ctx, q) })
 	case q.Job != JobBackup && a.File == "":
 		return "", fmt.Errorf("%w: the job %s requires a file", errkind.ErrBadRequest, q.Job)
 	case q.Job != JobBackup && q.Job != JobBackupFile:
 		return "check " + a.File, nil
 	}
-	return safefile.Within(10*time.Second, func() (string, error) { return m.planBackup(ctx, a, q.Confirm) })
+	return safefile.Within(planTimeout, func() (string, error) { return m.planBackup(ctx, a, q.Confirm) })
+}
+
+func (m *Manager) planDrill(ctx context.Context, q jobs.Request) (effect string, err error) {
+	const testRestore = "test a restore of the newest verified backup, and remove old backups if that needs their disk space"
+	var a DrillArgs
+	_ = json.Unmarshal(q.Args, &a) // PlanJob has checked the arguments, which may be empty
+	t := &jobs.Task{AskedBy: q.By, Secret: q.Secret}
+	ids, err := m.checkDrill(t, a)
+	if err != nil {
+		return "", err
+	}
+	if m.bucket != nil {
+		if _, err = m.findOffsite(ctx, ""); errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%w: %w", errkind.ErrNotFound, err)
+		}
+		return testRestore, err
+	}
+	if err := m.Folder.Check(); err != nil {
+		return "", err
+	}
+	_, _, err = m.chooseDrillFile(ctx, t, len(ids) > 0)
+	return testRestore, err
 }
 
 func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) (effect string, err error) {
@@ -40,7 +65,7 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 	} else if !a.Plain {
 		err = m.CheckEncryption(ctx)
 	}
-	if a.File != "" && !strings.HasSuffix(a.File, "/") {
+	if a.File != "" {
 		errDestination := f.CheckDestination(a.File)
 		err = cmp.Or(err, errDestination)
 	}
@@ -53,7 +78,7 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 		errUpload := m.bucket.checkUpload(encrypted)
 		err = cmp.Or(err, errUpload)
 	}
-	if folderErr := f.Check(); !newFolder || !errors.Is(folderErr, backup.ErrFolderGone) {
+	if folderErr := f.CheckDestination(""); !newFolder || !errors.Is(folderErr, backup.ErrFolderGone) {
 		err = cmp.Or(err, folderErr)
 	}
 	errArgs := m.CheckArgs(a)

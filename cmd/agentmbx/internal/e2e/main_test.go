@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -58,7 +59,7 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
+			"exits": exits, "same-exit": sameExit, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
 			"mail": mailScript, "flood": floodScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
 			"hook": hookScript, "hook-status": hookStatusScript, "hook-received": hookReceivedScript, "utf16": utf16Script,
 			"certificate": certificateScript, "get": getScript, "become": becomeScript,
@@ -70,6 +71,12 @@ type testKey struct{}
 
 // testOf returns the subtest that runs a script.
 func testOf(ts *testscript.TestScript) testing.TB { return ts.Value(testKey{}).(testing.TB) }
+
+// sameExit is exits for a command's dry run, and then for the command itself.
+func sameExit(ts *testscript.TestScript, neg bool, args []string) {
+	exits(ts, neg, append(slices.Clone(args), "--dry-run"))
+	exits(ts, neg, args)
+}
 
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {

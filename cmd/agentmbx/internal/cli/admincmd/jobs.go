@@ -15,6 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 func newAdminJobs(e cmdutil.Streams) *cobra.Command {
@@ -63,10 +66,16 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 	}
 	confirm := cmd.Flags().Bool("confirm", false, "run the job even if a safety check is holding it")
 	dryRun := cmdutil.DryRunFlag(cmd)
+	cmdutil.Check(cmd, func(args []string) error {
+		if command := fileJobCommands[args[0]]; command != "" {
+			return errkind.Usage(fmt.Errorf("the job %s requires a file: run %s", args[0], command))
+		}
+		return nil
+	})
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		q := jobs.Request{Job: args[0], By: cmdutil.Actor(), Confirm: *confirm}
 		if *dryRun {
-			return connect.DryRun(ctx, svc, admin.API.PlanJob, q)
+			return planRun(ctx, svc, q)
 		}
 		run, err := connect.FollowJob(ctx, e, svc, q)
 		switch {
@@ -77,6 +86,25 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 		}
 		return cmdutil.Lines(run, describe.Run(run)), nil
 	})
+}
+
+// fileJobCommands has the command that starts each job that works on a file.
+var fileJobCommands = map[string]string{
+	admin.JobBackupFile: "agentmbx relay backup FILE",
+	admin.JobDrillFile:  "agentmbx relay drill FILE",
+	admin.JobVerify:     "agentmbx relay verify FILE",
+}
+
+// planRun is the dry run of "jobs run", which does not wait for a running job.
+func planRun(ctx context.Context, svc admin.API, q jobs.Request) (*cmdutil.Result, error) {
+	states, err := svc.Jobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if j := (admin.Status{Jobs: states}).Job(q.Job); j != nil && j.Running != nil {
+		return nil, fmt.Errorf("%w: %s, since %s", store.ErrRunning, q.Job, display.Time(j.Running.StartedAt))
+	}
+	return connect.DryRun(ctx, svc, admin.API.PlanJob, q)
 }
 
 func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {

@@ -1,11 +1,14 @@
 package admincmd
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -55,9 +58,22 @@ you can revoke them without a restart.`,
 	return cmd
 }
 
+// checkTokenFile refuses a file that saveToken could not create.
+func checkTokenFile(file string) error {
+	_, err := os.Lstat(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(filepath.Dir(file))
+		return explainTokenFile(file, err)
+	}
+	return explainTokenFile(file, cmp.Or(err, fs.ErrExist))
+}
+
 // saveToken writes a token to a new private file.
 func saveToken(file, token string) error {
-	err := safefile.Write(file, []byte(token+"\n"), false)
+	return explainTokenFile(file, safefile.Write(file, []byte(token+"\n"), false))
+}
+
+func explainTokenFile(file string, err error) error {
 	if errors.Is(err, fs.ErrExist) {
 		return errkind.Refused(fmt.Errorf("%s exists: name a new file", file))
 	}

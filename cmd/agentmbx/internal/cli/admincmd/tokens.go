@@ -77,13 +77,19 @@ including the creation of further tokens.`,
 		return cmdutil.BadFlag(err)
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
+		toFile := *file != "" && *file != "-"
+		if toFile {
+			if err := checkTokenFile(*file); err != nil {
+				return nil, err
+			}
+		}
 		r, err := svc.CreateToken(ctx, a)
 		text := fmt.Sprintf("%s the token %s with %s access (expires: %s)", f.Would("created", "create"), r.Name, r.Permission(), timeOrNever(r.ExpiresAt))
 		if err != nil || f.DryRun {
 			return cmdutil.Lines(r, text), err
 		}
 		const advice = "Its holder connects with: agentmbx relay context add RELAY --url ADMIN_URL --token-file FILE"
-		if *file == "" || *file == "-" {
+		if !toFile {
 			if !f.JSON {
 				fmt.Fprintf(e.Err, "%s\nIt is shown only once: keep it in a file with mode 0600.\n%s\n", cmdutil.Printable(text), advice)
 			}

@@ -85,16 +85,19 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download NAME FILE", cmdutil.RelayName(cmd)))
 		}
 		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.age_recipient")
-		if *dryRun {
-			return connect.DryRun(ctx, svc, admin.API.PlanJob, backupRequest(a, newFolder))
-		}
-		var m backup.Manifest
 		s, err := target.LocalSettings()
 		if err != nil {
 			return nil, err
-		} else if c, ok := connect.Socket(svc); ok && a.File != "" {
+		}
+		var m backup.Manifest
+		switch c, onSocket := connect.Socket(svc); {
+		case onSocket && a.File != "" && *dryRun:
+			return planBackupToFile(ctx, s, c, a)
+		case onSocket && a.File != "":
 			m, err = backupToFile(ctx, e, s, c, a)
-		} else {
+		case *dryRun:
+			return connect.DryRun(ctx, svc, admin.API.PlanJob, backupRequest(a, newFolder))
+		default:
 			m, err = takeBackup(ctx, e, svc, a, newFolder)
 		}
 		return cmdutil.Render(m, printManifest), err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -15,14 +17,22 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// resolveBackupArg returns a backup argument as an absolute path or an s3:// URL.
-func resolveBackupArg(arg string) (string, error) {
-	switch {
+// resolveBackupArg returns a backup argument as an absolute path or an s3:// URL. A name that
+// is not in the working directory may be that of a backup in the backup folder.
+func resolveBackupArg(s config.Settings, arg string) (string, error) {
+	exists := func(path string) bool {
+		_, err := safefile.Within(10*time.Second, func() (fs.FileInfo, error) { return os.Lstat(path) }) // the folder may hang
+		return err == nil
+	}
+	switch listed := filepath.Join(s.BackupDir, arg); {
 	case arg == "":
 		return "", errkind.Usage(errors.New("FILE is empty"))
+	case arg == filepath.Base(arg) && !exists(arg) && exists(listed):
+		return filepath.Abs(listed)
 	case !offsite.IsURL(arg):
 		return filepath.Abs(arg)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -26,15 +27,10 @@ import (
 // can reach, and the command moves the backup.
 func backupToFile(ctx context.Context, e cmdutil.Streams, s config.Settings, c *api.Client, a admin.BackupArgs) (m backup.Manifest, err error) {
 	dir, name := filepath.Split(a.File) // name is empty if the relay is to choose it
-	if shared, err := c.SharesPath(ctx, dir); shared {
+	if shared, err := checkSharedDestination(ctx, s, c, a.File); err != nil {
+		return m, err
+	} else if shared {
 		return takeBackup(ctx, e, c, a, false)
-	} else if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		return m, fmt.Errorf("check the destination folder: %w", err)
-	}
-	if name != "" {
-		if err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).CheckDestination(a.File); err != nil {
-			return m, err
-		}
 	}
 	staging, relayPath, err := stagingFolder(ctx, c)
 	if err == nil {
@@ -52,6 +48,40 @@ func backupToFile(ctx context.Context, e cmdutil.Streams, s config.Settings, c *
 	}
 	defer staged.Close()
 	return SaveBackup(m, dir+name, s.StoreDir, func(w io.Writer) error { _, err := io.Copy(w, staged); return err })
+}
+
+// checkSharedDestination reports whether the relay on the socket can write file itself. If it
+// cannot, this process makes the checks of the destination instead.
+func checkSharedDestination(ctx context.Context, s config.Settings, c *api.Client, file string) (shared bool, err error) {
+	dir, _ := filepath.Split(file)
+	if shared, err = c.SharesPath(ctx, dir); shared {
+		return true, nil
+	}
+	if err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).CheckDestination(file); err != nil {
+		return false, err
+	}
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return false, fmt.Errorf("check the destination folder: %w", err)
+	}
+	return false, nil
+}
+
+// planBackupToFile is the dry run of backupToFile.
+func planBackupToFile(ctx context.Context, s config.Settings, c *api.Client, a admin.BackupArgs) (*cmdutil.Result, error) {
+	shared, err := checkSharedDestination(ctx, s, c, a.File)
+	if err != nil {
+		return nil, err
+	} else if shared {
+		return connect.DryRun(ctx, c, admin.API.PlanJob, backupRequest(a, false))
+	}
+	staged := a
+	if staged.File, err = c.RelayFolder(ctx); err != nil {
+		return nil, err
+	}
+	staged.File += "/"
+	plan, err := c.PlanJob(ctx, backupRequest(staged, false))
+	plan.Effect += ", and move it to " + a.File
+	return cmdutil.Lines(plan, "would "+plan.Effect), err
 }
 
 // stagingFolder creates a folder in the store's, and returns its path here and in the

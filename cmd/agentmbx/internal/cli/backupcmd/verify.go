@@ -39,9 +39,9 @@ func NewVerify(e cmdutil.Streams) *cobra.Command {
 matches its manifest, and that every row is readable. The store in --store-dir is not
 changed: it is read only to find the relay's key.
 
-FILE may be an s3:// URL, as agentmbx relay backups lists it. A URL without a backup's
-name means the newest verified one. For a remote relay, FILE is the name of one of its
-backups or a path on its machine.
+FILE is a path, or a name or s3:// URL as agentmbx relay backups lists it. A URL without
+a backup's name means the newest verified one. For a remote relay, a path names a file on
+its machine.
 
 A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
@@ -64,7 +64,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		path, err := resolveBackupArg(args[0])
+		path, err := resolveBackupArg(s, args[0])
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
 		}

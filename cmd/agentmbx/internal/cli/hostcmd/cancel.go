@@ -96,7 +96,7 @@ func selectWaiting(ctx context.Context, h *host.Host, ids []string, to string) (
 		}
 	}
 	if to != "" && len(mail) == 0 {
-		return nil, errkind.NotFound(fmt.Errorf("no mail is waiting for %s: see agentmbx sent", cmdutil.QuoteValue(to)))
+		return nil, errkind.NotFound(fmt.Errorf("no mail is waiting for %.100q: see agentmbx sent", to))
 	}
 	return mail, nil
 }
