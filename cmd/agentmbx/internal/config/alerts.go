@@ -18,7 +18,9 @@ import (
 // AlertSettings holds the alert channels and rules, which may contain secrets.
 type AlertSettings struct {
 	JSON string // "" for no alerts
-	from entry
+
+	text string // before parsing, for the line numbers in errors
+	from source
 }
 
 // Delivery builds the channels and rules. It is separate from Read because only the
@@ -33,7 +35,7 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 		problems = joined.Unwrap()
 	}
 	var errs []error
-	root, _ := parseYAML([]byte(a.from.text)) // only for line numbers
+	root, _ := parseYAML([]byte(a.text)) // only for line numbers
 	for _, problem := range problems[:min(len(problems), maxFileErrors)] {
 		errs = append(errs, fmt.Errorf("%s: %w", a.sourceOf(root, problem), problem))
 	}
@@ -42,8 +44,8 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 
 // sourceOf returns the position of the key that problem is about, or else of its channel or rule.
 func (a AlertSettings) sourceOf(root *yaml.Node, problem error) string {
-	from := a.from.source
-	hasLines := from.valueFile != "" || strings.Contains(a.from.text, "\n")
+	from := a.from
+	hasLines := from.valueFile != "" || strings.Contains(a.text, "\n")
 	if from.node != nil && from.node.Kind == yaml.MappingNode {
 		from.key = cmp.Or(findProblem(from.node, problem), from.key)
 	} else if root != nil && hasLines {

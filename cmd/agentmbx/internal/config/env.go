@@ -132,7 +132,7 @@ func (r *Reader) readSecret(st Setting) (entry, error) {
 	file := os.Getenv(name + "_FILE")
 	switch {
 	case input.Trim(file) == "" || st.noFile:
-		return entry{r.secrets[name], source{kind: "env", name: name}}, nil
+		return entry{text: r.secrets[name], source: source{kind: "env", name: name}}, nil
 	case r.secrets[name] != "":
 		return entry{}, fmt.Errorf("%s and %[1]s_FILE are both set: unset one", name)
 	}
@@ -140,7 +140,7 @@ func (r *Reader) readSecret(st Setting) (entry, error) {
 	if err != nil {
 		return entry{}, fmt.Errorf("%s_FILE: %w", name, err)
 	}
-	return entry{text, source{kind: "env", name: name + "_FILE", valueFile: file}}, nil
+	return entry{text: text, source: source{kind: "env", name: name + "_FILE", valueFile: file}}, nil
 }
 
 func readSecretFile(file string) (string, error) {

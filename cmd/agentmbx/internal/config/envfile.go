@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -34,29 +35,91 @@ var (
 	envQuotedPart  = regexp.MustCompile(`(?s)` + envQuoted)
 	envEscape      = regexp.MustCompile(`\\(?:\n|(.))`)
 	envQuoteEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
+	envName        = regexp.MustCompile(`^[A-Za-z_]\w*[ \t]*=`)
+	envExport      = regexp.MustCompile(`^[ \t]*export[ \t]+`)
+	envComment     = regexp.MustCompile(`[^\\ \t][ \t]+#([ \t#]|$|[^\d./][^./]*$)`) // not as in "/mnt/disk #2"
+	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|\(.+\))"?$`)
 	envSpecial     = regexp.MustCompile("[\"\\\\`$]")
+)
+
+// envDialect says how to read an environment file.
+type envDialect int
+
+const (
+	asSystemd envDialect = iota // for a file that systemd reads too
+	asWritten                   // also accepts "export", and a comment after a value
 )
 
 // parseEnvFile returns the variables of an environment file, and an error for each line
 // that it skipped. Errors never quote a line, which may hold a secret.
-func parseEnvFile(path string, file []byte) (vars map[string]entry, errs []error) {
+func parseEnvFile(path string, file []byte, dialect envDialect) (vars map[string]entry, errs []error) {
 	vars = map[string]entry{}
 	for text, line := strings.ReplaceAll(string(input.Text(file)), "\r", "\n"), 1; text != ""; {
-		first, rest, _ := strings.Cut(text, "\n")
-		if m := envAssignment.FindStringSubmatch(text); m != nil {
-			var value strings.Builder
-			for _, part := range envQuotedPart.FindAllStringSubmatch(m[envAssignment.SubexpIndex("quoted")], -1) {
-				value.WriteString(part[1] + envQuoteEscape.ReplaceAllString(part[2], "$1"))
-			}
-			value.WriteString(envEscape.ReplaceAllString(m[envAssignment.SubexpIndex("rest")], "$1"))
-			vars[m[1]] = entry{value.String(), source{kind: "file", name: m[1], file: path, key: &yaml.Node{Line: line}}}
-			rest = text[len(m[0]):]
-		} else if first = strings.TrimSpace(first); first != "" && first[0] != '#' && first[0] != ';' && len(errs) < maxFileErrors {
-			errs = append(errs, fmt.Errorf("%s:%d: expected NAME=value, without export and with any quotes closed", path, line))
+		if dialect == asWritten {
+			text = text[len(envExport.FindString(text)):]
+		}
+		name, value, rest, err := parseEnvLine(text, dialect)
+		if err != nil && len(errs) < maxFileErrors {
+			errs = append(errs, fmt.Errorf("%s:%d: %w", path, line, err))
+		} else if name != "" {
+			e := entry{text: value, source: source{kind: "file", name: name, file: path, key: &yaml.Node{Line: line}}}
+			earlier := vars[name]
+			earlier.hides = nil // bounds the work for a file that repeats a name
+			vars[name] = e.over(earlier)
 		}
 		text, line = rest, line+strings.Count(text[:len(text)-len(rest)], "\n")
 	}
 	return vars, errs
+}
+
+// parseEnvLine parses the assignment at the start of text. name is "" for any other line.
+func parseEnvLine(text string, dialect envDialect) (name, value, rest string, err error) {
+	first, rest, _ := strings.Cut(text, "\n")
+	m := envAssignment.FindStringSubmatch(text)
+	switch first = strings.TrimSpace(first); {
+	case first == "" || first[0] == '#' || first[0] == ';':
+		return "", "", rest, nil
+	case m == nil && envExport.MatchString(first):
+		return "", "", rest, errors.New("expected NAME=value, without export")
+	case m == nil && envName.MatchString(first):
+		return "", "", rest, errors.New("a quote is not closed, or the file ends in a backslash")
+	case m == nil:
+		return "", "", rest, errors.New("expected NAME=value")
+	}
+	name, rest = m[1], text[len(m[0]):]
+	quoted, unquoted := m[envAssignment.SubexpIndex("quoted")], m[envAssignment.SubexpIndex("rest")]
+	if dialect == asWritten {
+		before := strings.TrimSuffix(strings.TrimRight(m[0], " \t\n"), unquoted)
+		unquoted = withoutComment(unquoted, strings.TrimRight(before, " \t") != before)
+		if envExpansion.MatchString(strings.TrimSpace(quoted) + unquoted) {
+			return "", "", rest, errors.New("variables and commands are not expanded: write the value itself, or put it in single quotes")
+		}
+	}
+	for _, part := range envQuotedPart.FindAllStringSubmatch(quoted, -1) {
+		value += part[1] + envQuoteEscape.ReplaceAllString(part[2], "$1")
+	}
+	return name, value + envEscape.ReplaceAllString(unquoted, "$1"), rest, nil
+}
+
+// withoutComment removes a comment from the unquoted end of a value. A "#" in a JSON document
+// or in the name of an existing file does not start one.
+func withoutComment(value string, followsSpace bool) string {
+	if followsSpace && strings.HasPrefix(value, "#") {
+		return ""
+	}
+	start := 0
+	if strings.HasPrefix(value, "{") {
+		start = max(0, strings.LastIndexByte(value, '}'))
+	}
+	at := envComment.FindStringIndex(value[start:])
+	if at == nil {
+		return value
+	}
+	if _, err := os.Lstat(value); err == nil {
+		return value
+	}
+	_, size := utf8.DecodeRuneInString(value[start+at[0]:]) // the last character of the value
+	return value[:start+at[0]+size]
 }
 
 // formatEnvLine returns an assignment that systemd, sh and parseEnvFile read alike.
@@ -91,7 +154,7 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 	if err != nil {
 		return nil, []error{fmt.Errorf("read settings: %w", err)}
 	}
-	vars, errs := parseEnvFile(path, file)
+	vars, errs := parseEnvFile(path, file, asWritten)
 	if len(vars) == 0 { // the relay would start without its key, and open to anyone
 		errs = append(errs, fmt.Errorf("%s sets no variable: put your copy back, or remove the file", path))
 	}
@@ -101,12 +164,24 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 			break
 		}
 		if !slices.Contains(known, name) {
-			errs = append(errs, fmt.Errorf("%s:%d: this file cannot set that variable: did you mean %s?", path, e.key.Line, closestName(name, known)))
+			errs = append(errs, fmt.Errorf("%s:%d: this file cannot set that variable: %s", path, e.key.Line, adviceForVariable(name, known)))
 		} else if st, _ := findSetting(func(st Setting) bool { return st.Env[0] == name }); st.protects && isBlank(st, e.text) {
 			errs = append(errs, fmt.Errorf("%s:%d: %s is empty: set it, or remove the line", path, e.key.Line, name))
 		}
 	}
 	return vars, errs
+}
+
+// adviceForVariable says what to do with a variable that is not a setting in the store's folder.
+func adviceForVariable(name string, known []string) string {
+	meant, near := suggestName(strings.ToUpper(name), known)
+	switch {
+	case near || hasPrefix(name, checkedPrefixes) && !slices.Contains(knownVariables(declaredSettings()), name):
+		return "did you mean " + meant + "?"
+	case name == declaredSettings()[0].Env[0]:
+		return "the file is in the store's folder, so remove the line"
+	}
+	return "it holds only the settings in docs/settings.md; set others, such as HTTPS_PROXY, in the relay's environment"
 }
 
 // applyEnvFile lets the variables of an environment file override the settings file.
@@ -128,7 +203,11 @@ func (r *Reader) applyEnvFile(vars map[string]entry) (errs []error) {
 			errs = append(errs, fmt.Errorf("%s: %w", e.source, err))
 			continue
 		}
-		r.file[st.name()] = e
+		earlier := r.file[st.name()]
+		for _, name := range slices.Backward(names[1:]) {
+			earlier = vars[name].over(earlier)
+		}
+		r.file[st.name()] = e.over(earlier)
 	}
 	return errs
 }

@@ -30,16 +30,71 @@ func TestParseEnvFile(t *testing.T) {
 		`A='a' "b"c`:                   "abc",
 		"B='\n'\n\nA=\"x\\\ny\"  \n\n": "xy",
 	} {
-		vars, errs := parseEnvFile("f", []byte(file))
+		vars, errs := parseEnvFile("f", []byte(file), asSystemd)
 		if e, ok := vars["A"]; !ok || e.text != want || errs != nil {
 			t.Errorf("%q: got %q, %v; want %q", file, e.text, errs, want)
 		}
 	}
 	for _, line := range []string{"export A=s3cret", "s3cret", "A='s3cret", "A: s3cret"} {
-		vars, errs := parseEnvFile("f", []byte("B=\"\n\"\n"+line+"\nC=x\n"))
+		vars, errs := parseEnvFile("f", []byte("B=\"\n\"\n"+line+"\nC=x\n"), asSystemd)
 		if got := fmt.Sprint(errs); !strings.HasPrefix(got, "[f:3: ") || len(errs) != 1 || strings.Contains(got, "s3cret") || vars["C"].key.Line != 4 {
 			t.Errorf("%q: got %s; want one error for line 3, without its text", line, got)
 		}
+	}
+}
+
+func TestEnvFileAsPeopleWriteIt(t *testing.T) {
+	existing := writePrivate(t, filepath.Join(t.TempDir(), "key # old"), "")
+	for file, want := range map[string]string{
+		"export A=x":                 "x",
+		"  export\tA='x y' # why":    "x y",
+		"A=x # it's the \"old\" one": "x",
+		"A=é\t#why":                  "é",
+		"A= # none yet":              "",
+		`A="x # y"`:                  "x # y",
+		"A=x#y":                      "x#y",
+		"A=#x":                       "#x",
+		`A=x\ # y`:                   "x # y",
+		`A={"to":"a #b"} # why`:      `{"to":"a #b"}`,
+		"A=/mnt/disk #2/backups":     "/mnt/disk #2/backups",
+		"A=" + existing:              existing,
+		"A='${B}'":                   "${B}",
+		"export=1\nA=x":              "x",
+	} {
+		vars, errs := parseEnvFile("f", []byte(file+"\n"), asWritten)
+		if e, ok := vars["A"]; !ok || e.text != want || errs != nil {
+			t.Errorf("%q: got %q, %v; want %q", file, e.text, errs, want)
+		}
+	}
+	for line, want := range map[string]string{
+		"A='x": "f:2: a quote is not closed", "A: x": "f:2: expected NAME=value", "A=${B}": "f:2: variables and commands", `A="$(cat key)"`: "f:2: variables and commands",
+	} {
+		if _, errs := parseEnvFile("f", []byte("B=1\n"+line), asWritten); len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), want) {
+			t.Errorf("%q: got %v; want %q", line, errs, want)
+		}
+	}
+}
+
+func TestOverriddenValuesAreReported(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	for name, value := range map[string]string{"MBX_RELAY_DIR": dir, "MBX_RELAY_PORT": "3", "PORT": "4", "MBX_LOG_LEVEL": "warn", "MBX_HEARTBEAT_URL": "https://a.example/s3cret"} {
+		t.Setenv(name, value)
+	}
+	writePrivate(t, settingsFile, "port: 1\nbind: 127.0.0.2\nlog_level: warn\nheartbeat_url: https://b.example/s3cret\n")
+	writePrivate(t, storeEnvFile, "MBX_RELAY_BIND=127.0.0.3\nAWS_ENDPOINT_URL_S3=https://a\nAWS_ENDPOINT_URL=https://b\nMBX_BACKUP_KEEP=1\nMBX_BACKUP_KEEP=2\n")
+	r := Bind(&cobra.Command{})
+	if _, err := r.Read(); err != nil {
+		t.Fatal(err)
+	}
+	const want = `port in agentmbx.yaml:1 is ignored, because MBX_RELAY_PORT overrides it
+PORT is ignored, because MBX_RELAY_PORT overrides it
+bind in agentmbx.yaml:2 is ignored, because MBX_RELAY_BIND in agentmbx.env:1 overrides it
+MBX_BACKUP_KEEP in agentmbx.env:4 is ignored, because MBX_BACKUP_KEEP in agentmbx.env:5 overrides it
+AWS_ENDPOINT_URL in agentmbx.env:3 is ignored, because AWS_ENDPOINT_URL_S3 in agentmbx.env:2 overrides it
+heartbeat_url in agentmbx.yaml:4 is ignored, because MBX_HEARTBEAT_URL overrides it`
+	if got := strings.ReplaceAll(strings.Join(r.Overrides(), "\n"), dir+"/", ""); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -49,13 +104,15 @@ func FuzzEnvFile(f *testing.F) {
 	f.Add(awkwardValue)
 	f.Add("A='x\n")
 	f.Fuzz(func(t *testing.T, value string) {
-		parseEnvFile("f", []byte(value))
+		parseEnvFile("f", []byte(value), asWritten)
 		if strings.Contains(value, "\r") || !utf8.ValidString(value) {
 			return
 		}
-		vars, errs := parseEnvFile("f", []byte(formatEnvLine("A", value)))
-		if vars["A"].text != value || len(vars) != 1 || errs != nil {
-			t.Errorf("got %q, %v; want %q", vars["A"].text, errs, value)
+		for _, dialect := range []envDialect{asSystemd, asWritten} {
+			vars, errs := parseEnvFile("f", []byte(formatEnvLine("A", value)), dialect)
+			if vars["A"].text != value || len(vars) != 1 || errs != nil {
+				t.Errorf("got %q, %v; want %q", vars["A"].text, errs, value)
+			}
 		}
 	})
 }
@@ -96,6 +153,7 @@ func TestStoreEnvFile(t *testing.T) {
 	for text, want := range map[string]string{
 		"MBX_RELAY_AUTHORTY=approval":                "did you mean MBX_RELAY_AUTHORITY?",
 		"MBX_RELAY_DIR=/elsewhere":                   ":1: this file cannot set",
+		"HTTPS_PROXY=http://s3cret@proxy":            ":1: this file cannot set that variable: it holds only the settings",
 		"# only a comment":                           "sets no variable",
 		"MBX_RELAY_AUTHORITY=":                       ":1: MBX_RELAY_AUTHORITY is empty",
 		"s3cret=":                                    ":1: this file cannot set",

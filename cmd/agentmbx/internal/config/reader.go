@@ -38,13 +38,23 @@ type Reader struct {
 	file     map[string]entry
 	fileText string
 	sources  map[string]source
-	texts    map[string]string // the values that are not defaults, before parsing
+	texts    map[string]string   // the values that are not defaults, before parsing
+	unused   map[string][]source // the sources whose different values another one overrides
 }
 
 // entry is a setting's text before it is parsed.
 type entry struct {
 	text string
 	source
+	hides []entry // earlier values of the same setting in the files
+}
+
+// over returns e as the value that overrides earlier, which may be zero.
+func (e entry) over(earlier entry) entry {
+	if earlier.kind != "" {
+		e.hides = slices.Concat(earlier.hides, []entry{{text: earlier.text, source: earlier.source}}, e.hides)
+	}
+	return e
 }
 
 // source is where a value comes from.
@@ -158,7 +168,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	s.File, s.onVolume = r.fileText, r.settingsOnVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
-		s.Alerts.from = entry{r.texts["alerts"], r.sources["alerts"]}
+		s.Alerts.text, s.Alerts.from = r.texts["alerts"], r.sources["alerts"]
 	}
 	return s, faults
 }
@@ -166,7 +176,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 // parseValues parses each setting's effective value into its field.
 func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 	v := viper.New()
-	r.sources, r.texts = map[string]source{}, map[string]string{}
+	r.sources, r.texts, r.unused = map[string]source{}, map[string]string{}, map[string][]source{}
 	for _, st := range table {
 		from, err := r.registerSources(v, st)
 		if err != nil {
@@ -187,7 +197,7 @@ func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 			if from.node == nil && strings.Contains(text, " #") && !st.value.syntax().section {
 				err = fmt.Errorf("%w; a comment needs a line of its own", err)
 			}
-			faults = append(faults, Fault{error: fmt.Errorf("%s is %s: %w", from, quoteValue(st, entry{text, from}), err), Flag: from.kind == "flag"})
+			faults = append(faults, Fault{error: fmt.Errorf("%s is %s: %w", from, quoteValue(st, entry{text: text, source: from}), err), Flag: from.kind == "flag"})
 		}
 	}
 	return faults
@@ -243,30 +253,39 @@ func (r *Reader) registerSources(v *viper.Viper, st Setting) (from source, err e
 		from = source{kind: "platform", name: d.From}
 		v.SetDefault(key, d.Value)
 	}
-	if e, ok := r.file[key]; ok {
-		from = e.source
-		err = v.MergeConfigMap(map[string]any{key: e.text})
+	given, inFile := r.file[key]
+	if inFile {
+		err = v.MergeConfigMap(map[string]any{key: given.text})
 	}
 	if st.secret {
 		e, secretErr := r.readSecret(st)
-		if e.text != "" {
-			from = e.source
+		if err = errors.Join(err, secretErr); e.text != "" {
+			given = e.over(given)
 			v.Set(key, e.text) // the variable is gone, and secrets have no flags
 		}
-		return from, errors.Join(err, secretErr)
-	}
-	for _, name := range st.Env {
-		if text := os.Getenv(name); !isBlank(st, text) && !isServiceLink(name, text) {
-			from = source{kind: "env", name: name}
-			err = errors.Join(err, v.BindEnv(key, name))
-			break
-		}
+	} else if e := environmentEntry(st); e.name != "" {
+		given, err = e.over(given), errors.Join(err, v.BindEnv(key, e.name))
 	}
 	if f := r.cmd.Flags().Lookup(st.flag); f != nil && f.Changed {
-		from = source{kind: "flag", name: "--" + st.flag}
+		given = entry{text: f.Value.String(), source: source{kind: "flag", name: "--" + st.flag}}.over(given)
 		err = errors.Join(err, v.BindPFlag(key, f))
 	}
-	return from, err
+	for _, e := range given.hides {
+		if !isBlank(st, e.text) && input.Trim(e.text) != input.Trim(given.text) {
+			r.unused[key] = append(r.unused[key], e.source)
+		}
+	}
+	return cmp.Or(given.source, from), err
+}
+
+// environmentEntry returns the first variable of a setting that is set, or the zero entry.
+func environmentEntry(st Setting) (first entry) {
+	for _, name := range slices.Backward(st.Env) {
+		if text := os.Getenv(name); !isBlank(st, text) && !isServiceLink(name, text) {
+			first = entry{text: text, source: source{kind: "env", name: name}}.over(first)
+		}
+	}
+	return first
 }
 
 // isBlank reports whether text leaves a setting unset.

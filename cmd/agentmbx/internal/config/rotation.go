@@ -36,7 +36,7 @@ func (r *Reader) secretFiles(table []Setting) *SecretFiles {
 	last := map[string]entry{}
 	for _, st := range table {
 		if from := r.sources[st.name()]; st.rotates && from.valueFile != "" && !descriptorPath.MatchString(from.valueFile) {
-			last[st.name()] = entry{r.texts[st.name()], from}
+			last[st.name()] = entry{text: r.texts[st.name()], source: from}
 		}
 	}
 	if len(last) == 0 {
@@ -69,7 +69,7 @@ func (f *SecretFiles) apply(table []Setting) (errs error) {
 			errs = errors.Join(errs, fmt.Errorf("%s: %w; the previous value is still in use", e.source, err), st.value.set(e.text))
 			continue
 		}
-		f.last[st.name()] = entry{text, e.source}
+		f.last[st.name()] = entry{text: text, source: e.source}
 	}
 	return errs
 }

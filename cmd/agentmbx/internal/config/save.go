@@ -21,7 +21,7 @@ import (
 // Set overrides a setting in later reads. name is the setting's key or, if it has none, its
 // variable. Errors call the value origin.
 func (r *Reader) Set(name, text, origin string) {
-	r.overrides[name] = entry{text, source{kind: "flag", name: origin}}
+	r.overrides[name] = entry{text: text, source: source{kind: "flag", name: origin}}
 }
 
 // IsSet reports whether the last read found a setting, instead of using its default.
@@ -53,6 +53,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		saved := inSettingsFile || staysInEnvFile
 		switch {
 		case from.kind == "default" || from.kind == "platform" || text == "" || saved:
+		case text == r.defaultOf(st) && !st.protects: // it would override a later edit of another file
 		case slices.Contains([]string{"init", "restore_from"}, st.Key): // for one start only
 		case strings.HasPrefix(st.Key, "s3.") && s.BackupURL == "": // meant for another program
 		case st.value.syntax().section:

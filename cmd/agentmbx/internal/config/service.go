@@ -57,7 +57,7 @@ func installedService() *service {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.err = fmt.Errorf("read settings: %w", err)
 	}
-	s.vars, s.skipped = parseEnvFile(serviceEnvFile, file)
+	s.vars, s.skipped = parseEnvFile(serviceEnvFile, file, asSystemd)
 	s.storeDir = filepath.Clean(cmp.Or(s.vars["MBX_RELAY_DIR"].text, serviceStoreDir))
 	return s
 }

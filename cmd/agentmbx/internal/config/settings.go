@@ -124,7 +124,8 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 			needRestart = append(needRestart, st.name())
 		}
 	}
-	s.Alerts.from, s.File, s.Memory = next.Alerts.from, next.File, next.Memory
+	s.Alerts.text, s.Alerts.from = next.Alerts.text, next.Alerts.from
+	s.File, s.Memory = next.File, next.Memory
 	return s, applied, needRestart
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
@@ -21,14 +22,17 @@ func (r *Reader) Given(keys ...string) (names []string) {
 }
 
 // Effective is a setting as "relay config show" prints it.
-type Effective struct {
-	Key        string `json:"key"`
-	Variable   string `json:"variable"`
-	Value      string `json:"value"`  // masked if it is a secret
-	Source     string `json:"source"` // flag, env, file, platform or default
-	Origin     string `json:"origin"` // the flag, the variable, or FILE:LINE
-	Secret     bool   `json:"secret"`
-	Reloadable bool   `json:"reloadable"`
+type Effective = workflow.Setting
+
+// Overrides returns a warning for each value that was given, but that the last read did not use.
+// The warnings name no value, which may be a secret.
+func (r *Reader) Overrides() (warnings []string) {
+	for _, st := range declaredSettings() {
+		for _, unused := range r.unused[st.name()] {
+			warnings = append(warnings, fmt.Sprintf("%s is ignored, because %s overrides it", unused, r.sources[st.name()]))
+		}
+	}
+	return warnings
 }
 
 // Describe lists s, which the last read returned.
@@ -36,7 +40,10 @@ func (r *Reader) Describe(s Settings) (list []Effective) {
 	const mask = "********"
 	for _, st := range s.Table() {
 		from := r.sources[st.name()]
-		e := Effective{st.name(), st.Env[0], st.value.String(), from.kind, from.name, st.secret, st.reloadable}
+		e := Effective{Key: st.name(), Variable: st.Env[0], Value: st.value.String(), Source: from.kind, Origin: from.name, Secret: st.secret, Reloadable: st.reloadable}
+		for _, unused := range r.unused[st.name()] {
+			e.Overrides = append(e.Overrides, unused.String())
+		}
 		if from.key != nil {
 			e.Origin = fmt.Sprintf("%s:%d", from.file, from.key.Line)
 		}

@@ -195,7 +195,7 @@ func (f *parsedFile) readSetting(st Setting, key, node *yaml.Node) {
 	case twice:
 		f.errorf(key, "%s is set twice, also on line %d", st.Key, first.key.Line)
 	case !isBlank(st, text):
-		f.entries[st.Key] = entry{text, source{kind: "file", name: st.Key, file: f.path, key: key, node: node}}
+		f.entries[st.Key] = entry{text: text, source: source{kind: "file", name: st.Key, file: f.path, key: key, node: node}}
 	case st.protects:
 		f.errorf(key, "%s is empty: set it, or remove the line", st.Key)
 	}

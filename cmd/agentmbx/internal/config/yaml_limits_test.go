@@ -37,7 +37,7 @@ func TestOrdinaryAnchorsExpand(t *testing.T) {
 }
 
 func TestEnvFileErrorsAreLimited(t *testing.T) {
-	vars, errs := parseEnvFile("f", []byte(strings.Repeat("x\n", 1000)+"A=b"))
+	vars, errs := parseEnvFile("f", []byte(strings.Repeat("x\n", 1000)+"A=b"), asWritten)
 	if len(errs) != maxFileErrors || vars["A"].text != "b" {
 		t.Errorf("got %d errors and %v; want %d and A=b", len(errs), vars, maxFileErrors)
 	}

@@ -34,6 +34,9 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	if err := lr.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
+	for _, warning := range reader.Overrides() {
+		lr.log.Warn(warning)
+	}
 	lr.admin.SetConfigFile([]byte(s.File))
 	lr.output.applySettings(s)
 	lr.relay.SetLimits(s.Limits)

@@ -23,6 +23,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -67,7 +68,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	log := output.Logger
 	spare := newSpareFiles(log)
 	defer spare.close()
-	for _, warning := range config.VariableWarnings() {
+	for _, warning := range slices.Concat(config.VariableWarnings(), reader.Overrides()) {
 		log.Warn(warning)
 	}
 	if err := checkPlatform(s, log); err != nil {

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,48 +13,83 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
+// answerInit runs "relay init" on a terminal. Each step is the end of a question, and its answer.
+func (o operator) answerInit(t *testing.T, steps ...[2]string) (code int, output string) {
+	t.Helper()
+	p, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "init", "--store-dir", o.dir)
+	conn, err := terminal.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	echoes := func() (on bool) {
+		_ = conn.Control(func(fd uintptr) {
+			state, err := unix.IoctlGetTermios(int(fd), unix.TCGETS)
+			on = err == nil && state.Lflag&unix.ECHO != 0
+		})
+		return on
+	}
+	seen := 0
+	for _, step := range steps {
+		testkit.WaitUntil(t, "the question "+step[0], func() bool {
+			return strings.HasSuffix(p.Output.String()[seen:], step[0]) && echoes() != strings.Contains(step[0], "not shown")
+		})
+		seen = len(p.Output.String())
+		if _, err := terminal.WriteString(step[1]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	code, output = p.Wait(), p.Output.String()
+	if !echoes() || strings.Contains(output, "s3cret") || strings.Contains(output, s3test.SecretAccessKey) {
+		t.Fatalf("got echo %v; want it on, and no secret:\n%s", echoes(), output)
+	}
+	return code, output
+}
+
 func TestRelayInitAsks(t *testing.T) {
 	t.Parallel()
 	bucket := s3test.Start(t)
 	_, hookURL := startWebhook(t)
-	for last, code := range map[string]int{hookURL + "\n": 0, "\x03": 3} {
+	for last, want := range map[string]int{hookURL + "\n": 0, "\x03": 3} {
 		o := newOperator(t)
-		p, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "init", "--store-dir", o.dir)
-		conn, err := terminal.SyscallConn()
-		if err != nil {
-			t.Fatal(err)
-		}
-		echoes := func() (on bool) {
-			_ = conn.Control(func(fd uintptr) {
-				state, err := unix.IoctlGetTermios(int(fd), unix.TCGETS)
-				on = err == nil && state.Lflag&unix.ECHO != 0
-			})
-			return on
-		}
-		seen := 0
-		for _, step := range [][2]string{
+		code, output := o.answerInit(t, [][2]string{
 			{"https://relay.example: ", "relay.example\n"}, {"https://relay.example: ", " " + o.url + "/ \n"},
 			{"(empty for none): ", bucketURL + "\n"}, {"Amazon S3): ", bucket.URL + "\n"}, {"default): ", "\n"},
 			{"ID (not shown): ", s3test.AccessKeyID + "\n"}, {"key (not shown): ", s3test.SecretAccessKey + "\n"},
 			{"(empty for none): ", "webhook\n"}, {"channel (not shown): ", last},
-		} {
-			testkit.WaitUntil(t, "the question "+step[0], func() bool {
-				return strings.HasSuffix(p.Output.String()[seen:], step[0]) && echoes() != strings.Contains(step[0], "not shown")
-			})
-			seen = len(p.Output.String())
-			if _, err := terminal.WriteString(step[1]); err != nil {
-				t.Fatal(err)
-			}
-		}
-		got := p.Wait()
-		text := p.Output.String()
-		if got != code || !echoes() || strings.Contains(text, "s3cret") || strings.Contains(text, s3test.SecretAccessKey) {
-			t.Fatalf("got exit code %d, echo %v; want %d, the echo on and no secret:\n%s", got, echoes(), code, text)
+		}...)
+		if code != want {
+			t.Fatalf("got exit code %d; want %d:\n%s", code, want, output)
 		}
 		if code != 0 {
 			o.wantNothingSaved()
 			continue
 		}
 		o.run(nil, "config", "check", "--probe").want(t, 0, "bucket: ok\nalert channel ops: ok\n")
+	}
+}
+
+// After a failed probe, the operator types only the answer that was wrong.
+func TestRelayInitKeepsItsAnswers(t *testing.T) {
+	t.Parallel()
+	bucket, o := s3test.Start(t), newOperator(t)
+	_, hookURL := startWebhook(t)
+	code, output := o.answerInit(t, [][2]string{
+		{"https://relay.example: ", o.url + "\n"}, {"(empty for none): ", bucketURL + "\n"}, {"Amazon S3): ", bucket.URL + "\n"}, {"default): ", "\n"},
+		{"ID (not shown): ", "mistyped\n"}, {"key (not shown): ", s3test.SecretAccessKey + "\n"},
+		{"(empty for none): ", "webhook\n"}, {"channel (not shown): ", hookURL + "\n"},
+	}...)
+	kept := filepath.Join(o.dir, ".init-answers")
+	if info, err := os.Stat(kept); code != 5 || err != nil || info.Mode().Perm() != 0o600 {
+		t.Fatalf("got exit code %d, %v; want 5 and the answers in a private file:\n%s", code, err, output)
+	}
+	code, output = o.answerInit(t, [][2]string{
+		{"[" + o.url + "]: ", "\n"}, {"[" + bucketURL + "]: ", "\n"}, {"[" + bucket.URL + "]: ", "\n"}, {"default): ", "\n"},
+		{"ID (not shown) [as before]: ", s3test.AccessKeyID + "\n"}, {"key (not shown) [as before]: ", "\n"}, {"[webhook]: ", "-\n"},
+	}...)
+	if _, err := os.Stat(kept); code != 0 || err == nil {
+		t.Fatalf("got exit code %d, %v; want 0 and the answers removed:\n%s", code, err, output)
+	}
+	if got := o.run(nil, "config", "show", "--only-set"); !strings.Contains(got.out, bucketURL) || strings.Contains(got.out, "alerts") || strings.Contains(got.out, "bind") {
+		t.Errorf("got\n%s\nwant the bucket, no alert channel and no default", got.out)
 	}
 }

@@ -23,7 +23,7 @@ import (
 
 // These commands have --url, but ignored MBX_ADMIN_URL before 0.8.0.
 var (
-	formerlyLocalReads  = []string{"status", "log", "backups"}
+	formerlyLocalReads  = []string{"status", "log", "backups", "config show"}
 	formerlyLocalWrites = []string{"backup", "backups prune", "verify", "drill", "rotate-epoch"}
 )
 
@@ -86,6 +86,8 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 	switch {
 	case cmd.Flag("url") == nil:
 		return "this command works only on a relay's own machine"
+	case name == "config show": // it has always shown this shell's settings
+		return "for a remote relay's settings, give --url or --context"
 	case name == "backup" && len(args) > 0:
 		return "a remote relay cannot write to FILE"
 	case cmd.Flags().Changed("config"), cmd.Flags().Changed("backup-dir"):

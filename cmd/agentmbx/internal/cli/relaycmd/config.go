@@ -5,10 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -31,20 +35,56 @@ func newConfigShow(e cmdutil.Streams) *cobra.Command {
 		Use:   "show",
 		Short: "Print each setting's value and source, with secrets masked",
 		Long: `Print the settings that "relay serve" would use with these flags, this environment
-and the settings file. A running relay may have been started with others.`,
-		Example: `  agentmbx relay config show --store-dir ./data
+and the settings file. A running relay may have been started with others.
+
+For a remote relay, print the settings that it is running with. That requires a token
+with full access.`,
+		Example: `  agentmbx relay config show --only-set
+  agentmbx relay config show --context prod
   agentmbx relay config show --store-dir ./data --json`,
 	}
-	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
-		defer noteRunningRelay(ctx, e, s) // last, where the long table does not hide it
-		applyRemembered(ctx, r, &s)
-		if *asJSON {
-			return cmdutil.PrintJSON(e.Out, r.Describe(s))
+	target := connect.Bind(cmd, serveSettings...)
+	onlySet := cmd.Flags().Bool("only-set", false, "omit the settings that have their default")
+	asJSON := cmdutil.JSONFlag(cmd)
+	show := func(list []config.Effective) error {
+		if *onlySet {
+			list = slices.DeleteFunc(list, func(v config.Effective) bool { return !v.IsSet() })
 		}
-		return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", r.Describe(s), func(v config.Effective) []string {
-			return []string{v.Key, cmp.Or(v.Value, "-"), strings.TrimSpace(v.Source + " " + v.Origin)}
-		})
+		return cmdutil.Render(list, printSettings).Write(e, *asJSON)
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if target.Remote() {
+			return showRemoteSettings(cmd, target, show)
+		}
+		s, err := target.Settings.Read()
+		if err != nil {
+			return err
+		}
+		defer noteRunningRelay(cmd.Context(), e, s) // last, where the long table does not hide it
+		applyRemembered(cmd.Context(), target.Settings, &s)
+		return show(target.Settings.Describe(s))
+	}
+	return cmd
+}
+
+func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]config.Effective) error) error {
+	if i := slices.IndexFunc(serveSettings, cmd.Flags().Changed); i >= 0 {
+		return errkind.Usage(fmt.Errorf("--%s applies only to a local store", serveSettings[i]))
+	}
+	c, err := target.Client()
+	if err != nil {
+		return err
+	}
+	list, err := workflow.Settings(cmd.Context(), c, admin.Action{Actor: cmdutil.Actor()})
+	if err != nil {
+		return errkind.FromAdmin(err)
+	}
+	return show(list)
+}
+
+func printSettings(e cmdutil.Streams, list []config.Effective) error {
+	return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", list, func(v config.Effective) []string {
+		return []string{v.Key, cmp.Or(v.Value, "-"), v.SourceText()}
 	})
 }
 
@@ -85,8 +125,9 @@ func newConfigCheck(e cmdutil.Streams) *cobra.Command {
 		Use:   "check",
 		Short: "Validate the settings without starting the relay",
 		Long: `Validate the settings, alert channels, certificates, keys and paths, and print every
-error. The exit code is 2 if there is one. Run it as the relay's user, with the
-relay's flags and environment, or as root for the installed service.
+error. The exit code is 2 if there is one. It also warns of each value that another
+source overrides. Run it as the relay's user, with the relay's flags and environment,
+or as root for the installed service.
 
 It changes no file, sends no alert and does not test whether the ports are free, so
 it can run beside the relay.
@@ -112,7 +153,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
-		result.Warnings = config.VariableWarnings()
+		result.Warnings = slices.Concat(config.VariableWarnings(), r.Overrides())
 		isPrivate := s.Accounts.Approval() || s.Accounts.Hosted()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
 			if !known {

@@ -60,7 +60,7 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 			return cmdutil.PrintJSON(e.Out, res)
 		}
 		if len(res.Applied)+len(res.NeedRestart) == 0 {
-			fmt.Fprintln(e.Err, "agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file")
+			fmt.Fprintln(e.Err, "agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file: see agentmbx relay config check")
 		}
 		list := func(keys []string) string { return display.Line(cmp.Or(strings.Join(keys, ", "), "none")) }
 		_, err = fmt.Fprintf(e.Out, "%s: %s\nneeds a restart: %s\n", verb, list(res.Applied), list(res.NeedRestart))

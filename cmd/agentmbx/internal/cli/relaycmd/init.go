@@ -43,8 +43,9 @@ channel in MBX_ALERTS. For an http URL with a port, or an https URL with --tls-c
 relay listens on the URL's port.
 
 The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
-/etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated. The exit code
-is 3 if the relay is already set up differently or has a store, and 5 if a test fails.`,
+/etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated; it then offers
+your earlier answers. The exit code is 3 if the relay is already set up differently or has a
+store, and 5 if a test fails.`,
 		Example: `  sudo agentmbx relay init
   agentmbx relay init --public-url https://relay.example
   agentmbx relay init --public-url https://relay.example --bucket s3://my-bucket/relay \
@@ -60,10 +61,14 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
 		if !location.Shared() {
 			cmdutil.WarnOfShare(e, s.StoreDir, "MBX_RELAY_DIR")
 		}
-		if err := q.askAll(ctx); err != nil {
+		if err := q.askAll(ctx, s.StoreDir); err != nil {
 			return nil, err
 		}
-		return initRelay(ctx, q.reader, *dryRun)
+		result, err := initRelay(ctx, q.reader, *dryRun)
+		if err != nil && !*dryRun && len(q.given) > 0 {
+			err = q.given.keep(s.StoreDir, err)
+		}
+		return result, err
 	})
 }
 
@@ -126,6 +131,9 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 		return nil, err
 	}
 	if err := config.Save(s.StoreDir, files); err != nil {
+		return nil, err
+	}
+	if err := removeAnswers(s.StoreDir); err != nil {
 		return nil, err
 	}
 	out.Next = nextCommands(r, s)

@@ -1,6 +1,7 @@
 package relaycmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,10 +38,12 @@ type questions struct {
 	reader *config.Reader
 
 	alertType, alertURLFile string
+
+	earlier, given answers // of a failed run, and of this one
 }
 
 func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
-	q := &questions{e: e, cmd: cmd, reader: config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url")}
+	q := &questions{e: e, cmd: cmd, given: answers{}, reader: config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url")}
 	for _, b := range bucketQuestions {
 		if b.flag != "" {
 			cmd.Flags().String(b.flag, "", b.usage)
@@ -56,11 +59,15 @@ func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 func (q *questions) ask(ctx context.Context, question string, secret bool, check func(string) (string, error)) (string, error) {
 	mayAsk := secret || !q.cmd.Flags().Changed("public-url")
 	for mayAsk && cmdutil.Interactive(q.e.In) {
-		answer, err := cmdutil.Prompt(ctx, q.e, question, secret)
-		if err != nil || answer == "" || check == nil {
-			return answer, err
+		answer, err := q.prompt(ctx, question, secret)
+		if err != nil {
+			return "", err
 		}
-		if answer, err = check(answer); err == nil {
+		if answer != "" && check != nil {
+			answer, err = check(answer)
+		}
+		if err == nil {
+			q.given[question] = answer
 			return answer, nil
 		}
 		fmt.Fprintln(q.e.Err, cmdutil.Printable(err.Error()))
@@ -68,8 +75,32 @@ func (q *questions) ask(ctx context.Context, question string, secret bool, check
 	return "", nil
 }
 
+// prompt asks once, and offers the answer of an earlier run.
+func (q *questions) prompt(ctx context.Context, question string, secret bool) (string, error) {
+	earlier := q.earlier[question]
+	switch {
+	case earlier != "" && secret:
+		question += " [as before]"
+	case earlier != "":
+		question += " [" + cmdutil.Printable(earlier) + "]"
+	}
+	answer, err := cmdutil.Prompt(ctx, q.e, question, secret)
+	if answer == "-" && earlier != "" {
+		return "", err
+	}
+	return cmp.Or(answer, earlier), err
+}
+
 // askAll passes the flags and answers to the reader. It skips the questions about settings that are set.
-func (q *questions) askAll(ctx context.Context) error {
+func (q *questions) askAll(ctx context.Context, storeDir string) (err error) {
+	if cmdutil.Interactive(q.e.In) {
+		if q.earlier, err = readAnswers(storeDir); err != nil {
+			return err
+		}
+	}
+	if len(q.earlier) > 0 {
+		fmt.Fprintln(q.e.Err, "Press Enter to keep an earlier answer, or type - to remove it.")
+	}
 	if !q.reader.IsSet("public_url") {
 		url, err := q.ask(ctx, "URL at which hosts will reach this relay, such as https://relay.example", false, config.ParseURL)
 		if err != nil {

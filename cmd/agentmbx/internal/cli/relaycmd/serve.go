@@ -37,6 +37,9 @@ socket, temporary files and local backups.`,
 	return cmd
 }
 
+// serveSettings are the settings that have flags, apart from the store's folder.
+var serveSettings = []string{"port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url", "backup-dir", "init", "memory"}
+
 func bindServeFlags(cmd *cobra.Command) *config.Reader {
-	return config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url", "backup-dir", "init", "memory")
+	return config.Bind(cmd, append([]string{"store-dir"}, serveSettings...)...)
 }

@@ -1,0 +1,62 @@
+package relaycmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// answersFile keeps what the operator typed for a "relay init" that failed, in the store's folder.
+const answersFile = ".init-answers"
+
+// answers are the operator's answers by question. They may be secret.
+type answers map[string]string
+
+// readAnswers returns the answers of an earlier run, if there was one.
+func readAnswers(storeDir string) (a answers, err error) {
+	path := filepath.Join(storeDir, answersFile)
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, nil // saving the settings reports an inaccessible folder
+	}
+	var file []byte
+	if err = safefile.Check(info, path, path); err == nil {
+		file, err = safefile.Read(path, 1<<20)
+	}
+	if err == nil && json.Unmarshal(file, &a) != nil {
+		err = fmt.Errorf("%s is damaged: remove it", path)
+	}
+	return a, err
+}
+
+// keep saves the answers in a private file, and adds to failure what happened to them.
+func (a answers) keep(storeDir string, failure error) error {
+	file, _ := json.Marshal(a) // strings always encode
+	err := sqlite.MakeFolder(storeDir)
+	var tmp *os.File
+	if err == nil {
+		tmp, err = owner.CreateTemp(storeDir, ".init-*.partial")
+	}
+	path := filepath.Join(storeDir, answersFile)
+	if err == nil {
+		err = safefile.WriteVia(tmp, path, file, true)
+	}
+	if err != nil {
+		return errors.Join(failure, fmt.Errorf("your answers could not be kept: %w", err))
+	}
+	return fmt.Errorf("%w; your answers are kept in %s: run this command again to use or correct them", failure, path)
+}
+
+func removeAnswers(storeDir string) error {
+	if err := os.Remove(filepath.Join(storeDir, answersFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the relay is set up, but the earlier answers remain: %w", err)
+	}
+	return nil
+}
