@@ -239,7 +239,7 @@ func Exists(dir string) (bool, error) {
 }
 
 func noStoreError(dir string) error {
-	return fmt.Errorf("%s: %w; start one with: agentmbx relay serve --store-dir %s", dir, ErrNoStore, dir)
+	return fmt.Errorf("%s: %w; set one up with: agentmbx relay init --store-dir %s", dir, ErrNoStore, dir)
 }
 
 // createFile creates a new store's file with mode 0600, so that SQLite never creates one

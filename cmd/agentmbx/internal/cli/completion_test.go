@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -22,10 +21,11 @@ import (
 func TestComplete(t *testing.T) {
 	t.Setenv("MBX_RELAY_NONSENSE", "1") // completion must ignore invalid settings
 	t.Setenv("HOME", filepath.Join(t.TempDir(), "none"))
+	const jobNames = "heartbeat sweep backup drill backup-file drill-file verify checkpoint disk jwks deny alerts evidence purge"
 	tests := []struct{ line, want string }{
-		{"relay admin jobs run ", strings.Join(jobNames, " ") + " :4"},
+		{"relay admin jobs run ", jobNames + " :4"},
 		{"relay admin jobs run backup ", ":4"},
-		{"relay admin jobs runs ", strings.Join(jobNames, " ") + " :4"},
+		{"relay admin jobs runs ", jobNames + " :4"},
 		{"relay log --op ", strings.Join(relay.LogOps(), " ") + " :4"},
 		{"relay admin log --op ", strings.Join(relay.LogOps(), " ") + " :4"},
 		{"relay admin hosts list --state ", "all live revoked blocked :4"},
@@ -66,25 +66,8 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// Renaming a command or flag must not leave a stale entry in choices.
-func TestChoicesNameExistingCommands(t *testing.T) {
+func TestEveryFlagHasACompletion(t *testing.T) {
 	root := docsRoot()
-	for path, words := range choices {
-		cmd, rest, err := root.Find(strings.Fields(path)[min(1, len(strings.Fields(path))):])
-		if err != nil || len(rest) > 0 {
-			t.Errorf("choices of %q: there is no such command", path)
-			continue
-		}
-		for name := range words {
-			has := name == "" || cmd.Flags().Lookup(name) != nil
-			if path == "" {
-				has = slices.ContainsFunc(clidoc.Commands(root), func(c *cobra.Command) bool { return c.Flags().Lookup(name) != nil })
-			}
-			if !has {
-				t.Errorf("choices of %q: there is no --%s", path, name)
-			}
-		}
-	}
 	addCompletions(root)
 	for _, cmd := range clidoc.Commands(root) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {

@@ -1,53 +1,18 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
-
-// parsedValue is a flag value that package input parses before pflag does.
-type parsedValue[T any] struct {
-	pflag.Value
-	parse func(string) (T, error)
-}
-
-func (v parsedValue[T]) Set(s string) error {
-	parsed, err := v.parse(s)
-	if err == nil {
-		return v.Value.Set(fmt.Sprint(parsed))
-	}
-	if v.Value.Set(input.Trim(s)) == nil { // Go syntax, such as 0x10, or a fraction for a float
-		return nil
-	}
-	return err
-}
-
-// wrapFlag makes a boolean, number or duration flag accept the forms that settings do.
-func wrapFlag(f *pflag.Flag) {
-	switch f.Value.Type() {
-	case "bool":
-		f.Value = parsedValue[bool]{f.Value, input.Bool}
-	case "int", "int64", "float64":
-		parse := input.Int
-		if placeholder, _ := pflag.UnquoteUsage(f); placeholder == "bytes" {
-			parse = func(s string) (int64, error) { return input.Bytes(s, 1) }
-		}
-		f.Value = parsedValue[int64]{f.Value, parse}
-	case "duration":
-		f.Value = parsedValue[time.Duration]{f.Value, func(s string) (time.Duration, error) { return input.Duration(s, 0) }}
-		if f.DefValue == "0s" {
-			f.DefValue = "0" // so that help still omits it
-		}
-	}
-}
 
 // attachValues returns the command line with "--flag value" as "--flag=value" for flags
 // whose value is optional, because pflag would pass the value as an argument. For a
@@ -58,7 +23,7 @@ func attachValues(root *cobra.Command, line []string) []string {
 		return line
 	}
 	words := []string{"true", "false", "yes", "no", "on", "off"}
-	if strings.HasSuffix(cmd.Use, "[FILE]") { // elsewhere a number may be an ID
+	if cmdutil.TakesOptionalPath(cmd) { // elsewhere a number may be an ID
 		words = append(words, "0", "1")
 	}
 	for i := 0; i+1 < len(line) && line[i] != "--"; i++ {
@@ -101,4 +66,23 @@ func checkFlagGroups(cmd *cobra.Command) error {
 		}
 	})
 	return err
+}
+
+// flagError is an error in the flags of a command line. Flags after it were not parsed.
+type flagError struct{ error }
+
+func (e flagError) Unwrap() error { return e.error }
+
+// explainFlagError returns the usage error for an error from parsing cmd's flags.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	var bad *cmdutil.ValueError
+	switch {
+	case !errors.As(err, &bad):
+		err = fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())
+	case strings.TrimSpace(bad.Value) == "":
+		err = cmdutil.EmptyFlag(cmd, bad.Flag)
+	default:
+		err = bad // pflag's own text quotes all of a value that may be a secret
+	}
+	return errkind.Usage(flagError{err})
 }

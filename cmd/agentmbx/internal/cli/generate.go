@@ -25,7 +25,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
   agentmbx generate cli docs/cli`,
 	})
 	cmd.AddCommand(
-		&cobra.Command{
+		cmdutil.Takes(&cobra.Command{
 			Use:     "cli FOLDER",
 			Short:   "Write a Markdown page for each command",
 			Example: `  agentmbx generate cli docs/cli`,
@@ -33,8 +33,8 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return clidoc.Write(args[0], cliPages())
 			},
-		},
-		&cobra.Command{
+		}, cmdutil.Folder),
+		cmdutil.Takes(&cobra.Command{
 			Use:     "man FOLDER",
 			Short:   "Write a section 1 man page for each command",
 			Example: `  agentmbx generate man ./man1`,
@@ -42,8 +42,8 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return clidoc.Write(args[0], manPages())
 			},
-		},
-		&cobra.Command{
+		}, cmdutil.Folder),
+		cmdutil.Takes(&cobra.Command{
 			Use:     "settings FILE",
 			Short:   "Write the reference page for the relay's settings",
 			Example: `  agentmbx generate settings docs/settings.md`,
@@ -51,7 +51,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return os.WriteFile(args[0], config.Page(), 0o644)
 			},
-		},
+		}, cmdutil.File),
 	)
 	return cmd
 }

@@ -26,19 +26,27 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
 	root := cmdutil.NewGroup(&cobra.Command{
 		Use:   "agentmbx",
 		Short: "Send mail between agents on different machines, or run a relay",
-		Long: "agentmbx delivers mail between agents on different machines, over the LAN or through\na relay that cannot read message bodies. The same program runs a host or a relay.\n\n" +
-			cmdutil.ExitCodes,
-		Example: `  agentmbx init
+		Long: `agentmbx delivers mail between agents on different machines, over the LAN or through
+a relay that cannot read message bodies. The same program runs a host or a relay.
+
+To run a relay, start with "agentmbx relay init". To connect a machine, pass the link
+from an invite or from "agentmbx pair" to "agentmbx join". The reference, in docs/cli
+and "man agentmbx", also lists the tools for testing and integration.
+
+` + cmdutil.ExitCodes,
+		Example: `  agentmbx relay init
+  agentmbx join LINK
   agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
-  agentmbx relay serve --store-dir ./data`,
+  agentmbx inbox --wait`,
 	})
-	cmdutil.AddGroup(root, "mail", "Mail:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
-	cmdutil.AddGroup(root, "host", "This host:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
-	cmdutil.AddGroup(root, "relay", "Relay:", newRelay(e), relaycmd.NewBench(e))
-	cmdutil.AddGroup(root, "evidence", "Evidence:", evidencecmd.New(e))
-	cmdutil.AddGroup(root, "accounts", "Accounts of a hosted relay:", accountcmd.New(e))
-	cmdutil.AddGroup(root, "platform", "Platform:", railwaycmd.New(e))
-	root.AddCommand(demo.New(e), newCompletion(e), newGenerate(e), newVersion(e))
+	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
+	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
+	cmdutil.AddGroup(root, "relay", "Run a relay, as its operator:", newRelay(e))
+	for _, tool := range []*cobra.Command{relaycmd.NewBench(e), evidencecmd.New(e), accountcmd.New(e), railwaycmd.New(e), demo.New(e)} {
+		root.AddCommand(cmdutil.Unlisted(tool))
+	}
+	root.AddCommand(newCompletion(e), newGenerate(e), newVersion(e))
+	cmdutil.HideUnlisted(root)
 	root.SetHelpCommand(newHelp())
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SilenceErrors = true // Main prints them
@@ -56,18 +64,18 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
 func newRelay(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "relay",
-		Short: "Use a relay, or run one",
-		Long: `Use a relay, or run one. The host commands work on the host in --home, and the
-operator commands on the store in --store-dir or on the relay that "relay context"
-selects. One machine can have both.`,
-		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
+		Short: "Set up, run and manage a relay, or choose the one that this host uses",
+		Long: `Run a relay, or use one. The operator commands work on the store in --store-dir or on
+the relay that "relay context" selects, and the host commands on the host in --home.
+One machine can have both. A host that has an invite needs only "agentmbx join".`,
+		Example: `  agentmbx relay init --store-dir ./data
   agentmbx relay serve --store-dir ./data
   agentmbx relay status --store-dir ./data`,
 	})
-	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
 	serve, contexts := relaycmd.NewServe(e), relaycmd.NewContext(e)
 	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), serve, contexts, relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewKeygen(e), admincmd.New(e), supportcmd.New(e))
 	cmdutil.AddGroup(cmd, "recover", "Back up, recover or move a relay:", backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewDrill(e), backupcmd.NewRestore(e), relaycmd.NewRotateEpoch(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e))
+	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
 	connect.AddSelection(cmd, serve, contexts)
 	return cmd
 }
@@ -103,28 +111,21 @@ func newHelp() *cobra.Command {
 
 // finishCommand makes every error that cobra itself finds, in arguments, flags and
 // required flags alike, a usage error. A command that sets no Args takes none.
-// It also makes flags and arguments accept the forms that people ordinarily type.
+// Arguments are words, unless the command declares their types.
 func finishCommand(cmd *cobra.Command) {
 	addListAlias(cmd)
-	cmd.Flags().VisitAll(wrapFlag)
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return errkind.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
-	})
+	cmd.Flags().VisitAll(cmdutil.AcceptCommonForms)
+	cmd.SetFlagErrorFunc(explainFlagError)
+	if cmd.Args == nil {
+		cmd.Args = cmdutil.NoArgs
+	}
+	if cmd.ValidArgsFunction == nil && !cmd.HasAvailableSubCommands() {
+		cmdutil.Takes(cmd, cmdutil.Word)
+	}
 	args := cmd.Args
-	if args == nil {
-		args = cmdutil.NoArgs
-	}
-	cmd.Args = func(cmd *cobra.Command, a []string) error {
-		if err := normalizeArgs(cmd, a); err != nil {
-			return err
-		}
-		return errkind.Usage(args(cmd, a))
-	}
+	cmd.Args = func(cmd *cobra.Command, a []string) error { return errkind.Usage(args(cmd, a)) }
 	pre := cmd.PreRunE // cobra checks required flags after PreRunE, and not as a usage error
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
-		if err := normalizeFlags(cmd); err != nil {
-			return err
-		}
 		err := errors.Join(cmd.ValidateRequiredFlags(), checkFlagGroups(cmd))
 		if err == nil && pre != nil {
 			return pre(cmd, a)

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -44,7 +45,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil {
-		printError(errw, errorLine(cmd, err), errorTimeout(cmd, err))
+		printError(errw, errorLine(err, wantsJSON(cmd, args, err)), errorTimeout(cmd, err))
 	}
 	return cmdutil.ExitCode(err)
 }
@@ -74,10 +75,9 @@ func printError(w io.Writer, text string, timeout time.Duration) {
 	_, _ = fault.Isolate(ctx, nil, write).Wait(ctx, 0) // there is nowhere left to report a failure
 }
 
-// errorLine formats err as one line for stderr. The line is JSON if an admin command was
-// run with --json or --json-lines.
-func errorLine(cmd *cobra.Command, err error) string {
-	if wantsJSON(cmd) {
+// errorLine formats err as one line for stderr.
+func errorLine(err error, asJSON bool) string {
+	if asJSON {
 		doc, bad := json.Marshal(errorOutput{cmdutil.OneLine(err), cmdutil.ExitCode(err)})
 		if bad == nil {
 			return string(cmdutil.EscapeJSON(doc))
@@ -86,18 +86,21 @@ func errorLine(cmd *cobra.Command, err error) string {
 	return "agentmbx: " + cmdutil.Printable(cmdutil.OneLine(err))
 }
 
-// errorOutput is what a failed admin command prints on stderr with --json or --json-lines.
+// errorOutput is what a failed command prints on stderr with --json or --json-lines.
 type errorOutput struct {
 	Error string `json:"error"`
 	Code  int    `json:"code"` // the exit code
 }
 
-func wantsJSON(cmd *cobra.Command) bool {
-	if cmd == nil || !strings.HasPrefix(cmd.CommandPath(), "agentmbx relay admin ") {
+// wantsJSON reports whether the command that failed with err was given --json or --json-lines.
+func wantsJSON(cmd *cobra.Command, args []string, err error) bool {
+	if cmd == nil {
 		return false
 	}
+	parsedInPart := errors.As(err, new(flagError))
 	for _, name := range []string{"json", "json-lines"} {
-		if f := cmd.Flags().Lookup(name); f != nil && f.Value.String() == "true" {
+		f := cmd.Flags().Lookup(name)
+		if f != nil && (f.Value.String() == "true" || parsedInPart && slices.Contains(args, "--"+name)) {
 			return true
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,7 +74,7 @@ func LimitFlag(cmd *cobra.Command, def int, usage string) *int {
 
 // AgeFlag adds the required flag --older-than to a command.
 func AgeFlag(cmd *cobra.Command, usage string) *time.Duration {
-	text, age := cmd.Flags().String("older-than", "", usage), new(time.Duration)
+	text, age := Word.Flag(cmd, "older-than", "", usage), new(time.Duration)
 	Require(cmd, "older-than")
 	Check(cmd, func([]string) (err error) {
 		*age, err = Duration("--older-than", *text, true)
@@ -115,57 +114,6 @@ func NArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 		}
 		return nil
 	}
-}
-
-// AddGroup adds children to cmd, listed under title in its help.
-func AddGroup(cmd *cobra.Command, id, title string, children ...*cobra.Command) {
-	cmd.AddGroup(&cobra.Group{ID: id, Title: title})
-	for _, c := range children {
-		c.GroupID = id
-	}
-	cmd.AddCommand(children...)
-}
-
-// NewGroup makes cmd a parent of subcommands. Without arguments it prints its help, and an
-// unknown subcommand is an error.
-func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
-	cmd.AddCommand(children...)
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return nil
-		}
-		hint := fmt.Sprintf("see %s -h", cmd.CommandPath())
-		if s := suggestCommands(cmd, args[0]); len(s) > 0 {
-			hint = "did you mean " + strings.Join(s, " or ") + "?"
-		}
-		return fmt.Errorf("unknown command %q for %q: %s", args[0], cmd.CommandPath(), hint)
-	}
-	cmd.SuggestionsMinimumDistance = 2 // cobra defaults this only for the root, and too late
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-	return cmd
-}
-
-// suggestCommands returns the commands that word may mean: similar subcommands of cmd or,
-// failing that, those of exactly that name one level further down.
-func suggestCommands(cmd *cobra.Command, word string) []string {
-	names := cmd.SuggestionsFor(word)
-	if at := slices.Index(names, strings.ToLower(word)); at >= 0 {
-		return names[at : at+1]
-	}
-	if len(names) > 0 {
-		return names
-	}
-	for _, child := range cmd.Commands() {
-		for _, c := range child.Commands() {
-			if c.IsAvailableCommand() && strings.EqualFold(c.Name(), word) {
-				names = append(names, child.Name()+" "+c.Name())
-			}
-		}
-	}
-	if len(names) > 3 { // a verb that most groups have, such as list
-		return nil
-	}
-	return names
 }
 
 // NoArgs is like cobra.NoArgs, but does not report a surplus argument as an unknown command.

@@ -33,7 +33,7 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 	l := &Listing{Cursor: cursor}
 	cmd.Flags().IntVar(&l.Limit, "limit", 50, "maximum `number` of rows")
 	cmd.Flags().BoolVar(&l.All, "all", false, "list every row")
-	cmd.Flags().StringVar(&l.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
+	Word.FlagVar(cmd, &l.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
 	cmd.Flags().BoolVar(&l.JSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&l.JSONLines, "json-lines", false, "print one JSON object per line")
 	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")

@@ -75,9 +75,6 @@ func EnvPath(name string) (string, error) {
 	return path, nil
 }
 
-// AcceptsBucket is the annotation of a command whose FILE may be an s3:// URL.
-const AcceptsBucket = "accepts-bucket"
-
 // commandWords are arguments that are more likely a guessed subcommand than a file name.
 var commandWords = strings.Fields("add check create delete drill generate help info list ls new now prune remove restore revoke rm rotate run show start status verify")
 

@@ -29,6 +29,7 @@ func bucketURL(to *string) value {
 // backupFolder refuses a bucket even if an earlier version made a folder of its URL.
 func backupFolder(to *string) value {
 	f := optionalPath(to)
+	f.form.folder = true
 	parsePath := f.parse
 	f.parse = func(s string) (string, error) {
 		if offsite.IsURL(input.Trim(s)) {

@@ -94,12 +94,11 @@ func joinFaults(faults []Fault) error {
 
 // Bind adds --config and the named settings' flags to a command.
 func Bind(cmd *cobra.Command, names ...string) *Reader {
-	flags := cmd.Flags()
-	flags.String("config", "", "settings `file`, instead of "+settingsFile+" in the store's folder")
+	cmdutil.File.Unparsed().Flag(cmd, "config", "", "settings `file`, instead of "+settingsFile+" in the store's folder")
 	for _, st := range declaredSettings() {
 		if slices.Contains(names, st.flag) {
-			flags.String(st.flag, st.def, st.doc)
-			flags.Lookup(st.flag).NoOptDefVal = st.value.syntax().noOptValue
+			st.value.syntax().flagType().Unparsed().Flag(cmd, st.flag, st.def, st.doc)
+			cmd.Flags().Lookup(st.flag).NoOptDefVal = st.value.syntax().noOptValue
 		}
 	}
 	return &Reader{cmd: cmd, secrets: map[string]string{}, overrides: map[string]entry{}, service: sync.OnceValue(findService)}

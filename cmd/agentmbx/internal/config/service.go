@@ -139,6 +139,21 @@ func (r *Reader) BecomeServiceUser() error {
 // StartCommand returns the command that starts the relay of these settings, for use in hints.
 func (s Settings) StartCommand() string { return s.startCommand(installedService()) }
 
+// CreateCommand returns the next step towards a relay that has no store yet: "relay init",
+// unless that has already saved its settings.
+func (s Settings) CreateCommand() string {
+	installed := installedService()
+	isService := installed != nil && installed.storeDir == filepath.Clean(s.StoreDir)
+	_, err := os.Lstat(filepath.Join(s.StoreDir, storeEnvFile))
+	switch {
+	case err == nil, isService && installed.vars["MBX_RELAY_AUTHORITY"].text != "":
+		return s.startCommand(installed)
+	case isService:
+		return "sudo agentmbx relay init"
+	}
+	return "agentmbx relay init --store-dir " + input.ShellQuote(s.StoreDir)
+}
+
 func (s Settings) startCommand(installed *service) string {
 	switch {
 	case installed != nil && installed.storeDir == filepath.Clean(s.StoreDir):

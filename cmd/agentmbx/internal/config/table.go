@@ -42,7 +42,7 @@ func (st Setting) variableNames() []string {
 // Table returns a relay's settings, pointing into s.
 func (s *Settings) Table() []Setting {
 	return append([]Setting{
-		{Key: "store_dir", Env: []string{"MBX_RELAY_DIR"}, flag: "store-dir", value: path(&s.StoreDir), def: "~/.local/share/agentmbx-relay",
+		{Key: "store_dir", Env: []string{"MBX_RELAY_DIR"}, flag: "store-dir", value: folder(&s.StoreDir), def: "~/.local/share/agentmbx-relay",
 			doc: "`folder` of the store"},
 		{Env: []string{"MBX_RELAY_KEY"}, value: text(&s.Key, "the output of agentmbx relay keygen, or the contents of relay.key", requoteKey), secret: true,
 			doc: "the relay's private key (default relay.key in the store's folder)"},

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -34,12 +35,25 @@ type value interface {
 
 // form describes how a value is written.
 type form struct {
-	expected   string // the accepted values, for errors and docs
-	zero       string // how the zero value is shown
-	noOptValue string // the value of a flag that is given without one
-	path       bool   // not trimmed before parsing: see input.Path
-	list       bool   // may be a YAML sequence
-	section    bool   // a YAML mapping, or JSON in a variable
+	expected   string   // the accepted values, for errors and docs
+	zero       string   // how the zero value is shown
+	noOptValue string   // the value of a flag that is given without one
+	path       bool     // not trimmed before parsing: see input.Path
+	list       bool     // may be a YAML sequence
+	section    bool     // a YAML mapping, or JSON in a variable
+	folder     bool     // a path that names a folder
+	words      []string // the usual values, for completion
+}
+
+// flagType returns how the shell completes the value.
+func (f form) flagType() cmdutil.Type {
+	switch {
+	case f.folder:
+		return cmdutil.Folder
+	case f.path:
+		return cmdutil.File
+	}
+	return cmdutil.Suggest(f.words...)
 }
 
 // errValue is a parse error that form.expected explains. The text of any other parse error
@@ -142,7 +156,7 @@ func choice(to *string, words ...string) field[string] {
 
 func proxyMode(to *string) value {
 	modes := choice(to, "xff", "cloudflare", "real-ip", "off")
-	return field[string]{to, form{expected: modes.form.expected, noOptValue: "xff"}, func(s string) (string, error) {
+	return field[string]{to, form{expected: modes.form.expected, noOptValue: "xff", words: []string{"xff", "cloudflare", "real-ip"}}, func(s string) (string, error) {
 		if isOff(s) {
 			return "", nil
 		}
@@ -152,6 +166,10 @@ func proxyMode(to *string) value {
 
 func path(to *string) value {
 	return field[string]{to, form{expected: "a path", path: true}, ParsePath}
+}
+
+func folder(to *string) value {
+	return field[string]{to, form{expected: "a path", path: true, folder: true}, ParsePath}
 }
 
 // optionalPath refuses words that look like an attempt to turn the setting off.

@@ -129,7 +129,7 @@ func (l folderLocation) openFile(ctx context.Context) (*sqlite.Store, error) {
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
-		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.StartCommand())
+		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.CreateCommand())
 	}
 	return st, errkind.FromStore(err)
 }

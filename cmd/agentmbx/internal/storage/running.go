@@ -92,7 +92,7 @@ func (l folderLocation) ExplainStopped(context.Context, bool) error {
 		return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 	}
 	if exists, err := sqlite.Exists(dir); err == nil && !exists {
-		return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; otherwise start one with: %s", api.ErrNotRunning, dir, config.ServiceHint(), l.s.StartCommand())
+		return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, config.ServiceHint(), l.s.CreateCommand())
 	}
 	return fmt.Errorf("%w: %s; start one with: %s", api.ErrNotRunning, dir, l.s.StartCommand())
 }
@@ -103,7 +103,7 @@ func (l databaseLocation) ExplainStopped(ctx context.Context, noStore bool) erro
 	}
 	if noStore {
 		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
-			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run " + l.s.StartCommand())
+			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay init, and then " + l.s.StartCommand())
 	}
 	return errors.New("no replica is running on this database; start one with: " + l.s.StartCommand())
 }

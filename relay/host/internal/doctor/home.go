@@ -31,7 +31,7 @@ func (c *checker) checkHome() bool {
 	dir := c.opts.Home
 	switch err := hostdir.Check(dir); {
 	case errors.Is(err, hostdir.ErrNoHome):
-		c.fail("home", dir+" does not exist", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
+		c.fail("home", dir+" does not exist", "run agentmbx join LINK or agentmbx init, or set MBX_HOME to the folder of an existing host")
 		return false
 	case err != nil && isPathError(err):
 		c.fail("home", oneLine(err), "run agentmbx as the user who owns the host's folder")
@@ -42,7 +42,7 @@ func (c *checker) checkHome() bool {
 	}
 	if _, err := os.Lstat(filepath.Join(dir, hostdir.ConfigFile)); errors.Is(err, os.ErrNotExist) {
 		if !c.hasHostData() {
-			c.fail("home", dir+" has no host", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
+			c.fail("home", dir+" has no host", "run agentmbx join LINK or agentmbx init, or set MBX_HOME to the folder of an existing host")
 			return false
 		}
 		c.fail("home", dir+" has no "+hostdir.ConfigFile, "restore it from a backup, or run agentmbx init --name NAME with this host's name, which keeps the existing keys and mail")

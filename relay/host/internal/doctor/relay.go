@@ -25,7 +25,7 @@ func (c *checker) checkRelay(t *hostdb.Tx) error {
 		return nil // config.json is unreadable, so the relay is unknown
 	}
 	if url == "" {
-		c.info("relay", "not set: mail is sent over the LAN only", "to use one: agentmbx relay set URL")
+		c.info("relay", "not set: mail is sent over the LAN only", "to use one: agentmbx join LINK, with an invite from its operator")
 		return nil
 	}
 	if _, err := relayclient.ParseURL(url); err != nil {

@@ -26,7 +26,7 @@ const (
 )
 
 // ErrNoHome is returned for a folder that does not contain a host.
-var ErrNoHome = errors.New("no host here: run agentmbx init, or set MBX_HOME")
+var ErrNoHome = errors.New("no host here: run agentmbx join LINK or agentmbx init, or set MBX_HOME")
 
 // Config is the content of config.json.
 type Config struct {

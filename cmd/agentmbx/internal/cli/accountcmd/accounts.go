@@ -30,7 +30,7 @@ name that you choose when you approve a login.`,
 
 // onIssuer returns the builder of a command that calls the issuer running in --dir.
 func onIssuer(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*devissuer.Client] {
-	dir := cmd.Flags().String("dir", "", "`folder` of the running issuer, as given to accounts dev")
+	dir := cmdutil.Folder.Flag(cmd, "dir", "", "`folder` of the running issuer, as given to accounts dev")
 	cmdutil.Require(cmd, "dir")
 	return cmdutil.Builder[*devissuer.Client]{Streams: e, Cmd: cmd, Open: func(_ context.Context, fn func(*devissuer.Client) error) error {
 		c, err := devissuer.Dial(*dir)
@@ -63,8 +63,8 @@ Check that the fingerprint this command prints matches the host's.`,
 		Example: `  agentmbx accounts approve WDJB-MJHT --dir ./issuer --account alice`,
 		Args:    cmdutil.NArgs(1, 1, "the login code"),
 	}
-	account := cmd.Flags().String("account", "dev", "`name` of the account to add the host to")
-	org := cmd.Flags().String("org", "", "`name` of the account's organisation (default: the account name)")
+	account := cmdutil.Word.Flag(cmd, "account", "dev", "`name` of the account to add the host to")
+	org := cmdutil.Word.Flag(cmd, "org", "", "`name` of the account's organisation (default: the account name)")
 	deny := cmd.Flags().Bool("deny", false, "deny the login")
 	cmd.MarkFlagsMutuallyExclusive("deny", "account")
 	cmd.MarkFlagsMutuallyExclusive("deny", "org")

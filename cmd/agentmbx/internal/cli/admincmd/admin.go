@@ -17,11 +17,12 @@ import (
 
 // addCommands adds the subcommands of "relay admin", grouped by task.
 func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
-	cmdutil.AddGroup(cmd, "health", "Check health:", newAdminOverview(e), newAdminConditions(e), newAdminStats(e), newAdminReplicas(e), newAdminProfile(e))
-	cmdutil.AddGroup(cmd, "history", "Find out what happened:", newAdminLog(e), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
+	cmdutil.AddGroup(cmd, "health", "Check health:", cmdutil.Annotate(newAdminOverview(e), connect.SuggestsCommands),
+		cmdutil.Annotate(newAdminConditions(e), connect.SuggestsCommands), newAdminStats(e), newAdminReplicas(e), cmdutil.Unlisted(newAdminProfile(e)))
+	cmdutil.AddGroup(cmd, "history", `Find out what happened (see also "relay log"):`, cmdutil.Unlisted(newAdminLog(e)), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
 	cmdutil.AddGroup(cmd, "mail", "Manage mail:", newAdminQueues(e), newAdminItems(e), newAdminQuarantine(e), newAdminQuotas(e))
 	cmdutil.AddGroup(cmd, "hosts", "Control which hosts have access:", newAdminEnrolments(e), newAdminInvites(e), newAdminDeny(e), newAdminAccounts(e), newAdminSenders(e))
-	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminTokens(e), newAdminToken(e))
+	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminTokens(e), cmdutil.Unlisted(newAdminToken(e)))
 	cmdutil.AddGroup(cmd, "maintain", "Back up and maintain:", newAdminBackups(e), newAdminDrills(e), newAdminJobs(e), newAdminMaintenance(e), newAdminMove(e))
 }
 
@@ -84,7 +85,7 @@ wherever the replicas run.`,
 func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { // visits only flags that were set
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
-			err = errkind.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
+			err = cmdutil.EmptyFlag(cmd, f.Name)
 		}
 	})
 	return err

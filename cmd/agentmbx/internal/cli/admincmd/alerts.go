@@ -46,8 +46,9 @@ sent again until you check the channel and run "resolve".`,
 
 func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.DeliveryFilter
-	cmd.Flags().StringVar(&f.State, "state", "", "list only deliveries in this `state`: "+strings.Join(store.DeliveryStates, ", "))
-	cmd.Flags().StringVar(&f.Channel, "channel", "", "list only deliveries to the channel with this exact `name`")
+	states := cmdutil.Choice(store.DeliveryStates...)
+	states.FlagVar(cmd, &f.State, "state", "", "list only deliveries in this `state`: "+strings.Join(store.DeliveryStates, ", "))
+	cmdutil.Word.FlagVar(cmd, &f.Channel, "channel", "", "list only deliveries to the channel with this exact `name`")
 	cmdutil.BindSince(cmd, "deliveries created, tried or ended", &f.Since)
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Delivery]{
@@ -117,7 +118,7 @@ keeps the changes made before it.`,
 		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
+	cmdutil.Choice(Resolutions...).FlagVar(cmd, &as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
 	cmdutil.Check(cmd, func([]string) error {
 		if !slices.Contains(Resolutions, as) {
 			return errkind.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))

@@ -34,7 +34,8 @@ required. They are served: approve or revoke each.`,
   agentmbx relay admin hosts pending --state rejected --json`,
 	}
 	var f admin.JoinFilter
-	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved, rejected or unreviewed")
+	states := cmdutil.Choice("pending", "approved", "rejected", "unreviewed")
+	states.FlagVar(cmd, &f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved, rejected or unreviewed")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		list := cmdutil.List[relay.JoinRequest]{

@@ -10,13 +10,12 @@ import (
 func newAdminBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "backups",
-		Short: "List, take, verify or download backups",
+		Short: "List or download backups",
 		Long: `List the backups in the backup folder and the bucket, newest first. Prefer
-"relay backups", which does the same.
+"relay backups", which does the same. "relay backup" takes one, and "relay verify" checks one.
 To restore one, stop the relay: see agentmbx relay restore -h.`,
-		Example: `  agentmbx relay admin backups --store-dir ./data
-  agentmbx relay admin backups run`,
-	}, newAdminBackupsRun(e), newAdminBackupsVerify(e), newAdminBackupsDownload(e))
+		Example: `  agentmbx relay admin backups --store-dir ./data`,
+	}, cmdutil.Unlisted(newAdminBackupsRun(e)), cmdutil.Unlisted(newAdminBackupsVerify(e)), newAdminBackupsDownload(e))
 	return backupcmd.BindList(e, cmd)
 }
 
@@ -33,8 +32,6 @@ does the same.`,
 
 func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
-
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
 		Long: `Check a backup in full. FILE is the name of a backup in the backup folder, an absolute
@@ -47,5 +44,6 @@ Prefer "relay verify", which makes the same checks and also works without a stor
   agentmbx relay admin backups verify /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(1, 1, "the name of a backup"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Backup)
 	return backupcmd.BindVerify(e, cmd, true)
 }

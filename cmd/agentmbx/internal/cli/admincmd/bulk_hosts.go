@@ -162,7 +162,7 @@ func bindPipedHosts(e cmdutil.Streams, cmd *cobra.Command) *hostList {
 
 // bindNotSeen adds --not-seen, which sets since to that long ago.
 func bindNotSeen(cmd *cobra.Command, since *time.Time, usage string) {
-	value := cmd.Flags().String("not-seen", "", usage)
+	value := cmdutil.Word.Flag(cmd, "not-seen", "", usage)
 	cmdutil.Check(cmd, func([]string) error {
 		if *value == "" {
 			return nil

@@ -39,8 +39,8 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.DenialFilter
 	var host string
 	cmd.Flags().BoolVar(&f.All, "over", false, "include expired denials")
-	cmd.Flags().StringVar(&host, "host", "", "only denials of this `host`")
-	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
+	cmdutil.Word.FlagVar(cmd, &host, "host", "", "only denials of this `host`")
+	cmdutil.Word.FlagVar(cmd, &f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		if host != "" {
 			h, err := finder(e, svc).FindToDeny(ctx, host)
@@ -83,8 +83,8 @@ host, prefer "agentmbx relay admin hosts block".`,
 	}
 	f := cmdutil.BindAction(cmd, true)
 	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to denied hosts (required)"
-	cmd.Flags().StringVar(&host, "host", "", "deny this `host`")
-	cmd.Flags().StringVar(&clientID, "client-id", "", "deny every host that uses this exact client `ID` (an account's credential)")
+	cmdutil.Word.FlagVar(cmd, &host, "host", "", "deny this `host`")
+	cmdutil.Word.FlagVar(cmd, &clientID, "client-id", "", "deny every host that uses this exact client `ID` (an account's credential)")
 	end := bindEndTime(cmd, "denial")
 	cmdutil.Check(cmd, func([]string) error {
 		if host == "" && clientID == "" {

@@ -36,6 +36,7 @@ Over TCP this requires the full token. The download is recorded in the relay log
 			return nil
 		},
 	}
+	cmdutil.Takes(cmd, cmdutil.Word, cmdutil.File)
 	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
 	var file string
 	cmdutil.Check(cmd, func(args []string) (err error) {

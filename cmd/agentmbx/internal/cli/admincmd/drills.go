@@ -27,12 +27,12 @@ func newAdminDrills(e cmdutil.Streams) *cobra.Command {
 	})
 	return listDrills(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "drills",
-		Short: "List or run drills (trial restores)",
+		Short: "List past drills (trial restores)",
 		Long: `List drills (trial restores), newest first: the backup that was tested, the result, the
-backup's age (RPO) and the time the restore took (RTO). --json includes every check.`,
-		Example: `  agentmbx relay admin drills --store-dir ./data
-  agentmbx relay admin drills run`,
-	}, list, newAdminDrillsRun(e)))
+backup's age (RPO) and the time the restore took (RTO). --json includes every check.
+"relay drill" runs one.`,
+		Example: `  agentmbx relay admin drills --store-dir ./data`,
+	}, list, cmdutil.Unlisted(newAdminDrillsRun(e))))
 }
 
 // drillEntry is a drill in the relay log.

@@ -44,8 +44,9 @@ A former name or key selects the host that had it.`,
 func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.EnrolmentFilter
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organisation or client ID contains this `text`")
-	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
-	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
+	cmdutil.Word.FlagVar(cmd, &f.Account, "account", "", "only hosts of this `account`")
+	states := cmdutil.Choice(admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
+	states.FlagVar(cmd, &f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
 	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
@@ -141,7 +142,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 // bindEndTime adds --for and --until, which set when a block or denial ends. Without them
 // the returned time stays zero.
 func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
-	length := cmd.Flags().String("for", "", "end the "+noun+" after this `duration`, such as 90m, 24h or 7d")
+	length := cmdutil.Word.Flag(cmd, "for", "", "end the "+noun+" after this `duration`, such as 90m, 24h or 7d")
 	until := cmd.Flags().String("until", "", "end the "+noun+" at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	end := new(time.Time)

@@ -66,8 +66,8 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 	}
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
-	uses := cmd.Flags().String("uses", "1", "`number` of hosts that may enrol with it")
-	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d, or a date")
+	uses := cmdutil.Word.Flag(cmd, "uses", "1", "`number` of hosts that may enrol with it")
+	expires := cmdutil.Word.Flag(cmd, "expires", "24h", "`duration` after which it expires, such as 30m or 7d, or a date")
 	link := cmd.Flags().Bool("link", false, "print the link, or with --link=false the token")
 	var a admin.CreateInviteAction
 	cmdutil.Check(cmd, func([]string) (err error) {

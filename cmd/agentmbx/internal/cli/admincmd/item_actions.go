@@ -93,7 +93,7 @@ result in a real run.
 ` + line + ` --sender desktop --reason "mail loop" --yes
   agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
 	}
-	sender := cmd.Flags().String("sender", "", action.verb+" all "+action.selects+" mail from this `host`")
+	sender := cmdutil.Word.Flag(cmd, "sender", "", action.verb+" all "+action.selects+" mail from this `host`")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("sender") {
 			return refArgs(cmd, args)

@@ -29,23 +29,26 @@ You can pipe the output of --json-lines into "items hold -".`,
 	})
 	return listItems(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   parent,
-		Short: "List, hold, release and discard items",
+		Short: "List and hold queued items",
 		Long: `List queued items with their target, sender, kind, size and time of acceptance. Bodies
-are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.`,
+are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.
+"quarantine" releases or discards held items.`,
 		Example: `  agentmbx relay admin items --target laptop
   agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "mail loop" --yes`,
-	}, list, newAdminItemsShow(e), newItemAction(e, parent, holdAction), newItemAction(e, parent, releaseAction), newItemAction(e, parent, discardAction)))
+	}, list, newAdminItemsShow(e), newItemAction(e, parent, holdAction),
+		cmdutil.Unlisted(newItemAction(e, parent, releaseAction)), cmdutil.Unlisted(newItemAction(e, parent, discardAction))))
 }
 
 func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var target, sender, olderThan string
 	var filter admin.ItemFilter
 	var found bool
-	cmd.Flags().StringVar(&target, "target", "", "only items for this `host`")
-	cmd.Flags().StringVar(&sender, "sender", "", "only items from this `host`")
-	cmd.Flags().StringVar(&filter.Kind, "kind", "", "only items of this `kind`: envelope, receipt or expired")
-	cmd.Flags().StringVar(&filter.ID, "id", "", "only items with this `ID`")
-	cmd.Flags().StringVar(&olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
+	cmdutil.Word.FlagVar(cmd, &target, "target", "", "only items for this `host`")
+	cmdutil.Word.FlagVar(cmd, &sender, "sender", "", "only items from this `host`")
+	kinds := cmdutil.Choice("envelope", "receipt", "expired")
+	kinds.FlagVar(cmd, &filter.Kind, "kind", "", "only items of this `kind`: envelope, receipt or expired")
+	cmdutil.ID.FlagVar(cmd, &filter.ID, "id", "", "only items with this `ID`")
+	cmdutil.Word.FlagVar(cmd, &olderThan, "older-than", "", "only items older than this `duration`, such as 24h or 7d")
 	cmdutil.Check(cmd, func([]string) error {
 		if olderThan == "" {
 			return nil

@@ -20,6 +20,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// jobName is the type of a job's name. The relay checks it, and may have jobs of another version.
+var jobName = cmdutil.Suggest(admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobBackupFile, admin.JobDrillFile,
+	admin.JobVerify, admin.JobCheckpoint, admin.JobDisk, admin.JobJWKS, admin.JobDeny, admin.JobAlerts, admin.JobEvidence, admin.JobPurge)
+
 func newAdminJobs(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:   "jobs",
@@ -64,6 +68,7 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
   agentmbx relay admin jobs run sweep --confirm --dry-run`,
 		Args: cmdutil.NArgs(1, 1, "the name of a job"),
 	}
+	cmdutil.Takes(cmd, jobName)
 	confirm := cmd.Flags().Bool("confirm", false, "run the job even if a safety check is holding it")
 	dryRun := cmdutil.DryRunFlag(cmd)
 	cmdutil.Check(cmd, func(args []string) error {
@@ -115,6 +120,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
   agentmbx relay admin jobs runs --since 12h --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
+	cmdutil.Takes(cmd, jobName)
 	var since time.Time
 	cmdutil.BindSince(cmd, "runs", &since)
 	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.API, args []string) (cmdutil.Pager, error) {

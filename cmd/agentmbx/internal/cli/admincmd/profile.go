@@ -41,6 +41,7 @@ contain function names but no mail. An existing file is never overwritten.`,
 			return cmdutil.NArgs(2, 2, "KIND or FILE")(cmd, args)
 		},
 	}
+	cmdutil.Takes(cmd, cmdutil.Suggest(api.ProfileKinds...), cmdutil.File)
 	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().IntVar(&seconds, "seconds", seconds, "`number` of seconds to record a cpu or trace profile")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -39,9 +39,9 @@ different item. "dismiss" removes them from the list.`,
 func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.QuarantineFilter
 	var target, sender string
-	cmd.Flags().StringVar(&f.Kind, "kind", "", "only entries of this `kind`: held or refused")
-	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
-	cmd.Flags().StringVar(&sender, "sender", "", "only entries from this `host`")
+	cmdutil.Choice("held", "refused").FlagVar(cmd, &f.Kind, "kind", "", "only entries of this `kind`: held or refused")
+	cmdutil.Word.FlagVar(cmd, &target, "target", "", "only held items for this `host`")
+	cmdutil.Word.FlagVar(cmd, &sender, "sender", "", "only entries from this `host`")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err

@@ -34,9 +34,10 @@ queue, so it may be older than that.`,
 func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.QueueFilter
 	var sender string
-	cmd.Flags().StringVar((*string)(&f.Sort), "sort", string(store.ByDepth), "sort `order`: depth (most items), oldest, or bytes (most MiB; omits queues below 1 MiB)")
+	orders := cmdutil.Choice(string(store.ByDepth), string(store.ByOldest), string(store.ByBytes))
+	orders.FlagVar(cmd, (*string)(&f.Sort), "sort", string(store.ByDepth), "sort `order`: depth (most items), oldest, or bytes (most MiB; omits queues below 1 MiB)")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only queues whose host name, fingerprint or account contains this `text`")
-	cmd.Flags().StringVar(&sender, "sender", "", "only queues with mail from this `host`, sorted by key")
+	cmdutil.Word.FlagVar(cmd, &sender, "sender", "", "only queues with mail from this `host`, sorted by key")
 	cmd.MarkFlagsMutuallyExclusive("sort", "sender")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {

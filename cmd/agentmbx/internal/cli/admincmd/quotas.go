@@ -57,7 +57,7 @@ func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.API, args []
 
 // bindQuotaSubject adds --account, and checks that it is not combined with HOST.
 func bindQuotaSubject(cmd *cobra.Command, required bool) (account *string) {
-	account = cmd.Flags().String("account", "", "select this `account` instead of a host")
+	account = cmdutil.Word.Flag(cmd, "account", "", "select this `account` instead of a host")
 	cmdutil.Check(cmd, func(args []string) error {
 		hasBoth := len(args) > 0 && *account != ""
 		isMissing := required && len(args) == 0 && *account == ""
@@ -115,8 +115,8 @@ must fit both the host's quota and its account's.`,
 		Example: `  agentmbx relay admin quotas set laptop --items 50000 --bytes 200MiB --reason "away for a month" --yes
   agentmbx relay admin quotas set --account acme --bytes 1GB --reason "paid plan" --dry-run`,
 	}
-	cmd.Flags().StringVar(&items, "items", "", "the maximum `number` of queued items")
-	cmd.Flags().StringVar(&size, "bytes", "", "the maximum `size` of the queued items, such as 200MB")
+	cmdutil.Word.FlagVar(cmd, &items, "items", "", "the maximum `number` of queued items")
+	cmdutil.Word.FlagVar(cmd, &size, "bytes", "", "the maximum `size` of the queued items, such as 200MB")
 	return changeQuota(e, cmd, true, func() (q relay.Quota, err error) {
 		if items == "" && size == "" {
 			return q, errkind.Usage(errors.New("no limit was given: add --items, --bytes or both"))

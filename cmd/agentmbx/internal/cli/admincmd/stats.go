@@ -31,7 +31,7 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
 		Args: cmdutil.NoArgs,
 	}
 	cmd.Flags().StringVar(&since, "since", "24h", "start `time`: an age such as 24h or 30d, a date, or an RFC 3339 timestamp")
-	cmd.Flags().StringVar(&step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: depends on --since)")
+	cmdutil.Word.FlagVar(cmd, &step, "step", "", "the `duration` of a row, such as 5m, 1h or 1d (default: depends on --since)")
 	var f admin.StatsFilter
 	cmdutil.Check(cmd, func([]string) (err error) {
 		f, err = statsFilter(since, step, time.Now())

@@ -34,6 +34,7 @@ you can revoke them without a restart.`,
   agentmbx relay admin queues --url https://relay.example:7375 --token-file ~/admin.token`,
 		Args: cmdutil.NArgs(1, 1, "a file for the token"),
 	}
+	cmdutil.Takes(cmd, cmdutil.File)
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := cmdutil.CheckOutputFile(args[0], "name a file for the new token"); err != nil {

@@ -69,8 +69,8 @@ including the creation of further tokens.`,
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	var a admin.CreateTokenAction
 	readOnly := cmd.Flags().Bool("read-only", false, "allow no changes and no backup downloads")
-	expires := cmd.Flags().String("expires", "90d", "`duration` after which it expires, or a date, or never")
-	file := cmd.Flags().String("out", "", "new `file` for the token, instead of standard output")
+	expires := cmdutil.Word.Flag(cmd, "expires", "90d", "`duration` after which it expires, or a date, or never")
+	file := cmdutil.File.Flag(cmd, "out", "", "new `file` for the token, instead of standard output")
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		a, err = workflow.ParseToken(args[0], *expires, time.Now())
 		a.Action, a.ReadOnly, a.DryRun = f.Action(), *readOnly, f.DryRun

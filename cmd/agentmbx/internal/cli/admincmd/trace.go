@@ -43,9 +43,10 @@ The relay remembers a message for the retention plus 7 days, and about the last
   agentmbx relay admin trace --sender desktop --target laptop --since 12h`,
 		Args: cmdutil.NArgs(0, 1, "ID"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	var f admin.MessageFilter
-	cmd.Flags().StringVar(&f.Sender, "sender", "", "only messages from this `host`")
-	cmd.Flags().StringVar(&f.Target, "target", "", "only messages to this `host`")
+	cmdutil.Word.FlagVar(cmd, &f.Sender, "sender", "", "only messages from this `host`")
+	cmdutil.Word.FlagVar(cmd, &f.Target, "target", "", "only messages to this `host`")
 	cmdutil.BindPeriod(cmd, "messages pushed", &f.Since, &f.Until)
 	listing := cmdutil.BindListing(cmd, "after")
 	cmdutil.Check(cmd, func(args []string) error {
@@ -134,9 +135,10 @@ too many, the senders with the most entries lose their oldest. Counts are saved 
 func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.RejectionFilter
 	var sender, target string
-	cmd.Flags().StringVar(&sender, "sender", "", "only pushes from this `host`")
-	cmd.Flags().StringVar(&target, "target", "", "only pushes to this `host`")
-	cmd.Flags().StringVar(&f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
+	cmdutil.Word.FlagVar(cmd, &sender, "sender", "", "only pushes from this `host`")
+	cmdutil.Word.FlagVar(cmd, &target, "target", "", "only pushes to this `host`")
+	kinds := cmdutil.Choice(relay.RefusedReasons...)
+	kinds.FlagVar(cmd, &f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
 	cmdutil.BindSince(cmd, "entries with a rejection", &f.Since)
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {
 		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -63,10 +64,19 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, target *conne
 		t := o.forService(d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
 		t.Context, t.Contexts = target.Context(), tuiContexts()
-		t.StartCommand = func(dir string) string { return config.Settings{StoreDir: dir}.StartCommand() }
+		t.StartCommand = startCommand
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)
 	})
+}
+
+// startCommand returns the command that starts the relay in dir, or sets one up.
+func startCommand(dir string) string {
+	s := config.Settings{StoreDir: dir}
+	if exists, err := sqlite.Exists(dir); err == nil && !exists {
+		return s.CreateCommand()
+	}
+	return s.StartCommand()
 }
 
 // tuiContexts returns the relays that :ctx lists. An invalid contexts file does not concern a

@@ -56,6 +56,7 @@ or pruned.`,
   agentmbx relay backup /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
+	cmdutil.Takes(cmd, cmdutil.File)
 	return BindBackup(e, cmd)
 }
 

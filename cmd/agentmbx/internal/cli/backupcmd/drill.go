@@ -54,9 +54,9 @@ fails. For a remote relay, FILE is the name of one of its backups or a path on i
 // BindDrill completes a command that runs a drill.
 func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var identity string
-	cmd.Annotations = map[string]string{cmdutil.AcceptsBucket: "yes"}
+	cmdutil.Takes(cmd, cmdutil.Backup)
 	target := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
+	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}

@@ -18,8 +18,6 @@ import (
 func NewRestore(e cmdutil.Streams) *cobra.Command {
 	var o storage.RestoreOptions
 	cmd := &cobra.Command{
-		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
-
 		Use:   "restore FILE",
 		Short: "Restore a stopped relay's store from a backup",
 		Long: `Replace the store with the backup in FILE. Stop the relay first. FILE may be an s3://
@@ -56,11 +54,12 @@ of the replaced store.`,
   agentmbx relay restore s3://BUCKET/PREFIX/OLD_FINGERPRINT --store-dir ./data --key-lost`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Backup)
 	r := config.Bind(cmd, "store-dir")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "restore even if the current store is damaged or may be in use")
 	cmd.Flags().BoolVar(&o.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
-	cmd.Flags().StringVar(&o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
+	cmdutil.File.FlagVar(cmd, &o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		file, err := resolveBackupArg(s, args[0])

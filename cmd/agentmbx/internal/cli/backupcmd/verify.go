@@ -31,8 +31,6 @@ import (
 
 func NewVerify(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
-
 		Use:   "verify FILE",
 		Short: "Check that a backup is complete and undamaged",
 		Long: `Check that a backup is complete, belongs to this relay, is internally consistent and
@@ -53,6 +51,7 @@ without its identity, and 1 if an error kept it from being checked.`,
   agentmbx relay verify backups/relay-20261130T031700Z-000017.db.age --identity key.txt`,
 		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Backup)
 	return BindVerify(e, cmd, false)
 }
 
@@ -61,7 +60,7 @@ without its identity, and 1 if an error kept it from being checked.`,
 func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Command {
 	var identity string
 	target := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
+	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		path, err := resolveBackupArg(s, args[0])

@@ -44,9 +44,9 @@ type Target struct {
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	t := &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
 	t.readSettings = sync.OnceValues(t.Settings.ReadForClient)
-	cmd.Flags().StringVar(&t.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
-	cmd.Flags().StringVar(&t.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
-	cmd.Flags().StringVar(&t.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
+	cmdutil.Word.FlagVar(cmd, &t.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
+	cmdutil.File.FlagVar(cmd, &t.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
+	cmdutil.File.FlagVar(cmd, &t.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
 	return t
 }
 

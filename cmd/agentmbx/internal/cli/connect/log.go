@@ -28,10 +28,11 @@ func logOp(ctx context.Context, svc admin.API, op string) (string, error) {
 func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing) *cobra.Command {
 	target, flags := Bind(cmd), cmd.Flags()
 	var f admin.LogFilter
-	flags.StringVar(&f.Op, "op", "", "only entries of this `kind`, such as backup, hold or revoke")
+	ops := cmdutil.Suggest(relay.LogOps()...).Unparsed()
+	ops.FlagVar(cmd, &f.Op, "op", "", "only entries of this `kind`, such as backup, hold or revoke")
 	flags.StringVar(&f.Text, "text", "", "only entries whose kind or JSON contains this `text`")
-	flags.StringVar(&f.Actor, "actor", "", "only entries by this `name` or address; token:NAME matches only a verified token")
-	flags.StringVar(&f.Host, "host", "", "only entries about this `host`, under any of its names and keys")
+	cmdutil.Word.FlagVar(cmd, &f.Actor, "actor", "", "only entries by this `name` or address; token:NAME matches only a verified token")
+	cmdutil.Word.FlagVar(cmd, &f.Host, "host", "", "only entries about this `host`, under any of its names and keys")
 	cmdutil.BindPeriod(cmd, "entries", &f.Since, &f.Until)
 	follow := flags.BoolP("follow", "f", false, "print new entries until interrupted")
 	cmd.MarkFlagsMutuallyExclusive("follow", "until")

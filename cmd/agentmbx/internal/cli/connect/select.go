@@ -20,6 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// SuggestsCommands is the annotation of a command whose output names other commands to run.
+const SuggestsCommands = "suggests-commands"
+
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
 // those under except. Before such a command runs, the selected relay is written into its
 // flags. One without --url is refused if that relay is remote, so no command can ignore the
@@ -34,7 +37,7 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	if cmd.Flags().Lookup("store-dir") == nil {
 		return
 	}
-	cmd.Flags().String("context", "", "`name` of the relay's context, instead of the current one (or set "+config.EnvContext+")")
+	cmdutil.Word.Flag(cmd, "context", "", "`name` of the relay's context, instead of the current one (or set "+config.EnvContext+")")
 	run := cmd.RunE
 	cmd.RunE = func(called *cobra.Command, args []string) error {
 		named := cmd.Flags().Changed("context")
@@ -43,7 +46,7 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 				return run(called, args)
 			}
 			err := api.ExplainOutcome(run(called, args))
-			suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || errkind.Of(err) == errkind.KindUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
+			suggestsCommands := cmdutil.HasAnnotation(cmd, SuggestsCommands) || errkind.Of(err) == errkind.KindUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
 			name := flagValue(cmd, "context")
 			if named && name != "" && suggestsCommands {
 				PrintNote(cmd, "add --context "+name+" to any suggested command")

@@ -37,7 +37,7 @@ type outboxFlags struct{ file string }
 
 func bindOutbox(cmd *cobra.Command) *outboxFlags {
 	f := &outboxFlags{}
-	cmd.Flags().StringVar(&f.file, "file", "", "SQLite outbox `file`; overrides IBEX_RELAY_SOURCE")
+	cmdutil.File.FlagVar(cmd, &f.file, "file", "", "SQLite outbox `file`; overrides IBEX_RELAY_SOURCE")
 	return f
 }
 

@@ -207,6 +207,7 @@ newer version or was deleted.`,
 		Example: `  agentmbx evidence session touch s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --version 2`,
 		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Text)
 	org := bindOrg(cmd)
 	version := cmd.Flags().Int64("version", 1, "the session's version `number`, starting at 1")
 	return onProducer(cmd).Run(func(ctx context.Context, p evidence.Producer, args []string) error {
@@ -223,6 +224,7 @@ relay next processes an event of this session, the sink also hides the ones it a
 		Example: `  agentmbx evidence session delete s-1 --org 0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001 --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Text)
 	org := bindOrg(cmd)
 	f := &cmdutil.ActionFlags{NoDryRun: true}
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
@@ -241,7 +243,7 @@ func onProducer(cmd *cobra.Command) cmdutil.Builder[evidence.Producer] {
 
 // bindOrg adds the required flag --org to a command.
 func bindOrg(cmd *cobra.Command) *uuid.UUID {
-	text := cmd.Flags().String("org", "", "`UUID` of the organisation")
+	text := cmdutil.Word.Flag(cmd, "org", "", "`UUID` of the organisation")
 	cmdutil.Require(cmd, "org")
 	id := new(uuid.UUID)
 	cmdutil.Check(cmd, func([]string) (err error) {

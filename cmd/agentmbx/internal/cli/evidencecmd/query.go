@@ -28,8 +28,8 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 	}
 	var f sink.Filter
 	var file, org, since, until string
-	cmd.Flags().StringVar(&file, "file", "", "SQLite sink `file`; overrides IBEX_RELAY_SQLITE_PATH")
-	cmd.Flags().StringVar(&org, "org", "", "only events of the organisation with this `UUID`")
+	cmdutil.File.FlagVar(cmd, &file, "file", "", "SQLite sink `file`; overrides IBEX_RELAY_SQLITE_PATH")
+	cmdutil.Word.FlagVar(cmd, &org, "org", "", "only events of the organisation with this `UUID`")
 	cmd.Flags().StringVar(&f.Type, "type", "", "only events of this `type`, or with a prefix that ends in a dot, such as relay.")
 	cmd.Flags().StringVar(&f.Aggregate, "aggregate", "", "only events with this aggregate `id`")
 	cmd.Flags().StringVar(&f.Session, "session", "", "only events of the session with this `id`")

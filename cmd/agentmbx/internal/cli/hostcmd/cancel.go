@@ -40,8 +40,9 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
   agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB`,
 		Args: cobra.ArbitraryArgs,
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	f := &cmdutil.ActionFlags{}
-	to := cmd.Flags().String("to", "", "only mail for this host, or for this `address` as given to send")
+	to := cmdutil.Word.Flag(cmd, "to", "", "only mail for this host, or for this `address` as given to send")
 	all := cmd.Flags().Bool("all", false, "all waiting mail of every mailbox")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")

@@ -36,7 +36,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 	at := bindHome(cmd)
 	f := cmd.Flags()
 	f.StringVar(&port, "lan-port", strconv.Itoa(lan.DefaultPort), "TCP `port` to listen on for LAN peers, 0 for any free port")
-	f.StringVar(&bind, "lan-bind", "0.0.0.0", "`address` to listen on for LAN peers")
+	cmdutil.Word.FlagVar(cmd, &bind, "lan-bind", "0.0.0.0", "`address` to listen on for LAN peers")
 	f.BoolVar(&noLAN, "no-lan", false, "disable the LAN and use only the relay")
 	f.BoolVar(&once, "once", false, "send and receive once, then exit")
 	asJSON := f.Bool("json", false, "with --once, print JSON")

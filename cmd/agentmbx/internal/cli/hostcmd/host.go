@@ -28,7 +28,7 @@ type homeFlag struct {
 // bindHome adds the --home flag to cmd.
 func bindHome(cmd *cobra.Command) *homeFlag {
 	f := &homeFlag{cmd: cmd}
-	cmd.Flags().StringVar(&f.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
+	cmdutil.Folder.FlagVar(cmd, &f.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
 	return f
 }
 

@@ -37,7 +37,7 @@ The default name is one of those; any other name gets a warning.`,
   agentmbx init --name laptop --home /srv/agentmbx`,
 	}
 	at := bindHome(cmd)
-	name := cmd.Flags().String("name", "", "`name` of the host (default this machine's hostname, in lower case)")
+	name := cmdutil.Word.Flag(cmd, "name", "", "`name` of the host (default this machine's hostname, in lower case)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := at.hostOptions()

@@ -61,9 +61,10 @@ of the process list. Line breaks and text around a link are ignored.`,
   agentmbx join studio.local:7373 ABCD-EFGH-JKMN --addr 192.168.1.9:7373`,
 		Args: cobra.ArbitraryArgs, // a wrapped link has several parts
 	}
+	cmdutil.Takes(cmd, cmdutil.Text)
 	home, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
-	own := cmd.Flags().String("addr", "", "`address` at which the other host can reach this one on the LAN")
-	name := cmd.Flags().String("name", "", "`name` of the host, if a link creates it (default this machine's hostname)")
+	own := cmdutil.Word.Flag(cmd, "addr", "", "`address` at which the other host can reach this one on the LAN")
+	name := cmdutil.Word.Flag(cmd, "name", "", "`name` of the host, if a link creates it (default this machine's hostname)")
 	timeout := cmd.Flags().Duration("timeout", 0, "stop waiting for approval after this long, with exit code 3 (default no limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, text := cmd.Context(), strings.Join(args, " ")

@@ -47,7 +47,7 @@ the issuer, and warns if it cannot.`,
   agentmbx login --base-url https://example.com/api/auth
   agentmbx relay set`,
 	}
-	base := cmd.Flags().String("base-url", "", "`URL` of the issuer, including any base path")
+	base := cmdutil.Word.Flag(cmd, "base-url", "", "`URL` of the issuer, including any base path")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmdutil.Require(cmd, "base-url")
 	cmdutil.Check(cmd, func([]string) (err error) {

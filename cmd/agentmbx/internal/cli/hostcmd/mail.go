@@ -41,13 +41,14 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
   agentmbx inbox reviewer --wait --timeout 10m`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
+	cmdutil.Takes(cmd, cmdutil.Mailbox)
 	f := cmd.Flags()
 	f.BoolVar(&all, "all", false, "include acked messages")
-	f.StringVar(&after, "after", "", "start after the message with this `id`")
+	cmdutil.ID.FlagVar(cmd, &after, "after", "", "start after the message with this `id`")
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list")
 	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
 	f.BoolVar(&wait, "wait", false, "wait until there is a message to list")
-	f.StringVar(&timeoutText, "timeout", "", "with --wait, give up after this `duration`, such as 30s (default no limit)")
+	cmdutil.Word.FlagVar(cmd, &timeoutText, "timeout", "", "with --wait, give up after this `duration`, such as 30s (default no limit)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmdutil.Check(cmd, func([]string) (err error) {
 		if !f.Changed("timeout") {
@@ -129,6 +130,7 @@ func NewRead(e cmdutil.Streams) *cobra.Command {
   agentmbx read 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	mailbox := mailboxFlag(cmd)
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		box, err := resolveMailbox(ctx, h, args[0], *mailbox)
@@ -159,6 +161,7 @@ A message can be acked only once: a second ack changes nothing.`,
   agentmbx ack 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --did merged --note "thanks"`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	mailbox := mailboxFlag(cmd)
 	note := cmd.Flags().String("note", "", "a note for the sender, up to 500 characters")
 	did := cmd.Flags().String("did", "", "summary of what you did, up to 200 characters")
@@ -177,7 +180,7 @@ A message can be acked only once: a second ack changes nothing.`,
 }
 
 func mailboxFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("mailbox", "", "the `mailbox` to use (default owner, else the only one that has the message)")
+	return cmdutil.Mailbox.Flag(cmd, "mailbox", "", "the `mailbox` to use (default owner, else the only one that has the message)")
 }
 
 // resolveMailbox returns mailbox if it is set, or else the mailbox that holds message id.

@@ -91,7 +91,8 @@ mailbox again.`,
   agentmbx mailbox remove reviwer --move-to reviewer`,
 		Args: cmdutil.NArgs(1, 1, "the name of a mailbox"),
 	}
-	moveTo := cmd.Flags().String("move-to", "", "move its messages to this `mailbox`")
+	cmdutil.Takes(cmd, cmdutil.Mailbox)
+	moveTo := cmdutil.Mailbox.Flag(cmd, "move-to", "", "move its messages to this `mailbox`")
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		n, err := h.RemoveMailbox(ctx, args[0], *moveTo)
 		switch {

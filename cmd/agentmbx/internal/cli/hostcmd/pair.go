@@ -72,7 +72,7 @@ or --invite, standard output has only the link.`,
 	cmd.Flags().BoolVar(&c.relayOnly, "relay", false, "create only a link")
 	cmd.Flags().BoolVar(&c.lanOnly, "lan", false, "create only a token")
 	cmd.Flags().BoolVar(&c.cancel, "cancel", false, "make all unused links and tokens invalid")
-	invite := cmd.Flags().String("invite", "", "add the operator's invite, a link or `token`, to the link; - reads it from standard input")
+	invite := cmdutil.Word.Flag(cmd, "invite", "", "add the operator's invite, a link or `token`, to the link; - reads it from standard input")
 	cmdutil.Check(cmd, func([]string) (err error) {
 		hasInvite := cmd.Flags().Changed("invite")
 		c.relayOnly = c.relayOnly || hasInvite

@@ -48,8 +48,8 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 			return cmdutil.NArgs(0, 1, "")(cmd, args)
 		},
 	}
-	key := cmd.Flags().String("key", "", "`fingerprint` of the relay's key, or the key itself")
-	token := cmd.Flags().String("invite", "", "invite `token` or link to enrol with, or - to read it from standard input")
+	key := cmdutil.Word.Flag(cmd, "key", "", "`fingerprint` of the relay's key, or the key itself")
+	token := cmdutil.Word.Flag(cmd, "invite", "", "invite `token` or link to enrol with, or - to read it from standard input")
 	var url string
 	var invite wire.Link
 	cmdutil.Check(cmd, func(args []string) (err error) {

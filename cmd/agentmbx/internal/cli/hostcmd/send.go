@@ -36,11 +36,12 @@ has the name, the sending mailbox gets an alert.`,
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --needs-reply`,
 		Args: cmdutil.NArgs(1, -1, "a recipient"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Mailbox)
 	f := cmd.Flags()
 	f.StringVar(&d.Subject, "subject", "", "subject, up to 200 characters")
-	f.StringVar(&d.From, "from", "owner", "`mailbox` on this host to send from")
-	f.StringVar(&d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
-	f.StringVar(&d.ReplyTo, "reply-to", "", "`id` of the message to reply to")
+	cmdutil.Mailbox.FlagVar(cmd, &d.From, "from", "owner", "`mailbox` on this host to send from")
+	cmdutil.ID.FlagVar(cmd, &d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
+	cmdutil.ID.FlagVar(cmd, &d.ReplyTo, "reply-to", "", "`id` of the message to reply to")
 	cmdutil.Require(cmd, "subject")
 	return sendCommand(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, args []string) (host.Sent, error) {
 		d.To = args
@@ -61,6 +62,7 @@ The message is marked as read. It stays in the inbox until you ack it.`,
   go test ./... | agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	cmd.Flags().StringVar(&d.Subject, "subject", "", `subject, up to 200 characters (default "Re: " and the message's subject)`)
 	mailbox := mailboxFlag(cmd)
 	return sendCommand(e, cmd, &d, "reply", func(ctx context.Context, h *host.Host, args []string) (host.Sent, error) {
@@ -77,8 +79,8 @@ The message is marked as read. It stays in the inbox until you ack it.`,
 func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind string, send func(context.Context, *host.Host, []string) (host.Sent, error)) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&d.Body, "body", "", "message body")
-	bodyFile := f.String("body-file", "", "`file` with the body, - for standard input")
-	f.StringVar(&d.Kind, "kind", kind, "one of "+strings.Join(MailKinds, ", "))
+	bodyFile := cmdutil.File.Flag(cmd, "body-file", "", "`file` with the body, - for standard input")
+	cmdutil.Choice(MailKinds...).FlagVar(cmd, &d.Kind, "kind", kind, "one of "+strings.Join(MailKinds, ", "))
 	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for a reply")
 	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")

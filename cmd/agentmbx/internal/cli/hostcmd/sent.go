@@ -38,6 +38,7 @@ nobody has read the message yet. Check the name for a typing mistake.`,
   agentmbx sent 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of messages to list, newest first")
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		if len(args) == 1 {

@@ -78,6 +78,7 @@ the key has changed.`,
 			return nil
 		},
 	}
+	cmdutil.Takes(cmd, cmdutil.File, cmdutil.Word)
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to poll; 0 checks once")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -157,12 +158,12 @@ For a high-availability cluster, name its proxy service, such as "Postgres HA".`
   (umask 077; agentmbx relay keygen --age > backup.key)
   agentmbx railway vars --bucket backups --public-url https://relay.example --cloudflare --shell | sh`,
 	}
-	cmd.Flags().StringVar(&o.PublicURL, "public-url", "", "the relay's `URL`, if it has a custom domain")
+	cmdutil.Word.FlagVar(cmd, &o.PublicURL, "public-url", "", "the relay's `URL`, if it has a custom domain")
 	cmd.Flags().BoolVar(&o.Cloudflare, "cloudflare", false, `Cloudflare proxies the domain; its SSL/TLS mode must be "Full"`)
-	cmd.Flags().StringVar(&o.KeyFile, "key", relay.KeyFile, "`file` with the relay's private key, for --shell")
-	cmd.Flags().StringVar(&o.Bucket, "bucket", "", "`name` of the project's bucket for backups")
-	cmd.Flags().StringVar(&o.Database, "database", "", "`name` of the project's PostgreSQL service")
-	cmd.Flags().StringVar(&o.IdentityFile, "identity", "backup.key", "`file` with the age identity, for --bucket")
+	cmdutil.File.FlagVar(cmd, &o.KeyFile, "key", relay.KeyFile, "`file` with the relay's private key, for --shell")
+	cmdutil.Word.FlagVar(cmd, &o.Bucket, "bucket", "", "`name` of the project's bucket for backups")
+	cmdutil.Word.FlagVar(cmd, &o.Database, "database", "", "`name` of the project's PostgreSQL service")
+	cmdutil.File.FlagVar(cmd, &o.IdentityFile, "identity", "backup.key", "`file` with the age identity, for --bucket")
 	cmd.Flags().BoolVar(&shell, "shell", false, "print the command that sets them, for sh")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")

@@ -45,10 +45,10 @@ limited.`,
   agentmbx bench --rate 500 --batch 10 --duration 30s --json`,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.URL, "url", load.DefaultURL, "the relay's `URL`")
+	cmdutil.Word.FlagVar(cmd, &f.URL, "url", load.DefaultURL, "the relay's `URL`")
 	flags.IntVar(&f.Senders, "senders", 4, "number of hosts that push, one request at a time each")
 	flags.IntVar(&f.Targets, "targets", 4, "number of hosts that pull and acknowledge")
-	flags.IntVar(&f.Size, "size", 840, "`bytes` of text per item; 840 makes a sealed item of about 3 KiB")
+	cmdutil.SizeFlag(cmd, &f.Size, "size", 840, "`bytes` of text per item; 840 makes a sealed item of about 3 KiB")
 	flags.DurationVar(&f.Duration, "duration", 10*time.Second, "how long to push, after the warm-up: 1s to 24h")
 	flags.DurationVar(&f.Warmup, "warmup", 0, "length of an initial load that is verified but not measured")
 	flags.Int64Var(&f.Items, "items", 0, "total items to push; there is no time limit unless you set --duration")

@@ -71,10 +71,10 @@ it with "relay context list --health".`,
 		Args: cmdutil.NArgs(1, 1, "a name for the context"),
 	}
 	var c config.Context
-	cmd.Flags().StringVar(&c.URL, "url", "", "admin API `URL` of a remote relay")
-	cmd.Flags().StringVar(&c.TokenFile, "token-file", "", "`file` with the admin token")
-	cmd.Flags().StringVar(&c.CAFile, "ca-file", "", "PEM `file` of a private CA to trust instead of the system's")
-	cmd.Flags().StringVar(&c.StoreDir, "store-dir", "", "`folder` of a store on this machine")
+	cmdutil.Word.FlagVar(cmd, &c.URL, "url", "", "admin API `URL` of a remote relay")
+	cmdutil.File.FlagVar(cmd, &c.TokenFile, "token-file", "", "`file` with the admin token")
+	cmdutil.File.FlagVar(cmd, &c.CAFile, "ca-file", "", "PEM `file` of a private CA to trust instead of the system's")
+	cmdutil.Folder.FlagVar(cmd, &c.StoreDir, "store-dir", "", "`folder` of a store on this machine")
 	return changeContexts(e, cmd, func(all *config.Contexts, name string, f *cmdutil.ActionFlags) (_ string, err error) {
 		c.Name = name
 		for _, path := range []*string{&c.TokenFile, &c.CAFile, &c.StoreDir} {

@@ -34,7 +34,8 @@ the error names its table and row, and nothing is left behind.`,
   agentmbx relay import /data/relay.db --key /data/relay.key --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "the relay.db to import"),
 	}
-	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the old relay's private key")
+	cmdutil.Takes(cmd, cmdutil.File)
+	cmdutil.File.FlagVar(cmd, &o.KeyFile, "key", "", "`file` with the old relay's private key")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "import even if the old relay was active in the last 90 seconds")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be imported without changing anything")
 	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, args []string) (_ *cmdutil.Result, err error) {

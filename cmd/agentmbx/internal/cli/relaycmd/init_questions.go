@@ -46,11 +46,11 @@ func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 	q := &questions{e: e, cmd: cmd, given: answers{}, reader: config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url")}
 	for _, b := range bucketQuestions {
 		if b.flag != "" {
-			cmd.Flags().String(b.flag, "", b.usage)
+			cmdutil.Word.Flag(cmd, b.flag, "", b.usage)
 		}
 	}
-	cmd.Flags().StringVar(&q.alertType, "alert", "", "`name` of the service that gets alerts: slack, discord, ntfy or webhook")
-	cmd.Flags().StringVar(&q.alertURLFile, "alert-url-file", "", "`file` with the alert channel's URL, which is a secret")
+	cmdutil.Word.FlagVar(cmd, &q.alertType, "alert", "", "`name` of the service that gets alerts: slack, discord, ntfy or webhook")
+	cmdutil.File.FlagVar(cmd, &q.alertURLFile, "alert-url-file", "", "`file` with the alert channel's URL, which is a secret")
 	return q
 }
 

@@ -42,7 +42,8 @@ minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed ma
   agentmbx relay migrate --to postgres --store-dir ./data
   agentmbx relay migrate --to sqlite --store-dir ./data`,
 	}
-	cmd.Flags().StringVar(&o.To, "to", "", "the `backend` to move to: postgres or sqlite")
+	backends := cmdutil.Choice("postgres", "postgresql", "sqlite")
+	backends.FlagVar(cmd, &o.To, "to", "", "the `backend` to move to: postgres or sqlite")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "copy and compare the store, then discard the copy")
 	reader := config.Bind(cmd, "store-dir")
 	o.CheckStart = func(s config.Settings, v store.Reader) ([]string, error) { return daemon.CheckMigrated(reader, s, v) }

@@ -44,8 +44,8 @@ The next start takes a new backup.`,
 		Example: `  agentmbx relay rekey --store-dir ./data --dry-run
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
-	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
-	confirm := cmd.Flags().String("confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
+	cmdutil.File.FlagVar(cmd, &o.KeyFile, "key", "", "`file` with the new key")
+	confirm := cmdutil.Word.Flag(cmd, "confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	dryRun := cmdutil.DryRunFlag(cmd)
 	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {

@@ -42,6 +42,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
   agentmbx relay support-bundle report.tar.gz --context production`,
 		Args: cmdutil.NArgs(0, 1, "a file for the archive"),
 	}
+	cmdutil.Takes(cmd, cmdutil.File)
 	target, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		now := time.Now().UTC()
