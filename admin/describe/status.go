@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -166,7 +167,17 @@ func (d Describer) addBackup(list *Facts, st admin.Status) {
 		}
 		last = fmt.Sprintf("verified %s, %s, %s", d.age(newest.Receipt.At), display.Size(newest.Receipt.Bytes), encryption)
 	}
-	list.addAs(warningIf(newest == nil), "backup", join("; ", last, d.nextRun(st, admin.JobBackup)))
+	list.addAs(warningIf(newest == nil), "backup", join("; ", last, d.nextRun(st, admin.JobBackup), backupNotes(st.Job(admin.JobBackup))))
+}
+
+// backupNotes returns what the last good run of the backup job reported beyond its success,
+// such as old versions that remain in the bucket.
+func backupNotes(j *jobs.State) string {
+	if j == nil || j.LastOK == nil {
+		return ""
+	}
+	notes := strings.Split(j.LastOK.Detail, "; ")[1:] // the first part describes the file
+	return join("; ", slices.DeleteFunc(notes, func(note string) bool { return note == "uploaded and checked" })...)
 }
 
 func (d Describer) addOffsite(list *Facts, st admin.Status) {
