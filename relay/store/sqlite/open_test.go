@@ -260,7 +260,7 @@ func TestRefusals(t *testing.T) {
 		{"a short text", []byte("notes"), relayKey, ErrNotAStore, "not an SQLite database", true},
 		{"half a header", []byte("SQLite format 3\x00"), relayKey, ErrNotAStore, "not an SQLite database", true},
 		{"a text, without a key", []byte("notes"), wire.PublicKey{}, ErrNotAStore, "not an SQLite database", true},
-		{"an empty file, without a key", nil, wire.PublicKey{}, ErrNoStore, "relay serve", true},
+		{"an empty file, without a key", nil, wire.PublicKey{}, ErrNoStore, "relay init", true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -136,9 +136,10 @@ func TestSecretJoinedToAPathIsRefused(t *testing.T) {
 }
 
 func TestMisplacedComments(t *testing.T) {
-	_, err := fileErrors(t, settingsFile)("// web\nport: 80\n")
+	read := fileErrors(t, settingsFile) // clears the environment
+	_, err := read("// web\nport: 80\n")
 	wantUsage(t, err, ":1: invalid YAML: start a comment with #")
 	t.Setenv("MBX_RELAY_PORT", "80 # web") // as systemd and Docker pass it on
-	_, err = fileErrors(t, settingsFile)("bind: 127.0.0.1\n")
+	_, err = read("bind: 127.0.0.1\n")
 	wantUsage(t, err, "a comment needs a line of its own")
 }

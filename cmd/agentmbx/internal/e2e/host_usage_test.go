@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,7 +91,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "join|127.0.0.1:1|-", in: "nonsense\n", want: "not a pairing token"},
 		{args: "join|127.0.0.1:1|" + token, want: "agentmbx: cannot reach 127.0.0.1:1: connect: connection refused: check the address, and that agentmbx daemon is running there", code: 1},
 		{args: "peers|remove", want: "the name of a host is missing"},
-		{args: "peers|remov|x", want: "did you mean remove?"},
+		{args: "peers|remov|x", want: `unknown command "remov" for "agentmbx peers": see agentmbx peers -h`}, // remove is permanent
 		{args: "peers|remove|beta", want: "beta: not paired", code: 4},
 
 		{args: "daemon|--lan-port|65536", want: `--lan-port is "65536": expected 0 to 65535`},
@@ -139,7 +140,12 @@ func TestHostUsage(t *testing.T) {
 			if want == 0 {
 				want = cmdutil.CodeUsage
 			}
-			if code != want || out != "" || !strings.Contains(errw, tt.want) || strings.Count(errw, "\n") != 1 || !strings.HasPrefix(errw, "agentmbx: ") {
+			prefix, suffix := "agentmbx: ", "\n"
+			if slices.Contains(args, "--json") {
+				prefix, suffix = `{"error":"`, fmt.Sprintf("\",\"code\":%d}\n", want)
+			}
+			isOneError := strings.Count(errw, "\n") == 1 && strings.HasPrefix(errw, prefix) && strings.HasSuffix(errw, suffix)
+			if code != want || out != "" || !strings.Contains(errw, tt.want) || !isOneError {
 				t.Errorf("got code %d, stdout %q, stderr %q; want %d and one line with %q", code, out, errw, want, tt.want)
 			}
 			if strings.Contains(errw, "hunter2") {

@@ -83,7 +83,7 @@ func TestDrillWithoutTheIdentity(t *testing.T) {
 	r.serveHosts()
 	_, key := r.backup()
 	r.run("drill").want(t, 0, "checked only the hash")
-	r.run("status").want(t, 0, "checked only the hash")
+	r.run("status").want(t, 0, "checked only the off-site hash")
 	r.flipBit(key)
 	r.run("drill").want(t, 5, "SHA-256 differs")
 }

@@ -199,7 +199,7 @@ func TestOperatorCommands(t *testing.T) {
 func TestLongStorePath(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long-", 25))
 	p := serve(t, dir)
-	if code, out, errw := command(t, nil, "relay", "status", "--store-dir", dir); code != 0 || !strings.Contains(out, p.epoch) {
+	if code, out, errw := command(t, nil, "relay", "status", "--details", "--store-dir", dir); code != 0 || !strings.Contains(out, p.epoch) {
 		t.Errorf("status: got code %d, %q, %q; want 0", code, out, errw)
 	}
 	addr, err := os.ReadFile(filepath.Join(dir, "admin.addr"))

@@ -104,11 +104,13 @@ func TestScreensInATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := newTmux(t, 100, 30, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8", "NO_COLOR="}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
-	m.awaitText("[1 Overview]", "no alarms", p.epoch, "2 enrolled", "2 items", "reviewer")
+	m.awaitText("[1 Overview]", "no alarms", "2 enrolled", "2 items", "reviewer")
+	m.keys("o") // the details
+	m.awaitText(p.epoch)
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
 		t.Errorf("got no colour in\n%s", s)
 	}
-	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Hosts]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups & drills]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
+	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Hosts]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
 		if want != nil {
 			m.keys(strconv.Itoa(i))
 			m.awaitText(want...)
@@ -158,14 +160,14 @@ func TestKeyboardIn80x23(t *testing.T) {
 		t.Fatalf("got a pane of %s; want 80x23", size)
 	}
 	m.keys(":", "stdio", "Home", "Right", "Right", "u", "Enter")
-	m.awaitText("[studio]", "fingerprint")
+	m.awaitText("[studio]", "studio (", "allowed senders")
 	m.keys(":", "enr", "Tab", " build", "Enter")
 	m.awaitText("[3 Hosts]", "filter: build", "west-01", "west-02")
 	m.resize(60, 16)
 	m.keys("Space", "Space", "b")
 	m.awaitText("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
 	m.keys("Enter", "noisy", "Enter", "y")
-	m.awaitText("blocked 2 hosts")
+	m.awaitText("blocked 2 of 2 hosts")
 	m.keys(":", "q", "Enter")
 	m.awaitText("ended with 0")
 }
@@ -174,7 +176,7 @@ func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	m := newTmux(t, 80, 24, []string{"LANG=C", "LC_ALL=C", "NO_COLOR=yes"}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--read-only")
-	m.awaitText("Waiting for a relay", "agentmbx relay serve --store-dir", "read-only")
+	m.awaitText("Waiting for a relay", "agentmbx relay init --store-dir", "read-only")
 	serve(t, dir)
 	m.awaitText("[1 Overview]", "no alarms", "healthy")
 	for _, r := range m.screen(true) {
