@@ -41,7 +41,7 @@ func TestForgetIdleHosts(t *testing.T) {
 	r.sendMessage(ann, bob)
 	r.command("enrolments").press("n").sees("not seen for 7d", "f forget", "bob", "cay").lacks("ann")
 	r.press(" ", " ", "f").sees("Forget 2 hosts?").fits().types("idle").press("enter", "y")
-	r.sees("1 of 2 hosts forgotten", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
+	r.sees("forgot 1 of 2 hosts", "skipped bob: its queue has mail").fits().press("esc").lacks("cay")
 	r.press("n").sees("idle for 30 days")
 
 	newDriver(t, admin.ReadOnly(r.local), readOnly).command("enrolments").press("f").lacks("Forget").sees("read-only")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,67 +15,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
-
-func TestViewsOfAlerts(t *testing.T) {
-	t.Parallel()
-	asIs := func(*fakeService) {}
-	waits := func(f *fakeService) {
-		f.overview.Deliveries = map[string]int64{store.DeliveryReview: 2, store.DeliveryFailed: 1, store.DeliveryPending: 1, store.DeliverySending: 1, store.DeliveryDelivered: 40}
-		f.overview.Waiting = &f.deliveries[5]
-		f.overview.Problems = []string{"of the alerts 2 may have arrived or not and 1 could not be delivered, the first since 2026-03-04T05:31:24Z; decide about each: agentmbx relay admin alerts"}
-	}
-	for _, tt := range []struct {
-		name   string
-		change func(f *fakeService)
-		at     int
-		press  []string
-	}{
-		{"overview", waits, atOverview, nil},
-		{"overview, on their way", func(f *fakeService) { f.overview.Deliveries = map[string]int64{store.DeliveryPending: 3} }, atOverview, nil},
-		{"in doubt", asIs, atQuarantine, []string{"enter"}},
-		{"failed", asIs, atQuarantine, []string{"j", "j", "enter"}},
-		{"delivered", asIs, atQuarantine, []string{"a"}},
-		{"resend", asIs, atQuarantine, []string{" ", " ", "s"}},
-		{"discard", asIs, atQuarantine, []string{"x"}},
-		{"every one", asIs, atQuarantine, []string{"e"}},
-		{"pending ones", asIs, atQuarantine, []string{"e", "o", "o", "o"}},
-		{"test", asIs, atQuarantine, []string{"e", "t"}},
-	} {
-		compareViews(t, tt.name, bothSizes, func() *fakeService {
-			f := newFullService()
-			tt.change(f)
-			return f
-		}, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
-	}
-}
 
 // The order is unconfirmed alerts, failed alerts, held items, refused pushes. No row may be
 // lost where one underlying list ends and the next begins.
 func TestQuarantineListsEveryKindInOrder(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
-	for i := range 2*pageSize - 2 {
+	for i := range 2*kit.PageSize - 2 {
 		d := f.deliveries[2]
 		d.ID = fmt.Sprint("older-", i)
 		f.deliveries = append(f.deliveries, d)
 	}
-	s := newDriver(t, f).showTab(atQuarantine).press("G", "G", "G")
-	rows := s.screen().(listScreen[quarantineEntry]).list.rows
-	got := ""
-	for i, q := range rows {
-		kind := q.Kind
-		if q.alert != nil {
-			kind = q.alert.State
-		}
-		if i == 0 || !strings.HasSuffix(got, kind) {
-			got += " " + kind
-		}
+	s := newDriver(t, f).showTab(atQuarantine)
+	if kinds := s.column(); len(kinds) != 2*kit.PageSize+7 || !slices.Equal(slices.Compact(kinds), []string{"alert", "held", "refused"}) {
+		t.Errorf("got %d rows of %q; want %d alerts, held items and refused pushes", len(kinds), kinds, 2*kit.PageSize+7)
 	}
-	if want := " needs-review failed held refused"; got != want || len(rows) != 2*pageSize+7 {
-		t.Errorf("got %d rows of%s; want %d of%s", len(rows), got, 2*pageSize+7, want)
-	}
-	s.advance(3*time.Second).sees("refused", "207 of 207")
+	s.advance(3*time.Second).sees("refused", "207 of 207").press("g").sees("needs-review").lacks("failed: ")
 	s.press("/").types("alert").press("enter").sees("of 100+").press("G", "G", "G").sees("of 201").lacks("refused  ")
 	s.press("/", "ctrl+u").types("from:" + hostNamed(2, "").Fingerprint).press("enter").lacks("needs-review")
 }
@@ -84,7 +42,7 @@ func TestResolveAlerts(t *testing.T) {
 	newDriver(t, newFullService()).showTab(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // a send was attempted, so it may have arrived
 	f := newFullService()
 	f.deliveries[1].Parts = 0 // never attempted
-	s := newDriver(t, f).showTab(atQuarantine).press("l").sees("keys for an alert: mark delivered (a), resend (s), discard (x)").assertCalls()
+	s := newDriver(t, f).showTab(atQuarantine).press("l").sees("you can mark delivered (a), resend (s),").assertCalls()
 	s.press("a").sees(alertIDs + "8998  quarantine-growing to ops").press("y").sees("confirmed 1 alert").lacks("quarantine-grow…")
 	s.press("s").sees("Send 1 alert again?", alertIDs+"8996").press("y").sees("queued again 1 alert")
 	s.press("x").types("no such chat").press("enter").types("discard").press("enter").sees("discarded 1 alert").lacks("alert   ")
@@ -93,7 +51,7 @@ func TestResolveAlerts(t *testing.T) {
 	s.press("e").sees("sending").press("x").sees("it is being sent")
 	s.press("j", "a").sees("it will be sent automatically").press("s").sees("Send 1 alert again?", alertIDs+"8999").press("esc")
 	s.press("j", "s").sees("it is delivered: no action is needed")
-	if s.offers(keys.Resend) || s.press("k").offers(keys.Delivered) || !s.offers(keys.Resend) {
+	if s.offers("resend") || s.press("k").offers("mark delivered") || !s.offers("resend") {
 		t.Error("the offered keys do not match the alert's state")
 	}
 }
@@ -135,7 +93,7 @@ func TestAlertDetailShowsFullText(t *testing.T) {
 	d := &f.deliveries[2]
 	d.Text = "first\x1b[2J\n" + strings.Repeat("全 wide ", 12_000) + "\nthe last line"
 	d.Error = strings.Repeat("because ", 62) + "end"
-	s := newDriver(t, f).showTab(atQuarantine).press("enter").sees("because", " end", "1 of 3 confirmed: 1", "(1h31m ago)", "#build-box")
+	s := newDriver(t, f).showTab(atQuarantine).press("enter").sees("because", " end", "1 of 3", "(1 hour ago)", "#build-box")
 	s.press("pgdown").sees(`first\x1b[2J`, "全 wide 全 wide").press("G").sees("the last line", "全 wide")
 	assertFits(t, "window", s.view(), 80, 24)
 
@@ -143,7 +101,7 @@ func TestAlertDetailShowsFullText(t *testing.T) {
 	f.deliveries = nil
 	f.mu.Unlock()
 	s.advance(3*time.Second).press("g").sees("REMOVED").press("s", "y").assertCalls()
-	if s.offers(keys.Resend) {
+	if s.offers("resend") {
 		t.Error("resend is offered for a removed alert")
 	}
 
@@ -182,17 +140,17 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	r.showTab(atQuarantine).press("e").sees("no alerts yet", "once a channel is configured", ":conditions and the log").press("t").types("opps").press("enter", "y").sees("no such channel")
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
-	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")
+	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "1 needs-review")
 	r.press(":").types("conditions").press("enter").sees("alerts-unresolved", "alert-channel-failing").press("d").sees("next step")
 	r.press("esc", "enter").sees("needs-review", "s resends it").press("esc", "esc")
-	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
+	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1", "requested by cli:test")
 	pass()
 	if n := current.Load(); n != 1 {
 		t.Fatalf("got %d requests; want 1 until the operator resends", n)
 	}
 	r.press("s", "y").sees("queued again 1 alert", "pending").advance(time.Minute) // wait out the channel's backoff
 	pass()
-	r.sees("delivered", "1 of 1 confirmed").press("esc").sees("nothing needs attention")
+	r.sees("delivered", "1 of 1").press("esc").sees("nothing needs attention")
 	pass()
 	if n := current.Load(); n != 2 {
 		t.Errorf("got %d requests; want it sent again once", n)

@@ -9,46 +9,58 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// app is the root model. It routes messages to the screens, schedules their loads and draws
-// the frame around the current one.
+// app is the root model. It owns the navigation, the dialog and the status line, routes messages
+// to the screens, schedules their loads and draws the frame around the current one.
 type app struct {
-	env
-	relay             relayState // as last sent to the screens
-	options           Options
-	tabs              []tab // the numbered tabs, then the stack of screens opened over them
-	current           int   // index in tabs
-	baseTab           int   // the numbered tab below the stack
-	lastID            int
-	switchingTo       string // the context that is being connected
-	pendingWrites     int    // confirmed dialogs whose request has not returned
-	command           commandLine
-	pendingSearch     string   // the command line's search that is in flight
-	results           []result // outcomes that fill the window, until each is closed
-	top               int      // first visible line of the help or the result
-	w, h              int
-	now               time.Time
-	paused            bool
-	showingHelp       bool
-	disconnectedAt    time.Time // when the connection was last lost
+	options  Options
+	service  admin.API
+	contexts []Context
+	theme    *widget.Theme // nil draws without colour
+	w, h     int
+	now      time.Time
+
+	tabs    []tab // the numbered tabs, then the stack of screens opened over them
+	current int   // index in tabs
+	baseTab int   // the numbered tab below the stack
+	lastID  int   // of a tab or a dialog
+
+	dialog        *openDialog
+	pendingWrites int          // confirmed dialogs whose request has not returned
+	runs          []trackedRun // started here, and not finished
+	results       []kit.Result // outcomes that fill the window, until each is closed
+	command       commandLine
+	pendingSearch string // the command line's search that is in flight
+	switchingTo   string // the context that is being connected
+	showingHelp   bool
+	top           int // first visible line of the help or the result
+	paused        bool
+
+	disconnected      bool
+	disconnectedAt    time.Time
 	status            admin.Status
 	hasStatus         bool // a status has been received
 	statusInFlight    bool
 	statusRequestedAt time.Time
 	statusRequestErr  error // error from the last status request
-	statusText        string
-	statusIsError     bool // errors stay until esc, a change of screen, a dialog or a new message
-	statusIsOutcome   bool // the text reports a write, so a failed refresh does not replace it
-	statusIsOffline   bool // the text is a connection error, which is cleared on reconnection
+
+	statusText      string
+	statusIsError   bool // errors stay until esc, a change of screen, a dialog or a new message
+	statusIsOutcome bool // the text reports a write, so a failed refresh does not replace it
+	statusIsOffline bool // the text is a connection error, which is cleared on reconnection
 }
 
 // tab is a screen and its loading state.
 type tab struct {
-	screen
-	id           int // unique, so that responses for a closed screen are dropped
+	kit.Screen
+	id           int  // unique, so that responses for a closed screen are dropped
+	named        bool // as in kit.Effect
 	loading      bool
 	reloadQueued bool // load again when the current load finishes
 	requestedAt  time.Time
@@ -56,25 +68,21 @@ type tab struct {
 	err          error     // error from the last load
 }
 
-// loadMsg is a tabMsg that carries the response to the screen's load.
-type loadMsg tabMsg
-
-// tabMsg wraps the result of a screen's command, so that it can be routed to that screen.
+// tabMsg wraps the result of a command, so that it can be routed to the screen that it is for.
 type tabMsg struct {
 	tab int // the tab's id, not its index
 	at  time.Time
 	msg tea.Msg
 }
 
-// statusMsg holds the relay's status, which the frame displays.
-type statusMsg struct {
-	session int
-	at      time.Time
-	status  admin.Status
-	err     error
-}
+// loadMsg is a tabMsg that carries the response to the screen's load.
+type loadMsg tabMsg
 
-func (m statusMsg) responseErr() error { return m.err }
+// tickMsg holds the current time. The app receives one at least once a second.
+type tickMsg time.Time
+
+// reloadMsg loads the current screen.
+type reloadMsg struct{}
 
 // The minimum window size.
 const (
@@ -92,20 +100,33 @@ func newApp(o Options) app {
 
 // newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
 func newSession(o Options, contexts []Context, firstID int) app {
-	e := env{contexts: contexts, relayName: o.relayName(), svc: admin.AsAPI(o.Service), actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
-	if _, saved := findByID(o.Contexts, o.Context, contextName); saved {
-		e.contextFlag = "--context " + input.ShellQuote(o.Context)
-	}
+	m := app{options: o, service: admin.AsAPI(o.Service), contexts: contexts, now: o.Now()}
 	if o.Colour {
-		e.theme = &widget.Theme{}
+		m.theme = &widget.Theme{}
 	}
-	m := app{env: e, relay: relayState{readOnly: o.ReadOnly}, options: o, now: o.Now()}
-	for i, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
-		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: firstID + i})
+	for i, s := range screens.Tabs() {
+		m.tabs = append(m.tabs, tab{Screen: s, id: firstID + i})
 	}
 	m.lastID = firstID + len(m.tabs)
 	return m
 }
+
+// env returns what the screens know now.
+func (m app) env() kit.Env {
+	o := m.options
+	e := kit.Env{
+		Service: m.service, Actor: o.Actor, StoreDir: o.StoreDir, RelayName: o.relayName(), Theme: m.theme,
+		Now: m.now, Width: m.w, Height: max(0, m.h-frameLines),
+		Status: m.status, StaleReason: m.staleReason(), Disconnected: m.disconnected, ReadOnly: m.isReadOnly(),
+	}
+	if _, saved := kit.FindByID(o.Contexts, o.Context, contextName); saved {
+		e.ContextFlag = "--context " + input.ShellQuote(o.Context)
+	}
+	return e
+}
+
+func (m app) isReadOnly() bool { return m.options.ReadOnly || m.status.ReadOnly }
+func (m app) isTooSmall() bool { return m.w < minWidth || m.h < minHeight }
 
 func (m app) tickInterval() time.Duration { return min(time.Second, m.options.Refresh) }
 
@@ -124,15 +145,11 @@ func (m app) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 }
 
 func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
-	if m.isFromEarlierSession(msg) {
-		return m, nil
-	}
 	switch msg := msg.(type) {
 	case switchMsg:
 		return m.finishSwitch(msg)
 	case tea.WindowSizeMsg:
 		m.w, m.h = msg.Width, msg.Height
-		return m.broadcast(tea.WindowSizeMsg{Width: m.w, Height: max(0, m.h-frameLines)})
 	case tickMsg:
 		return m.handleTick(msg)
 	case tea.KeyMsg:
@@ -140,133 +157,106 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 	case reloadMsg:
 		return m.loadTab(m.current)
 	case loadMsg:
-		return m.handleLoad(msg)
+		if msg.tab >= m.sessionID() {
+			return m.trackConnection(msg.msg, msg.at).handleLoad(msg)
+		}
 	case tabMsg:
-		return m.handleTabMsg(msg)
-	case searchMsg:
-		return m.handleSearchResult(msg)
-	case statusMsg:
-		m = m.clearHintOnFailure(m.statusRequestErr, msg.err)
-		m.statusInFlight, m.statusRequestErr = false, msg.err
-		m = m.trackConnection(msg, msg.at)
-		if msg.err == nil {
-			return m.recordStatus(msg.status)
+		if msg.tab >= m.sessionID() {
+			return m.trackConnection(msg.msg, msg.at).handleTabMsg(msg)
 		}
 	}
 	return m, nil
 }
 
-// broadcast sends msg to every screen.
-func (m app) broadcast(msg tea.Msg) (app, tea.Cmd) {
-	var cmds []tea.Cmd
-	for i := range m.tabs {
-		var cmd tea.Cmd
-		m, cmd = m.sendToTab(i, msg)
-		cmds = append(cmds, cmd)
+// handleTabMsg handles the result of a command. The outcome of a write is reported even if its
+// screen has been closed.
+func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
+	switch v := msg.msg.(type) {
+	case statusMsg:
+		return m.recordStatus(v)
+	case searchMsg:
+		return m.handleSearchResult(v)
+	case dialogLinesMsg:
+		return m.addDialogLines(v), nil
+	case kit.DoneMsg:
+		m.pendingWrites--
+		return m.reportOutcome(msg.tab, v)
+	case runMsg:
+		return m.updateRun(msg.tab, v)
 	}
-	return m, tea.Batch(cmds...)
+	i := m.tabIndex(msg.tab)
+	effect, isEffect := msg.msg.(kit.Effect)
+	switch {
+	case i < 0:
+		return m, nil
+	case !isEffect:
+		return m.sendToTab(i, msg.msg)
+	case i != m.current || m.isTyping(): // the operator has moved on
+		return m, nil
+	}
+	return m.apply(i, effect)
 }
 
-// sendToTab sends msg to one screen. It copies m.tabs, so earlier values of m are unchanged.
+// sendToTab sends msg to one screen, and carries out the effect.
 func (m app) sendToTab(i int, msg tea.Msg) (app, tea.Cmd) {
-	next, cmd := m.tabs[i].update(msg)
-	m = m.withTab(i, func(t *tab) { t.screen = next })
-	return m, m.routeToTab(i, cmd)
+	next, effect := m.tabs[i].Update(m.env(), msg)
+	return m.withTab(i, func(t *tab) { t.Screen = next }).apply(i, effect)
 }
 
+// apply carries out what the screen in tab i has asked for.
+func (m app) apply(i int, effect kit.Effect) (app, tea.Cmd) {
+	own := m.routeToTab(m.tabs[i].id, effect.Cmd)
+	if effect.Hint != "" || effect.Err != nil {
+		m = m.setStatus(m.env().WithContextFlag(effect.Hint), effect.Err)
+	}
+	if effect.Close {
+		m = m.popScreen()
+	}
+	var cmd tea.Cmd
+	switch {
+	case effect.Open != nil:
+		m, cmd = m.pushScreen(effect.Open, effect.Named)
+	case effect.Close:
+		m, cmd = m.loadTab(m.current)
+	case effect.Reload:
+		m, cmd = m.loadTab(i)
+	case effect.Jump != "":
+		m, cmd = m.runCommandLine(effect.Jump)
+	case effect.Dialog != nil:
+		m, cmd = m.showDialog(*effect.Dialog)
+	case effect.Copy != "":
+		m, cmd = m.copyToClipboard(effect.Copy)
+	}
+	return m, tea.Batch(own, cmd)
+}
+
+// withTab changes tab i. It copies m.tabs, so earlier values of m are unchanged.
 func (m app) withTab(i int, change func(t *tab)) app {
-	m.tabs = append([]tab{}, m.tabs...)
+	m.tabs = slices.Clone(m.tabs)
 	change(&m.tabs[i])
 	return m
 }
 
-// routeToTab wraps cmd so that its result is delivered to tab i.
-func (m app) routeToTab(i int, cmd tea.Cmd) tea.Cmd {
-	return routeToTabID(m.tabs[i].id, m.options.Now, cmd)
-}
-
-func routeToTabID(id int, now func() time.Time, cmd tea.Cmd) tea.Cmd {
+// routeToTab wraps cmd so that its result is a tabMsg for the tab with this id.
+func (m app) routeToTab(id int, cmd tea.Cmd) tea.Cmd {
 	if cmd == nil {
 		return nil
 	}
 	return func() tea.Msg {
-		msg := cmd()
-		if batch, ok := msg.(tea.BatchMsg); ok {
-			for j, c := range batch {
-				batch[j] = routeToTabID(id, now, c)
-			}
-			return batch
-		}
-		if msg == nil {
+		switch msg := cmd().(type) {
+		case nil:
 			return nil
+		case tea.BatchMsg:
+			return tea.BatchMsg(kit.Map(msg, func(c tea.Cmd) tea.Cmd { return m.routeToTab(id, c) }))
+		default:
+			return tabMsg{id, m.options.Now(), msg}
 		}
-		return tabMsg{id, now(), msg}
 	}
 }
 
 // tabIndex returns the position in tabs of the screen with this id, or -1 if it was closed.
 func (m app) tabIndex(id int) int {
 	return slices.IndexFunc(m.tabs, func(t tab) bool { return t.id == id })
-}
-
-// handleTabMsg handles the result of a screen's own command. The outcome of a write is
-// reported even if its screen has been closed.
-func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
-	m = m.trackConnection(msg.msg, msg.at)
-	switch v := msg.msg.(type) {
-	case doneMsg:
-		m = m.reportOutcome(v, msg.at)
-		m.statusIsOutcome = !v.isHint
-	case pendingWritesMsg:
-		m.pendingWrites += int(v)
-		return m, nil
-	}
-	i := m.tabIndex(msg.tab)
-	if i < 0 {
-		return m, nil
-	}
-	switch v := msg.msg.(type) {
-	case reloadMsg:
-		return m.loadTab(i)
-	case copyMsg:
-		return m.copyToClipboard(string(v))
-	case openMsg:
-		if i != m.current || m.isTyping() { // the operator has moved on
-			return m, nil
-		}
-		return m.setStatus(m.withContextFlag(v.hint), nil).pushScreen(v.open(m.newPane(), v.arg))
-	case jumpMsg:
-		if next, cmd, ok := m.openByName(v.name, v.arg); ok {
-			return next, cmd
-		}
-		return m.setStatus("", fmt.Errorf("there is no %s screen", v.name)), nil
-	case doneMsg:
-		m, cmd := m.sendToTab(i, v)
-		m, again := m.loadTab(i)
-		return m, tea.Batch(cmd, again)
-	}
-	if err := errorOf(msg.msg); err != nil && !(m.isDisconnected(err) && isRunPoll(msg.msg)) {
-		m = m.setStatus("", err)
-		_, m.statusIsOutcome = msg.msg.(runMsg)
-	}
-	return m.sendToTab(i, msg.msg)
-}
-
-// reportOutcome displays the outcome of a write.
-func (m app) reportOutcome(done doneMsg, at time.Time) app {
-	if done.err != nil {
-		return m.setStatus("", done.err).trackConnection(response[result]{err: done.err}, at)
-	}
-	if len(done.lines) > 0 || done.value != "" {
-		m.results, m.top = append(slices.Clip(m.results), done.result), 0
-	}
-	return m.setStatus(done.text, nil)
-}
-
-// isRunPoll reports whether msg is the result of polling a job run.
-func isRunPoll(msg tea.Msg) bool {
-	r, ok := msg.(runMsg)
-	return ok && r.id != 0
 }
 
 // setStatus displays text in the status line, or err if it is not nil.
@@ -283,54 +273,17 @@ func (m app) setStatus(text string, err error) app {
 	return m
 }
 
-// trackConnection records whether a request that ended at the given time reached the relay.
-func (m app) trackConnection(msg tea.Msg, at time.Time) app {
-	f, ok := msg.(fallibleMsg)
-	if !ok {
-		return m
-	}
-	switch err := f.responseErr(); {
-	case !m.relay.disconnected && m.isDisconnected(err):
-		m.relay.disconnected, m.disconnectedAt = true, at
-	case m.relay.disconnected && err == nil:
-		m.relay.disconnected = false
-		if m.statusIsOffline {
-			m = m.setStatus("", nil)
-		}
-	default:
-		return m
-	}
-	m, _ = m.broadcast(m.relay) // only a change of hasEvidence makes a screen return a command
-	return m
-}
-
-func (m app) isDisconnected(err error) bool { return err != nil && m.options.Gone(err) }
-
-func errorOf(msg tea.Msg) error {
-	if f, ok := msg.(fallibleMsg); ok {
-		return f.responseErr()
-	}
-	return nil
-}
-
 func (m app) copyToClipboard(s string) (app, tea.Cmd) {
 	put := m.options.copyToClipboard
 	switch {
 	case put == nil:
 		return m.setStatus("", errors.New("this terminal has no clipboard")), nil
 	case len(s) > maxClipboardBytes:
-		return m.setStatus("", fmt.Errorf("too much to copy: %s; the limit is %s", formatSize(int64(len(s))), formatSize(maxClipboardBytes))), nil
+		return m.setStatus("", fmt.Errorf("too much to copy: %s; the limit is %s", display.Size(int64(len(s))), display.Size(maxClipboardBytes))), nil
 	}
-	m = m.setStatus("copied "+countOf(len(s), "byte")+", if the terminal allows it", nil)
+	m = m.setStatus("copied "+display.Plural(len(s), "byte")+", if the terminal allows it", nil)
 	return m, func() tea.Msg { put(s); return nil }
 }
 
 // maxClipboardBytes limits copied text to a size that terminals accept.
 const maxClipboardBytes = 64 << 10
-
-// newPane returns the state that a new screen starts with.
-func (m app) newPane() pane {
-	return pane{env: m.env, now: m.now, w: m.w, h: max(0, m.h-frameLines), relayState: m.relay}
-}
-
-func (m app) isTooSmall() bool { return m.w < minWidth || m.h < minHeight }

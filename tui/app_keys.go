@@ -4,6 +4,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -33,8 +34,8 @@ func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
 // or the next action.
 func (m app) handleKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	typing := m.isTyping()
-	leavesScreen := !typing && key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Quit)
-	if !m.statusIsError || key.Matches(msg, keys.Back) || leavesScreen {
+	leavesScreen := !typing && key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyQuit)
+	if !m.statusIsError || key.Matches(msg, keyBack) || leavesScreen {
 		m = m.setStatus("", nil)
 	}
 	m.pendingSearch = ""
@@ -46,31 +47,35 @@ func (m app) handleKey(msg tea.KeyMsg) (app, tea.Cmd) {
 }
 
 // isTyping reports whether keys are text rather than commands.
-func (m app) isTyping() bool { return m.command.open || m.tabs[m.current].isTyping() }
+func (m app) isTyping() bool {
+	return m.command.open || m.dialog != nil || m.tabs[m.current].IsTyping()
+}
 
 func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	switch {
-	case key.Matches(msg, keys.ForceQuit):
+	case key.Matches(msg, keyForceQuit):
 		return m, tea.Quit
 	case m.isTooSmall(): // ignore keys whose effect would be invisible
-		if key.Matches(msg, keys.Quit) {
+		if key.Matches(msg, keyQuit) {
 			return m, tea.Quit
 		}
 		return m, nil
 	case m.switchingTo != "": // keys that are meant for the new relay must not act on this one
-		if key.Matches(msg, keys.Back, keys.Quit) {
+		if key.Matches(msg, keyBack, keyQuit) {
 			m.switchingTo = ""
 		}
 		return m, nil
 	case len(m.results) > 0:
 		return m.handleResultKey(msg)
+	case m.dialog != nil:
+		return m.handleDialogKey(msg)
 	case m.command.open:
 		return m.handleCommandKey(msg)
-	case m.showingHelp && !key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Command):
-		m.showingHelp = !key.Matches(msg, keys.Help, keys.Back, keys.Quit, keys.Open)
+	case m.showingHelp && !key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyCommand):
+		m.showingHelp = !key.Matches(msg, keyHelp, keyBack, keyQuit, kit.KeyOpen)
 		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
 		return m, nil
-	case key.Matches(msg, keys.Back):
+	case key.Matches(msg, keyBack):
 		m, cmd, _ := m.goBack()
 		return m, cmd
 	case m.isTyping():
@@ -84,28 +89,28 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 // handleGlobalKey handles the keys that work on every screen and passes on the others.
 func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	n := len(tabNames)
-	switch relays, choosing := m.tabs[m.current].screen.(contextsScreen); {
-	case choosing && key.Matches(msg, keys.Open) && relays.list.table.Selected != "":
-		return m.startSwitch(relays.list.table.Selected) // not through a command, which the next key could overtake
-	case key.Matches(msg, keys.Quit):
+	switch {
+	case key.Matches(msg, keyQuit):
 		m, cmd, closed := m.goBack()
 		if !closed {
 			return m, tea.Quit
 		}
 		return m, cmd
-	case key.Matches(msg, keys.Help):
+	case key.Matches(msg, keyHelp):
 		m.showingHelp, m.top = true, 0
-	case key.Matches(msg, keys.Command):
+	case key.Matches(msg, keyCommand):
 		m.command.open = true
-	case key.Matches(msg, keys.Next):
+	case key.Matches(msg, keyNext):
 		return m.showTab((m.baseTab + 1) % n)
-	case key.Matches(msg, keys.Prev):
+	case key.Matches(msg, keyPrev):
 		return m.showTab((m.baseTab + n - 1) % n)
-	case key.Matches(msg, keys.Screen):
+	case key.Matches(msg, keyTab):
 		return m.showTab(int(msg.Runes[0] - '1'))
-	case key.Matches(msg, keys.Refresh):
+	case key.Matches(msg, keyPending):
+		return m.runCommandLine("pending")
+	case key.Matches(msg, keyRefresh):
 		return m.loadTab(m.current)
-	case key.Matches(msg, keys.Pause):
+	case key.Matches(msg, keyPause):
 		m.paused = !m.paused
 	default:
 		return m.sendToTab(m.current, msg)
@@ -117,10 +122,10 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 // a repeated key press cannot lose a token that is shown only once.
 func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	switch r := m.results[0]; {
-	case key.Matches(msg, keys.Back, keys.Quit):
+	case key.Matches(msg, keyBack, keyQuit):
 		m.results, m.top = m.results[1:], 0
-	case key.Matches(msg, keys.Copy) && r.value != "":
-		return m.copyToClipboard(r.value)
+	case key.Matches(msg, kit.KeyCopy) && r.Value != "":
+		return m.copyToClipboard(r.Value)
 	default:
 		m.top, _ = widget.Scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
 	}

@@ -12,6 +12,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -59,7 +60,7 @@ func TestGlobalKeys(t *testing.T) {
 	}
 	s.lacks("Everywhere")
 	s.press("x")
-	if quits(s, keyNamed("q")) || s.screen().isTyping() {
+	if quits(s, keyNamed("q")) || s.app.isTyping() {
 		t.Error("q in a dialog: want it closed without quitting")
 	}
 	s.press("7", "/")
@@ -146,17 +147,17 @@ func TestErrorAndRecovery(t *testing.T) {
 	s.advance(time.Second).lacks("cannot refresh")
 }
 
-// countingService counts the calls to Log.
+// countingService counts the calls to Jobs.
 type countingService struct {
 	*fakeService
-	mu   sync.Mutex
-	logs int
+	mu    sync.Mutex
+	calls int
 }
 
-func (s *countingService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
+func (s *countingService) Jobs(context.Context) ([]jobs.State, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.logs++
+	s.calls++
 	return nil, nil
 }
 
@@ -166,22 +167,22 @@ func TestLoadsDoNotPileUp(t *testing.T) {
 	t.Parallel()
 	d := &countingService{fakeService: newFullService()}
 	s := newDriver(t, d)
-	s.app.current = atLog
-	m, first := s.app.loadTab(atLog)
+	s.app.current = atJobs
+	m, first := s.app.loadTab(atJobs)
 	for i := range 50 {
 		m.now = clock.Add(time.Duration(i) * time.Minute)
 		var cmd tea.Cmd
-		m, cmd = m.loadTab(atLog)
+		m, cmd = m.loadTab(atJobs)
 		if cmd != nil {
 			t.Fatalf("load %d while one is in flight: got a command", i)
 		}
 	}
 	s.app = m
 	s.runCmd(first)
-	if d.logs != 2 {
-		t.Errorf("got %d loads; want the first and one queued reload", d.logs)
+	if d.calls != 2 {
+		t.Errorf("got %d loads; want the first and one queued reload", d.calls)
 	}
-	if s.app.tabs[atLog].loading || s.app.statusInFlight {
+	if s.app.tabs[atJobs].loading || s.app.statusInFlight {
 		t.Error("got a load in flight; want none")
 	}
 }
@@ -197,7 +198,7 @@ func TestResponseReachesHiddenTab(t *testing.T) {
 	s.runCmd(cmd)
 	s.press("6").sees("backup: run 9001", "copying")
 	f.finishRun(9001, "ok", "41 MiB, verified", nil)
-	s.pollRuns().sees("✓ backup: run 9001 ok: 41 MiB, verified")
+	s.pollRuns().sees("✓ backup: run 9001 ok in 3s: 41 MiB, verified")
 	if got := f.recordedCalls(); len(got) != 1 || !strings.HasPrefix(got[0], "start backup by cli:test confirm=false") {
 		t.Errorf("got %q; want one backup", got)
 	}
@@ -225,8 +226,8 @@ func TestReadOnlyRunsNothing(t *testing.T) {
 	f := newFullService()
 	s := newDriver(t, f, readOnly)
 	s.showTab(atJobs).press("x", "y", "enter").sees("read-only")
-	if got := f.recordedCalls(); len(got) != 0 || s.offers(keys.RunNow) {
-		t.Errorf("got %q, offered %v; want nothing", got, s.offers(keys.RunNow))
+	if got := f.recordedCalls(); len(got) != 0 || s.offers("run now") {
+		t.Errorf("got %q, offered %v; want nothing", got, s.offers("run now"))
 	}
 }
 
@@ -240,34 +241,33 @@ func TestLogLoadsOlderEntries(t *testing.T) {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(950 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: []string{"sweep", "hold"}[i%2], Receipt: []byte(`{"v":1}`)})
 	}
 	s := newDriver(t, f)
-	s.showTab(atLog).sees("200 loaded")
+	s.showTab(atLog).sees("of 100+")
 	grow := func(id int64) {
 		f.mu.Lock()
 		f.entries = append([]admin.LogEntry{{ID: id, At: clock, Op: "backup", Receipt: []byte(`{}`)}}, f.entries...)
 		f.mu.Unlock()
 		s.advance(time.Second)
 	}
-	s.press(slices.Repeat([]string{"j"}, 199)...).sees("400 loaded")
+	s.press(slices.Repeat([]string{"j"}, 99)...).sees("of 200+")
 	grow(951)
-	s.press("G").sees("951 loaded", "-951 of 951")
+	s.press("G").sees("-951 of 951")
 	grow(952)
-	got := s.screen().(logScreen)
-	if len(got.entries) != 952 || !got.reachedOldest {
-		t.Fatalf("got %d lines, at the end %v; want all 952", len(got.entries), got.reachedOldest)
-	}
-	for i, e := range got.entries {
-		if e.ID != int64(952-i) {
-			t.Fatalf("line %d: got id %d; want %d", i, e.ID, 952-i)
-		}
-	}
+	s.sees("of 952").press("G", "enter").sees("entry 1\n").press("esc", "g", "enter").sees("entry 952").press("esc")
 	s.press("o").sees("only backup").lacks("sweep")
 	s.press("esc").sees("all kinds")
-	s.press("/").types("no-such").press("enter").sees("nothing found yet")
-	s.press("G").sees("nothing found")
+	s.press("/").types("no-such").press("enter").sees("nothing found for no-such")
 }
 
-// A refresh fetches one entry if nothing is new, and memory for large entries is bounded. A
-// short page is not mistaken for the end of the log.
+// After a restore, other entries have the IDs of those on screen.
+func TestLogNoticesRenumberedEntries(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	s := newDriver(t, f).showTab(atLog).sees("sweep")
+	f.entries = []admin.LogEntry{{ID: f.entries[0].ID, At: clock.Add(time.Second), Op: "restore", Receipt: []byte(`{}`)}}
+	s.advance(time.Second).sees("restore").lacks("sweep")
+}
+
+// A refresh fetches one entry if nothing is new. A page that large entries keep short is not mistaken for the end of the log.
 func TestLogLimitsLargeEntries(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -277,7 +277,7 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 		f.entries = append(f.entries, admin.LogEntry{ID: int64(660 - i), At: clock.Add(-time.Duration(i) * time.Minute), Op: "hold", Receipt: long})
 	}
 	s := newDriver(t, f)
-	s.showTab(atLog).sees("19 loaded")
+	s.showTab(atLog).sees("of 100+")
 	served := func() (bytes int) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -290,22 +290,7 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 	if n := served() - before; n > 10*len(long) {
 		t.Errorf("got %d bytes while nothing was new; want one entry per refresh", n)
 	}
-	s.press("G").sees("agentmbx relay log")
-	got, size := s.screen().(logScreen), 0
-	for i, e := range got.entries {
-		size += len(e.Receipt)
-		if e.ID != int64(660-i) {
-			t.Fatalf("line %d: got id %d; want %d", i, e.ID, 660-i)
-		}
-	}
-	if got.reachedOldest || size < maxLogBytes || size > maxLogBytes+len(long) {
-		t.Errorf("got %d bytes, reachedOldest %v; want about %d and false", size, got.reachedOldest, maxLogBytes)
-	}
-	before = served()
-	s.press("G")
-	if n := served() - before; n > len(long) {
-		t.Errorf("got %d more bytes at the limit; want no further requests", n)
-	}
+	s.press("G").sees("-660 of 660")
 }
 
 func TestCopy(t *testing.T) {
@@ -327,7 +312,7 @@ func TestOnce(t *testing.T) {
 	o := Options{Service: newFullService(hostile...), Actor: "cli:test", Colour: true, Now: func() time.Time { return clock }}
 	text, err := Once(t.Context(), o, 120)
 	testkit.NoError(t, err)
-	for _, want := range []string{"== 1 Overview ==", "== 2 Queues ==", "== 3 Hosts ==", "== 4 Quarantine ==", "== 5 Backups & drills ==", "== 6 Jobs ==", "== 7 Log =="} {
+	for _, want := range []string{"== 1 Overview ==", "== 2 Queues ==", "== 3 Hosts ==", "== 4 Quarantine ==", "== 5 Backups ==", "== 6 Jobs ==", "== 7 Log =="} {
 		if !strings.Contains(text, want) {
 			t.Errorf("got\n%s\nwant %q in it", text, want)
 		}
@@ -343,7 +328,7 @@ func TestOnce(t *testing.T) {
 	}
 	o.ASCII, o.Where = true, "/data"
 	text, err = Once(t.Context(), o, 120)
-	if err != nil || !strings.HasPrefix(text, "agentmbx relay . /data . 2026-03-04 15:06:07Z\n") || strings.ContainsFunc(text, func(r rune) bool { return r > '~' }) || strings.Contains(text, "\n>") {
+	if err != nil || !strings.HasPrefix(text, "agentmbx relay . /data . 2026-03-04T15:06:07Z\n") || strings.ContainsFunc(text, func(r rune) bool { return r > '~' }) || strings.Contains(text, "\n>") {
 		t.Errorf("in ASCII: got\n%s, %v; want the location and time in the header, and nothing selected", text, err)
 	}
 	o.Service = &fakeService{err: errDisconnected}
@@ -357,4 +342,34 @@ func TestRunNowKeys(t *testing.T) {
 	for _, k := range []string{"n", "x"} {
 		newDriver(t, newFullService()).showTab(atJobs).sees("n run now").press(k).sees("runs once now")
 	}
+}
+
+func TestCancelledDialogSaysSo(t *testing.T) {
+	t.Parallel()
+	for _, keys := range [][]string{{"3", "x", "esc"}, {"5", "b", "n"}, {"5", "b", "enter"}, {"5", "b", "q"}} {
+		newDriver(t, newFullService()).press(keys...).sees("cancelled: nothing was changed").assertCalls()
+	}
+}
+
+func TestOtherScreensDoNotShortenTheTabs(t *testing.T) {
+	t.Parallel()
+	s := newDriver(t, newFullService("build-runner-production-eu-west-01"))
+	for _, line := range []string{"maintenance", "rejections", hostNamed(1, "").Fingerprint} {
+		s.command(line).sees(" 1 Overview 2 Queues 3 Hosts 4 Quarantine 5 Backups 6 Jobs 7 Log [")
+	}
+}
+
+func TestBackupsShowARunStartedElsewhere(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	f.overview.Jobs[2].Running = &jobs.Run{ID: 7, Job: admin.JobBackup, AskedBy: "cli:ann", StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
+	newDriver(t, f).showTab(atBackups).advance(0).sees("backup: run 7 for 1m00s", "50% copy")
+}
+
+func TestFailedDrillOpensItsChecks(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	s := newDriver(t, f).showTab(atBackups).press("d", "y").sees("drill: run 9001", "25% copying")
+	f.finishRun(9001, "failed", "1 of 12 checks", drillFixture(false))
+	s.pollRuns().sees("✗ drill: run 9001 failed").press("G").sees("FAIL  same items", "ok    restore")
 }

@@ -26,9 +26,9 @@ func TestPendingScreen(t *testing.T) {
 	if r.tryEnrol(a) || r.tryEnrol(b) {
 		t.Fatal("an unknown host enrolled")
 	}
-	r.showTab(0).sees("2 waiting (:pending)")
+	r.showTab(0).sees("2 waiting (w)")
 	r.resize(60, 16)
-	r.command("pending").sees(a.Pub().Fingerprint(), b.Pub().Fingerprint(), "name in use").fits()
+	r.press("w").sees(a.Pub().Fingerprint(), b.Pub().Fingerprint(), "name in use").fits()
 	r.press("enter").sees("192.0.2.1", "another host has this name").fits().press("esc")
 	r.press(" ", " ", "x").sees("Reject 2 hosts?", a.Pub().Fingerprint()).fits().types("not ours").press("enter", "y").sees("rejected 2 hosts", "no hosts")
 	r.press("o").sees("not ours").press("/").types(a.Pub().Fingerprint()).press("enter", "a").types("ours after all").press("enter", "y")
@@ -42,7 +42,7 @@ func TestInvitesScreen(t *testing.T) {
 	r := newApprovalRelay(t)
 	r.resize(60, 16)
 	r.command("invites").sees("no invites")
-	r.press("n").types("0").press("enter", "enter").types("runners").press("enter", "y").sees("uses must be 1 to 10000")
+	r.press("n").types("0").press("enter", "enter").types("runners").press("enter", "y").sees("expected a number from 1 to 10000")
 	r.types("3").press("enter").types("7d").press("enter", "enter", "y").sees("shown only once").fits()
 	_, rest, _ := strings.Cut(r.view(), wire.InvitePrefix)
 	invite, err := wire.ParseInvite(wire.InvitePrefix + rest[:min(len(rest), 48)])
@@ -73,5 +73,16 @@ func TestCommandLineFindsPendingHosts(t *testing.T) {
 	}
 	for _, text := range []string{"ci10", "ci"} {
 		r.press("1").command(text).sees(enrolled.Pub().Fingerprint()).lacks("[Pending]")
+	}
+}
+
+func TestInviteIsALinkForJoin(t *testing.T) {
+	t.Parallel()
+	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *admin.Options) { o.PublicURL = "https://relay.example" })
+	var copied string
+	s := newDriver(t, r.local, copyTo(&copied)).command("invites").press("n").sees("default 1", "default 24h")
+	s.press("enter", "enter", "enter", "y").sees("run agentmbx join").fits().press("y")
+	if shown := strings.ReplaceAll(s.view(), "\n", ""); !strings.HasPrefix(copied, wire.LinkPrefix) || !strings.Contains(shown, copied) {
+		t.Errorf("copied %q; want the link in\n%s", copied, s.view())
 	}
 }

@@ -1,27 +1,26 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // tabNames are the names of the numbered tabs on the command line, in tab order.
-var tabNames = []string{"overview", "queues", "hosts", "quarantine", "backups", "jobs", "log"}
+var tabNames = kit.Map(screens.Tabs(), func(s kit.Screen) string { return strings.ToLower(s.Title()) })
 
 // aliases are other names that the command line accepts.
 var aliases = map[string]string{"enrolments": "hosts", "enrollments": "hosts", "deliveries": "alerts", "drills": "backups",
-	"context": "ctx", "contexts": "ctx", "logs": "log", "q": "quit", "q!": "quit", "?": "help"}
+	"context": "ctx", "contexts": "ctx", "logs": "log", "settings": "config", "q": "quit", "q!": "quit", "?": "help"}
 
 // commandLine is the line that ":" opens.
 type commandLine struct {
@@ -34,8 +33,8 @@ type commandLine struct {
 // commandNames lists what the command line completes. Screens without a tab come first
 // because they are not visible elsewhere.
 func (m app) commandNames() (names []string) {
-	for _, s := range m.options.screens {
-		names = append(names, s.name)
+	for _, s := range m.namedScreens() {
+		names = append(names, s.Name)
 	}
 	return slices.Concat(names, tabNames, []string{"help", "quit"})
 }
@@ -69,7 +68,7 @@ func (m app) handleCommandKey(msg tea.KeyMsg) (app, tea.Cmd) {
 			c.tabPresses++
 		}
 	default:
-		c.LineInput = c.Edit(msg, maxFieldBytes)
+		c.LineInput = c.Edit(msg, kit.MaxFieldBytes)
 		c.prefix, c.tabPresses = c.Text, 0
 	}
 	m.command = c
@@ -83,20 +82,19 @@ func (m app) commandHint() string {
 	}
 	name, _, _ := strings.Cut(strings.TrimSpace(m.command.Text), " ")
 	if s, ok := m.findScreen(name); ok {
-		return s.usage() + "  " + s.about
+		return s.Usage() + "  " + s.About
 	}
 	return "enter: find this host, key, fingerprint or message ID"
 }
 
-func (s screenSpec) usage() string { return strings.TrimSpace(":" + s.name + " " + s.arg) }
+// namedScreens lists the screens that have no numbered tab.
+func (m app) namedScreens() []screens.Entry {
+	relays := screens.Entry{Name: "ctx", Arg: "[NAME]", About: "list the relays, or switch to one", Open: func(string) kit.Screen { return newContexts(m.contexts) }}
+	return append([]screens.Entry{relays}, m.options.screens...)
+}
 
-func (m app) findScreen(name string) (screenSpec, bool) {
-	for _, s := range m.options.screens {
-		if strings.EqualFold(s.name, name) {
-			return s, true
-		}
-	}
-	return screenSpec{}, false
+func (m app) findScreen(name string) (screens.Entry, bool) {
+	return kit.FindByID(m.namedScreens(), strings.ToLower(name), func(s screens.Entry) string { return s.Name })
 }
 
 // runCommandLine runs a command line: a screen name with an optional argument, or a search.
@@ -109,39 +107,29 @@ func (m app) runCommandLine(text string) (app, tea.Cmd) {
 		return next, cmd
 	}
 	m.pendingSearch = text
-	return m.setStatus("searching for "+text, nil), request(
-		func(ctx context.Context) (found searchMsg, err error) {
-			if found.hosts, err = findHosts(ctx, m.svc, text); err == nil && !hasHostNamed(text, found.hosts) {
-				found.pending = findPending(ctx, m.svc, text, len(found.hosts) == 0)
-			}
-			return found, err
+	return m.setStatus("searching for "+text, nil), m.routeToTab(m.sessionID(), kit.Request(
+		func(ctx context.Context) (msg searchMsg, err error) {
+			msg.found, msg.exact, err = screens.Search(ctx, m.service, text)
+			return msg, err
 		},
-		func(found searchMsg, err error) tea.Msg {
-			found.session, found.text, found.at, found.err = m.sessionID(), text, m.options.Now(), err
-			return found
-		})
+		func(msg searchMsg, err error) tea.Msg {
+			msg.text, msg.err = text, err
+			return msg
+		}))
 }
 
 // openByName opens the screen with this name. For a tab, arg becomes its filter.
 func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	name = strings.ToLower(name)
-	if full, ok := aliases[name]; ok {
-		name = full
-	}
-	if name == "ctx" && arg != "" {
-		m, cmd = m.startSwitch(arg)
-		return m, cmd, true
-	}
-	if s, ok := m.findScreen(name); ok {
-		if s.check != nil {
-			if err := s.check(arg); err != nil {
-				return m.setStatus("", err), nil, true
-			}
-		}
-		m, cmd = m.pushScreen(s.open(m.newPane(), arg))
-		return m, cmd, true
-	}
+	name = cmp.Or(aliases[name], name)
+	s, isNamed := m.findScreen(name)
 	switch at := slices.Index(tabNames, name); {
+	case name == "ctx" && arg != "":
+		m, cmd = m.startSwitch(arg)
+	case isNamed && s.Check != nil && s.Check(arg) != nil:
+		m = m.setStatus("", s.Check(arg))
+	case isNamed:
+		m, cmd = m.pushScreen(s.Open(arg), true)
 	case at >= 0:
 		m, cmd = m.showFiltered(at, arg)
 	case name == "quit" && arg == "":
@@ -154,89 +142,42 @@ func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	return m, cmd, true
 }
 
-// showFiltered shows a tab's top level and types text into its filter, if it has one.
+// showFiltered shows a tab without its marks, and with text as its filter if it has one.
 func (m app) showFiltered(at int, text string) (app, tea.Cmd) {
-	s := m.tabs[at].screen
-	for closed := true; closed; {
-		s, closed = s.goBack()
+	s := m.tabs[at].Screen
+	for cleared := true; cleared; {
+		s, cleared = s.Back()
 	}
-	var cmd tea.Cmd
-	if text != "" && slices.ContainsFunc(s.keyBindings(), func(b key.Binding) bool { return b.Help() == keys.Filter.Help() }) {
-		for _, k := range []tea.KeyMsg{{Type: tea.KeyRunes, Runes: []rune("/")}, {Type: tea.KeyRunes, Runes: []rune(text), Paste: true}, {Type: tea.KeyEnter}} {
-			s, cmd = s.update(k)
-		}
+	if list, ok := s.(kit.Filterer); ok && text != "" {
+		s = list.WithFilter(text)
 	}
-	m, load := m.withTab(at, func(t *tab) { t.screen = s }).showTab(at)
-	return m, tea.Batch(load, m.routeToTab(at, cmd))
+	return m.withTab(at, func(t *tab) { t.Screen = s }).showTab(at)
 }
 
-// findHosts returns the hosts that text names exactly or, failing that, up to two that
-// it matches in part.
-func findHosts(ctx context.Context, svc admin.API, text string) ([]admin.Enrolment, error) {
-	if len(text) > maxFilterBytes { // too long for a host, but it may be a message ID
-		return nil, nil
-	}
-	hosts, err := svc.Resolve(ctx, text)
-	if err != nil || len(hosts) > 0 || isMessageID(text) {
-		return hosts, err
-	}
-	page, err := fetchRows(ctx, enrolmentsMatching(svc, admin.StateAll, text, time.Time{}), "", 2, searchCalls)
-	return page.Items, err
-}
-
-func hasHostNamed(text string, hosts []admin.Enrolment) bool {
-	return slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return strings.EqualFold(e.Name, text) })
-}
-
-// searchCalls limits the requests of one search for part of a host's name.
-const searchCalls = 20
-
-// isMessageID reports whether text has the form of an envelope's, receipt's or expiry
-// notice's ID. ":trace ID" accepts any other form.
-func isMessageID(text string) bool {
-	return wire.ValidID(strings.ToUpper(text)) || strings.HasPrefix(text, "receipt:") || strings.HasPrefix(text, "expired:")
-}
-
-// searchMsg is the response to a search for hosts.
+// searchMsg is the result of screens.Search.
 type searchMsg struct {
-	session int
-	text    string
-	at      time.Time
-	hosts   []admin.Enrolment
-	pending string // a filter for the Pending screen, if a pending host matched
-	err     error
+	text  string
+	found kit.Effect
+	exact bool
+	err   error
 }
 
-func (m searchMsg) responseErr() error { return m.err }
+func (m searchMsg) ResponseErr() error { return m.err }
 
 // handleSearchResult opens what a search found, unless the operator has moved on.
 func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
-	if m = m.trackConnection(msg, msg.at); msg.text != m.pendingSearch {
+	if msg.text != m.pendingSearch {
 		return m, nil
 	}
 	m.pendingSearch = ""
 	m = m.setStatus("", nil)
-	exact := hasHostNamed(msg.text, msg.hosts)
-	name, arg := "", ""
-	switch screens := m.completionsOf(msg.text); {
+	switch names := m.completionsOf(msg.text); {
 	case msg.err != nil:
 		return m.setStatus("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
-	case isMessageID(msg.text): // checked first, because a host could name itself after a message ID
-		name, arg = "trace", msg.text
-		if upper := strings.ToUpper(arg); wire.ValidID(upper) {
-			arg = upper
-		}
-	case !exact && len(screens) == 1 && screens[0] != "quit":
-		name = screens[0]
-	case msg.pending != "":
-		name, arg = "pending", msg.pending
-	case len(msg.hosts) == 1:
-		return m.pushScreen(newHost(m.newPane(), msg.hosts[0]))
-	case len(msg.hosts) > 1:
-		name, arg = "hosts", msg.text
-	}
-	if next, cmd, ok := m.openByName(name, arg); ok {
-		return next, cmd
+	case !msg.exact && len(names) == 1 && names[0] != "quit":
+		return m.runCommandLine(names[0])
+	case msg.found.Open != nil || msg.found.Jump != "":
+		return m.apply(m.current, msg.found)
 	}
 	return m.setStatus("", fmt.Errorf("no screen, host or message ID matches %q; ? lists the screens", widget.Truncate(msg.text, 40))), nil
 }

@@ -35,13 +35,13 @@ func TestCommandLineJumps(t *testing.T) {
 	} {
 		newDriver(t, r.local, newGadgets(0).register).command(line).sees(want...)
 	}
-	s := newDriver(t, r.local).showTab(atEnrolments).press("enter").command("enrolments studio").sees("filter: studio").lacks("build-01")
-	s.command("studio").press("b", "enter").types("why").press("enter", "y").sees("blocked until").press("esc").sees("[3 Hosts]")
+	s := newDriver(t, r.local).showTab(atHosts).press("enter").command("enrolments studio").sees("filter: studio").lacks("build-01")
+	s.command("studio").press("b", "enter").types("why").press("enter", "y").sees("until 2026-03-05").press("esc").sees("[3 Hosts]")
 }
 
 func TestCommandLineCompletes(t *testing.T) {
 	t.Parallel()
-	s := newDriver(t, newFullService(), newGadgets(0).register).press(":").sees("tab: gadgets trace overview")
+	s := newDriver(t, newFullService(), newGadgets(0).register).press(":").sees("tab: ctx gadgets trace overview")
 	s.types("qu").sees("tab: queues quarantine quit").press("tab").sees(":queues▏").press("tab").sees(":quarantine▏")
 	s.press("enter").sees("[4 Quarantine]")
 	s.press(":", "t", "tab", " ").sees(":trace ID  follow a message").press("esc").sees("[4 Quarantine]", "q quit")

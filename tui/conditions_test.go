@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,18 +10,31 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
+
+// withCondition is a relay whose overview reports one more condition.
+type withCondition struct {
+	*admin.Local
+	condition admin.Condition
+}
+
+func (s withCondition) Overview(ctx context.Context) (admin.Overview, error) {
+	v, err := s.Local.Overview(ctx)
+	v.Problems, v.Conditions = []string{s.condition.Text}, []admin.Condition{s.condition}
+	return v, err
+}
 
 // Every condition opens a screen that loads, and one q returns to the overview.
 func TestEveryConditionOpens(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	for id := range admin.ConditionSeverities() {
-		r.runCmd(r.app.routeToTab(atOverview, r.app.newPane().openSubject(admin.Condition{ID: id})))
-		r.lacks("[1 Overview]").sees("healthy", "q back").fits().press("q").sees("[1 Overview]", "q quit")
+		s := newDriver(t, withCondition{r.local, admin.Condition{ID: id, Text: "something is wrong"}}).press("1", "enter")
+		s.lacks("something is wrong").sees("healthy", "q back").fits().press("q").sees("[1 Overview]", "q quit")
 	}
 }
 
@@ -30,7 +44,7 @@ func TestFailedBackupIsExplainedAndRepeated(t *testing.T) {
 	folder := filepath.Join(r.dir, "backups")
 	testkit.NoError(t, os.WriteFile(folder, nil, 0o600))
 	r.press("6", "/").types("backup").press("enter", "n", "y", "1").sees("the last backup failed")
-	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "FAILED", "\nrefused: the backup folder", "n runs the backup again")
+	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "failed", "\nrefused: the backup folder", "n runs the backup again")
 	testkit.NoError(t, os.Remove(folder))
 	r.press("n", "y", "1").lacks("the last backup failed")
 }
@@ -50,7 +64,7 @@ func TestOverviewReachesEveryLink(t *testing.T) {
 			s.sees("▸! "+text).press("enter").sees("cause", text).press("esc", "j")
 		}
 		for _, q := range slices.Concat(f.overview.Deepest, f.overview.Longest) {
-			s.sees("▸").press("enter").sees(hostText(q.Target)).press("esc", "j")
+			s.sees("▸").press("enter").sees(describe.HostLabel(q.Target)).press("esc", "j")
 		}
 		s.press("g").sees("▸! problem 0")
 	}

@@ -3,17 +3,16 @@ package tui
 import (
 	"context"
 	"errors"
-	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -21,7 +20,7 @@ import (
 // Each keeps its first connection.
 func newContextList(o Options) []Context {
 	list := slices.Clone(o.Contexts)
-	if _, ok := findByID(list, o.Context, contextName); !ok {
+	if _, ok := kit.FindByID(list, o.Context, contextName); !ok {
 		list = slices.Insert(list, 0, Context{Name: o.relayName(), Where: o.Where, StoreDir: o.StoreDir})
 	}
 	for i, c := range list {
@@ -49,11 +48,12 @@ func newContextList(o Options) []Context {
 func contextName(c Context) string { return c.Name }
 
 // contextsScreen lists the relays. It probes each in a command of its own, so that one that
-// hangs delays no other. None of its messages is a fallibleMsg, because they say nothing
-// about the connection to the current relay. The app handles enter.
+// hangs delays no other. None of its messages is a kit.Response, because they say nothing
+// about the connection to the current relay.
 type contextsScreen struct {
-	listScreen[Context]
-	probes map[string]probe // by context name
+	kit.Screen // the list
+	contexts   []Context
+	probes     *probes
 }
 
 // probe is the last status of a context's relay.
@@ -64,49 +64,70 @@ type probe struct {
 	pendingSince time.Time // zero unless a request is in flight
 }
 
+// probes is shared with the list, whose filter reads it in the background.
+type probes struct {
+	mu     sync.Mutex
+	byName map[string]probe
+}
+
+func (p *probes) get(name string) probe {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.byName[name]
+}
+
+func (p *probes) set(name string, to probe) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.byName[name] = to
+}
+
 // contextsMsg holds the rows of the list, and starts the probes.
 type contextsMsg struct{ page tea.Msg }
 
-func newContexts(p pane, _ string) screen {
-	return contextsScreen{probes: map[string]probe{}, listScreen: newListScreen(p, listSpec[Context]{
-		title: "Contexts", id: contextName, minFlexWidth: 20,
-		columns: []widget.Column{{Title: "NAME", Width: 18, IsName: true}, {Title: "HEALTH", Width: 11},
-			{Title: "RELAY", Width: 22, IsName: true, Drop: 1}, {Title: "VERSION", Width: 8, Drop: 2}, {Title: "DETAIL"}},
-		row: func(_ time.Time, c Context) widget.Row { return widget.Row{Cells: []string{c.Where}} }, // for the filter
-		fetch: func(context.Context, admin.Paging) (admin.Page[Context], error) {
-			return admin.Page[Context]{Items: p.contexts}, nil
+func newContexts(contexts []Context) kit.Screen {
+	m := contextsScreen{contexts: contexts, probes: &probes{byName: map[string]probe{}}}
+	m.Screen = kit.NewList(kit.ListSpec[Context]{
+		Title: "Contexts", Caption: "to add a relay, run agentmbx relay context add NAME --url URL", ID: contextName, Row: m.row, Preview: true,
+		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "HEALTH"}, {Title: "RELAY", IsName: true, Drop: 1}, {Title: "VERSION", Drop: 2}, {Title: "DETAIL", IsText: true}},
+		Fetch: func(kit.Env, kit.Query) kit.Fetch[Context] {
+			return kit.OnePage(func(context.Context) ([]Context, error) { return contexts, nil })
 		},
-		footer: func(listScreen[Context]) []key.Binding {
-			return []key.Binding{widget.Bind("switch", "enter"), keys.Filter}
-		},
-	})}
+		Actions: []kit.Action[Context]{{Key: widget.Bind("switch", "enter"), Run: func(_ kit.Env, c Context) kit.Effect { return kit.Effect{Jump: "ctx " + c.Name} }}},
+	}, "")
+	return m
+}
+func (m contextsScreen) Load(e kit.Env) tea.Cmd {
+	load := m.Screen.Load(e)
+	return func() tea.Msg { return contextsMsg{load()} }
 }
 
-func (m contextsScreen) load() tea.Cmd {
-	return func() tea.Msg { return contextsMsg{m.listScreen.load()()} }
-}
-
-func (m contextsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
-	m.probes = maps.Clone(m.probes)
+func (m contextsScreen) Update(e kit.Env, msg tea.Msg) (_ kit.Screen, effect kit.Effect) {
 	switch msg := msg.(type) {
 	case probe:
-		m.probes[msg.name] = msg
+		m.probes.set(msg.name, msg)
 	case contextsMsg:
-		m.listScreen, cmd = m.updateList(msg.page)
+		m.Screen, effect = m.Screen.Update(e, msg.page)
 		for _, c := range m.contexts {
-			if p := m.probes[c.Name]; p.pendingSince.IsZero() {
-				p.pendingSince = m.now
-				m.probes[c.Name], cmd = p, tea.Batch(cmd, probeContext(c))
+			if p := m.probes.get(c.Name); p.pendingSince.IsZero() {
+				p.pendingSince = e.Now
+				m.probes.set(c.Name, p)
+				effect.Cmd = tea.Batch(effect.Cmd, probeContext(c))
 			}
 		}
 	default:
-		m.listScreen, cmd = m.updateList(msg)
+		m.Screen, effect = m.Screen.Update(e, msg)
 	}
-	return m, cmd
+	return m, effect
+}
+
+func (m contextsScreen) Back() (_ kit.Screen, cleared bool) {
+	m.Screen, cleared = m.Screen.Back()
+	return m, cleared
 }
 
 func probeContext(c Context) tea.Cmd {
-	return request(func(ctx context.Context) (admin.Status, error) {
+	return kit.Request(func(ctx context.Context) (admin.Status, error) {
 		svc, err := c.Connect()
 		if err != nil {
 			return admin.Status{}, err
@@ -115,26 +136,16 @@ func probeContext(c Context) tea.Cmd {
 	}, func(s admin.Status, err error) tea.Msg { return probe{name: c.Name, status: s, err: err} })
 }
 
-func (m contextsScreen) goBack() (_ screen, closed bool) {
-	m.listScreen, closed = m.closeInnermost()
-	return m, closed
-}
-
-func (m contextsScreen) view(w, h int) string {
-	m.list.table.Preview = true // an error rarely fits in its row
-	return m.list.view(w, h, "to add a relay, run agentmbx relay context add NAME --url URL", "", m.contextRow)
-}
-
-func (m contextsScreen) contextRow(c Context) widget.Row {
-	p, access := m.probes[c.Name], ""
-	health, problem := p.describeHealth(m.now)
+func (m contextsScreen) row(e kit.Env, c Context) widget.Row {
+	p, access := m.probes.get(c.Name), ""
+	health, problem := p.describeHealth(e.Now)
 	if p.status.ReadOnly {
 		access = "read-only"
 	}
-	if c.Name == m.relayName {
+	if c.Name == e.RelayName {
 		c.Name += " (current)"
 	}
-	return widget.Row{Alarm: problem != "", Cells: []string{c.Name, health, c.Where, p.status.Version, joinNonEmpty("; ", access, problem)}}
+	return widget.Row{Alarm: problem != "", Cells: []string{c.Name, health, c.Where, p.status.Version, kit.Join("; ", access, problem)}}
 }
 
 func (p probe) describeHealth(now time.Time) (health, problem string) {
@@ -146,19 +157,7 @@ func (p probe) describeHealth(now time.Time) (health, problem string) {
 	case p.err != nil:
 		return "UNAVAILABLE", p.err.Error()
 	case len(p.status.Problems) > 0:
-		return strings.ToUpper(countOf(len(p.status.Problems), "alarm")), p.status.Problems[0]
+		return strings.ToUpper(display.Plural(len(p.status.Problems), "alarm")), p.status.Problems[0]
 	}
 	return "healthy", ""
-}
-
-// contextCommand matches the suggested commands that act on the shell's current context.
-// A restore command is not one of them: its --store-dir overrides any context.
-var contextCommand = regexp.MustCompile(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
-
-// withContextFlag adds the flag that selects this relay to a text that suggests a command.
-func (e env) withContextFlag(text string) string {
-	if e.contextFlag == "" || !contextCommand.MatchString(text) {
-		return text
-	}
-	return text + " (use " + e.contextFlag + ")"
 }

@@ -32,14 +32,14 @@ func TestSwitchKeepsNothingOfTheOldRelay(t *testing.T) {
 		old.overview.ReadOnly = true
 		prod.enrol("prod-host")
 		s := newDriver(t, old, withContexts(prod.local))
-		s.press("2", "enter", " ").sees("1 marked", "read-only")
+		s.press("2", "/", "s", "enter").sees("filter: s", "read-only")
 		late := tea.Batch(s.pressLate("3"), s.press(":").types("studio").pressLate("enter"))
-		s.command("ctx prod").press("2").lacks("marked").press("3").sees("prod-host", "healthy").lacks("read-only")
+		s.command("ctx prod").press("2").lacks("filter:").press("3").sees("prod-host", "healthy").lacks("read-only")
 		s.press(":").types("studio").pressLate("enter")
 		want := s.view()
 		old.fail(lateErr)
 		s.runCmd(late)
-		s.sees(want).press("b").sees("on relay prod").press("enter", "x", "enter", "y").sees("blocked until")
+		s.sees(want).press("b").sees("on relay prod").press("enter", "x", "enter", "y").sees("until 2026-03-05")
 		old.fail(nil)
 		s.command("ctx staging").sees("read-only").assertCalls()
 	}
@@ -55,16 +55,15 @@ func TestSwitchIsRefusedOrCancelled(t *testing.T) {
 	s.press("5", "b", "y").sees("switching to prod").assertCalls().press("esc").runCmd(connect)
 	s.lacks("prod")
 
-	write := s.press("3", "b", "enter", "x", "enter").pressLate("y")().(tea.BatchMsg)
-	s.runCmd(write[0])
-	s.command("ctx prod").sees("wait for the result of your change to staging").runCmd(write[1])
-	s.sees("blocked until").command("ctx prod").sees("switched to prod")
+	write := s.press("3", "b", "enter", "x", "enter").pressLate("y")
+	s.command("ctx prod").sees("wait for the result of your change to staging").runCmd(write)
+	s.sees("blocked studio").command("ctx prod").sees("switched to prod")
 }
 
 func TestReadOnlyFlagAppliesToEveryContext(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService(), withContexts(newFullService()), readOnly).command("ctx prod").sees("prod", "read-only")
-	if _, err := s.app.svc.RotateEpoch(t.Context(), admin.Action{}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := s.app.service.RotateEpoch(t.Context(), admin.Action{}); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 }
@@ -84,7 +83,7 @@ func TestContextsShowEachRelaysHealth(t *testing.T) {
 
 	down.fail(nil)
 	var cmd tea.Cmd
-	s.app, cmd = s.app.sendToTab(s.app.current, s.screen().load()())
+	s.app, cmd = s.app.sendToTab(s.app.current, s.app.tabs[s.app.current].Load(s.app.env())())
 	probes := cmd().(tea.BatchMsg)
 	s.runCmd(probes[1]) // staging hangs
 	s.advance(slowResponse).inOrder("staging (current)", "no response", "prod", "healthy").runCmd(probes[0])

@@ -12,43 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// These views appear only on a hosted relay.
-func TestViewsOfAccounts(t *testing.T) {
-	t.Parallel()
-	down := func(f *fakeService) {
-		st := *f.overview.Issuer
-		st.FetchedAt, st.Usable, st.Trouble, st.TroubleAt = clock.Add(-95*time.Minute), false, "503 Service Unavailable", clock.Add(-85*time.Minute)
-		f.overview.Issuer = &st
-		f.overview.Problems = append([]string{"new hosts are refused: the keys of the accounts issuer were fetched 1h35m0s ago, and hold for an hour; its last answer was bad: 503 Service Unavailable; see that " + st.URL + " answers",
-			"the deny list has not been fetched for 25m0s: 503 Service Unavailable"}, f.overview.Problems...)
-	}
-	for _, tt := range []struct {
-		name   string
-		sizes  [][2]int
-		change func(f *fakeService)
-		at     int
-		press  []string
-	}{
-		{"overview", bothSizes, func(*fakeService) {}, atOverview, nil},
-		{"overview, issuer away", bothSizes, func(f *fakeService) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
-		{"overview, keys too old", bothSizes, down, atOverview, nil},
-		{"overview, no keys yet", bothSizes, func(f *fakeService) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
-		{"host", narrowOnly, func(*fakeService) {}, atEnrolments, []string{"enter"}},
-		{"host, session over", bothSizes, func(*fakeService) {}, atEnrolments, []string{"j", "enter"}},
-		{"host, no session", narrowOnly, func(*fakeService) {}, atEnrolments, []string{"j", "j", "enter"}},
-		{"host, denied by credential", bothSizes, func(*fakeService) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
-		{"deny list", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d"}},
-		{"deny list, add", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d", "a"}},
-		{"deny list, remove", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
-	} {
-		compareViews(t, tt.name, tt.sizes, func() *fakeService {
-			f := newHostedService()
-			tt.change(f)
-			return f
-		}, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
-	}
-}
-
 // A denial can name a fingerprint or key, a client ID, or both. Its duration starts at the
 // confirmation.
 func TestDeny(t *testing.T) {
@@ -62,11 +25,11 @@ func TestDeny(t *testing.T) {
 	}{
 		{h.Fingerprint, "", "1h", h.Fingerprint, time.Hour, h.Fingerprint},
 		{h.Key.String(), "", "24h", h.Fingerprint, 24 * time.Hour, h.Fingerprint},
-		{strings.ToUpper(strings.ReplaceAll(h.Fingerprint, "-", ":")), "c-1", "7d", h.Fingerprint, 7 * 24 * time.Hour, h.Fingerprint + " as c-1"},
+		{strings.ToUpper(strings.ReplaceAll(h.Fingerprint, "-", ":")), "c-1", "7d", h.Fingerprint, 7 * 24 * time.Hour, h.Fingerprint + " as client c-1"},
 		{"", " laptop 7 ", "until unblocked", "", 0, "client laptop 7"},
 	} {
 		f := newHostedService()
-		s := newDriver(t, f).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types("stolen")
+		s := newDriver(t, f).showTab(atHosts).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types("stolen")
 		s.advance(time.Minute).press("enter", "y").assertCalls("deny " + tt.did + " 1 by cli:test: stolen").sees("stolen")
 		want := time.Time{}
 		if tt.want > 0 {
@@ -82,17 +45,15 @@ func TestDeny(t *testing.T) {
 func TestDenyValidatesInput(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ host, client, life, why, want string }{
-		{"", "", "1h", "x", "enter a fingerprint, a client ID"},
-		{"studio", "", "1h", "x", "enter a fingerprint such"},
-		{"1f3a-09bc", "", "1h", "x", "enter a fingerprint such"},
+		{"", "", "1h", "x", "enter a host, a client ID"},
 		{"", strings.Repeat("x", 201), "1h", "x", "at most 200"},
 		{"", "c", "soon", "x", "use 1h, 24h"},
 		{"", "c", "", "x", "duration is required"},
 		{"", "c", "1h", " ", "enter a reason"},
 	} {
-		s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
+		s := newDriver(t, newHostedService()).showTab(atHosts).press("d", "a").types(tt.host).press("enter").types(tt.client).press("enter", "ctrl+u").types(tt.life).press("enter").types(tt.why)
 		s.press("enter", "y").assertCalls().sees(tt.want)
-		if !s.screen().isTyping() {
+		if !s.app.isTyping() {
 			t.Errorf("%+v: got the dialog closed", tt)
 		}
 	}
@@ -101,13 +62,13 @@ func TestDenyValidatesInput(t *testing.T) {
 func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
 	t.Parallel()
 	add := func(s *driver) *driver {
-		return s.showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "ctrl+u").types(untilUnblocked).press("enter").types("stolen").press("enter", "y")
+		return s.showTab(atHosts).press("d", "a", "enter").types("c-1").press("enter", "ctrl+u").types("until unblocked").press("enter").types("stolen").press("enter", "y")
 	}
 	s := newDriver(t, newHostedService())
-	add(s).sees("client c-1 denied until unblocked")
-	add(s.press("esc")).sees("client c-1 was already denied").assertCalls("deny client c-1 1 by cli:test: stolen")
+	add(s).sees("denied client c-1, until it is removed")
+	add(s.press("esc")).sees("client c-1 is already denied").assertCalls("deny client c-1 1 by cli:test: stolen")
 	f := newHostedService()
-	s = newDriver(t, f).showTab(atEnrolments).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
+	s = newDriver(t, f).showTab(atHosts).press("d", "a", "enter").types("c-1").press("enter", "enter").types("stolen").press("enter")
 	f.fail(errors.New("the disk does not answer"))
 	s.press("y").sees("✗ the disk does not answer")
 	if d := f.denials[0]; d.ClientID == "c-1" {
@@ -117,10 +78,10 @@ func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
 
 func TestFindAndRemoveClientDenial(t *testing.T) {
 	t.Parallel()
-	s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
-	s.press("u").sees("Every host with this client ID").press("y").assertCalls("unblock 1 by cli:test: ").sees("unblocked client client-6")
+	s := newDriver(t, newHostedService()).showTab(atHosts).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
+	s.press("u").sees("Every host with this client ID").press("y").assertCalls("unblock 1 by cli:test: ").sees("removed denial 9 of client client-6")
 	got := ""
-	newDriver(t, newHostedService(), copyTo(&got)).showTab(atEnrolments).press("d", "y")
+	newDriver(t, newHostedService(), copyTo(&got)).showTab(atHosts).press("d", "y")
 	if got != "client-6" {
 		t.Errorf("copied %q; want the client id", got)
 	}
@@ -157,17 +118,30 @@ func TestJourneyDenyACredential(t *testing.T) {
 		return errors.Join(err, tx.PutEnrolment(e))
 	})
 	testkit.NoError(t, err)
-	r.showTab(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
+	r.showTab(atHosts).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
 	r.sees("client laptop-7", "it was stolen", "1d00h")
 	if _, err := r.authenticate(h); err == nil {
 		t.Error("a denied host was authenticated")
 	}
-	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client ID       laptop-7")
-	r.press("u").sees("client laptop-7").press("y").sees("live")
+	r.press("esc").sees("blocked").press("enter").sees("until 2026-03-05T15:06:07Z", "client id", "laptop-7")
+	r.press("u", "y").sees("✗", "is denied by its client ID").press("esc", "d", "u").sees("client laptop-7").press("y", "esc").sees("live")
 	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host authenticated again", err)
 	}
 	if log := r.lastLogEntry("deny"); !strings.Contains(log, "it was stolen") || !strings.Contains(log, "laptop-7") {
 		t.Errorf("got %s; want the client ID and the reason", log)
+	}
+}
+
+func TestUnblockRemovesEveryDenialOfTheHost(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	h := r.enrol("noisy")
+	r.press("3", "d", "a").types("nobody").press("enter", "enter", "enter").types("first").press("enter", "y").sees(`no host matches "nobody"`)
+	r.press("a").types("noisy").press("enter", "enter", "enter").types("first").press("enter", "y").sees("denied noisy")
+	r.press("esc", "b", "ctrl+u").types("7d").press("enter").types("second").press("enter", "y", "d").sees("first", "second")
+	r.press("esc", "u", "y").sees("unblocked noisy").press("d").sees("no active denials")
+	if _, err := r.authenticate(h); err != nil {
+		t.Errorf("got %v; want the host authenticated again", err)
 	}
 }

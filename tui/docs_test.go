@@ -4,14 +4,15 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/charmbracelet/bubbles/key"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -39,14 +40,31 @@ agentmbx relay admin --once                         print the seven tabs as text
 
 - The header shows 'healthy' only while the relay responds. Otherwise it shows
   'DISCONNECTED', 'NO RESPONSE' or 'REQUEST FAILED', and the last data stays on screen.
-  It also shows 'MAINTENANCE', and 'read-only' for a read-only token.
-- '/' filters a list by any ID, fingerprint or name that it displays. Type '…', '...'
-  or '~' for the omitted part of a shortened one.
+  It also shows hosts that wait for approval, 'MAINTENANCE', and 'read-only'.
+- 'enter' opens the selected row and 'esc' returns. Switching tabs closes what you opened.
+- Names come first in a narrow window. Columns that do not fit, or that are empty in every
+  row, are left out; open a row to see all of its values.
 - '--once' needs no terminal. If no relay is running, it opens the store directly.
 - 'NO_COLOR' turns colour off. A locale without UTF-8 selects ASCII. With 'TERM=dumb' or
   no terminal, the exit code is 2.
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
 - 'y' copies with OSC 52, which your terminal may block.
+
+## Filter a list
+
+'/' filters a list by any ID, fingerprint or name. Every word must match. Type '…', '...' or
+'~' for the omitted part of a shortened name. While you type, the line above the list shows
+which of these fields it accepts:
+
+| field | other spelling | selects |
+|---|---|---|
+| 'from:HOST' | 'sender:' | mail from a host |
+| 'to:HOST' | 'target:' | mail to a host |
+| 'since:12h' | | rows from an age or a time on, in UTC |
+| 'until:1h' | 'older:' | rows before an age or a time |
+| 'kind:KIND' | 'state:', 'op:' | one kind of row |
+| 'actor:NAME' | 'by:' | an operator's entries in the log |
+| 'host:HOST' | | a host's entries in the log |
 
 ## Switch relays
 
@@ -58,7 +76,7 @@ while a change is in progress.
 
 ## Find a message without its ID
 
-':trace sender:HOST target:HOST since:12h until:1h' lists accepted and rejected messages,
+':trace from:HOST to:HOST since:12h until:1h' lists accepted and rejected messages,
 newest first. Give any of the four filters. 'enter' opens a trace, and '/' changes the filter.
 
 ## End a flood
@@ -68,13 +86,14 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 2. Press 'B' to block the sender and hold its mail in every queue, or 'X' to block it and
    discard the mail. 'h' only holds, and 'b' only blocks.
 3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
-   unless you change its duration. The row then shows 'blocked'.
+   unless you change its duration. The row then shows 'blocked', and the alarm ends.
+4. Later, release ('l') or discard ('x') the sender's row in Quarantine (4).
 
 ## Mark rows
 
 'space' marks a row, 'V' marks from the last mark to the cursor, and 'A' marks every row
-that matches the filter. 'esc' clears the marks. A list holds at most 20,000 rows, and
-the log 10,000; use a filter to reach the rest.
+that matches the filter. 'esc' clears the marks. A list holds at most 20,000 rows; use a
+filter to reach the rest.
 
 ## The command line
 
@@ -88,67 +107,55 @@ the log 10,000; use a filter to reach the rest.
 | ':q' | quit |
 `, "'", "`")
 
-// docsViews lists the screenshots in docsFile.
-var docsViews = []struct {
-	title, text string
-	play        func(s *driver)
-}{
-	{"1 Overview", "Alarms, the relay's state, and the largest queues. `enter` opens the selected queue, or the\nscreen on which you can act on the selected alarm.", func(s *driver) { s.showTab(atOverview) }},
-	{"2 Queues", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown.", func(s *driver) { s.showTab(atQueues) }},
-	{"Items of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter") }},
-	{"Senders of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter", "o") }},
-	{"One item", "", func(s *driver) { s.showTab(atQueues).press("enter", "enter") }},
-	{"A dialog", "A dialog applies only to the items that it names, even if the list changes.", func(s *driver) { s.showTab(atQueues).press("enter", "h") }},
-	{"3 Hosts", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *driver) { s.showTab(atEnrolments) }},
-	{"The deny list", "Blocks by host, client ID, or both.", func(s *driver) { s.showTab(atEnrolments).press("d", "a") }},
-	{"4 Quarantine", "Unconfirmed and failed alerts, held items, and refused pushes.", func(s *driver) { s.showTab(atQuarantine) }},
-	{"One alert", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it.", func(s *driver) { s.showTab(atQuarantine).press("enter") }},
-	{"One event", "With `MBX_EVIDENCE`, Quarantine also lists events that cannot be projected.", func(s *driver) {
-		withPoisonEvents(s.fake())
-		s.showTab(atQuarantine).press("o", "o", "enter")
-	}},
-	{"Alerts", "Every alert, with its channel and state.", func(s *driver) { s.command("alerts") }},
-	{"5 Backups & drills", "", func(s *driver) { s.showTab(atBackups) }},
-	{"6 Jobs", "", func(s *driver) { s.showTab(atJobs) }},
-	{"7 Log", "The relay log. `!` marks a crash or the start of a condition. Open a row for the full entry.\nThe filter accepts text, `since:`, `until:`, `actor:` and `host:`. To see what happened last\nnight, enter `:log since:yesterday 22:00`. Times are in UTC.", func(s *driver) { s.showTab(atLog) }},
-	{"Disconnected", "", func(s *driver) {
-		s.showTab(atJobs)
-		s.fake().fail(errDisconnected)
-		s.advance(9 * time.Second)
-	}},
-	{"Help", "", func(s *driver) { s.showTab(atOverview).press("?") }},
+// docsViews lists the screenshots in docsFile, each with the keys that lead to it.
+var docsViews = []struct{ title, keys, text string }{
+	{"1 Overview", "1", "Alarms, the largest queues, and what `agentmbx relay status` prints. `enter` opens the selected\nqueue, or the screen on which you can act on the selected alarm."},
+	{"2 Queues", "2", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown."},
+	{"Items of a queue", "2 enter", ""},
+	{"Senders of a queue", "2 enter o", ""},
+	{"A dialog", "2 enter h", "A dialog applies only to the items that it names, even if the list changes."},
+	{"3 Hosts", "3", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent."},
+	{"The deny list", "3 d", "Blocks by host, client ID, or both."},
+	{"Pending", "w", "Hosts that wait for approval. The header counts them, and `w` opens this list."},
+	{"4 Quarantine", "4", "Unconfirmed and failed alerts, held items, and refused pushes. A sender's held items share one\nrow: `l` and `x` apply to all of them, and `enter` lists them. With `MBX_EVIDENCE`, events that\ncannot be projected are listed too."},
+	{"One alert", "4 enter", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it."},
+	{"5 Backups", "5", ""},
+	{"6 Jobs", "6", ""},
+	{"7 Log", "7", "The relay log. `!` marks a crash or the start of a condition. Open a row for the full entry.\nTo see what happened last night, enter `:log since:yesterday 22:00`."},
 }
 
 // docs returns the expected contents of docsFile.
-func docs(t *testing.T) string {
+func docs(t *testing.T, relay showcase) string {
 	var b strings.Builder
 	b.WriteString(docsHead)
-	for _, s := range registeredScreens() {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.usage(), "|", `\|`), s.about)
+	for _, s := range newDriver(t, relay).app.namedScreens() {
+		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.Usage(), "|", `\|`), s.About)
 	}
-	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys()))
-	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(widget.MovementKeys(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark, keys.MarkAll, keys.MarkRange)))
+	listKeys := append(widget.MovementKeys(), kit.KeyOpen, kit.KeyFilter, kit.KeyCopy, kit.KeyMark, kit.KeyMarkAll, kit.KeyMarkRange)
+	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys))
+	b.WriteString("\nIn lists and texts:\n\n" + keyLines(listKeys))
 	b.WriteString("\nIn a dialog, `enter` moves to the next field, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
 	for _, v := range docsViews {
-		s := newDriver(t, newFullService())
-		v.play(s)
+		s := relay.open(t, 80, 24, v.keys)
 		fmt.Fprintf(&b, "\n### %s\n\n", v.title)
 		if v.text != "" {
 			b.WriteString(v.text + "\n\n")
 		}
+		b.WriteString("```\n" + blankLines.ReplaceAllString(screenshot(s), "\n\n") + "```\n")
 		var own []key.Binding
-		for _, k := range s.app.tabs[s.app.current].keyBindings() {
-			if !slices.ContainsFunc(widget.MovementKeys(), func(m key.Binding) bool { return m.Help() == k.Help() }) {
+		for _, k := range s.app.currentKeys() {
+			if !slices.ContainsFunc(slices.Concat(listKeys, own), func(listed key.Binding) bool { return listed.Help() == k.Help() }) {
 				own = append(own, k)
 			}
 		}
-		b.WriteString("```\n" + screenshot(s) + "```\n")
-		if len(own) > 0 && !s.app.showingHelp {
+		if len(own) > 0 {
 			b.WriteString("\n" + keyLines(own))
 		}
 	}
 	return b.String()
 }
+
+var blankLines = regexp.MustCompile(`\n{3,}`)
 
 // screenshot returns the current view without trailing spaces.
 func screenshot(s *driver) string {
@@ -160,7 +167,7 @@ func screenshot(s *driver) string {
 }
 
 // readme returns README.md with its screenshot replaced by the current one.
-func readme(t *testing.T) string {
+func readme(t *testing.T, relay showcase) string {
 	const opening = "generates this screen. -->\n```text\n"
 	b, err := os.ReadFile(readmeFile)
 	before, rest, _ := strings.Cut(string(b), opening)
@@ -168,9 +175,7 @@ func readme(t *testing.T) string {
 	if !found {
 		t.Fatalf("%s has no block for the screenshot (%v)", readmeFile, err)
 	}
-	s := newDriver(t, newFullService())
-	s.resize(80, 16)
-	return before + opening + screenshot(s.showTab(atQueues)) + "```\n" + after
+	return before + opening + screenshot(relay.open(t, 80, 16, "2")) + "```\n" + after
 }
 
 func keyLines(list []key.Binding) string {
@@ -184,7 +189,8 @@ func keyLines(list []key.Binding) string {
 
 func TestDocsAreFresh(t *testing.T) {
 	t.Parallel()
-	for file, want := range map[string]string{docsFile: docs(t), readmeFile: readme(t)} {
+	relay := newShowcase(t)
+	for file, want := range map[string]string{docsFile: docs(t, relay), readmeFile: readme(t, relay)} {
 		if flag.Lookup("update").Value.String() == "true" {
 			testkit.NoError(t, os.WriteFile(file, []byte(want), 0o644))
 		}

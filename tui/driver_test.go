@@ -2,7 +2,6 @@ package tui
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,10 +9,11 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
-	"github.com/charmbracelet/x/exp/golden"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // driver runs the app without a terminal or timers. It sends keys to the model and runs the
@@ -30,7 +30,7 @@ type driver struct {
 const (
 	atOverview = iota
 	atQueues
-	atEnrolments
+	atHosts
 	atQuarantine
 	atBackups
 	atJobs
@@ -88,7 +88,7 @@ func (s *driver) pollRuns() *driver {
 	waiting := s.scheduled
 	s.scheduled = nil
 	for _, cmd := range waiting { // assume that they belong to the current screen
-		s.runCmd(s.app.routeToTab(s.app.current, cmd))
+		s.runCmd(s.app.routeToTab(s.app.tabs[s.app.current].id, cmd))
 	}
 	return s
 }
@@ -141,9 +141,7 @@ func (s *driver) command(line string) *driver {
 // advance moves the clock forward and reloads the current screen.
 func (s *driver) advance(d time.Duration) *driver {
 	s.now = s.now.Add(d)
-	next, _ := s.app.broadcast(tickMsg(s.now))
-	next.now = s.now
-	s.app = next
+	s.app.now = s.now
 	s.send(reloadMsg{})
 	return s
 }
@@ -169,44 +167,34 @@ func (s *driver) lacks(text string) *driver {
 	return s
 }
 
-// offers reports whether b is enabled on the current screen.
-func (s *driver) offers(b key.Binding) bool {
-	for _, o := range s.app.tabs[s.app.current].keyBindings() {
-		if o.Help() == b.Help() && o.Enabled() {
-			return true
-		}
-	}
-	return false
+// offers reports whether the current screen has an enabled key with this description.
+func (s *driver) offers(description string) bool {
+	return slices.ContainsFunc(s.app.currentKeys(), func(b key.Binding) bool { return b.Help().Desc == description && b.Enabled() })
 }
 
-func (s *driver) screen() screen { return s.app.tabs[s.app.current].screen }
+// drawScreen draws the current screen and any dialog in w×h cells, without the frame's clipping.
+func (s *driver) drawScreen(w, h int) string {
+	e := s.app.env()
+	e.Width, e.Height = w, h
+	view := s.app.tabs[s.app.current].View(e)
+	if s.app.dialog != nil && h > 0 {
+		return widget.Overlay(view, s.app.dialog.View(e), w, h)
+	}
+	return view
+}
+
+// column returns the first word of every row of the current list, by walking through it.
+func (s *driver) column() (words []string) {
+	s.press("G", "g")
+	for last := ""; s.view() != last; s.press("j") {
+		last = s.view()
+		_, row, _ := strings.Cut(last, "▸")
+		words = append(words, strings.Fields(row)[0])
+	}
+	return words
+}
 
 func mustJSON(v any) []byte { return testkit.Must(json.Marshal(v)) }
-
-// The window sizes of a golden test. Use narrowOnly if a wide window changes only the
-// padding, or repeats the layout of another case.
-var (
-	narrowOnly = [][2]int{{80, 24}}
-	bothSizes  = [][2]int{{80, 24}, {140, 45}}
-)
-
-// compareViews runs play on a new service at each size, and compares the view with its golden file.
-func compareViews(t *testing.T, name string, sizes [][2]int, service func() *fakeService, play func(s *driver), change ...func(*Options)) {
-	for _, size := range sizes {
-		t.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(t *testing.T) {
-			t.Parallel()
-			s := newDriver(t, service(), change...)
-			s.resize(size[0], size[1])
-			play(s)
-			golden.RequireEqual(t, s.view())
-		})
-	}
-}
-
-// readOnlyIfNamed returns the read-only option for a case whose name ends in "read-only".
-func readOnlyIfNamed(name string) func(*Options) {
-	return func(o *Options) { o.ReadOnly = strings.HasSuffix(name, "read-only") }
-}
 
 // copyTo returns an option that stores the text for the clipboard in dst.
 func copyTo(dst *string) func(*Options) {
@@ -228,7 +216,7 @@ func (s *driver) assertCalls(want ...string) *driver {
 // inOrder fails the test unless the screen shows the texts in this order.
 func (s *driver) inOrder(texts ...string) *driver {
 	s.t.Helper()
-	if !pattern(texts).occursIn(s.view()) {
+	if !(kit.Query{Terms: []string{strings.Join(texts, "…")}}).Matches(s.view()) {
 		s.t.Fatalf("got\n%s\nwant %q in this order", s.view(), texts)
 	}
 	return s

@@ -3,6 +3,7 @@ package tui
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,38 +38,11 @@ func withPoisonEvents(f *fakeService, names ...string) *fakeService {
 	return f
 }
 
-func TestViewsOfEvents(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		name  string
-		at    int
-		press []string
-	}{
-		{"overview", atOverview, nil},
-		{"among what waits", atQuarantine, nil},
-		{"alone", atQuarantine, []string{"o", "o"}},
-		{"one", atQuarantine, []string{"o", "o", "enter"}},
-		{"one of another class", atQuarantine, []string{"o", "o", "G", "enter"}},
-		{"resend", atQuarantine, []string{"o", "o", " ", " ", "s"}},
-		{"discard", atQuarantine, []string{"o", "o", "x"}},
-	} {
-		compareViews(t, tt.name, bothSizes, func() *fakeService { return withPoisonEvents(newFullService()) }, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
-	}
-}
-
 // Events are listed between alerts and held items, and can be filtered by kind. They are
 // omitted if evidence is turned off.
 func TestQuarantineListsEvents(t *testing.T) {
 	t.Parallel()
-	kinds := func(s *driver) string {
-		var list []string
-		for _, q := range s.screen().(listScreen[quarantineEntry]).list.rows {
-			if n := len(list); n == 0 || list[n-1] != q.Kind {
-				list = append(list, q.Kind)
-			}
-		}
-		return strings.Join(list, " ")
-	}
+	kinds := func(s *driver) string { return strings.Join(slices.Compact(s.column()), " ") }
 	f := withPoisonEvents(newFullService())
 	s := newDriver(t, f).showTab(atQuarantine)
 	if got, want := kinds(s), "alert event held refused"; got != want {
@@ -84,7 +58,7 @@ func TestQuarantineListsEvents(t *testing.T) {
 	if got, want := kinds(s), "alert held refused"; got != want {
 		t.Errorf("off: got %s; want %s", got, want)
 	}
-	s.lacks("event").press("o", "o").sees("held items, newest first")
+	s.lacks("event").press("o", "o").sees("held items by sender")
 
 	text, err := Once(t.Context(), Options{Service: withPoisonEvents(newFullService()), Gone: isDisconnected, Now: func() time.Time { return clock }}, 100)
 	if err != nil || !strings.Contains(text, "the sink") {
@@ -97,7 +71,7 @@ func TestQuarantineListsEvents(t *testing.T) {
 func TestResolveEvents(t *testing.T) {
 	t.Parallel()
 	f := withPoisonEvents(newFullService())
-	s := newDriver(t, f).showTab(atQuarantine).press("o", "o").press("l").sees("keys for an event: resend (s), discard (x)").assertCalls()
+	s := newDriver(t, f).showTab(atQuarantine).press("o", "o").press("l").sees("you can resend (s), discard (x)").assertCalls()
 	s.press("enter", "s").sees("Send 1 event again?", "1772636000900").press("y").sees("queued again 1 event", "resolved").press("s", "x").assertCalls("requeue event 1772636000900 1 by cli:test: ")
 	s.press("esc").lacks("the sink").press("x").types("the host is gone").press("enter").types("discard").press("enter").sees("discarded 1 event")
 	s.press("enter", "s")
@@ -109,11 +83,11 @@ func TestResolveEvents(t *testing.T) {
 
 	for _, open := range [][]string{{"o", "o"}, {"o", "o", "enter"}} {
 		s := newDriver(t, withPoisonEvents(newFullService()), readOnly).showTab(atQuarantine).press(open...)
-		if s.offers(keys.Resend) || s.offers(keys.Discard) {
+		if s.offers("resend") || s.offers("discard") {
 			t.Errorf("read-only after %q: got keys that change something", open)
 		}
 		s.press("s", "x")
-		if s.screen().isTyping() {
+		if s.app.isTyping() {
 			t.Errorf("read-only after %q: got a dialog", open)
 		}
 		s.assertCalls()
@@ -159,7 +133,7 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 	if _, err := box.Finish(t.Context(), []evidence.Outcome{{ID: rows[0].ID, Attempts: rows[0].Attempts, ClaimedAt: rows[0].ClaimedAt, State: evidence.Poison, Reason: "no such sink"}}); err != nil {
 		t.Fatal(err)
 	}
-	r.showTab(atOverview).sees("! 1 event cannot be projected: see Quarantine (4)")
+	r.showTab(atOverview).sees("1 cannot be projected")
 	r.showTab(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
 	r.showTab(atOverview).sees("1 to be projected")
 	if log := r.lastLogEntry("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,10 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -30,54 +33,50 @@ func newGadgets(n int) *gadgets {
 }
 
 func (g *gadgets) register(o *Options) {
-	o.screens = []screenSpec{
-		{name: "gadgets", about: "list and delete gadgets", open: g.list},
-		{name: "trace", arg: "ID", about: "follow a message", open: func(p pane, id string) screen {
-			return newDetailScreen(p, detailSpec[string]{
-				title: "Trace › " + id, modes: []string{"short", "long"},
-				fetch: func(_ context.Context, mode string) (string, error) { return mode + " trace of " + id, nil },
-				lines: func(m detailScreen[string], g, _ int) []string {
-					return drawDetailRows(m.theme, []detailRow{{label: "found", text: m.value}}, g)
+	o.screens = []screens.Entry{
+		{Name: "gadgets", About: "list and delete gadgets", Open: g.list},
+		{Name: "trace", Arg: "ID", About: "follow a message", Open: func(id string) kit.Screen {
+			return kit.NewDetail(kit.DetailSpec[string]{
+				Title: "Trace › " + id, Modes: []string{"short", "long"},
+				Fetch: func(_ context.Context, _ kit.Env, mode string) (string, error) { return mode + " trace of " + id, nil },
+				Lines: func(e kit.Env, d kit.Detail[string]) []string {
+					return e.DrawFacts(describe.Facts{{Label: "found", Value: d.Value}})
 				},
 			})
 		}},
 	}
 }
 
-func (g *gadgets) list(p pane, arg string) screen {
-	return newListScreen(p, listSpec[string]{
-		title: "Gadgets", caption: "by name", empty: "no gadgets", filter: arg,
-		columns: []widget.Column{{Title: "NAME"}},
-		id:      func(name string) string { return name },
-		row:     func(_ time.Time, name string) widget.Row { return widget.Row{Cells: []string{name}} },
-		fetch: func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
-			from, _ := strconv.Atoi(p.After)
-			to := min(len(g.names), from+p.Limit)
-			page.Items = slices.Clone(g.names[from:to])
-			if to < len(g.names) {
-				page.Next = strconv.Itoa(to)
-			}
-			return page, nil
-		},
-		detail: func(_ time.Time, name string) []detailRow { return []detailRow{{label: "full name", text: name}} },
-		actions: []rowAction[string]{
-			{key: widget.Bind("trace", "t"), run: func(name string) tea.Cmd { return jumpTo("trace", name) }},
-			{key: widget.Bind("delete", "x"), many: true, dialog: func(p pane, rows []string) dialog {
-				return dialog{title: "Delete " + countOf(len(rows), "gadget") + "?", needsReason: true,
-					onConfirm: p.submitWrite(func(_ context.Context, a admin.Action, _ dialog) (result, error) {
+func (g *gadgets) fetch(_ context.Context, p admin.Paging) (admin.Page[string], error) {
+	return pageOf(g.names, p)
+}
+
+func (g *gadgets) list(filter string) kit.Screen {
+	return kit.NewList(kit.ListSpec[string]{
+		Title: "Gadgets", Caption: "by name", Empty: "no gadgets",
+		Columns: []widget.Column{{Title: "NAME"}},
+		ID:      func(name string) string { return name },
+		Row:     func(_ kit.Env, name string) widget.Row { return widget.Row{Cells: []string{name}} },
+		Fetch:   func(kit.Env, kit.Query) kit.Fetch[string] { return g.fetch },
+		Facts:   func(_ kit.Env, name string) describe.Facts { return describe.Facts{{Label: "full name", Value: name}} },
+		Actions: []kit.Action[string]{
+			{Key: widget.Bind("trace", "t"), Run: func(_ kit.Env, name string) kit.Effect { return kit.Effect{Jump: "trace " + name} }},
+			{Key: widget.Bind("delete", "x"), Many: true, Dialog: func(_ kit.Env, rows []string) kit.Dialog {
+				return kit.Dialog{Title: "Delete " + display.Plural(len(rows), "gadget") + "?", Reason: kit.RequiredReason,
+					Apply: func(_ context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 						g.names, g.last = slices.DeleteFunc(g.names, func(n string) bool { return slices.Contains(rows, n) }), a
-						return result{text: "deleted " + strings.Join(rows, ", ")}, nil
-					})}
+						return kit.Result{Text: "deleted " + strings.Join(rows, ", ")}, nil
+					}}
 			}},
-			{key: widget.Bind("create", "a"), noRow: true, dialog: func(p pane, _ []string) dialog {
-				return dialog{title: "Create a gadget?", fields: []formField{{label: "name", required: true}}, needsReason: true,
-					onConfirm: p.submitWrite(func(_ context.Context, _ admin.Action, d dialog) (result, error) {
-						g.names = append(g.names, d.fieldValue("name"))
-						return result{text: "created", value: "secret-token", lines: []string{"It is shown only once."}}, nil
-					})}
+			{Key: widget.Bind("create", "a"), NoRow: true, Dialog: func(kit.Env, []string) kit.Dialog {
+				return kit.Dialog{Title: "Create a gadget?", Fields: []kit.Field{{Label: "name", Required: true}}, Reason: kit.RequiredReason,
+					Apply: func(_ context.Context, _ admin.Action, f kit.Form) (kit.Result, error) {
+						g.names = append(g.names, f.Value("name"))
+						return kit.Result{Text: "created", Value: "secret-token", Lines: []string{"It is shown only once."}}, nil
+					}}
 			}},
 		},
-	})
+	}, filter)
 }
 
 func TestListScreenActions(t *testing.T) {
@@ -88,7 +87,8 @@ func TestListScreenActions(t *testing.T) {
 	if want := (admin.Action{Actor: "cli:test", Reason: "unused"}); w.last != want {
 		t.Errorf("got %+v; want %+v", w.last, want)
 	}
-	s.press("enter").sees("full name       gadget-0002").press("x").types("why").press("enter", "y").sees("no gadgets").lacks("x delete")
+	s.press("enter").sees("full name  gadget-0002").press("x").types("why").press("enter", "y").sees("no longer in this list").lacks("x delete")
+	s.press("esc").sees("no gadgets").lacks("x delete")
 
 	s.press("a").types("new").press("enter").types("why").press("enter", "y").sees("secret-token", "only once")
 	s.advance(time.Minute).press("enter", "1").sees("secret-token").press("esc").lacks("secret-token").sees("▸  new")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -52,7 +53,6 @@ type fakeService struct {
 	backups        []backup.Entry
 	entries        []admin.LogEntry // newest first
 	logBytesServed int              // total JSON size of the log entries returned
-	batchLimit     int              // maximum items per hold or release; 0 means no limit
 	startJobErr    error
 }
 
@@ -277,7 +277,7 @@ func (f *fakeService) Enrolment(_ context.Context, key wire.PublicKey) (e admin.
 func (f *fakeService) Resolve(_ context.Context, text string) ([]admin.Enrolment, error) {
 	err := f.beginCall()
 	defer f.mu.Unlock()
-	return filterSlice(f.enrolments, func(e admin.Enrolment) bool { return e.Name == text || e.Fingerprint == text }), err
+	return filterSlice(f.enrolments, func(e admin.Enrolment) bool { return e.Name == text || e.Fingerprint == text || e.Key.String() == text }), err
 }
 
 func (f *fakeService) SenderLists(_ context.Context, p admin.Paging) (page admin.Page[admin.SenderList], err error) {
@@ -320,6 +320,9 @@ func (f *fakeService) Quarantine(_ context.Context, q admin.QuarantineFilter) (p
 	defer f.mu.Unlock()
 	if err != nil {
 		return p, err
+	}
+	if q.BySender { // like a relay before 0.9.0
+		return p, fmt.Errorf("%w: unknown parameter by_sender", admin.ErrBadRequest)
 	}
 	return pageOf(filterSlice(f.quarantine, func(v admin.Quarantined) bool { return q.Kind == "" || q.Kind == v.Kind }), q.Paging)
 }
@@ -395,12 +398,6 @@ func (f *fakeService) applyToItems(what string, a admin.ItemAction, do func(ref 
 	r.DryRun = a.DryRun
 	for _, ref := range a.Items {
 		o := relay.Outcome{ItemRef: ref}
-		if f.batchLimit > 0 && r.Done == f.batchLimit {
-			o.Problem = relay.ProblemLater
-			r.Later++
-			r.Outcomes = append(r.Outcomes, o)
-			continue
-		}
 		do(ref, &o)
 		if o.Problem != "" {
 			r.Failed++
@@ -541,7 +538,7 @@ func (f *fakeService) Deny(_ context.Context, a admin.DenyAction) (r admin.DenyR
 	r = admin.DenyResult{Denial: admin.Denial{ID: 700 + f.nextID, HostFP: a.HostFP, ClientID: a.ClientID, Reason: a.Reason, Source: "operator", AddedAt: clock, Until: a.Until, InForce: true}, Changed: true, DryRun: a.DryRun}
 	if !a.DryRun {
 		f.denials = append([]admin.Denial{r.Denial}, f.denials...)
-		f.recordCall("deny "+denialSubject(r.Denial), 1, a.Action)
+		f.recordCall("deny "+describe.DenialSubject(admin.Host{Fingerprint: a.HostFP}, a.ClientID), 1, a.Action)
 	}
 	return r, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -142,7 +143,7 @@ func fullDeliveries(names []string) (list []admin.Delivery) {
 		v.CreatedAt = clock.Add(-time.Duration(i*i) * 23 * time.Minute)
 		v.Text += name
 		if v.Alerts = max(1, v.Alerts); v.Alerts > 1 {
-			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, most recently from %s\n12:40 40 items are held\n13:34 80 items are held", formatTime(v.CreatedAt), name)
+			v.Text = fmt.Sprintf("3 alerts since %s:\n12:10 20 items are held, most recently from %s\n12:40 40 items are held\n13:34 80 items are held", display.Time(v.CreatedAt), name)
 		}
 		v.StartedAt = v.CreatedAt.Add(2 * time.Second)
 		switch v.State {
@@ -254,4 +255,21 @@ func newEmptyService() *fakeService {
 // heldClock returns the status of a relay whose sweep is suspended after a clock jump.
 func heldClock() *relay.ClockStatus {
 	return &relay.ClockStatus{Why: "the clock moved by 960h", Since: clock.Add(-time.Hour), HeldUntil: clock.Add(23 * time.Hour), Expire: 1200, Of: 1250}
+}
+
+// drillFixture returns a drill's report. Unless passed is set, one check fails.
+func drillFixture(passed bool) drill.Receipt {
+	r := drill.Receipt{V: 1, Type: "relay-drill", At: clock.Add(-time.Minute), File: "/data/backups/" + backupNamed(70), Source: drill.FromBackup, Passed: passed,
+		TakenAt: clock.Add(-12 * time.Hour), RPO: 43140, RTO: 1.42, Took: 8.3, Items: 12345}
+	for _, c := range []string{"backup: file", "backup: receipt", "backup: sha256", "restore", "new epoch", "serve", "integrity", "same items", "same v2 sealing keys", "push again", "pull again", "ack"} {
+		r.Checks = append(r.Checks, backup.Check{Name: c, OK: passed || c != "same items", Text: "what " + c + " found"})
+	}
+	return r
+}
+
+// withFailedDrill returns a full service whose newest log entry is a failed drill.
+func withFailedDrill() *fakeService {
+	f := newFullService()
+	f.entries = append([]admin.LogEntry{{ID: 500, At: clock, Op: "drill", Receipt: mustJSON(drillFixture(false))}}, f.entries...)
+	return f
 }

@@ -1,13 +1,12 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/charmbracelet/bubbles/key"
-
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -50,18 +49,18 @@ func (m app) encodeForTerminal(view string) string {
 // headerLine shows the relay's name and health, and as much of its address, its version and
 // the age of the displayed data as fits.
 func (m app) headerLine() string {
-	name, end := widget.Sanitise(m.relayName), strings.Join(m.statusBadges(), " · ")
+	name, end := widget.Sanitise(m.options.relayName()), strings.Join(m.statusBadges(), " · ")
 	if at := m.tabs[m.current].loadedAt; !at.IsZero() {
-		if longer := end + " · updated " + formatAgo(m.now, at); min(widget.Width(name), m.w/2)+2+widget.Width(longer) <= m.w {
+		if longer := end + " · updated " + m.env().Ago(at); min(widget.Width(name), m.w/2)+2+widget.Width(longer) <= m.w {
 			end = longer
 		}
 	}
 	free := m.w - widget.Width(end) - 2
 	left := m.theme.Strong(widget.Shorten(name, nil, free))
-	if where := " · " + widget.Sanitise(m.options.Where); m.relayName != m.options.Where && widget.Width(left+where) <= free {
+	if where := " · " + widget.Sanitise(m.options.Where); m.options.relayName() != m.options.Where && widget.Width(left+where) <= free {
 		left += where
 	}
-	if product := joinNonEmpty(" ", "agentmbx relay", widget.Sanitise(m.status.Version)) + " · "; widget.Width(product+left) <= free {
+	if product := kit.Join(" ", "agentmbx relay", widget.Sanitise(m.status.Version)) + " · "; widget.Width(product+left) <= free {
 		left = product + left
 	}
 	return widget.TruncateStyled(left+strings.Repeat(" ", max(0, free-widget.Width(left))+2)+end, m.w)
@@ -70,50 +69,36 @@ func (m app) headerLine() string {
 // shortTabTitles replace the titles of the tabs in a line that is too narrow for them.
 var shortTabTitles = []string{"Over", "Queues", "Hosts", "Quar", "Backups", "Jobs", "Log"}
 
-// tabLine lists the tabs with the current screen in brackets. If the titles do not fit,
-// the other tabs are abbreviated, and then reduced to their numbers.
-func (m app) tabLine() (line string) {
-	full := make([]string, len(tabNames))
-	for i := range full {
-		full[i] = tabName(m.tabs[i].title())
+// tabLine lists the tabs with the current one in brackets. A screen that has no tab follows them,
+// in the space that they leave.
+func (m app) tabLine() string {
+	head := m.trail()[0]
+	line := m.drawTabs(kit.Map(m.tabs[:len(tabNames)], tab.Title), !head.named)
+	if widget.Width(line)+minTabName > m.w {
+		line = m.drawTabs(shortTabTitles, !head.named)
 	}
-	for _, titles := range [][]string{full, shortTabTitles, make([]string, len(full))} {
-		if line = m.drawTabs(titles); widget.Width(line) <= m.w {
-			break
-		}
+	if head.named {
+		name, _, _ := strings.Cut(head.Title(), " › ")
+		line += "[" + m.theme.Selected(widget.Truncate(name, m.w-widget.Width(line)-2)) + "]"
 	}
 	return widget.TruncateStyled(line, m.w)
 }
 
-const maxTabName = 24
+// minTabName is the least space that the full titles leave for a screen without a tab.
+const minTabName = 6
 
-func (m app) drawTabs(titles []string) string {
-	var b strings.Builder
-	before := " "
-	for i, t := range m.tabs {
-		name := widget.Truncate(tabName(t.title()), maxTabName)
-		if i < len(tabNames) {
-			if i != m.current {
-				name = titles[i]
-			}
-			name = strings.TrimSpace(fmt.Sprintf("%d %s", i+1, name))
-		}
-		switch {
-		case i == m.current:
-			b.WriteString("[" + m.theme.Selected(name) + "]")
-			before = ""
-		case i < len(tabNames):
-			b.WriteString(before + name)
-			before = " "
+// drawTabs draws the numbered tabs, each between two cells for the brackets, which it shares
+// with its neighbours.
+func (m app) drawTabs(titles []string, markBase bool) (line string) {
+	for i, title := range titles {
+		name := fmt.Sprintf("%d %s", i+1, title)
+		if markBase && i == m.baseTab {
+			line = strings.TrimSuffix(line, " ") + "[" + m.theme.Selected(name) + "]"
+		} else {
+			line = cmp.Or(line, " ") + name + " "
 		}
 	}
-	return b.String()
-}
-
-// tabName removes the names of child screens from a title.
-func tabName(title string) string {
-	name, _, _ := strings.Cut(title, " › ")
-	return name
+	return line
 }
 
 // drawBody draws the current screen, or the result, help or error that replaces it.
@@ -124,10 +109,10 @@ func (m app) drawBody(w, h int) string {
 		return widget.ScrolledView(m.theme, m.resultLines(w), m.top, w, h)
 	case m.showingHelp:
 		return widget.ScrolledView(m.theme, m.helpLines(w), m.top, w, h)
-	case t.loadedAt.IsZero() && m.relay.disconnected:
+	case t.loadedAt.IsZero() && m.disconnected:
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
-		if m.storeDir != "" {
-			lines = append(lines, "", "  Start one with:", "  "+m.options.StartCommand(m.storeDir))
+		if m.options.StoreDir != "" {
+			lines = append(lines, "", "  To start one, run:", "  "+m.options.StartCommand(m.options.StoreDir))
 		}
 		if len(m.contexts) > 1 {
 			lines = append(lines, "", "  :ctx lists the other relays.")
@@ -140,13 +125,14 @@ func (m app) drawBody(w, h int) string {
 		}
 		return widget.Block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
 	}
-	if o, ok := t.screen.(detailScreen[admin.Overview]); ok {
-		o.staleReason = m.staleReason()
-		t.screen = o
+	e := m.env()
+	e.Height = h
+	view := clipView(t.View(e), w, h)
+	if _, allRelays := t.Screen.(contextsScreen); m.disconnected && !allRelays {
+		view = m.theme.GreyOut(view)
 	}
-	view := clipView(t.view(w, h), w, h)
-	if _, allRelays := t.screen.(contextsScreen); m.relay.disconnected && !allRelays {
-		return m.theme.GreyOut(view)
+	if m.dialog != nil {
+		return widget.Overlay(view, m.dialog.View(e), w, h)
 	}
 	return view
 }
@@ -164,7 +150,7 @@ func (m app) statusLines() []string {
 		text = "switching to " + m.switchingTo + " (esc cancels)"
 	case m.command.open:
 		text = m.commandHint()
-	case m.relay.disconnected:
+	case m.disconnected:
 		text, paint = fmt.Sprintf("disconnected since %s, retrying", m.disconnectedAt.UTC().Format("15:04:05Z")), m.theme.Alarm
 		if m.statusText != "" {
 			text += " · " + m.statusText
@@ -177,11 +163,13 @@ func (m app) statusLines() []string {
 	case m.pendingWrites > 0:
 		text = "applying the change …"
 	case t.err != nil && !t.loadedAt.IsZero():
-		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", formatAgo(m.now, t.loadedAt), t.err), m.theme.Alarm
+		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", m.env().Ago(t.loadedAt), t.err), m.theme.Alarm
 	case t.err == nil && m.statusRequestErr != nil:
 		text, paint = "✗ cannot refresh the status: "+m.statusRequestErr.Error(), m.theme.Alarm
-	case strings.Contains(t.title(), " › "):
-		text = t.title()
+	case len(m.runs) > 0:
+		text = screens.RunProgress(m.env(), m.runs[len(m.runs)-1].Run)
+	case strings.Contains(m.breadcrumbs(), " › "):
+		text = m.breadcrumbs()
 	}
 	if text == "" {
 		hint := " press : for more screens and search ──"
@@ -197,104 +185,12 @@ func (m app) statusLines() []string {
 	return lines
 }
 
-// footerLine shows as many of the available keys as fit. The help and quit keys take priority.
-func (m app) footerLine() string {
-	switch {
-	case len(m.results) > 0:
-		copies := keys.Copy
-		copies.SetEnabled(m.results[0].value != "")
-		return m.keyLine([]key.Binding{copies, widget.Bind("close", "esc")}, nil)
-	case m.command.open:
-		return m.theme.Key(m.command.View(":", m.w, true))
-	case m.showingHelp:
-		return m.keyLine([]key.Binding{keys.Back, widget.KeyUp, widget.KeyDown, keys.Command}, nil)
-	}
-	s := m.tabs[m.current]
-	if s.isTyping() {
-		return m.keyLine(s.keyBindings(), []key.Binding{keys.ForceQuit})
-	}
-	leave := widget.Bind("quit", "q")
-	if _, closes := s.goBack(); closes || m.isStacked() {
-		leave = widget.Bind("back", "q")
-	}
-	own := slices.DeleteFunc(s.keyBindings(), func(b key.Binding) bool { return b.Help() == keys.Back.Help() })
-	return m.keyLine(own, []key.Binding{keys.Help, leave})
-}
-
-func (m app) keyLine(list, end []key.Binding) string {
-	tail, used := "", 0
-	for _, b := range end {
-		tail += "  " + m.keyHint(b)
-	}
-	free := m.w - widget.Width(tail)
-	var b strings.Builder
-	for _, k := range list {
-		if !k.Enabled() {
-			continue
-		}
-		s := m.keyHint(k)
-		if used > 0 {
-			s = "  " + s
-		}
-		if used+widget.Width(s) > free {
-			break
-		}
-		used += widget.Width(s)
-		b.WriteString(s)
-	}
-	return widget.TruncateStyled(b.String()+strings.TrimPrefix(tail, strings.Repeat(" ", max(0, 2-2*used))), m.w)
-}
-
-func (m app) keyHint(b key.Binding) string {
-	return m.theme.Key(b.Help().Key) + " " + b.Help().Desc
-}
-
-// helpLines lists the current screen's keys, the global keys, and the screens without a tab.
-func (m app) helpLines(w int) []string {
-	screen := m.tabs[m.current]
-	lines := []string{m.theme.Strong("Keys for " + widget.Sanitise(screen.title()))}
-	lines = append(lines, m.keyTable(screen.keyBindings(), w)...)
-	lines = append(lines, m.theme.Strong("Everywhere"))
-	lines = append(lines, m.keyTable(globalKeys(), w)...)
-	lines = append(lines, m.theme.Strong("Commands (tab completes a name)"))
-	for _, s := range slices.Concat(m.options.screens, []screenSpec{
-		{name: "HOST", about: "find by name, key or fingerprint"},
-		{name: "MESSAGE-ID", about: "trace a message"},
-		{name: "queues", arg: "TEXT", about: "open any tab, with a filter"},
-		{name: "q", about: "quit"},
-	}) {
-		lines = append(lines, " "+m.theme.Key(widget.Fit(s.usage(), 21))+" "+widget.Truncate(s.about, w-23))
-	}
-	return lines
-}
-
 // resultLines draws the first result. It has no border, so that the value can be selected.
 func (m app) resultLines(w int) []string {
 	r := m.results[0]
-	lines := []string{m.theme.Strong(widget.Truncate(r.text, w)), ""}
-	if r.value != "" {
-		lines = append(append(lines, widget.Wrap(r.value, w, widget.MaxWrapped)...), "")
+	lines := []string{m.theme.Strong(widget.Truncate(r.Text, w)), ""}
+	if r.Value != "" {
+		lines = append(append(lines, widget.Wrap(r.Value, w, widget.MaxWrapped)...), "")
 	}
-	return append(lines, widget.WrapLines(r.lines, w)...)
-}
-
-// keyTable lays out key bindings in columns.
-func (m app) keyTable(list []key.Binding, w int) (lines []string) {
-	const cell = 38
-	per := max(1, w/cell)
-	seen := map[string]bool{}
-	n := 0
-	for _, b := range list {
-		h := b.Help()
-		if !b.Enabled() || seen[h.Key] {
-			continue
-		}
-		seen[h.Key] = true
-		if n%per == 0 {
-			lines = append(lines, " ")
-		}
-		n++
-		lines[len(lines)-1] += m.theme.Key(widget.Fit(h.Key, 13)) + " " + widget.Fit(h.Desc, cell-15) + " "
-	}
-	return lines
+	return append(lines, widget.WrapLines(r.Lines, w)...)
 }

@@ -1,6 +1,8 @@
 package tui
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -8,6 +10,8 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
 // slowResponse is how long a request may take before the last status counts as stale.
@@ -18,9 +22,9 @@ const slowResponse = 3 * time.Second
 func (m app) staleReason() string {
 	slow := func(since time.Time) bool { return m.now.Sub(since) >= slowResponse }
 	switch err := m.tabs[m.current].err; {
-	case m.relay.disconnected:
+	case m.disconnected:
 		return "disconnected"
-	case m.statusRequestErr != nil, err != nil && !isFilterError(err):
+	case m.statusRequestErr != nil, err != nil && !kit.IsFilterError(err) && !errors.Is(err, admin.ErrRefused): // a refusal concerns one screen
 		return "request failed"
 	case m.statusInFlight && slow(m.statusRequestedAt), slices.ContainsFunc(m.tabs, func(t tab) bool { return t.loading && slow(t.requestedAt) }):
 		return "no response"
@@ -40,14 +44,17 @@ func (m app) statusBadges() (list []string) {
 	case why != "" && why != "paused":
 		list = append(list, m.theme.Alarm(strings.ToUpper(why)))
 	case len(m.status.Problems) > 0:
-		list = append(list, m.theme.Alarm(strings.ToUpper(countOf(len(m.status.Problems), "alarm"))))
+		list = append(list, m.theme.Alarm(strings.ToUpper(display.Plural(len(m.status.Problems), "alarm"))))
 	case why == "":
 		list = append(list, m.theme.Good("healthy"))
+	}
+	if n := m.status.Pending; n > 0 {
+		list = append(list, m.theme.Warn(fmt.Sprintf("%s waiting (%s)", display.Count(n), keyPending.Help().Key)))
 	}
 	if m.status.Maintenance != nil {
 		list = append(list, m.theme.Warn("MAINTENANCE"))
 	}
-	if m.relay.readOnly {
+	if m.isReadOnly() {
 		list = append(list, m.theme.Warn("read-only"))
 	}
 	if m.paused {
@@ -56,13 +63,44 @@ func (m app) statusBadges() (list []string) {
 	return list
 }
 
-// recordStatus records the relay's status and notifies the screens of changes that affect them.
-func (m app) recordStatus(s admin.Status) (app, tea.Cmd) {
-	before := m.relay
-	m.status, m.hasStatus, m.statusRequestErr = s, true, nil
-	m.relay.readOnly, m.relay.hasEvidence = m.options.ReadOnly || s.ReadOnly, s.Evidence != nil
-	if m.relay == before {
+// statusMsg holds the relay's status, which the frame displays.
+type statusMsg struct {
+	status admin.Status
+	err    error
+}
+
+func (m statusMsg) ResponseErr() error { return m.err }
+
+// recordStatus records the response to a status request.
+func (m app) recordStatus(msg statusMsg) (app, tea.Cmd) {
+	m = m.clearHintOnFailure(m.statusRequestErr, msg.err)
+	if m.statusInFlight, m.statusRequestErr = false, msg.err; msg.err != nil {
 		return m, nil
 	}
-	return m.broadcast(m.relay)
+	changesRows := (m.status.Evidence == nil) != (msg.status.Evidence == nil) // of the quarantine
+	if m.status, m.hasStatus = msg.status, true; changesRows {
+		return m.loadTab(m.current)
+	}
+	return m, nil
 }
+
+// trackConnection records whether a request that ended at the given time reached the relay.
+func (m app) trackConnection(msg tea.Msg, at time.Time) app {
+	r, ok := msg.(kit.Response)
+	switch {
+	case !ok:
+	case !m.disconnected && m.isDisconnected(r.ResponseErr()):
+		m.disconnected, m.disconnectedAt = true, at
+	case m.disconnected && r.ResponseErr() == nil:
+		m.disconnected = false
+		if m.statusIsOffline {
+			m = m.setStatus("", nil)
+		}
+		if m.dialog != nil {
+			m = m.withDialog(m.dialog.WithoutWarning())
+		}
+	}
+	return m
+}
+
+func (m app) isDisconnected(err error) bool { return err != nil && m.options.Gone(err) }

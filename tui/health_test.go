@@ -52,10 +52,10 @@ func TestReadOnlyTokenOffersNoWrites(t *testing.T) {
 	r := newRealRelay(t)
 	r.sendMessage(r.enrol("sender"), r.enrol("target"))
 	s := newDriver(t, admin.ReadOnly(r.local)).showTab(atOverview).sees("read-only")
-	s.showTab(atEnrolments).lacks("block").lacks("revoke").lacks("mark").press("b").lacks("Block")
+	s.showTab(atHosts).lacks("block").lacks("revoke").lacks("mark").press("b").lacks("Block")
 	s.press("enter").lacks("b block").showTab(atQueues).press("enter").lacks("h hold")
 	s.showTab(atBackups).lacks("b back up").showTab(atJobs).lacks("run now")
-	s.command("target").sees("fingerprint").lacks("b block")
+	s.command("target").sees("authorized by").lacks("b block")
 }
 
 func TestMaintenanceBadge(t *testing.T) {

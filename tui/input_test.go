@@ -7,6 +7,7 @@ import (
 
 	tea "github.com/charmbracelet/bubbletea"
 
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -31,9 +32,9 @@ func TestLineInput(t *testing.T) {
 		{"long text shows its end", strings.Repeat("x", 40) + "end", nil, "…" + strings.Repeat("x", 15) + "end▏"},
 		{"long text follows the cursor", "start" + strings.Repeat("x", 40), []string{"home"}, "▏start" + strings.Repeat("x", 13) + "…"},
 	} {
-		in := widget.LineInput{}.Edit(paste(tt.pasted), maxFieldBytes)
+		in := widget.LineInput{}.Edit(paste(tt.pasted), kit.MaxFieldBytes)
 		for _, k := range tt.keys {
-			in = in.Edit(keyNamed(k), maxFieldBytes)
+			in = in.Edit(keyNamed(k), kit.MaxFieldBytes)
 		}
 		if got := in.View("", 20, true); got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, tt.want)

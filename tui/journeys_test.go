@@ -25,7 +25,7 @@ func TestJourneyStuckQueue(t *testing.T) {
 	}
 	r.showTab(atQueues).sees("▸  busy-host", "stuck-host").press("s", "s").sees("by oldest item", "1h00m")
 	r.press("g", "enter").sees("stuck-host", "2 items", "▸", poison)
-	r.press("h").sees("Hold 1 item?", poison).types("stops the host").press("enter", "y").sees("held 1 item", "1 held").lacks(poison)
+	r.press("h").sees("Hold 1 item?", poison).types("stops the host").press("enter", "y").sees("held 1 of 1 item", "1 held").lacks(poison)
 	if log := r.lastLogEntry("hold"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "stops the host") || !strings.Contains(log, poison) {
 		t.Errorf("got %s; want the actor, the item and the reason", log)
 	}
@@ -36,8 +36,8 @@ func TestJourneyStuckQueue(t *testing.T) {
 	}
 	r.ack(stuck, last)
 
-	r.showTab(atQuarantine).sees("held", "stops the host").press("enter").sees(poison, "held: not delivered", "stops the host")
-	r.press("l", "y").sees("released 1 item", "REMOVED").press("esc").sees("nothing needs attention")
+	r.showTab(atQuarantine).sees("held", "stops the host").press("enter").sees(poison, "by cli:test", "stops the host")
+	r.press("l", "y").sees("released 1 of 1 item", "REMOVED").press("esc").sees("nothing needs attention")
 	ids, last2 := r.pull(stuck, last)
 	if len(ids) != 1 || ids[0] != poison {
 		t.Fatalf("got %v; want the released item at the tail", ids)
@@ -55,8 +55,8 @@ func TestJourneyDiscard(t *testing.T) {
 	r := newRealRelay(t)
 	sender, target := r.enrol("sender"), r.enrol("target")
 	id := r.sendMessage(sender, target)
-	r.showTab(atQueues).press("enter", " ", "h").types("spam").press("enter", "y").sees("held 1 item")
-	r.showTab(atQuarantine).press("x").types("spam").press("enter").types("discard").press("enter").sees("discarded 1 item; its sender will be notified")
+	r.showTab(atQueues).press("enter", " ", "h").types("spam").press("enter", "y").sees("held 1 of 1 item")
+	r.showTab(atQuarantine).press("x").types("spam").press("enter").types("discard").press("enter").sees("discarded 1 of 1 item; notice: queued")
 	if ids, _ := r.pull(target, 0); len(ids) != 0 {
 		t.Errorf("got %v; want nothing", ids)
 	}
@@ -70,9 +70,9 @@ func TestJourneyRevoke(t *testing.T) {
 	r := newRealRelay(t)
 	r.enrol("keeper")
 	h := r.enrol("stolen-laptop")
-	r.showTab(atEnrolments).sees("keeper").press("/").types("STOLEN").press("enter").lacks("keeper")
-	r.press("enter").sees("does not expire", "never", "Accepts mail from any host", h.Pub().String())
-	r.press("x").types("it was stolen").press("enter").types("stolen-laptop").press("enter").sees("stolen-laptop", "revoked", "session         ended")
+	r.showTab(atHosts).sees("keeper").press("/").types("STOLEN").press("enter").lacks("keeper")
+	r.press("enter").sees("does not expire", "Accepts mail from any host", h.Pub().String())
+	r.press("x").types("it was stolen").press("enter").types("stolen-laptop").press("enter").sees("stolen-laptop", "revoked")
 	if _, err := r.authenticate(h); err == nil {
 		t.Error("a revoked host was authenticated")
 	}
@@ -86,7 +86,7 @@ func TestJourneyBlock(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	h := r.enrol("noisy")
-	r.showTab(atEnrolments).press("b", "enter").types("floods us").press("enter", "y").sees("blocked", "until 2026-03-05 15:06:07Z")
+	r.showTab(atHosts).press("b", "enter").types("floods us").press("enter", "y").sees("blocked", "until 2026-03-05T15:06:07Z")
 	if _, err := r.authenticate(h); err == nil {
 		t.Error("a blocked host was authenticated")
 	}
@@ -122,7 +122,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 	r.resize(80, 24)
 	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "failed a check at 2026-03-04")
 	r.press("t").sees("INVALID", "Do not restore this file").lacks("agentmbx relay restore")
-	r.showTab(atOverview).sees("2 ALARMS", "! the backup "+filepath.Base(files[0]), "agentmbx relay backup", "none verified yet")
+	r.showTab(atOverview).sees("2 ALARMS", "! the backup "+filepath.Base(files[0]), "agentmbx relay backup", "none yet")
 	r.showTab(atLog).sees("run-job", "cli:test", "job=verify · relay-2026").press("enter").sees(`"job": "verify"`, `"file": "`)
 }
 
@@ -142,7 +142,7 @@ func TestHostileNames(t *testing.T) {
 				for n := range len(hostile) { // open each hostile name in turn
 					s.press(keys...)
 					assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), s.view(), size[0], size[1])
-					if keys == nil || n > 2 && at > atEnrolments {
+					if keys == nil || n > 2 && at > atHosts {
 						break
 					}
 					s.press("esc", "esc", "j")
@@ -161,8 +161,8 @@ func TestOpenViewsAtAnySize(t *testing.T) {
 			s := newDriver(t, f).showTab(at).press(keys...)
 			for _, size := range [][2]int{{0, 0}, {1, 1}, {1, 30}, {30, 1}, {2, 2}, {7, 3}, {19, 5}, {79, 23}, {81, 2}, {200, 60}, {400, 100}} {
 				w, h := size[0], size[1]
-				assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), clipView(s.screen().view(w, h), w, h), w, max(1, h))
-				if lines := strings.Split(s.screen().view(w, h), "\n"); len(lines) > max(1, h) {
+				assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), clipView(s.drawScreen(w, h), w, h), w, max(1, h))
+				if lines := strings.Split(s.drawScreen(w, h), "\n"); len(lines) > max(1, h) {
 					t.Errorf("screen %d after %q at %v: got %d lines", at, keys, size, len(lines))
 				}
 			}
@@ -174,5 +174,5 @@ func TestNewBackupIsSelected(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	r.press("5", "b", "y").advance(time.Hour).press("/").types("000001").press("enter", "b", "y")
-	r.sees("▸       0s ago", "000002.db").press("j").advance(0).sees("▸    1h00m ago")
+	r.inOrder("▸", "000002.db", "000001.db").press("j").advance(0).inOrder("000002.db", "▸", "000001.db")
 }

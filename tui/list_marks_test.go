@@ -17,10 +17,10 @@ func TestMarksCoverTheWholeFilteredList(t *testing.T) {
 	r.press("/").types("from:noisy").press("enter")
 	loading := r.pressLate("A")
 	r.press("h").lacks("Hold").runCmd(loading)
-	r.sees("1,100 marked").press("h", "x", "enter", "y").sees("held 1,100 items", "nothing found")
+	r.sees("1,100 marked").press("h", "x", "enter", "y").sees("held 1100 of 1100 items", "nothing found")
 	if ids, _ := r.pull(target, 0); len(ids) != 1 {
 		t.Errorf("got %d deliverable items; want only the friend's", len(ids))
 	}
-	r.press("4", "G", " ", "k", "V", "l", "y").sees("released 2 items").press("A").sees("1,098 marked")
+	r.press("4").inOrder("held", "noisy", "1,100").press("enter", "G", " ", "k", "V", "l", "y").sees("released 2 of 2 items").press("A").sees("1,098 marked")
 	r.press("3", "A", "b").sees("Block 3 hosts?")
 }

@@ -6,13 +6,14 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
-// newLongListService returns a service with at least maxRows rows in its main lists.
+// newLongListService returns a service with at least kit.MaxRows rows in its main lists.
 func newLongListService() *fakeService {
 	f := newFullService()
 	q, it, e := f.queues[1], f.items[0], f.enrolments[0]
-	for i := range maxRows {
+	for i := range kit.MaxRows {
 		h := hostNamed(i+100, fmt.Sprintf("host-%05d", i))
 		q.Target, e.Host = h, h
 		it.ItemRef = relay.ItemRef{Target: f.queues[0].Target.Key, Seq: int64(i + 1), ID: fmt.Sprintf("01J8ZQ6YZZZZZZZZZZZZZZ%04d", i)}
@@ -24,7 +25,7 @@ func newLongListService() *fakeService {
 	return f
 }
 
-// BenchmarkViewOfLists draws each list at 200×60 with maxRows rows loaded.
+// BenchmarkViewOfLists draws each list at 200×60 with kit.MaxRows rows loaded.
 func BenchmarkViewOfLists(b *testing.B) {
 	for _, bb := range []struct {
 		name string
@@ -34,11 +35,11 @@ func BenchmarkViewOfLists(b *testing.B) {
 		{"queues", atQueues, nil},
 		{"items", atQueues, []string{"enter"}},
 		{"item", atQueues, []string{"enter", "enter"}},
-		{"enrolments", atEnrolments, nil},
-		{"host", atEnrolments, []string{"enter"}},
+		{"enrolments", atHosts, nil},
+		{"host", atHosts, []string{"enter"}},
 		{"quarantine", atQuarantine, nil},
 		{"backups", atBackups, nil},
-		{"dialog", atEnrolments, []string{"x"}},
+		{"dialog", atHosts, []string{"x"}},
 	} {
 		b.Run(bb.name, func(b *testing.B) {
 			s := newDriver(b, newLongListService())

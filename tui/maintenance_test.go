@@ -1,6 +1,11 @@
 package tui
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
 
 func TestMaintenanceScreen(t *testing.T) {
 	t.Parallel()
@@ -15,4 +20,32 @@ func TestMaintenanceRequiresAReasonOnlyToStart(t *testing.T) {
 	s := newRealRelay(t).command("maintenance").press("m", "enter", "y").sees("enter a reason")
 	s.types("upgrade").press("enter", "y").sees("maintenance mode is on")
 	s.press("m").sees("optional").press("enter", "y").sees("maintenance mode is off")
+}
+
+func TestMoveScreen(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	r.enrol("laptop")
+	r.command("move").sees("no new URL is announced").lacks("laptop").fits()
+	r.press("n").types("relay example").press("enter").types("why").press("enter", "y").sees("✗", "no new URL is announced")
+	r.press("n").types("https://new.example").press("enter").types("new domain").press("enter", "y").sees("announcing https://new.example", "▸  laptop").fits()
+	r.press("x", "enter", "y").sees("no new URL is announced").lacks("laptop")
+}
+
+func TestConfigScreen(t *testing.T) {
+	t.Parallel()
+	reads := 0
+	r := newRealRelay(t, func(o *admin.Options) {
+		o.Diagnostics = func() (admin.Diagnostics, error) {
+			reads++
+			return showcaseDiagnostics()
+		}
+	})
+	r.command("config").sees("public_url", "********").lacks("7374").advance(2 * time.Second)
+	if reads != 1 {
+		t.Errorf("got %d reads within a minute; want 1", reads)
+	}
+	r.press("j", "enter").sees("overrides authority in", "agentmbx.yaml:3").fits().press("esc", "o").sees("7374")
+	r.command("config MBX_RELAY_PORT").sees("7374").lacks("public_url")
+	newDriver(t, admin.ReadOnly(r.local)).command("config").sees("Cannot load this screen", "read-only").lacks("REQUEST FAILED")
 }

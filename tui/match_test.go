@@ -33,7 +33,7 @@ func TestFilterByVisibleText(t *testing.T) {
 				tried++
 				s.press("/").types(text).press("enter").sees("filter: "+text, "▸").lacks("✗").press("esc")
 			}
-			if tried == 0 && keys[0] != "7" { // a narrow log has no such column
+			if tried == 0 && keys[0] < "6" { // runs and the log have no such column
 				t.Errorf("%v at %d columns: found nothing to filter by in\n%s", keys, w, s.view())
 			}
 			s.press("/").types("no-such-row").press("enter").lacks("▸").sees("nothing found")
@@ -79,9 +79,9 @@ func TestQuarantineFilterOnARealRelay(t *testing.T) {
 func TestTraceKey(t *testing.T) {
 	t.Parallel()
 	for _, keys := range [][]string{{"2", "enter"}, {"2", "enter", "enter"}, {"4", "o", "o"}, {"4", "G", "enter"}} {
-		s := newDriver(t, newFullService(), newGadgets(0).register).press(keys...)
+		s := newDriver(t, newFullService()).press(keys...)
 		before := s.view()
-		if got := s.press("t").sees("short trace of ").press("esc").view(); got != before {
+		if got := s.press("t").sees("[Trace]").press("esc").view(); got != before {
 			t.Errorf("%v: got\n%s\nwant to return to\n%s", keys, got, before)
 		}
 	}

@@ -5,13 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/charmbracelet/x/exp/golden"
-
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 func TestQuotasScreen(t *testing.T) {
@@ -19,13 +14,13 @@ func TestQuotasScreen(t *testing.T) {
 	r := newRealRelay(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	r.sendMessage(alpha, beta)
-	r.command("quotas").sees("per host", "10,000", "50.0 MiB", "a add").lacks("beta").lacks("u unset").fits()
+	r.command("quotas").sees("per host", "10,000", "50 MiB", "a add").lacks("beta").lacks("u unset").fits()
 
 	r.press("a").fits().press("enter", "enter", "enter", "enter").types("abuse").press("enter", "y").sees("either a host or an account")
-	r.types("beta").press("enter", "enter").types("many").press("enter", "enter", "enter", "y").sees("items must be a positive number")
+	r.types("beta").press("enter", "enter").types("many").press("enter", "enter", "enter", "y").sees("items is \"many\"")
 	r.press("esc", "a").types("beta").press("enter", "enter").types("1").press("enter", "enter").types("abuse").press("enter", "y")
-	r.sees("queued mail is kept").press("esc", "g").sees("beta", "1*", "FULL").fits()
-	r.press("enter").sees("1 of 1", "new mail is rejected", "50.0 MiB (default)").fits()
+	r.sees("queued mail is kept").press("esc", "g").sees("beta", "1*", "full").fits()
+	r.press("enter").sees("1/1*", "100% full", "50 MiB").fits()
 
 	r.press("esc", "s").types("4").press("enter").types("1MiB").press("enter").types("better").press("enter", "y").sees("4*", "1.0 MiB*", "25%")
 	if got := r.lastLogEntry("set-quota"); !strings.Contains(got, "better") {
@@ -36,7 +31,7 @@ func TestQuotasScreen(t *testing.T) {
 
 	r.press("u").types("done").press("enter", "y").sees("the limit is 10,000 items").lacks("25%")
 	r.command("quotas beta").sees("beta", "0%", "s set")
-	r.press("a").types("nobody").press("enter", "enter").types("1").press("enter", "enter").types("x").press("enter", "y").sees("0 enrolled hosts match")
+	r.press("a").types("nobody").press("enter", "enter").types("1").press("enter", "enter").types("x").press("enter", "y").sees("no host matches")
 }
 
 func TestStatsScreen(t *testing.T) {
@@ -54,36 +49,11 @@ func TestStatsScreen(t *testing.T) {
 	newDriver(t, admin.ReadOnly(r.local), readOnly).command("stats 30d").sees("last 30d", "accepted         2")
 }
 
-// A night with a burst of rejections and three hours of downtime.
-func TestStatsCharts(t *testing.T) {
-	t.Parallel()
-	v := statsView{period: statsPeriods[0]}
-	for i := range int64(289) {
-		b := relay.StatsBucket{At: clock.Add(time.Duration(i-288) * 5 * time.Minute), Minutes: 5}
-		if i < 180 || i >= 216 {
-			b.UpMinutes, b.Values = 5, &store.Stats{Accepted: i % 96 * 200, Acked: min(i%96, 50) * 200, Depth: i, DiskUsed: i << 20}
-		}
-		if i == 170 {
-			b.Values.Rejected = 1
-		}
-		v.report.Buckets = append(v.report.Buckets, b)
-		v.report.Total.Add(b)
-	}
-	var drawn []string
-	for _, size := range [][2]int{{80, 23}, {60, 16}} {
-		w, h := size[0], size[1]-frameLines
-		view := strings.Join(statsLines(detailScreen[statsView]{value: v}, w, h), "\n")
-		assertFits(t, "charts", view, w, h)
-		drawn = append(drawn, view, widget.ToASCII(view))
-	}
-	golden.RequireEqual(t, []byte(strings.Join(drawn, "\n\n")+"\n"))
-}
-
 func TestTimeBeforeTheStoreIsNotDowntime(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
-	for _, period := range statsPeriods {
-		r.command("stats " + period.name).sees("last " + period.name).lacks("relay down").lacks("×")
+	for _, period := range []string{"24h", "30d", "1h"} {
+		r.command("stats " + period).sees("last " + period).lacks("relay down").lacks("×")
 	}
 	r.advance(10*time.Minute).sees("relay down", "×××")
 }

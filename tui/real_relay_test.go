@@ -2,7 +2,10 @@ package tui
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -20,10 +23,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
 // A busy machine must not look like a relay that hangs.
-func init() { callTimeout, writeTimeout = testkit.Timeout, testkit.Timeout }
+func init() { kit.ReadTimeout, kit.WriteTimeout = testkit.Timeout, testkit.Timeout }
 
 // realRelay runs the TUI against a real relay, store and admin service, which share one
 // fake clock.
@@ -33,6 +37,7 @@ type realRelay struct {
 	relay *relay.Relay
 	local *admin.Local
 	dir   string
+	sent  int // the number of messages, which gives each its ID
 }
 
 func newRealRelay(t testing.TB, change ...func(*admin.Options)) *realRelay {
@@ -50,8 +55,8 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 		}
 		return r.driver.now
 	}
-	key, err := wire.GenerateKey()
-	testkit.NoError(t, err)
+	key := seededKey("relay")
+	var err error
 	free := func(string) (int64, int64, error) { return 40 << 20, 40 << 20, nil }
 	r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: now, Free: free})
 	testkit.NoError(t, err)
@@ -78,9 +83,22 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 	return r
 }
 
+// seededKey returns the same key for a name in every run.
+func seededKey(name string) wire.PrivateKey {
+	seed := sha256.Sum256([]byte(name))
+	return testkit.Must(wire.ParsePrivateKey(base64.StdEncoding.EncodeToString(seed[:])))
+}
+
+// seededHost returns a host with the key for its name.
+func seededHost(name string) *wiretest.Host {
+	h := wiretest.NewHost(name)
+	h.Key = seededKey(name)
+	return h
+}
+
 func (r *realRelay) enrol(name string) *wiretest.Host {
 	r.t.Helper()
-	h := wiretest.NewHost(name)
+	h := seededHost(name)
 	if err := r.requestEnrolment(h, ""); err != nil {
 		r.t.Fatalf("enrol %q: %v", name, err)
 	}
@@ -118,7 +136,10 @@ func (r *realRelay) sendMany(from, to *wiretest.Host, n int) (lastID string) {
 	testkit.NoError(r.t, err)
 	items := make([]wire.PushItem, n)
 	for i := range items {
-		id, sealed := from.Envelope(to, "subject", "body")
+		r.sent++
+		draft := from.Draft(to, "subject", "body")
+		draft.ID = fmt.Sprintf(itemIDs+"%04d", r.sent)
+		id, sealed := from.Seal(draft, to)
 		items[i] = wire.PushItem{ID: id, IDOK: true, Kind: "envelope", TargetsOK: true, Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}
 	}
 	for batch := range slices.Chunk(items, 100) {

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/charmbracelet/x/exp/golden"
-
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -32,11 +30,11 @@ func threeReplicas() fakeReplicas {
 func TestReplicasScreen(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, threeReplicas()).command("replicas").fits()
-	golden.RequireEqual(t, s.view())
+	s.inOrder("0b9f7c1e-52aa", "leader", "web-2:7374", "follower", "!web-3:7374")
 	s.press("j", "enter").sees("web-2:7374", "follower", "long polls").fits()
 }
 
 func TestOverviewOfReplicas(t *testing.T) {
 	t.Parallel()
-	newDriver(t, threeReplicas()).showTab(atOverview).sees("on PostgreSQL", "2 replicas, leader 0b9f7c1e", "free space is unknown").lacks("0 B free").lacks("long poll").fits()
+	newDriver(t, threeReplicas()).showTab(atOverview).sees("2 replicas, leader 0b9f7c1e", "free space is unknown").lacks("0 B free").lacks("long poll").fits()
 }

@@ -24,13 +24,13 @@ func TestJourneyRevokeStolen(t *testing.T) {
 	if _, err := r.relay.Push(t.Context(), caller, []wire.PushItem{item}); err != nil {
 		t.Fatal(err)
 	}
-	r.showTab(atEnrolments).press("/").types("laptop").press("enter", "enter").sees("1 item queued or held")
+	r.showTab(atHosts).press("/").types("laptop").press("enter", "enter").sees("1 item queued or held")
 
 	thief := wiretest.NewHost("laptop")
 	if _, err := r.relay.Rotate(t.Context(), wire.MakeRotation(old.Key, thief.Key, "laptop", thief.Enc.Public(), r.now)); err != nil {
 		t.Fatal(err)
 	}
-	r.press("r").sees("rotated to      "+thief.Pub().Fingerprint(), "former key      "+old.Pub().Fingerprint())
+	r.press("r").sees(thief.Pub().Fingerprint(), "rotated to", "former key", old.Pub().Fingerprint())
 	r.press("x").sees(thief.Pub().Fingerprint(), "formerly", "Sent mail still on the relay: 1 item").press("esc")
 	r.press("X").sees("Sent mail still on the relay: 1 item").types("stolen").press("enter").types("laptop").press("enter")
 	r.sees("held 1 item", "still trusted by desk", "agentmbx peers remove")
@@ -47,6 +47,20 @@ func TestRevokeStolenNamesTheInvite(t *testing.T) {
 	proof, errProof := json.Marshal(wire.InviteProof{Token: token})
 	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 	testkit.NoError(t, errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)))
-	r.showTab(atEnrolments).press("X").types("stolen").press("enter").types("laptop").press("enter")
+	r.showTab(atHosts).press("X").types("stolen").press("enter").types("laptop").press("enter")
 	r.sees("admitted by invite "+invite.ID, "2 uses left")
+}
+
+// An old key that the relay knows only from a published rotation must be revoked too.
+func TestRevokeByATypedKey(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	old, current := r.enrol("laptop"), wiretest.NewHost("laptop")
+	testkit.Must(r.relay.Rotate(t.Context(), wire.MakeRotation(old.Key, current.Key, "laptop", current.Enc.Public(), r.now)))
+	r.command(old.Pub().String()).press("x").types("lost").press("enter").types("laptop").press("enter").sees("revoked laptop")
+	for _, h := range []*wiretest.Host{old, current} {
+		if r.tryEnrol(h) {
+			t.Errorf("%s enrolled after the revocation", h.Pub().Fingerprint())
+		}
+	}
 }

@@ -43,7 +43,7 @@ func TestFloodEndsInUnderTenKeys(t *testing.T) {
 				if got := append(forTarget, forFriend...); !slices.Equal(got, []string{wanted}) || r.app.status.Totals.Held != tc.held {
 					t.Errorf("got %d deliverable and %d held items; want 1 and %d", len(got), r.app.status.Totals.Held, tc.held)
 				}
-				if _, err := r.authenticate(noisy); err == nil || !strings.Contains(r.lastLogEntry("block"), floodReason) {
+				if _, err := r.authenticate(noisy); err == nil || !strings.Contains(r.lastLogEntry("block"), "flood") {
 					t.Errorf("got %v; want the sender blocked for a flood", err)
 				}
 			})
@@ -62,7 +62,7 @@ func TestSendersAreHeldOrBlockedSeparately(t *testing.T) {
 	plan := r.press("2", "enter", "o", "A").pressLate("h")
 	r.press("enter", "y").sees("no plan yet").runCmd(plan)
 	r.sees("Hold 3 items", "Hold 2 items").press("y").sees("5 held").press("3").lacks("blocked")
-	r.press("2", "b", "enter", "x", "enter", "y").inOrder("first", "blocked until").press("Q").sees("[Quotas]", "target")
+	r.press("2", "enter", "o", "b", "enter", "x", "enter", "y").sees("blocked first").press("Q").sees("[Quotas]", "target")
 }
 
 func TestFloodDialogClosesWithoutAPlan(t *testing.T) {
@@ -77,6 +77,28 @@ func TestBlockedSenderIsLabelled(t *testing.T) {
 	r.sendMany(noisy, target, 3)
 	r.sendMessage(friend, target)
 	r.press("2", "enter", "o").lacks("blocked").press("B").sees("includes receipts").press("enter", "y", "j")
-	r.sees(noisy.Pub().Fingerprint() + "  blocked").lacks(friend.Pub().Fingerprint() + "  blocked").fits()
+	r.inOrder("!noisy", "blocked", "▸  friend").fits()
 	r.advance(25 * time.Hour).sees("noisy").lacks("blocked")
+}
+
+// A held flood is one row for each sender. Its keys apply to all of that sender's held items.
+func TestHeldMailIsListedBySender(t *testing.T) {
+	t.Parallel()
+	r := newRealRelayWith(t, func(o *relay.Options) { o.Limits.MaxSenderItems = 300 })
+	target, noisy, other := r.enrol("target"), r.enrol("noisy"), r.enrol("other")
+	r.sendMany(noisy, target, 300)
+	r.sendMany(noisy, other, 5)
+	r.sendMany(other, target, 2)
+	single := r.sendMessage(target, other)
+	r.advance(0).sees("1 ALARM").press("enter", "A", "h", "enter", "y").press("2", "/").types("other").press("enter", "enter", "h", "x", "enter", "y")
+	r.press("1").sees("no alarms", "308 of them held")
+	if got := r.press("4").column(); len(got) != 3 {
+		t.Fatalf("got %d rows; want one for each sender:\n%s", len(got), r.view())
+	}
+	r.command("quarantine to:other").sees(single).lacks("COUNT").press("esc")
+	r.command("quarantine from:other").press("x").sees("Discard 2 items").press("enter").types("discard").press("enter").sees("other: discarded 2 items")
+	r.press("esc").sees("305").press("A", "l").sees("Release 305 items", "Release 1 item").press("y").sees("nothing needs attention")
+	if got, _ := r.pull(other, 0); !slices.Contains(got, single) {
+		t.Errorf("got %v; want the released items", got)
+	}
 }

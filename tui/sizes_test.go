@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -35,23 +36,23 @@ var keySequences = []struct {
 	keys      []string
 	quickTabs []int
 }{
-	{nil, []int{atOverview, atQueues, atEnrolments, atQuarantine, atBackups, atJobs, atLog}},
-	{[]string{"enter"}, []int{atQueues, atEnrolments, atQuarantine, atBackups, atJobs, atLog}},
+	{nil, []int{atOverview, atQueues, atHosts, atQuarantine, atBackups, atJobs, atLog}},
+	{[]string{"enter"}, []int{atQueues, atHosts, atQuarantine, atBackups, atJobs, atLog}},
 	{[]string{"enter", "enter"}, []int{atQueues, atJobs}},
-	{[]string{"x"}, []int{atEnrolments, atQuarantine, atJobs}},
-	{[]string{"b"}, []int{atEnrolments, atBackups}},
+	{[]string{"x"}, []int{atHosts, atQuarantine, atJobs}},
+	{[]string{"b"}, []int{atHosts, atBackups}},
 	{[]string{"h"}, nil},
-	{[]string{"d"}, []int{atEnrolments, atBackups}},
+	{[]string{"d"}, []int{atHosts, atBackups}},
 	{[]string{"t"}, []int{atBackups}},
 	{[]string{"v"}, []int{atBackups}},
 	{[]string{"enter", "h"}, []int{atQueues}},
-	{[]string{"enter", "x"}, []int{atEnrolments}},
+	{[]string{"enter", "x"}, []int{atHosts}},
 	{[]string{"G", "enter"}, []int{atQuarantine}},
 	{[]string{"/", "a"}, []int{atQueues, atLog}},
 	{[]string{"?"}, []int{atOverview}},
 	{[]string{"enter", "o"}, []int{atQueues}},
 	{[]string{"o", "l"}, []int{atBackups}},
-	{[]string{"d", "a"}, []int{atEnrolments}},
+	{[]string{"d", "a"}, []int{atHosts}},
 	{[]string{"e"}, []int{atQuarantine}},
 	{[]string{"e", "t"}, []int{atQuarantine}},
 	{[]string{"e", "enter", "G"}, []int{atQuarantine}},
@@ -72,7 +73,7 @@ func TestScreensFitAnySize(t *testing.T) {
 				s.showTab(at).press(tc.keys...).fits()
 				for _, sz := range sizes {
 					w, h := sz[0], sz[1]
-					assertFits(t, "screen", s.screen().view(w, h), w, h)
+					assertFits(t, "screen", s.drawScreen(w, h), w, h)
 					s.resize(w, h)
 					assertFits(t, "window", s.view(), w, h)
 				}
@@ -92,7 +93,7 @@ func (s *driver) fits() *driver {
 	for _, size := range supportedSizes {
 		w, h := size[0], size[1]
 		s.resize(w, h)
-		assertFits(s.t, "screen", s.screen().view(w, h-frameLines), w, h-frameLines)
+		assertFits(s.t, "screen", s.drawScreen(w, h-frameLines), w, h-frameLines)
 		assertFits(s.t, "window", s.view(), w, h)
 		s.lacks("this window is")
 		if box := strings.Count(s.view(), "┌") + strings.Count(s.view(), "┘"); box == 1 || box == 2 && !strings.ContainsAny(s.view(), "▏▸") {
@@ -108,16 +109,16 @@ func TestEveryScreenFits(t *testing.T) {
 	r := newRealRelay(t)
 	id := r.sendMessage(r.enrol("sender"), r.enrol("target"))
 	lines := append([]string{}, tabNames...)
-	for _, spec := range registeredScreens() {
-		lines = append(lines, spec.name)
-		if spec.arg != "" {
-			lines = append(lines, spec.name+" "+id, spec.name+" "+strings.Repeat("全x", 40))
+	for _, spec := range screens.Others() {
+		lines = append(lines, spec.Name)
+		if spec.Arg != "" {
+			lines = append(lines, spec.Name+" "+id, spec.Name+" "+strings.Repeat("全x", 40))
 		}
 	}
 	for _, line := range lines {
 		open := func() *driver { return newDriver(t, r.local).command(line) }
 		s := open().fits()
-		for _, b := range append(s.screen().keyBindings(), keys.Help) {
+		for _, b := range append(s.app.currentKeys(), keyHelp) {
 			open().press(b.Keys()[0]).fits()
 		}
 	}
@@ -168,9 +169,7 @@ func FuzzResize(f *testing.F) {
 func TestSmallWindowScrolls(t *testing.T) {
 	t.Parallel()
 	for want, keys := range map[string][]string{
-		"DEEPEST QUEUES":    {"1", "G"},
-		"never shown":       {"2", "enter", "enter", "G"},
-		"Hosts (3)":         {"4", "G", "enter", "G"},
+		"since start":       {"1", "G"},
 		"Accepts mail from": {"3", "enter", "pgdown"},
 		":queues TEXT":      {"3", "?", "G"},
 		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},
@@ -178,23 +177,6 @@ func TestSmallWindowScrolls(t *testing.T) {
 		s := newDriver(t, newFullService())
 		s.resize(minWidth, minHeight)
 		s.press(keys[:len(keys)-2]...).lacks(want).press(keys[len(keys)-2:]...).sees(want)
-	}
-}
-
-// A form that is taller than the window scrolls to the focused field.
-func TestLongFormFollowsTheFocus(t *testing.T) {
-	t.Parallel()
-	d := dialog{title: "Set?", lines: []string{"about"}, needsReason: true}
-	for i := range 12 {
-		d.fields = append(d.fields, formField{label: fmt.Sprint("field ", i)})
-	}
-	for _, f := range d.fields {
-		view := d.view(minWidth, minHeight-frameLines)
-		assertFits(t, "dialog", view, minWidth, minHeight-frameLines)
-		if !strings.Contains(view, f.label+": ▏") {
-			t.Fatalf("got\n%s\nwant the cursor in %s", view, f.label)
-		}
-		d, _, _ = d.update(keyNamed("tab"))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	tea "github.com/charmbracelet/bubbletea"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
 // The reason for a failure comes before IDs and counts, so that it is visible at 80×24. It
@@ -20,12 +20,12 @@ func TestErrorStaysInStatusLine(t *testing.T) {
 	f.mu.Lock()
 	f.items = f.items[1:]
 	f.mu.Unlock()
-	s.press("enter", "y").sees("── ✗ gone: held 0 items of 1", itemIDs+"0000", "seq 1772636000001")
+	s.press("enter", "y").sees("── ✗ not held: gone", itemIDs+"0000", "held 0 of 1 item")
 	assertFits(t, "two lines", s.view(), 80, 24)
-	s.press("j", "k", "G").sees("✗ gone")
-	s.press("esc").lacks("✗ gone")
-	s.press("enter", "h").types("more").press("enter", "y").lacks("✗").sees("held 1 item")
-	s.press("j").lacks("held 1 item")
+	s.press("j", "k", "G").sees("✗ not held")
+	s.press("esc").lacks("✗ not held")
+	s.press("enter", "h").types("more").press("enter", "y").lacks("✗").sees("held 1 of 1 item")
+	s.press("j").lacks("held 1 of 1 item")
 }
 
 // While the relay is unreachable, a dialog refuses confirmation but keeps its input. It can
@@ -41,7 +41,7 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 		did      string
 	}{
 		{"hold", atQueues, []string{"enter", "h"}, "odd", []string{"enter", "y"}, "hold 1 by cli:test: odd"},
-		{"revoke", atEnrolments, []string{"x"}, "lost", []string{"enter", "s", "t", "u", "d", "i", "o", "enter"}, "revoke studio 1 by cli:test: lost"},
+		{"revoke", atHosts, []string{"x"}, "lost", []string{"enter", "s", "t", "u", "d", "i", "o", "enter"}, "revoke studio 1 by cli:test: lost"},
 		{"a job", atJobs, []string{"j", "j", "x"}, "", []string{"y"}, "start backup by cli:test confirm=false args="},
 	} {
 		f := newFullService()
@@ -71,7 +71,7 @@ func TestDisconnectDuringWrite(t *testing.T) {
 	}
 }
 
-// A filter applies on enter and is limited to maxFilterBytes. An empty result names the
+// A filter applies on enter and is limited to kit.MaxFilterBytes. An empty result names the
 // filter, and a rejected filter is undone.
 func TestFilters(t *testing.T) {
 	t.Parallel()
@@ -84,12 +84,12 @@ func TestFilters(t *testing.T) {
 		bad, why string // a rejected filter and its error
 	}{
 		{"queues", atQueues, nil, "build", "no-such", "", ""},
-		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host matches nobody"},
+		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host matches \"nobody\""},
 		{"items with an invalid kind", atQueues, []string{"enter"}, "receipt", "no-such", "kind:red", "kind: "},
-		{"items with an ambiguous host", atQueues, []string{"enter"}, "receipt", "no-such", "from:studio", "more than one host"},
-		{"enrolments", atEnrolments, nil, "build", "no-such", "", ""},
-		{"deny list", atEnrolments, []string{"d"}, "24d0-63", "nobody", "", ""},
-		{"quarantine", atQuarantine, nil, "alert", "no-such", "to:nobody", "no host matches nobody"},
+		{"items with an ambiguous host", atQueues, []string{"enter"}, "receipt", "no-such", "from:studio", "matches several hosts"},
+		{"enrolments", atHosts, nil, "build", "no-such", "", ""},
+		{"deny list", atHosts, []string{"d"}, "24d0-63", "nobody", "", ""},
+		{"quarantine", atQuarantine, nil, "alert", "no-such", "to:nobody", "no host matches \"nobody\""},
 		{"alerts", atQuarantine, []string{"e"}, "ops", "no-such", "", ""},
 		{"log", atLog, nil, "rotate", "no-such", "", ""},
 	} {
@@ -111,29 +111,9 @@ func TestFilters(t *testing.T) {
 		}
 		s.press("/", "ctrl+u")
 		s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(strings.Repeat("x", 500)), Paste: true})
-		s.sees("x▏")
-		if f := filterOf(s.screen()); len(f) != maxFilterBytes {
-			t.Errorf("%s: got a filter of %d bytes; want at most %d", tt.name, len(f), maxFilterBytes)
-		}
+		s.resize(300, 24)
+		s.sees("/ " + strings.Repeat("x", kit.MaxFilterBytes) + "▏")
 	}
-}
-
-// filterOf returns the filter text of the innermost open list.
-func filterOf(s screen) string {
-	switch m := s.(type) {
-	case itemsScreen:
-		return m.list.filter.Text
-	case logScreen:
-		return m.filter.Text
-	}
-	return s.(interface{ innermostFilter() string }).innermostFilter()
-}
-
-func (m listScreen[T]) innermostFilter() string {
-	if m.child != nil {
-		return filterOf(m.child)
-	}
-	return m.list.filter.Text
 }
 
 // A host whose name contains "(gone)" must not be displayed as revoked.
@@ -145,7 +125,7 @@ func TestHostNameDoesNotAffectState(t *testing.T) {
 	}
 	s := newDriver(t, f).showTab(atQueues)
 	lines := strings.Split(s.view(), "\n")
-	if got, revoked := lines[4], lines[5]; strings.Contains(got, "REVOKED") || !strings.Contains(revoked, "beta") || !strings.Contains(revoked, "REVOKED") {
+	if got, revoked := lines[4], lines[5]; strings.Contains(got, " gone ") || !strings.Contains(revoked, "beta") || !strings.Contains(revoked, " gone ") {
 		t.Errorf("got\n%s\n%s\nwant only the second host revoked", got, revoked)
 	}
 }
@@ -169,7 +149,7 @@ func TestDismissedRefusal(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService()).showTab(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
 	s.press("d", "y").sees("dismissed and removed from the list", "dismissed 1 of 1")
-	if s.offers(keys.Dismiss) || s.press("d").screen().isTyping() {
+	if s.offers("dismiss") || s.press("d").app.isTyping() {
 		t.Error("dismiss is offered for a dismissed refusal")
 	}
 }
@@ -179,7 +159,7 @@ func TestInvalidBackupIsFlagged(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	f.backups[0].Verified, f.backups[0].Problem = false, "failed a check at 2026-03-04T15:06:07Z: sha256: another"
-	s := newDriver(t, f).showTab(atBackups).sees("INVALID", backupNamed(70), "! failed a check at 2026-03-04T15:06:07Z: sha256")
+	s := newDriver(t, f).showTab(atBackups).sees("INVALID", backupNamed(70), "failed a check at 2026-03-04T15:06:07Z: sha256")
 	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 
@@ -187,11 +167,9 @@ func TestInvalidBackupIsFlagged(t *testing.T) {
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newEmptyService())
-	s.showTab(atEnrolments).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
+	s.showTab(atHosts).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
 	s.showTab(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
-	if isFilterError(errors.New("x")) || !isFilterError(admin.ErrNotFound) {
-		t.Error("isFilterError must match only the errors of a rejected filter")
-	}
+
 }
 
 func TestFailureReplacesHintButNotOutcome(t *testing.T) {
@@ -206,5 +184,5 @@ func TestFailureReplacesHintButNotOutcome(t *testing.T) {
 		fail(s).sees(cause).lacks("not allowed")
 	}
 	s := newDriver(t, newFullService()).press("2", "enter", "h", "x", "enter", "y")
-	fail(s).sees("held 1 item").press("j").sees(cause)
+	fail(s).sees("held 1 of 1 item").press("j").sees(cause)
 }

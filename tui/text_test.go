@@ -8,7 +8,6 @@ import (
 
 	"github.com/charmbracelet/x/ansi"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -62,21 +61,6 @@ func wcwidth(s string) (n int) {
 		}
 	}
 	return n
-}
-
-func TestFormatUnits(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct{ name, got, want string }{
-		{"bytes", formatSize(1023), "1023 B"}, {"KiB", formatSize(1024), "1.0 KiB"}, {"near MiB", formatSize(1<<20 - 1), "1.0 MiB"}, {"most", formatSize(1<<63 - 1), "8.0 EiB"}, {"less than none", formatSize(-5000), "-4.9 KiB"},
-		{"thousands", display.Count(1234567), "1,234,567"}, {"hundreds", display.Count(999), "999"}, {"below zero", display.Count(-1234), "-1,234"},
-		{"one", countOf(1, "item"), "1 item"}, {"pushes", countOf(2, "push"), "2 pushes"},
-		{"seconds", formatDuration(59e9), "59s"}, {"minutes", formatDuration(61e9), "1m01s"}, {"hours", formatDuration(3700e9), "1h01m"}, {"days", formatDuration(90000e9), "1d01h"},
-		{"ahead", formatAgo(clock, clock.Add(90e9)), "in 1m30s"}, {"before", formatAgo(clock, clock.Add(-90e9)), "1m30s ago"},
-	} {
-		if tt.got != tt.want {
-			t.Errorf("%s: got %q; want %q", tt.name, tt.got, tt.want)
-		}
-	}
 }
 
 func TestTerminal(t *testing.T) {

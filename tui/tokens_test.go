@@ -24,6 +24,6 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 	newDriver(t, admin.ReadOnly(r.local)).command("tokens").sees("oncall").press("x").lacks("Revoke")
 
 	s.press("x").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
-	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "1 loaded")
+	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "token-create")
 	s.command("tokens oncall").press("x").sees("optional").press("enter").types("oncall").press("enter").sees("revoked token oncall")
 }

@@ -49,13 +49,13 @@ func TestTraceSearch(t *testing.T) {
 	old := r.sendMessage(alpha, beta)
 	r.advance(3 * time.Hour)
 	recent := r.sendMessage(beta, alpha)
-	for _, filter := range []string{"sender:alpha", "Target:beta", "until:2 hours ago", "sender:alpha target:beta since:12h until:1h", old + " since:1d"} {
+	for _, filter := range []string{"sender:alpha", "from:alpha", "Target:beta", "to:beta", "until:2 hours ago", "sender:alpha target:beta since:12h until:1h", old + " since:1d"} {
 		r.press("1").command("trace "+filter).sees(old, "queued").lacks(recent)
 	}
 	r.command("trace since:1h").sees(recent).lacks(old).fits()
-	r.press("enter").sees("queued at position 1 for alpha").lacks(messageFilterHint).press("esc").sees("filter: since:1h")
+	r.press("enter").sees("queued at position 1 for alpha").lacks(":trace from:HOST").press("esc").sees("filter: since:1h")
 	r.command("trace sender:alpha target:alpha").sees("nothing found")
 	r.command("trace sender:nobody").sees("✗", "no host").lacks("filter:")
 	r.command("trace since:then").sees("✗", "expected a time").lacks("filter:")
-	r.command("trace nonsense").sees(":trace " + messageFilterHint)
+	r.command("trace nonsense").sees(":trace from:HOST")
 }

@@ -8,52 +8,33 @@
 // The TUI never opens an SQLite store, because its lock would keep the relay from starting.
 // "make docs-tui" generates docs/tui.md from the screens.
 //
+// This package is the app: navigation, the frame, dialogs and loading. The screens are in
+// internal/screens, and are built from the list and the detail view of internal/kit.
+//
 // # Adding a screen
 //
-// Seven screens are numbered tabs. Any other is opened with ":name" and closed with esc.
-// Add a screenSpec to registeredScreens. The help, the command line's completion and the
-// size tests then include it. Build the screen with newListScreen (a table) or
-// newDetailScreen (one value as text):
-//
-//	screenSpec{name: "gadgets", about: "list and delete gadgets", open: func(p pane, arg string) screen {
-//		return newListScreen(p, listSpec[Gadget]{
-//			title: "Gadgets", empty: "no gadgets", filter: arg,
-//			columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "AGE", Width: 7, AlignRight: true}},
-//			id:      func(g Gadget) string { return g.ID },
-//			row:     func(now time.Time, g Gadget) widget.Row { return widget.Row{Cells: []string{g.Name, formatAge(now, g.At)}} },
-//			fetch:   fetchGadgets, // uses p.svc.Gadgets(ctx, paging)
-//			actions: []rowAction[Gadget]{{key: widget.Bind("delete", "x"), dialog: func(p pane, rows []Gadget) dialog {
-//				return dialog{title: "Delete " + rows[0].Name + "?", needsReason: true,
-//					onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-//						return result{text: "deleted"}, deleteGadget(ctx, p.svc, a, rows[0].ID)
-//					})}
-//			}}},
-//		})
-//	}}
-//
-// A dialog can have further fields, read with fieldValue, and a validate function. A result
-// with lines or a value stays on screen until it is closed. jumpTo opens another screen.
-// example_screens_test.go has a complete example.
+// Seven screens are numbered tabs. Any other is opened with ":name" and closed with esc. Add an
+// entry to screens.Others. The help, the command line's completion and the size tests then
+// include it. Build the screen with kit.NewList or kit.NewDetail, and declare each of its keys
+// as a kit.Action. internal/screens/invites.go is a short example.
 //
 // In tests, newRealRelay runs the whole program on a real store:
 //
-//	r.command("gadgets").press("x").types("why").press("enter", "y").sees("deleted")
+//	r.command("invites").press("x").types("why").press("enter", "y").sees("revoked invite")
 //
 // Add .fits() to check a view at every supported window size.
 package tui
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/tui/internal/widget"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/screens"
 )
 
 // Options configures Run and Once.
@@ -78,7 +59,7 @@ type Options struct {
 	// StartCommand returns the command that starts the relay of a store; nil means "relay serve".
 	StartCommand func(storeDir string) string
 
-	screens         []screenSpec // nil means registeredScreens()
+	screens         []screens.Entry // nil means screens.Others()
 	copyToClipboard func(s string)
 	schedule        func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
@@ -105,7 +86,10 @@ func (o Options) withDefaults() Options {
 		o.Now = time.Now
 	}
 	if o.screens == nil {
-		o.screens = registeredScreens()
+		o.screens = screens.Others()
+	}
+	if o.schedule == nil {
+		o.schedule = tea.Tick
 	}
 	if o.Gone == nil {
 		o.Gone = func(error) bool { return false }
@@ -122,70 +106,8 @@ func (o Options) withDefaults() Options {
 
 // relayName returns the name of the context, or else the relay's URL or folder.
 func (o Options) relayName() string {
-	if _, taken := findByID(o.Contexts, o.Where, contextName); taken && o.Context == "" {
+	if _, taken := kit.FindByID(o.Contexts, o.Where, contextName); taken && o.Context == "" {
 		return "./" + o.Where // a relative folder must not pass for the context of that name
 	}
 	return cmp.Or(o.Context, o.Where)
-}
-
-// Once draws at most onceLines lines and runs at most onceLoads loads for each screen.
-const (
-	onceLines = 40
-	onceLoads = 4
-)
-
-// Once draws the first view of every numbered tab as plain text, w columns wide.
-func Once(ctx context.Context, o Options, w int) (string, error) {
-	o.Colour = false
-	m := newApp(o)
-	m.w, m.h = max(w, minWidth), onceLines+frameLines
-	m, _ = m.handleMsg(tea.WindowSizeMsg{Width: m.w, Height: m.h})
-	var b strings.Builder
-	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", widget.Sanitise(joinNonEmpty(" · ", o.Context, o.Where)), formatTime(m.now))
-	for i := range m.tabs {
-		t := m.tabs[i]
-		s, err := loadOnce(ctx, t.screen)
-		if err != nil {
-			return b.String(), fmt.Errorf("%s: %w", t.title(), err)
-		}
-		if first, ok := s.(detailScreen[admin.Overview]); ok { // later screens depend on the status
-			m, _ = m.recordStatus(first.value.Status)
-		}
-		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.title())
-		lines := strings.Split(clipView(s.view(m.w, onceLines), m.w, onceLines), "\n")
-		for j := range lines {
-			if rest, chosen := strings.CutPrefix(lines[j], "▸"); chosen { // a snapshot has no selection
-				lines[j] = " " + rest
-			}
-			lines[j] = strings.TrimRight(lines[j], " ")
-		}
-		b.WriteString(strings.TrimRight(strings.Join(lines, "\n"), "\n") + "\n\n")
-	}
-	return m.encodeForTerminal(strings.TrimRight(b.String(), "\n") + "\n"), nil
-}
-
-// loadOnce loads a screen synchronously until it needs no more data, at most onceLoads times.
-func loadOnce(ctx context.Context, s screen) (screen, error) {
-	for range onceLoads {
-		if err := ctx.Err(); err != nil {
-			return s, err
-		}
-		load := s.load()
-		if load == nil {
-			return s, nil
-		}
-		msg := load()
-		if err := errorOf(msg); err != nil {
-			return s, err
-		}
-		next, cmd := s.update(msg)
-		s = next
-		if cmd == nil {
-			return s, nil
-		}
-		if _, more := cmd().(reloadMsg); !more {
-			return s, nil
-		}
-	}
-	return s, nil
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	tea "github.com/charmbracelet/bubbletea"
-
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -23,13 +21,9 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	for range 3 {
 		r.sendMessage(sender, target)
 	}
-	d := pane{env: env{svc: r.local, actor: "cli:test", storeDir: r.dir}}
-	screens := []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)}
-	// Also open a queue's items and a host's details.
-	for _, open := range []screen{newQueues(d), newEnrolments(d)} {
-		open, _ = open.update(open.load()())
-		open, _ = open.update(tea.KeyMsg{Type: tea.KeyEnter})
-		screens = append(screens, open)
+	var drivers []*driver
+	for _, keys := range [][]string{{"1"}, {"2"}, {"3"}, {"4"}, {"5"}, {"6"}, {"7"}, {"2", "enter"}, {"3", "enter"}} {
+		drivers = append(drivers, newDriver(t, r.local).press(keys...))
 	}
 
 	// Each refresh runs alongside one write. Otherwise a single delayed read could pin most writes.
@@ -54,12 +48,7 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	worst := int64(0)
 	for n := range refreshes {
 		refreshing <- struct{}{}
-		i := n % len(screens)
-		msg := screens[i].load()()
-		testkit.NoError(t, errorOf(msg))
-		screens[i], _ = screens[i].update(tickMsg(clock.Add(time.Duration(n) * time.Second)))
-		screens[i], _ = screens[i].update(msg)
-		_ = screens[i].view(80, 24)
+		drivers[n%len(drivers)].advance(time.Second).lacks("✗")
 		if n%10 != 9 {
 			continue
 		}

@@ -56,7 +56,11 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	list.add("contains", fmt.Sprintf("%d items (%s), %d hosts", m.Items, display.Size(m.ItemBytes), m.Enrolments))
 	list.add("epoch", m.Epoch)
 	list.add("relay key", m.Fingerprint+" (not in the backup: keep it elsewhere)")
-	list.add("taken", d.Time(m.At)+", verified")
+	taken := d.Time(m.At)
+	if m.Verified {
+		taken += ", verified"
+	}
+	list.add("taken", taken)
 	if m.Encrypted {
 		list.add("encrypted", "yes, with age")
 	}

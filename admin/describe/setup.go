@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -71,4 +73,12 @@ func (list *Facts) addMonitoring(st admin.Status) {
 	default:
 		list.addAs(admin.SeverityWarning, "heartbeat", "none, so a dead relay goes unnoticed; set MBX_HEARTBEAT_URL")
 	}
+}
+
+// Move describes the announcement of a new URL. m is nil if there is none.
+func Move(m *relay.Move) string {
+	if m == nil {
+		return "no new URL is announced"
+	}
+	return "announcing " + m.URL + " since " + display.Time(m.Since)
 }

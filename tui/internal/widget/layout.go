@@ -1,108 +1,129 @@
 package widget
 
-import (
-	"cmp"
-	"math"
-	"slices"
+import "slices"
+
+// The widths that a column asks for before others are dropped, if its texts are that long.
+const (
+	minName     = 18 // a name that shares the row with other names, or that can be dropped
+	minText     = 24 // free text
+	minActor    = 12
+	maxFixed    = 36 // any other column, so that one odd value cannot take the row
+	minNarrowed = 10 // no column is narrowed below this
+	maxPadding  = 2  // added to each column if there are cells to spare
 )
 
-// layout returns the columns that fit into w cells, and their widths. It first drops
-// optional columns, then narrows the text columns, and last drops columns from the right.
-func (t Table) layout(w int) (columns, widths []int) {
-	want := make([]int, len(t.Columns))
-	for i, c := range t.Columns {
-		columns, want[i] = append(columns, i), c.Width
-		if c.Width == 0 && c.IsName {
-			want[i] = cmp.Or(t.MinFlexWidth, minName)
-		} else if c.Width == 0 {
-			want[i] = cmp.Or(t.MinFlexWidth, minFlex)
-		}
-	}
+// placed is a column that is drawn.
+type placed struct {
+	Column
+	index int // in Table.Columns
+	need  int // the width of its longest text
+	width int
+}
+
+// layout returns the columns that fit into w cells. The widths follow the texts, and names come
+// first: it drops optional columns, narrows the others, and last drops columns from the right.
+func (t Table) layout(w int) []placed {
+	columns := t.measure(w)
 	spare := func() int {
 		rest := w - tableMark + tableGap
 		for _, c := range columns {
-			rest -= want[c] + tableGap
+			rest -= c.width + tableGap
 		}
 		return rest
 	}
 	for spare() < 0 && len(columns) > 1 {
-		if fewer, ok := t.dropColumn(columns); ok {
-			columns = fewer
-		} else if c := t.toNarrow(columns, want); c >= 0 {
-			want[c]--
+		if at := toDrop(columns); at >= 0 {
+			columns = slices.Delete(columns, at, at+1)
+		} else if at := toNarrow(columns); at >= 0 {
+			columns[at].width--
 		} else {
 			columns = columns[:len(columns)-1]
 		}
 	}
-	for _, c := range columns {
-		widths = append(widths, want[c])
-		if t.Columns[c].Width == 0 {
-			widths[len(widths)-1] = max(1, want[c]+spare())
+	widen := func(wants func(placed) bool) {
+		for grew := true; grew; {
+			grew = false
+			for i, c := range columns {
+				if c.width < c.need && wants(c) && spare() > 0 {
+					columns[i].width, grew = c.width+1, true
+				}
+			}
 		}
 	}
-	return columns, widths
+	widen(func(c placed) bool { return c.IsName })
+	widen(func(c placed) bool { return c.IsText && c.width < w/2 })
+	widen(func(c placed) bool { return !c.IsText })
+	widen(func(placed) bool { return true })
+	for i, padding := 0, min(maxPadding, spare()/max(1, len(columns))); i < len(columns) && padding > 0; i++ {
+		columns[i].width += padding
+	}
+	return columns
 }
 
-// minNarrowed is the width down to which a text column is narrowed.
-const minNarrowed = 10
+// measure returns the columns that have a value in some row, each with the width that it asks
+// for. In a table without rows, all columns count.
+func (t Table) measure(w int) (columns []placed) {
+	names := 0
+	for i, column := range t.Columns {
+		c, hasValue := placed{Column: column, index: i, need: len(column.Title)}, len(t.Rows) == 0 || i == 0
+		for _, text := range t.cellsOf(i) {
+			c.need = max(c.need, Width(Truncate(text, w)))
+			hasValue = hasValue || text != "" && text != "-"
+		}
+		if hasValue {
+			columns = append(columns, c)
+			if c.isMainName() {
+				names++
+			}
+		}
+	}
+	for i, c := range columns {
+		limit := maxFixed
+		switch {
+		case c.Min > 0:
+			limit = c.Min
+		case c.isMainName():
+			limit = max(minName, w*11/20/names)
+		case c.IsName:
+			limit = minName
+		case c.IsText:
+			limit = max(minText, w/4)
+		case c.IsActor:
+			limit = minActor
+		}
+		columns[i].width = min(c.need, max(limit, len(c.Title)))
+	}
+	return columns
+}
 
-// toNarrow returns the widest text column that can lose a cell, or -1. Names come last.
-func (t Table) toNarrow(columns, widths []int) int {
-	for _, names := range []bool{false, true} {
-		list := slices.DeleteFunc(slices.Clone(columns), func(c int) bool {
-			return t.Columns[c].AlignRight || t.Columns[c].IsName != names || widths[c] <= max(minNarrowed, len(t.Columns[c].Title))
-		})
-		if len(list) > 0 {
-			return slices.MaxFunc(list, func(a, b int) int { return widths[a] - widths[b] })
+func (c placed) isMainName() bool { return c.IsName && c.Drop == 0 && c.Min == 0 }
+
+// toDrop returns the position of the column with the highest Drop, or -1 if none can be dropped.
+func toDrop(columns []placed) int {
+	at := -1
+	for i, c := range columns {
+		if c.Drop > 0 && (at < 0 || c.Drop >= columns[at].Drop) {
+			at = i
+		}
+	}
+	return at
+}
+
+// toNarrow returns the position of the widest column that can lose a cell, or -1. A column with
+// a fixed text, such as a fingerprint, comes last.
+func toNarrow(columns []placed) int {
+	for _, fixed := range []bool{false, true} {
+		at := -1
+		for i, c := range columns {
+			isFixed := !c.IsName && !c.IsText && !c.IsActor
+			canShrink := !c.AlignRight && isFixed == fixed && c.width > max(minNarrowed, len(c.Title))
+			if canShrink && (at < 0 || c.width > columns[at].width) {
+				at = i
+			}
+		}
+		if at >= 0 {
+			return at
 		}
 	}
 	return -1
-}
-
-// dropColumn removes the column with the highest Drop. ok is false if none can be dropped.
-func (t Table) dropColumn(columns []int) (rest []int, ok bool) {
-	first, highest := -1, 0
-	for i, c := range columns {
-		if drop := t.Columns[c].Drop; drop > 0 && drop >= highest {
-			first, highest = i, drop
-		}
-	}
-	if first < 0 {
-		return columns, false
-	}
-	return slices.Delete(slices.Clone(columns), first, first+1), true
-}
-
-// widenColumns gives the columns whose texts are cut the cells that others can spare. The
-// flexible column keeps two fifths of the window if it needs them.
-func (t Table) widenColumns(columns, widths []int, w int) {
-	needs := make([]int, len(columns))
-	for i, c := range columns {
-		needs[i] = len(t.Columns[c].Title)
-		for _, text := range t.cellsOf(c) {
-			needs[i] = max(needs[i], Width(Truncate(text, w)))
-		}
-		if t.Columns[c].Width == 0 {
-			needs[i] = min(needs[i], max(t.MinFlexWidth, w*2/5))
-		}
-	}
-	for {
-		from, to := -1, -1 // the column with the most to spare, and the one that lacks the least
-		mostSpare, leastLack := 0, math.MaxInt
-		for i, c := range columns {
-			spare := widths[i] - needs[i]
-			canShrink := t.Columns[c].Width == 0 || t.Columns[c].IsName
-			switch {
-			case canShrink && spare > mostSpare:
-				from, mostSpare = i, spare
-			case spare < 0 && -spare < leastLack:
-				to, leastLack = i, -spare
-			}
-		}
-		if from < 0 || to < 0 {
-			return
-		}
-		widths[from]--
-		widths[to]++
-	}
 }

@@ -9,11 +9,14 @@ import (
 // names are shorter.
 const maxShortened = 256
 
+// minShortened is the least width at which a name keeps more than its start.
+const minShortened = 8
+
 // Shorten sanitises name and fits it into w cells so that it still differs from the
 // other names. It keeps the beginning and the end, and any part between them that is
 // needed to tell the name apart. An ellipsis replaces each omitted part.
 func Shorten(name string, others []string, w int) string {
-	if len(name) > maxShortened || w < minFlex {
+	if len(name) > maxShortened || w < minShortened {
 		return Truncate(name, w)
 	}
 	if name = Sanitise(name); Width(name) <= w {
@@ -21,19 +24,33 @@ func Shorten(name string, others []string, w int) string {
 	}
 	runes := []rune(name)
 	ends := []int{len(runes) - 1, 0}
-	short := excerpt(runes, ends, w)
-	head, tail, _ := strings.Cut(short, "…")
 	var forks []int // where the name first differs from each name that would look the same
-	for _, other := range others {
-		if other = Sanitise(other); other != name && strings.HasPrefix(other, head) && strings.HasSuffix(other, tail) {
-			forks = append(forks, min(commonPrefix(runes, []rune(other)), len(runes)-1))
+	for {
+		short, known := excerpt(runes, slices.Concat(forks, ends), w), len(forks)
+		for _, other := range others {
+			if other = Sanitise(other); other != name && fitsExcerpt(other, short) {
+				forks = append(forks, min(commonPrefix(runes, []rune(other)), len(runes)-1))
+			}
+		}
+		slices.Sort(forks)
+		if forks = slices.Compact(forks); len(forks) == known { // otherwise the next excerpt has less room for its ends
+			return short
 		}
 	}
-	if len(forks) == 0 {
-		return short
+}
+
+// fitsExcerpt reports whether name has the parts of an excerpt, in their order.
+func fitsExcerpt(name, short string) (ok bool) {
+	parts := strings.Split(short, "…")
+	if name, ok = strings.CutPrefix(name, parts[0]); !ok || len(parts) == 1 {
+		return ok
 	}
-	slices.Sort(forks)
-	return excerpt(runes, append(slices.Compact(forks), ends...), w)
+	for _, part := range parts[1 : len(parts)-1] {
+		if _, name, ok = strings.Cut(name, part); !ok {
+			return false
+		}
+	}
+	return strings.HasSuffix(name, parts[len(parts)-1])
 }
 
 func commonPrefix(a, b []rune) (n int) {

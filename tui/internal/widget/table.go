@@ -9,15 +9,17 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// Column is one column of a table.
+// Column is one column of a table. Its width follows its texts, and it is hidden while every row
+// has "" or "-" in it.
 type Column struct {
 	Title      string
-	Width      int // in cells, before widenColumns; at most one column may use 0 to fill the remaining width
 	AlignRight bool
 	IsName     bool // holds names: long ones are shortened so that they stay distinct
+	IsText     bool // holds free text, which takes the cells that names leave
 	IsActor    bool // holds actors: long ones keep their verified name
 	KeepEnd    bool // truncate on the left, because values differ at the end
 	Drop       int  // the highest Drop is hidden first in a narrow window; 0 shrinks instead
+	Min        int  // replaces the width that it asks for before other columns are dropped
 }
 
 // Row is one row of a table. The selection refers to its ID, not its position.
@@ -32,22 +34,19 @@ type Row struct {
 // Table is a list of rows whose selection follows the selected row when rows move. If that
 // row is removed, the row now at its position is selected.
 type Table struct {
-	Theme        *Theme
-	Columns      []Column
-	Rows         []Row
-	Selected     string // ID of the selected row
-	Top          int    // index of the first visible row
-	HasMore      bool   // more rows exist; the footer shows a "+"
-	MinFlexWidth int    // minimum width of the flexible column; 0 means minFlex
-	NoFooter     bool   // omit the line that counts the rows
-	Preview      bool   // wrap the selected row's last cell below the table, if it is cut
+	Theme    *Theme
+	Columns  []Column
+	Rows     []Row
+	Selected string // ID of the selected row
+	Top      int    // index of the first visible row
+	HasMore  bool   // more rows exist; the footer shows a "+"
+	NoFooter bool   // omit the line that counts the rows
+	Preview  bool   // wrap the selected row's last cell below the table, if it is cut
 }
 
 const (
-	tableGap  = 2  // cells between columns
-	tableMark = 3  // cells for the selection, mark and alarm prefixes
-	minName   = 18 // minFlex for a column of names
-	minFlex   = 8  // columns are dropped to keep the flexible one this wide
+	tableGap  = 2 // cells between columns
+	tableMark = 3 // cells for the selection, mark and alarm prefixes
 )
 
 // WithRows replaces the rows and keeps the same ID selected, if it still exists.
@@ -69,7 +68,7 @@ func (t Table) SelectedIndex() int {
 }
 
 // PageRows returns how many rows a table of h lines always shows. Move takes it as its page.
-func PageRows(h int) int { return max(1, h-2) }
+func (t Table) PageRows(h int) int { return max(1, h-t.previewLines(h)-2) }
 
 // Move handles the keys that move the selection. page is the number of visible rows.
 func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
@@ -112,22 +111,21 @@ func KeepVisible(top, at, n, page int) int {
 
 // View draws the table in w columns and h lines. If there are no rows, it displays empty.
 func (t Table) View(w, h int, empty string) string {
-	columns, widths := t.layout(w)
-	t.widenColumns(columns, widths, w)
+	columns := t.layout(w)
 	cells := make([]string, len(t.Columns))
 	for i, c := range t.Columns {
 		cells[i] = c.Title
 	}
-	lines := []string{t.Theme.Heading(TruncateStyled(strings.Repeat(" ", tableMark)+t.drawCells(columns, widths, cells), w))}
+	lines := []string{t.Theme.Heading(TruncateStyled(strings.Repeat(" ", tableMark)+t.drawCells(columns, cells), w))}
 	if len(t.Rows) == 0 {
 		for _, l := range Wrap(empty, max(1, w-3), h) {
 			lines = append(lines, t.Theme.Faint(Truncate("   "+l, w)))
 		}
 		return Block(lines, w, h)
 	}
-	top, end, foot := t.VisibleRange(h)
+	top, end, foot := t.visibleRange(h)
 	for _, r := range t.Rows[top:end] {
-		lines = append(lines, t.drawRow(r, columns, widths, w))
+		lines = append(lines, t.drawRow(r, columns, w))
 	}
 	for foot && len(lines) < h-1-t.previewLines(h) {
 		lines = append(lines, "")
@@ -140,26 +138,27 @@ func (t Table) View(w, h int, empty string) string {
 		lines = append(lines, t.Theme.Faint(Truncate(fmt.Sprintf("   %d-%d of %d%s", top+1, end, len(t.Rows), plus), w)))
 	}
 	if at := t.SelectedIndex(); at >= 0 && t.previewLines(h) > 0 {
-		if text := t.Rows[at].Cells[columns[len(columns)-1]]; Width(Sanitise(text)) > widths[len(widths)-1] {
+		text, last := t.Rows[at].Cells[len(t.Columns)-1], columns[len(columns)-1]
+		if last.index < len(t.Columns)-1 || Width(Sanitise(text)) > last.width {
 			lines = slices.Concat(lines, make([]string, h-t.previewLines(h)-len(lines)), Wrap(text, w, t.previewLines(h)))
 		}
 	}
 	return Block(lines, w, h)
 }
 
-// PreviewLines is the height of a table's preview.
-const PreviewLines = 2
+// previewHeight is the height of a table's preview.
+const previewHeight = 2
 
 // previewLines returns how many of h lines are reserved for Preview.
 func (t Table) previewLines(h int) int {
 	if !t.Preview || h < 14 {
 		return 0
 	}
-	return PreviewLines
+	return previewHeight
 }
 
-// VisibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
-func (t Table) VisibleRange(h int) (top, end int, foot bool) {
+// visibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
+func (t Table) visibleRange(h int) (top, end int, foot bool) {
 	h -= t.previewLines(h)
 	page := max(1, h-1)
 	overflows := t.HasMore || len(t.Rows) > page
@@ -171,7 +170,7 @@ func (t Table) VisibleRange(h int) (top, end int, foot bool) {
 	return top, min(len(t.Rows), top+page), foot
 }
 
-func (t Table) drawRow(r Row, columns, widths []int, w int) string {
+func (t Table) drawRow(r Row, columns []placed, w int) string {
 	mark := []byte("   ")
 	if r.Marked {
 		mark[1] = '*'
@@ -184,10 +183,10 @@ func (t Table) drawRow(r Row, columns, widths []int, w int) string {
 	if chosen {
 		at = "▸"
 	}
-	s := TruncateStyled(at+string(mark[1:])+t.drawCells(columns, widths, r.Cells), w)
+	s := TruncateStyled(at+string(mark[1:])+t.drawCells(columns, r.Cells), w)
 	switch {
 	case chosen:
-		return t.Theme.Selected(s)
+		return t.Theme.Selected(s + strings.Repeat(" ", max(0, w-Width(s))))
 	case r.Alarm:
 		return t.Theme.Alarm(s)
 	case r.Faint:
@@ -196,30 +195,30 @@ func (t Table) drawRow(r Row, columns, widths []int, w int) string {
 	return s
 }
 
-func (t Table) drawCells(columns, widths []int, cells []string) string {
+func (t Table) drawCells(columns []placed, cells []string) string {
 	var b strings.Builder
 	for i, c := range columns {
 		if i > 0 {
 			b.WriteString(strings.Repeat(" ", tableGap))
 		}
 		text := ""
-		if c < len(cells) {
-			text = cells[c]
+		if c.index < len(cells) {
+			text = cells[c.index]
 		}
 		switch {
-		case t.Columns[c].AlignRight:
-			b.WriteString(FitRight(text, widths[i]))
-		case t.Columns[c].IsName && Width(Sanitise(text)) > widths[i]:
-			b.WriteString(Fit(Shorten(text, t.cellsOf(c), widths[i]), widths[i]))
-		case t.Columns[c].IsActor:
-			b.WriteString(Fit(shortenActor(text, widths[i]), widths[i]))
-		case t.Columns[c].KeepEnd:
-			b.WriteString(Fit(truncateLeft(text, widths[i]), widths[i]))
+		case c.AlignRight:
+			b.WriteString(FitRight(text, c.width))
+		case c.IsName && Width(Sanitise(text)) > c.width:
+			b.WriteString(Fit(Shorten(text, t.cellsOf(c.index), c.width), c.width))
+		case c.IsActor:
+			b.WriteString(Fit(shortenActor(text, c.width), c.width))
+		case c.KeepEnd:
+			b.WriteString(Fit(truncateLeft(text, c.width), c.width))
 		default:
-			b.WriteString(Fit(text, widths[i]))
+			b.WriteString(Fit(text, c.width))
 		}
 	}
-	return b.String()
+	return strings.TrimRight(b.String(), " ")
 }
 
 // cellsOf returns the texts in a column.

@@ -2,7 +2,6 @@ package widget
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -69,17 +68,23 @@ func TestTableKeys(t *testing.T) {
 	}
 }
 
-// A narrow table drops the column with the highest Drop first. Columns without a Drop are
-// kept as long as possible.
-func TestColumnsDrop(t *testing.T) {
+// Columns follow their texts. Names come first, the highest Drop goes first, and a column without
+// values is hidden.
+func TestLayout(t *testing.T) {
 	t.Parallel()
-	tab := Table{Columns: []Column{{Title: "A", Width: 10}, {Title: "B"}, {Title: "C", Width: 10, Drop: 1}, {Title: "D", Width: 10, Drop: 2}}}
-	for _, tt := range []struct {
-		w    int
-		want []int
-	}{{80, []int{0, 1, 2, 3}}, {47, []int{0, 1, 2, 3}}, {46, []int{0, 1, 2}}, {35, []int{0, 1, 2}}, {34, []int{0, 1}}, {23, []int{0, 1}}, {5, []int{0}}, {0, []int{0}}} {
-		if got, _ := tab.layout(tt.w); !slices.Equal(got, tt.want) {
-			t.Errorf("%d cells: got columns %v; want %v", tt.w, got, tt.want)
+	tab := Table{
+		Columns: []Column{{Title: "NAME", IsName: true}, {Title: "NONE"}, {Title: "N", AlignRight: true, Drop: 1}, {Title: "KEY", Drop: 2}, {Title: "WHY", IsText: true}},
+		Rows:    []Row{{Cells: []string{strings.Repeat("n", 40), "-", "1,000", strings.Repeat("k", 19), strings.Repeat("w", 60)}}, {Cells: []string{"b", "", "2", "k", "w"}}},
+	}
+	for w, want := range map[int]string{
+		160: "NAME 42 N 7 KEY 21 WHY 62", 110: "NAME 40 N 5 KEY 19 WHY 37", 80: "NAME 40 N 5 WHY 28", 60: "NAME 31 WHY 24", 30: "NAME 12 WHY 13", 5: "NAME 5", 0: "NAME 4",
+	} {
+		var got []string
+		for _, c := range tab.layout(w) {
+			got = append(got, fmt.Sprint(c.Title, " ", c.width))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%d cells: got %v; want %s", w, got, want)
 		}
 	}
 }

@@ -165,20 +165,6 @@ func Wrap(s string, w, h int) []string {
 	return lines
 }
 
-// WrapStyled is like Wrap for sanitised text with at most one style.
-func WrapStyled(s string, w, h int) []string {
-	if Width(s) <= w || s == "" {
-		return []string{s}
-	}
-	lines := Wrap(StripStyles(s), w, h)
-	if style, _ := firstCluster(s); style[0] == '\x1b' {
-		for i, l := range lines {
-			lines[i] = style + l + "\x1b[0m"
-		}
-	}
-	return lines
-}
-
 // Block pads or cuts lines to exactly h lines of at most w cells, and joins them.
 func Block(lines []string, w, h int) string {
 	if h <= 0 {

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -31,11 +32,7 @@ before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
 	}))
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		s, err := svc.Status(ctx)
-		text := "no new URL is announced"
-		if s.Move != nil {
-			text = "announcing " + s.Move.URL + " since " + cmdutil.TimeOrDash(s.Move.Since)
-		}
-		return cmdutil.Lines(map[string]any{"move": s.Move}, text), err
+		return cmdutil.Lines(map[string]any{"move": s.Move}, describe.Move(s.Move)), err
 	})
 }
 

@@ -1,0 +1,159 @@
+package tui
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+)
+
+// openDialog is the dialog on screen.
+type openDialog struct {
+	kit.Dialog
+	id  int
+	tab int // the id of the screen that opened it
+}
+
+// dialogLinesMsg is the result of a dialog's Plan or More.
+type dialogLinesMsg struct {
+	dialog int
+	lines  []string
+	err    error
+}
+
+func (m dialogLinesMsg) ResponseErr() error { return m.err }
+
+// showDialog opens a dialog over the current screen.
+func (m app) showDialog(d kit.Dialog) (app, tea.Cmd) {
+	m.lastID++
+	open := openDialog{d, m.lastID, m.tabs[m.current].id}
+	m.dialog = &open
+	fetch := d.Plan
+	if fetch == nil {
+		fetch = d.More
+	}
+	if fetch == nil {
+		return m, nil
+	}
+	return m, m.routeToTab(open.tab, kit.Request(fetch, func(lines []string, err error) tea.Msg { return dialogLinesMsg{open.id, lines, err} }))
+}
+
+// withDialog replaces the state of the open dialog.
+func (m app) withDialog(d kit.Dialog) app {
+	m.dialog = &openDialog{d, m.dialog.id, m.dialog.tab}
+	return m
+}
+
+func (m app) addDialogLines(msg dialogLinesMsg) app {
+	switch {
+	case m.dialog == nil || m.dialog.id != msg.dialog:
+		return m
+	case msg.err == nil:
+		return m.withDialog(m.dialog.WithLines(msg.lines))
+	case m.dialog.Plan != nil:
+		m.dialog = nil
+	}
+	return m.setStatus("", msg.err)
+}
+
+func (m app) handleDialogKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	d, verdict := m.dialog.Update(m.env(), msg)
+	switch id := m.dialog.tab; verdict {
+	case kit.Cancelled:
+		m.dialog = nil
+		return m.setStatus("cancelled: nothing was changed", nil), nil
+	case kit.Confirmed:
+		m.dialog, m.pendingWrites = nil, m.pendingWrites+1
+		m, _ = m.setStatus("", nil).sendToTab(m.current, kit.ConfirmedMsg{}) // it has no effect
+		return m, m.routeToTab(id, d.Submit(m.env()))
+	}
+	return m.withDialog(d), nil
+}
+
+// reportOutcome displays the outcome of a write, and reloads the screen with this id.
+func (m app) reportOutcome(id int, done kit.DoneMsg) (app, tea.Cmd) {
+	if done.Err == nil && done.Run != nil {
+		m.runs = append(slices.Clip(m.runs), trackedRun{*done.Run, done.OnEnd})
+		return m.updateRun(id, runMsg{id: done.Run.ID, run: *done.Run})
+	}
+	if done.Err == nil && (len(done.Lines) > 0 || done.Value != "") {
+		m.results, m.top = append(slices.Clip(m.results), done.Result), 0
+	}
+	m = m.setStatus(done.Text, done.Err)
+	m.statusIsOutcome = true
+	i := m.tabIndex(id)
+	if i < 0 {
+		return m.loadTab(m.current)
+	}
+	m, _ = m.sendToTab(i, done) // it has no effect
+	m, load := m.loadTab(i)
+	if done.Open == nil || i != m.current || m.isTyping() {
+		return m, load
+	}
+	m, open := m.pushScreen(done.Open, false)
+	return m, tea.Batch(load, open)
+}
+
+// trackedRun is a job's run that the app polls until it ends.
+type trackedRun struct {
+	jobs.Run
+	onEnd func(jobs.Run) kit.Result
+}
+
+// runMsg holds the result of polling a run.
+type runMsg struct {
+	id  int64
+	run jobs.Run
+	err error
+}
+
+func (m runMsg) ResponseErr() error { return m.err }
+
+const runPollInterval = 400 * time.Millisecond
+
+// updateRun records the state of a run that the screen with this id started. It polls again or,
+// if the run has ended, reports the outcome.
+func (m app) updateRun(id int, msg runMsg) (app, tea.Cmd) {
+	at := slices.IndexFunc(m.runs, func(r trackedRun) bool { return r.ID == msg.id })
+	if at < 0 {
+		return m, nil
+	}
+	m.runs = slices.Clone(m.runs)
+	r := &m.runs[at]
+	switch {
+	case msg.err == nil:
+		r.Run = msg.run
+	case admin.Kind(msg.err) == admin.Kind(admin.ErrNotFound):
+		r.Outcome, r.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
+	case !m.isDisconnected(msg.err): // the relay may recover, so the polls go on
+		m = m.setStatus("", msg.err)
+	}
+	if r.Outcome == "" {
+		return m, m.routeToTab(id, m.pollRun(r.ID))
+	}
+	var done kit.DoneMsg
+	if r.onEnd != nil {
+		done.Result = r.onEnd(r.Run)
+	}
+	if done.Text = "✓ " + describe.Run(r.Run); workflow.RunError(r.Run) != nil {
+		done.Err = errors.New(describe.Run(r.Run))
+	}
+	m.runs = slices.Delete(m.runs, at, at+1)
+	return m.reportOutcome(id, done)
+}
+
+// pollRun fetches the state of a run after runPollInterval.
+func (m app) pollRun(id int64) tea.Cmd {
+	poll := kit.Request(func(ctx context.Context) (jobs.Run, error) { return m.service.Run(ctx, id) },
+		func(r jobs.Run, err error) tea.Msg { return runMsg{id, r, err} })
+	return m.options.schedule(runPollInterval, func(time.Time) tea.Msg { return poll() })
+}

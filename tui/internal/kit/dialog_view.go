@@ -1,0 +1,113 @@
+package kit
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/charmbracelet/bubbles/key"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// dialogWidth is the maximum width of a dialog.
+const dialogWidth = 72
+
+// View draws the dialog as a box that fits the window.
+func (d Dialog) View(e Env) string {
+	w, h := min(e.Width, dialogWidth), e.Height
+	if w < 5 || h < 3 { // too small for a box
+		return widget.Block([]string{widget.Truncate(d.Title, w)}, w, h)
+	}
+	text, form, height := d.layout(e)
+	if len(text) > height && height > 0 {
+		v := widget.NewViewport(text, d.top, 0, height)
+		text = text[v.YOffset:][:v.Height:v.Height]
+		text = append(text, e.Theme.Warn(widget.Truncate("… pgup/pgdown scrolls this text", w-4)))
+	}
+	out := []string{borderLine(e, "┌", d.Title, "┐", w)}
+	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
+		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-widget.Width(l)))+" │")
+	}
+	out = append(out, borderLine(e, "└", "on relay "+widget.Shorten(e.RelayName, nil, w-15), "┘", w))
+	return widget.Block(out, w, len(out))
+}
+
+// borderLine draws the top or bottom of the box, with text in it.
+func borderLine(e Env, left, text, right string, w int) string {
+	text = widget.Truncate(text, w-6)
+	return left + "─ " + e.Theme.Strong(text) + " " + strings.Repeat("─", max(0, w-5-widget.Width(text))) + right
+}
+
+// minDialogText is how many lines a long form leaves for the text above it.
+const minDialogText = 2
+
+// layout returns the dialog's text, the visible part of its form, and the height that is
+// left for the text. In a short window, blank lines are dropped first.
+func (d Dialog) layout(e Env) (text, form []string, height int) {
+	w, h := min(e.Width, dialogWidth)-4, e.Height-2
+	text = widget.WrapLines(d.Lines, w)
+	form, focus := d.formLines(e, w)
+	var note []string
+	for _, l := range widget.Wrap(d.warning, w, min(3, h-1)) {
+		note = append(note, e.Theme.Warn(l))
+	}
+	if len(text)+1+len(form)+len(note) <= h {
+		text = append(text, "")
+	} else {
+		text = NonEmpty(text...)
+	}
+	n := min(len(form), max(1, h-len(note)-min(len(text), minDialogText)))
+	form = slices.Concat(form[widget.KeepVisible(0, focus, len(form), n):][:n], note)
+	return text, form, max(0, h-len(form))
+}
+
+// formLines returns the input lines and the confirmation, and the index of the focused line.
+func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
+	ask := func(i int, label, value, hint string) {
+		in := widget.LineInput{Text: value}
+		if d.focus == i {
+			in.RunesAfterCursor, focus = d.runesAfterCursor, len(lines)
+		}
+		s := in.View(label, w, d.focus == i)
+		if value == "" && hint != "" {
+			s = widget.TruncateStyled(s+" "+e.Theme.Faint(widget.Truncate("("+hint+")", max(0, w-widget.Width(s)-1))), w)
+		}
+		if d.focus == i {
+			s = e.Theme.Strong(s)
+		}
+		lines = append(lines, s)
+	}
+	prompts := d.prompts()
+	for i, f := range prompts {
+		hint := f.Hint
+		if f.Default != "" {
+			hint = Join("; ", "default "+f.Default, hint)
+		}
+		ask(i, f.Label+": ", f.Value, hint)
+	}
+	n := len(prompts)
+	if d.ConfirmWord == "" {
+		s := "Continue? y/N"
+		if d.focus == n {
+			s, focus = e.Theme.Strong("▸ "+s), len(lines)
+		}
+		return append(lines, widget.TruncateStyled(s, w)), focus
+	}
+	for _, l := range widget.Wrap("This cannot be undone. To confirm, type "+d.ConfirmWord, w, 4) {
+		lines = append(lines, e.Theme.Alarm(l))
+	}
+	ask(n, "confirm: ", d.typedWord, "")
+	return lines, focus
+}
+
+// Keys returns the dialog's keys for the footer.
+func (d Dialog) Keys() []key.Binding {
+	next := widget.Bind("next field", "enter")
+	switch last := d.focus == len(d.prompts()); {
+	case last && d.ConfirmWord == "":
+		next = widget.Bind("confirm", "y")
+	case last:
+		next = widget.Bind("confirm", "enter")
+	}
+	return []key.Binding{next, widget.Bind("cancel", "esc")}
+}

@@ -1,0 +1,78 @@
+package kit
+
+import (
+	"strings"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// MaxFilterBytes is the longest filter that the admin API accepts, in bytes.
+const MaxFilterBytes = 200
+
+// filter is the text that a list is filtered by. It is displayed while it applies.
+type filter struct {
+	widget.LineInput
+	open     bool   // the filter is being edited
+	previous string // the text before editing began
+}
+
+// appliedText returns the text that applies now. Edits apply only after enter.
+func (f filter) appliedText() string {
+	if f.open {
+		return f.previous
+	}
+	return f.Text
+}
+
+func newFilter(text string) filter { return filter{LineInput: widget.LineInput{Text: text}} }
+
+// undoEdit returns the filter as it was before the last edit.
+func (f filter) undoEdit() filter { return newFilter(f.previous) }
+
+// emptyText returns the message for an empty list. It returns fallback if no filter applies.
+func (f filter) emptyText(fallback string) string {
+	if f.appliedText() != "" {
+		return "nothing found for " + f.appliedText()
+	}
+	return fallback
+}
+
+func (f filter) startEditing() filter {
+	f.open, f.previous, f.RunesAfterCursor = true, f.Text, 0
+	return f
+}
+
+// handleKey handles a key while the filter is open: enter applies the edit and esc discards
+// it. changed reports whether the list must be reloaded.
+func (f filter) handleKey(msg tea.KeyMsg) (next filter, changed bool) {
+	switch msg.Type {
+	case tea.KeyEnter:
+		f.open, f.Text = false, strings.TrimSpace(f.Text)
+		return f, f.Text != f.previous
+	case tea.KeyEsc:
+		return f.undoEdit(), false
+	}
+	f.LineInput = f.Edit(msg, MaxFilterBytes)
+	return f, false
+}
+
+// goBack closes an open filter or clears an applied one. It reports whether there was either.
+func (f filter) goBack() (next filter, closed bool) {
+	if f.open {
+		return f.undoEdit(), true
+	}
+	return filter{}, f.Text != ""
+}
+
+// view returns the filter line, or "" if there is no filter.
+func (f filter) view(t *widget.Theme, w int) string {
+	switch {
+	case f.open:
+		return t.Key(f.LineInput.View("/ ", w, true))
+	case f.Text != "":
+		return t.Warn(widget.Truncate("filter: "+f.Text+"  (esc clears it)", w))
+	}
+	return ""
+}

@@ -1,0 +1,272 @@
+package kit
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// ListSpec describes a List. All text is sanitised when it is drawn.
+type ListSpec[T any] struct {
+	Title   string // for example, "Invites"
+	Caption string // the line above the table
+	Empty   string // displayed when there are no rows
+	Columns []widget.Column
+	Preview bool // as in widget.Table
+	ID      func(T) string
+	Row     func(Env, T) widget.Row
+	Order   func(a, b T) int // nil keeps the order of the admin API
+
+	// Fetch applies the fields of the query. The list applies its terms to each row's ID,
+	// cells and Texts, unless SearchesTerms says that Fetch does.
+	Fetch         func(Env, Query) Fetch[T]
+	Grammar       Grammar
+	Texts         func(T) []string
+	SearchesTerms bool
+	// Summary, if set, is loaded with the rows. The values are drawn above the caption.
+	Summary func(context.Context, Env) (describe.Facts, error)
+	// Version, if set, is a cheap check for a list whose refresh is costly. It must change
+	// whenever the rows do.
+	Version func(context.Context, Env) (string, error)
+
+	// Enter opens the screen that Open returns, or else shows the row's Facts with the list's
+	// actions. Both are optional.
+	Open  func(T) Screen
+	Facts func(Env, T) describe.Facts
+
+	Actions []Action[T]
+	Views   []View[T]
+}
+
+// View is a key that reloads a list with another spec, such as another sort order.
+type View[T any] struct {
+	Key        key.Binding
+	Spec       func(Env) ListSpec[T]
+	ClearMarks bool
+}
+
+// List is a paged table with a filter, marks and actions.
+type List[T any] struct {
+	spec      *ListSpec[T]
+	list      listRows[T]
+	summary   describe.Facts
+	version   string
+	bulkWrite bool // a write to marked rows has not finished
+}
+
+// NewList returns a list with an initial filter, which may be empty.
+func NewList[T any](spec ListSpec[T], filter string) List[T] {
+	return List[T]{list: listRows[T]{pager: newPager(spec.ID), filter: newFilter(filter)}}.withSpec(spec)
+}
+
+// withSpec switches to spec and discards the rows. The filter and the marks stay.
+func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
+	m.spec, m.list.order = &spec, spec.Order
+	m.list.table.Columns, m.list.table.Preview = spec.Columns, spec.Preview
+	m.list, _ = m.list.restart()
+	return m
+}
+
+// Filterer is a screen whose filter the command line can set.
+type Filterer interface{ WithFilter(text string) Screen }
+
+// WithFilter implements Filterer. If text is rejected, the list returns to its earlier filter.
+func (m List[T]) WithFilter(text string) Screen {
+	m.list.filter = filter{LineInput: widget.LineInput{Text: text}, previous: m.list.filter.appliedText()}
+	m.list, _ = m.list.restart()
+	return m
+}
+
+// Rows returns the rows that are loaded.
+func (m List[T]) Rows() []T { return m.list.rows }
+
+func (m List[T]) Title() string  { return m.spec.Title }
+func (m List[T]) IsTyping() bool { return m.list.filter.open }
+
+func (m List[T]) Back() (_ Screen, cleared bool) {
+	m.list, cleared = m.list.goBack()
+	return m, cleared
+}
+
+// listMsg is the response to the load of a List.
+type listMsg[T any] struct {
+	pageMsg[T]
+	summary   describe.Facts
+	version   string
+	unchanged bool
+}
+
+func (m listMsg[T]) ResponseErr() error { return m.err }
+
+// fetch returns the rows that match the filter.
+func (m List[T]) fetch(e Env) Fetch[T] {
+	q, err := m.spec.Grammar.Parse(m.list.filter.appliedText(), e.Now)
+	switch {
+	case err != nil:
+		return func(context.Context, admin.Paging) (none admin.Page[T], _ error) { return none, err }
+	case m.spec.SearchesTerms:
+		return m.spec.Fetch(e, q)
+	}
+	return Matching(m.spec.Fetch(e, q), q, func(v T) []string {
+		texts := append(m.spec.Row(e, v).Cells, m.spec.ID(v))
+		if m.spec.Texts != nil {
+			texts = append(texts, m.spec.Texts(v)...)
+		}
+		return texts
+	})
+}
+
+func (m List[T]) Load(e Env) tea.Cmd {
+	return Request(func(ctx context.Context) (msg listMsg[T], err error) {
+		msg.generation, msg.version = m.list.generation, m.version
+		isNextPage := m.list.loaded && !m.list.isComplete()
+		if m.spec.Version != nil && !isNextPage {
+			if msg.version, err = m.spec.Version(ctx, e); err != nil {
+				return msg, err
+			}
+			if msg.unchanged = m.list.loaded && msg.version == m.version; msg.unchanged {
+				return msg, nil
+			}
+		}
+		msg.pageMsg = m.list.load(ctx, m.fetch(e))
+		if msg.err == nil && m.spec.Summary != nil {
+			msg.summary, err = m.spec.Summary(ctx, e)
+		}
+		return msg, err
+	}, func(msg listMsg[T], err error) tea.Msg {
+		msg.err = cmp.Or(msg.err, err)
+		return msg
+	})
+}
+
+func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
+	switch msg := msg.(type) {
+	case tea.KeyMsg:
+		return m.handleKey(e, msg)
+	case listMsg[T]:
+		if msg.unchanged {
+			break
+		}
+		if msg.err == nil && msg.generation == m.list.generation {
+			m.summary, m.version = msg.summary, msg.version
+		}
+		m.list, effect = m.list.applyPage(msg.pageMsg)
+	case ConfirmedMsg:
+		m.list, m.bulkWrite = m.list.clearMarks(), len(m.list.marks) > 0
+	case DoneMsg:
+		m.list.created = msg.Created
+		hidesNewRow := msg.Created != "" && m.list.filter.Text != "" && !m.list.filter.open
+		if hidesNewRow {
+			m.list.filter = filter{}
+		}
+		if hidesNewRow || m.bulkWrite && len(m.list.rows) > maxRefreshRows { // a refresh would not reach all changed rows
+			m.list, _ = m.list.restart() // the app reloads after a DoneMsg
+		}
+		m.bulkWrite = false
+	}
+	return m, effect
+}
+
+func (m List[T]) choice() choice[T] {
+	c := choice[T]{marked: m.list.marks}
+	if v, ok := m.list.selectedRow(); ok {
+		c.selected = []T{v}
+	}
+	return c
+}
+
+func (m List[T]) canMark(e Env) bool {
+	return !e.ReadOnly && slices.ContainsFunc(m.spec.Actions, func(a Action[T]) bool { return a.Many })
+}
+
+func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ Screen, effect Effect) {
+	page := m.list.table.PageRows(e.Height - len(m.summary) - 2) // below a caption and a filter
+	var handled bool
+	if m.list, effect, handled = m.list.handleKey(msg, page); handled {
+		return m, effect
+	}
+	switch at := slices.IndexFunc(m.spec.Views, func(v View[T]) bool { return key.Matches(msg, v.Key) }); {
+	case at >= 0:
+		if m.spec.Views[at].ClearMarks {
+			m.list = m.list.clearMarks()
+		}
+		return m.withSpec(m.spec.Views[at].Spec(e)), Effect{Reload: true}
+	case key.Matches(msg, KeyMark, KeyMarkRange, KeyMarkAll) && m.canMark(e):
+		m.list, effect = m.list.handleMarkKey(msg, page)
+		return m, effect
+	}
+	return m, m.choice().run(e, msg, m.actions())
+}
+
+// actions returns the spec's actions, after the one that opens a row.
+func (m List[T]) actions() []Action[T] {
+	open := m.spec.Open
+	if open == nil && m.spec.Facts != nil {
+		open = m.detailOf
+	}
+	if open == nil {
+		return m.spec.Actions
+	}
+	return append([]Action[T]{{Key: KeyOpen, Run: func(_ Env, v T) Effect { return Effect{Open: open(v)} }}}, m.spec.Actions...)
+}
+
+// detailOf returns a screen with the facts of a row. It refreshes them by finding the row in the list.
+func (m List[T]) detailOf(row T) Screen {
+	id := m.spec.ID(row)
+	return NewDetail(DetailSpec[T]{
+		Title: "details", Initial: &row, Removable: true, Actions: m.spec.Actions,
+		Fetch: func(ctx context.Context, e Env, _ string) (T, error) {
+			for paging := (admin.Paging{Limit: admin.MaxPage}); ; {
+				page, err := m.fetch(e)(ctx, paging)
+				if v, ok := FindByID(page.Items, id, m.spec.ID); ok || err != nil {
+					return v, err
+				}
+				if paging.After = page.Next; page.Next == "" || ctx.Err() != nil {
+					return row, cmp.Or(ctx.Err(), admin.ErrNotFound)
+				}
+			}
+		},
+		Lines: func(e Env, d Detail[T]) []string {
+			facts := m.spec.Facts(e, d.Value)
+			if d.Removed {
+				facts = slices.Insert(facts, 0, describe.Fact{Label: "note", Value: "no longer in this list", Severity: admin.SeverityWarning})
+			}
+			return e.DrawFacts(facts)
+		},
+	})
+}
+
+func (m List[T]) Keys(e Env) []key.Binding {
+	if m.list.filter.open {
+		return []key.Binding{widget.Bind("apply", "enter"), widget.Bind("cancel", "esc")}
+	}
+	var mark, markMany []key.Binding
+	if m.canMark(e) {
+		mark, markMany = []key.Binding{KeyMark}, []key.Binding{KeyMarkAll, KeyMarkRange}
+	}
+	views := Map(m.spec.Views, func(v View[T]) key.Binding { return v.Key })
+	c, actions := m.choice(), m.actions()
+	return slices.Concat(c.keys(e, actions, false), []key.Binding{KeyFilter}, mark, views, c.keys(e, actions, true), markMany, widget.MovementKeys())
+}
+
+func (m List[T]) View(e Env) string {
+	var lines []string
+	for _, f := range m.summary {
+		lines = append(lines, e.Paint(f.Severity, widget.Truncate(f.Value, e.Width)))
+	}
+	caption, rest := m.spec.Caption, e
+	if m.list.filter.open {
+		caption = m.spec.Grammar.Hint()
+	}
+	rest.Height -= len(lines)
+	lines = append(lines, strings.Split(m.list.view(rest, caption, m.spec.Empty, m.spec.Row), "\n")...)
+	return widget.Block(lines, e.Width, e.Height)
+}

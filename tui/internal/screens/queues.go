@@ -1,0 +1,92 @@
+package screens
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// newQueues lists the queues that are not empty. Enter opens a queue's items.
+func newQueues() kit.Screen { return kit.NewList(queuesSpec(store.ByDepth), "") }
+
+func queuesSpec(order store.QueueOrder) kit.ListSpec[admin.Queue] {
+	empty := "all queues are empty"
+	if order == store.ByBytes {
+		empty = "no queue has 1 MiB or more"
+	}
+	return kit.ListSpec[admin.Queue]{
+		Title: "Queues", Caption: queueOrders[order], Empty: empty, ID: queueID, Row: queueRow, Open: openQueue,
+		Columns: []widget.Column{
+			{Title: "TARGET", IsName: true},
+			{Title: "STATE"},
+			{Title: "ITEMS", AlignRight: true},
+			{Title: "HELD", AlignRight: true, Drop: 1},
+			{Title: "SIZE", AlignRight: true, Drop: 2},
+			{Title: "OLDEST", AlignRight: true},
+			{Title: "FINGERPRINT", Drop: 3},
+			{Title: "ACCOUNT", Drop: 4, IsName: true},
+		},
+		SearchesTerms: true,
+		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Queue] {
+			return refine(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Queue], error) {
+				return e.Service.Queues(ctx, admin.QueueFilter{Paging: p, Text: q.Search(), Sort: order})
+			}, q, func(v admin.Queue) []string {
+				return []string{v.Target.Name, v.Target.Fingerprint, queueID(v), v.Account}
+			})
+		},
+		Actions: []kit.Action[admin.Queue]{kit.Copy(queueID)},
+		Views: []kit.View[admin.Queue]{{Key: keySort, Spec: func(kit.Env) kit.ListSpec[admin.Queue] {
+			return queuesSpec(kit.NextAfter(order, store.ByDepth, store.ByBytes, store.ByOldest))
+		}}},
+	}
+}
+
+func queueID(q admin.Queue) string { return q.Target.Key.String() }
+
+func openQueue(q admin.Queue) kit.Screen { return newItems(hostName(q.Target), q.Target, admin.Host{}) }
+
+var queueOrders = map[store.QueueOrder]string{
+	store.ByDepth:  "queues by item count",
+	store.ByBytes:  "queues of 1 MiB or more, by size",
+	store.ByOldest: "queues by oldest item",
+}
+
+func queueRow(e kit.Env, q admin.Queue) widget.Row {
+	state := ""
+	if !q.Live {
+		state = e.RowDescriber().Queue(q).Value("state")
+	}
+	return widget.Row{Alarm: !q.Live, Cells: []string{hostName(q.Target), state, display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+		e.Age(q.Oldest), q.Target.Fingerprint, q.Account}}
+}
+
+// queueSummary describes a host's queue in two lines.
+func queueSummary(target admin.Host) func(context.Context, kit.Env) (describe.Facts, error) {
+	return func(ctx context.Context, e kit.Env) (describe.Facts, error) {
+		page, err := e.Service.Queues(ctx, admin.QueueFilter{Paging: admin.Paging{Limit: 1}, Target: target.Key})
+		if len(page.Items) == 0 {
+			return describe.Facts{fact("", describe.HostLabel(target)), fact("", "0 items")}, err
+		}
+		q := page.Items[0]
+		host, contents := describe.HostLabel(q.Target), display.Plural(q.Items, "item")+", "+display.Size(q.Bytes)
+		if q.Account != "" {
+			host += ", account " + q.Account
+		}
+		if !q.Live {
+			host += ", " + e.RowDescriber().Queue(q).Value("state")
+		}
+		if q.HeldItems > 0 {
+			contents += ", " + display.Count(q.HeldItems) + " held in Quarantine (4)"
+		}
+		if q.Limit.Items > 0 { // an older relay has no quotas
+			contents += fmt.Sprintf(", %d%% of its quota", q.Percent)
+		}
+		return describe.Facts{alarmIf(!q.Live, "", host), fact("", contents)}, err
+	}
+}

@@ -1,0 +1,150 @@
+package screens
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+type senderRow struct {
+	admin.Share
+	state string // "blocked", "unknown" or empty
+}
+
+// fetchSenders reads only one page of blocked hosts, the most recent, to limit the cost of a refresh.
+func fetchSenders(svc admin.API, target admin.Host) kit.Fetch[senderRow] {
+	shares := func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
+		return svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: target.Key})
+	}
+	return func(ctx context.Context, p admin.Paging) (admin.Page[senderRow], error) {
+		blocked, err := svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: admin.StateBlocked})
+		if err != nil {
+			return admin.Page[senderRow]{}, err
+		}
+		return kit.Convert(shares, func(s admin.Share) senderRow {
+			switch {
+			case slices.ContainsFunc(blocked.Items, func(h admin.Enrolment) bool { return h.Key == s.Sender.Key }):
+				return senderRow{s, admin.StateBlocked}
+			case blocked.Next != "":
+				return senderRow{s, "unknown"}
+			}
+			return senderRow{Share: s}
+		})(ctx, p)
+	}
+}
+
+// newSenders lists the senders of a queue, those with the most items first. toItems shows the
+// queue's items instead.
+func newSenders(title string, target admin.Host, toItems kit.Effect) kit.Screen {
+	senderOf := func(s senderRow) admin.Host { return s.Sender }
+	changeMail := func(plan admin.SenderMailPlan) func(kit.Env, []senderRow) kit.Dialog {
+		return func(e kit.Env, rows []senderRow) kit.Dialog {
+			return senderMailDialog(e, kit.Map(rows, senderOf), plan)
+		}
+	}
+	return kit.NewList(kit.ListSpec[senderRow]{
+		Title: title, Caption: "senders by item count, including held items", Empty: "the queue is empty", Summary: queueSummary(target),
+		Columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "STATE"}, {Title: "ITEMS", AlignRight: true},
+			{Title: "SIZE", AlignRight: true, Drop: 1}, {Title: "FINGERPRINT", Drop: 2}},
+		ID: func(s senderRow) string { return s.Sender.Key.String() },
+		Row: func(_ kit.Env, s senderRow) widget.Row {
+			return widget.Row{Alarm: s.state == admin.StateBlocked, Cells: []string{hostName(s.Sender), s.state, display.Count(s.Items), display.Size(s.Bytes), s.Sender.Fingerprint}}
+		},
+		Order: func(a, b senderRow) int { return cmp.Compare(b.Items, a.Items) },
+		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[senderRow] { return fetchSenders(e.Service, target) },
+		Open:  func(s senderRow) kit.Screen { return newItems(hostName(s.Sender), target, s.Sender) },
+		Actions: []kit.Action[senderRow]{
+			{Key: widget.Bind("block+hold", "B"), Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailHold, Block: true})},
+			{Key: widget.Bind("block+discard", "X"), Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailDiscard, Block: true})},
+			{Key: keyHold, Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailHold})},
+			{Key: keyBlock, Many: true, Dialog: func(e kit.Env, rows []senderRow) kit.Dialog {
+				return blockDialog(e, kit.Map(rows, func(s senderRow) admin.Enrolment { return admin.Enrolment{Host: s.Sender} }))
+			}},
+			{Key: widget.Bind("quota", "Q"), NoRow: true, Rare: true, Run: func(kit.Env, senderRow) kit.Effect { return kit.Effect{Jump: "quotas " + target.Fingerprint} }},
+			{Key: widget.Bind("all items", keySenders.Keys()...), NoRow: true, Rare: true, Run: func(kit.Env, senderRow) kit.Effect { return toItems }},
+		},
+	}, "")
+}
+
+func hasQueue(u relay.QuotaUsage) bool { return !u.Host.Key.IsZero() }
+
+// openSenders opens the senders of the queue that a quota limits.
+func openSenders(_ kit.Env, u relay.QuotaUsage) kit.Effect {
+	target := admin.Host{Key: u.Host.Key, Fingerprint: u.Host.Fingerprint, Name: u.Host.Name}
+	return kit.Effect{Open: newSenders(hostName(target), target, kit.Effect{Close: true, Open: openQueue(admin.Queue{Target: target})})}
+}
+
+const (
+	floodReason = "flood"
+	// senderMailTimeout replaces kit.WriteTimeout, because a flood takes many requests.
+	senderMailTimeout = 10 * time.Minute
+)
+
+// senderMailTexts describes each change to all mail of a sender.
+var senderMailTexts = map[relay.MailOp]struct{ verb, past, mail, effect, confirmWord string }{
+	relay.MailHold:        {"Hold", "held", "mail", "This includes receipts. Held items still count against the quota and still expire. Release or discard them in Quarantine (4).", ""},
+	relay.MailDiscard:     {"Discard", "discarded", "mail", "This includes receipts. Queued and held items are deleted, and their sender is notified.", "yes"},
+	relay.MailRelease:     {"Release", "released", "held mail", releaseEffect, ""},
+	relay.MailDiscardHeld: {"Discard", "discarded", "held mail", "The items are deleted, and their sender is notified.", "discard"},
+}
+
+// senderMailDialog carries out a plan for all mail of the senders, in every queue.
+func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan) kit.Dialog {
+	texts, count := senderMailTexts[plan.Op], display.Plural(len(senders), "sender")
+	d := kit.Dialog{Title: texts.verb + " all " + texts.mail + " from " + count + "?", Lines: []string{"", texts.effect}, ConfirmWord: texts.confirmWord, Timeout: senderMailTimeout}
+	if plan.Op != relay.MailRelease {
+		d.Reason = kit.RequiredReason
+	}
+	if plan.Block {
+		d.Title = fmt.Sprintf("Block %s and %s all %s mail?", count, strings.ToLower(texts.verb), oneOrMany(senders, "its", "their"))
+		d.Lines = append(d.Lines, "To end the block early, use unblock (u) in Hosts (3).")
+		d.Fields, d.Reason, d.Validate = []kit.Field{durationField}, blockReason, validWith(parseBlockEnd)
+		texts.past = "blocked; " + texts.past
+	}
+	if d.Reason.Required {
+		d.Reason.Default = floodReason
+	}
+	d.Plan = func(ctx context.Context) (lines []string, err error) {
+		for _, h := range senders {
+			trial := plan
+			trial.HostAction = admin.HostAction{Action: admin.Action{Actor: e.Actor, Reason: floodReason}, Key: h.Key, DryRun: true}
+			r, err := admin.ChangeSenderMail(ctx, e.Service, trial, nil)
+			if err != nil {
+				return nil, err
+			}
+			lines = append(lines, texts.verb+" "+r.Summary()+" from "+describe.HostLabel(h))
+		}
+		return lines, nil
+	}
+	d.Apply = func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
+		if plan.Block {
+			plan.Until, _ = parseBlockEnd(f) // already validated
+		}
+		var lines []string
+		for _, h := range senders {
+			plan.HostAction = admin.HostAction{Action: a, Key: h.Key}
+			r, err := admin.ChangeSenderMail(ctx, e.Service, plan, nil)
+			if err == nil || r.Block != nil || r.Items > 0 {
+				lines = append(lines, hostName(h)+": "+texts.past+" "+r.Summary())
+			}
+			if err != nil && len(lines) > 0 {
+				err = fmt.Errorf("%v; repeat for the rest · %s", err, strings.Join(lines, "; ")) // not wrapped; see stoppedAfter
+			}
+			if err != nil {
+				return kit.Result{}, err
+			}
+		}
+		return kit.Result{Text: oneOrMany(lines, lines[0], texts.past+" the "+texts.mail+" of "+count)}, nil
+	}
+	return d.FocusOnReason()
+}

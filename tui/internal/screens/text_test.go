@@ -1,0 +1,31 @@
+package screens
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+)
+
+func TestTypeable(t *testing.T) {
+	for name, want := range map[string]string{"studio": "studio", "": "other", "ann’s": "other", " a": "other", "a\x1b[0m": "other", strings.Repeat("w", 51): "other"} {
+		if got := typeable(name, "other"); got != want {
+			t.Errorf("%q: got %q; want %q", name, got, want)
+		}
+	}
+}
+
+// The command quotes paths for the shell. For a remote relay it comes from the backup's manifest.
+func TestRestoreCommand(t *testing.T) {
+	b := backup.Entry{Path: "/data/it's here/b.db", Verified: true, Receipt: backup.Manifest{Restore: "agentmbx relay restore b.db"}}
+	if got, want := restoreCommand(kit.Env{StoreDir: "/data"}, b), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
+		t.Errorf("got %s; want %s", got, want)
+	}
+	if got := restoreCommand(kit.Env{}, b); got != b.Receipt.Restore {
+		t.Errorf("remote relay: got %s; want %s", got, b.Receipt.Restore)
+	}
+	if text := newBackup(b).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
+		t.Errorf("got\n%s\nwant no restore command for another relay's backup", text)
+	}
+}
