@@ -1,0 +1,46 @@
+package admin_test
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func newSetup() admin.Setup {
+	return admin.Setup{PublicURL: "https://relay.example.org", Listen: "0.0.0.0:7374", TLS: true, Metrics: true, MetricsToken: true,
+		AdminListen: "127.0.0.1:7375", AlertChannels: []string{"ops"}, Heartbeat: true, Rehearsal: true}
+}
+
+func wantSetup(t *testing.T, what string, service admin.API, want *admin.Setup) {
+	t.Helper()
+	if status, err := service.Status(t.Context()); err != nil || !reflect.DeepEqual(status.Setup, want) {
+		t.Errorf("%s: got %+v, %v; want %+v", what, status.Setup, err, want)
+	}
+}
+
+func TestStatusHasTheSetup(t *testing.T) {
+	t.Parallel()
+	wantSetup(t, "a process that does not serve", newRig(t).Local, nil)
+	setup := newSetup()
+	r := newRig(t, func(o *admin.Options) { o.Setup = func() admin.Setup { return setup } })
+	wantSetup(t, "a relay", r.Local, &setup)
+	setup.AlertChannels = []string{"ops", "pager"}
+	wantSetup(t, "after a reload", r.Local, &setup)
+	wantSetup(t, "over HTTP", r.httpClient(), &setup)
+}
+
+func TestStatusHasTheSetupOfALiveReplica(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	command := c.open("command")
+	wantSetup(t, "before a replica starts", command.Local, nil)
+	c.change = func(o *admin.Options) { o.Setup = newSetup }
+	a := c.start("a")
+	testkit.WaitUntil(t, "the replica reports its set-up", func() bool { return testkit.Must(command.Status(t.Context())).Setup != nil })
+	wantSetup(t, "while it runs", command.Local, new(newSetup()))
+	a.stop()
+	wantSetup(t, "after it has stopped", command.Local, nil)
+}
