@@ -16,7 +16,7 @@ type Quarantined struct {
 	Kind    string         `json:"kind"` // QuarantineHeld or QuarantineRefused
 	Item    *Item          `json:"item,omitempty"`
 	Refusal *relay.Refusal `json:"refusal,omitempty"`
-	// Count is the number of held items that Item stands for. Only QuarantineFilter.BySender sets it.
+	// Count is the number of held items that Item represents. Only QuarantineFilter.BySender sets it.
 	Count int64 `json:"count,omitempty"`
 }
 

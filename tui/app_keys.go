@@ -109,6 +109,7 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	case key.Matches(msg, keyPending):
 		return m.runCommandLine("pending")
 	case key.Matches(msg, keyRefresh):
+		m, _ = m.sendToTab(m.current, kit.RefreshMsg{}) // it has no effect
 		return m.loadTab(m.current)
 	case key.Matches(msg, keyPause):
 		m.paused = !m.paused
@@ -118,11 +119,11 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	return m, nil
 }
 
-// handleResultKey handles a key while a result is displayed. Enter does not close it, so that
-// a repeated key press cannot lose a token that is shown only once.
+// handleResultKey handles a key while a result is displayed. Only esc closes one with a secret
+// that is shown only once, so that a repeated key or typed text cannot lose it.
 func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	switch r := m.results[0]; {
-	case key.Matches(msg, keyBack, keyQuit):
+	case key.Matches(msg, keyBack), key.Matches(msg, keyQuit) && r.Value == "":
 		m.results, m.top = m.results[1:], 0
 	case key.Matches(msg, kit.KeyCopy) && r.Value != "":
 		return m.copyToClipboard(r.Value)

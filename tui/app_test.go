@@ -253,8 +253,8 @@ func TestLogLoadsOlderEntries(t *testing.T) {
 	s.press("G").sees("-951 of 951")
 	grow(952)
 	s.sees("of 952").press("G", "enter").sees("entry 1\n").press("esc", "g", "enter").sees("entry 952").press("esc")
-	s.press("o").sees("only backup").lacks("sweep")
-	s.press("esc").sees("all kinds")
+	s.press("o").sees("filter: kind:backup").lacks("sweep")
+	s.press("o").sees("sweep").lacks("filter:")
 	s.press("/").types("no-such").press("enter").sees("nothing found for no-such")
 }
 

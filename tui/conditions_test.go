@@ -63,7 +63,11 @@ func TestOverviewReachesEveryLink(t *testing.T) {
 		for _, text := range f.overview.Problems {
 			s.sees("▸! "+text).press("enter").sees("cause", text).press("esc", "j")
 		}
-		for _, q := range slices.Concat(f.overview.Deepest, f.overview.Longest) {
+		queues := f.overview.Deepest
+		if strings.Contains(s.view(), "LONGEST WAITING") {
+			queues = slices.Concat(queues, f.overview.Longest)
+		}
+		for _, q := range queues {
 			s.sees("▸").press("enter").sees(describe.HostLabel(q.Target)).press("esc", "j")
 		}
 		s.press("g").sees("▸! problem 0")

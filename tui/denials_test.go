@@ -47,7 +47,7 @@ func TestDenyValidatesInput(t *testing.T) {
 	for _, tt := range []struct{ host, client, life, why, want string }{
 		{"", "", "1h", "x", "enter a host, a client ID"},
 		{"", strings.Repeat("x", 201), "1h", "x", "at most 200"},
-		{"", "c", "soon", "x", "use 1h, 24h"},
+		{"", "c", "soon", "x", `duration is "soon"`},
 		{"", "c", "", "x", "duration is required"},
 		{"", "c", "1h", " ", "enter a reason"},
 	} {
@@ -140,7 +140,7 @@ func TestUnblockRemovesEveryDenialOfTheHost(t *testing.T) {
 	r.press("3", "d", "a").types("nobody").press("enter", "enter", "enter").types("first").press("enter", "y").sees(`no host matches "nobody"`)
 	r.press("a").types("noisy").press("enter", "enter", "enter").types("first").press("enter", "y").sees("denied noisy")
 	r.press("esc", "b", "ctrl+u").types("7d").press("enter").types("second").press("enter", "y", "d").sees("first", "second")
-	r.press("esc", "u", "y").sees("unblocked noisy").press("d").sees("no active denials")
+	r.press("esc", "u").sees("first", "second").press("y").sees("unblocked noisy").press("d").sees("no active denials")
 	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host authenticated again", err)
 	}

@@ -91,7 +91,7 @@ func TestListScreenActions(t *testing.T) {
 	s.press("esc").sees("no gadgets").lacks("x delete")
 
 	s.press("a").types("new").press("enter").types("why").press("enter", "y").sees("secret-token", "only once")
-	s.advance(time.Minute).press("enter", "1").sees("secret-token").press("esc").lacks("secret-token").sees("▸  new")
+	s.advance(time.Minute).press("enter", "1", "q").sees("secret-token").press("esc").lacks("secret-token").sees("▸  new")
 }
 
 func TestResultSurvivesClosingItsScreen(t *testing.T) {

@@ -23,7 +23,7 @@ func TestLogFilters(t *testing.T) {
 	r.enrol("studio")
 	r.press("3", "b", "enter").types("noisy").press("enter", "y")
 	r.command("log actor:ann").sees("evening").lacks("noisy").press("esc").sees("noisy")
-	r.command("log host:studio").sees("noisy").lacks("evening")
+	r.command("log host:studio").sees("noisy").lacks("evening").press("o").sees("filter: host:studio kind:block", "noisy")
 	r.command("log host:nobody").sees("✗ not found", "evening").lacks("filter:")
 	r.resize(60, 16)
 	r.command("log since:then").sees("✗ since: ", "evening").fits()

@@ -45,6 +45,9 @@ func TestConfigScreen(t *testing.T) {
 	if reads != 1 {
 		t.Errorf("got %d reads within a minute; want 1", reads)
 	}
+	if r.press("r"); reads != 2 {
+		t.Errorf("got %d reads after r; want 2", reads)
+	}
 	r.press("j", "enter").sees("overrides authority in", "agentmbx.yaml:3").fits().press("esc", "o").sees("7374")
 	r.command("config MBX_RELAY_PORT").sees("7374").lacks("public_url")
 	newDriver(t, admin.ReadOnly(r.local)).command("config").sees("Cannot load this screen", "read-only").lacks("REQUEST FAILED")

@@ -9,6 +9,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func TestFloodEndsInUnderTenKeys(t *testing.T) {
@@ -96,9 +98,31 @@ func TestHeldMailIsListedBySender(t *testing.T) {
 		t.Fatalf("got %d rows; want one for each sender:\n%s", len(got), r.view())
 	}
 	r.command("quarantine to:other").sees(single).lacks("COUNT").press("esc")
-	r.command("quarantine from:other").press("x").sees("Discard 2 items").press("enter").types("discard").press("enter").sees("other: discarded 2 items")
-	r.press("esc").sees("305").press("A", "l").sees("Release 305 items", "Release 1 item").press("y").sees("nothing needs attention")
+	r.command("quarantine from:other").press("x").sees("Discard 2 items").types("spam").press("enter").types("discard").press("enter").sees("other: discarded 2 items")
+	r.press("esc").sees("305").press("A", "l").sees("Release 305 items", "and 1 single item").press("y").sees("nothing needs attention")
 	if got, _ := r.pull(other, 0); !slices.Contains(got, single) {
 		t.Errorf("got %v; want the released items", got)
+	}
+}
+
+// An action on a group reaches only the mail that the operator has marked and seen counted.
+func TestGroupActionsReachNothingElse(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	a, b, noisy, other := r.enrol("aaa"), r.enrol("bbb"), r.enrol("noisy"), r.enrol("other")
+	hold := func(from, to *wiretest.Host, n int) {
+		r.sendMany(from, to, n)
+		action := admin.HostAction{Action: admin.Action{Actor: "ann", Reason: "why"}, Key: from.Pub()}
+		testkit.Must(admin.ChangeSenderMail(t.Context(), r.local, admin.SenderMailPlan{HostAction: action, Op: relay.MailHold}, nil))
+	}
+	hold(other, a, 7)
+	hold(other, b, 1)
+	hold(noisy, a, 3)
+	r.command("quarantine from:noisy").press("l")
+	hold(noisy, a, 1)
+	r.press("y").sees("nothing was changed, because more mail from noisy was held")
+	r.press(" ", "/", "ctrl+u").types("to:bbb").press("enter", " ", "x").types("spam").press("enter").types("discard").press("enter")
+	if held := r.sees("discarded 4 items").app.status.Totals.Held; held != 7 {
+		t.Errorf("got %d held items; want the 7 that were not marked", held)
 	}
 }

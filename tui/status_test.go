@@ -186,3 +186,11 @@ func TestFailureReplacesHintButNotOutcome(t *testing.T) {
 	s := newDriver(t, newFullService()).press("2", "enter", "h", "x", "enter", "y")
 	fail(s).sees("held 1 of 1 item").press("j").sees(cause)
 }
+
+func TestLateFilterErrorLeavesTheInputOpen(t *testing.T) {
+	t.Parallel()
+	s := newDriver(t, newFullService()).showTab(atQuarantine).press("/").types("from:nobody")
+	late := s.pressLate("enter")
+	s.press("/").runCmd(late)
+	s.types("ly").sees("/ from:nobodyly▏").assertCalls()
+}

@@ -56,7 +56,7 @@ func (f Finder) FindToDeny(ctx context.Context, text string) (admin.Host, error)
 }
 
 // FindToRevoke returns the host that text names, with the Key that a revocation must name to
-// cover every key that text stands for. That may be a former key, or that of a host which is
+// cover every key that text represents. That may be a former key, or that of a host which is
 // forgotten or only approved. It may make a dry run of a.
 func (f Finder) FindToRevoke(ctx context.Context, a admin.Action, text string) (admin.Enrolment, error) {
 	f.Applicants = true

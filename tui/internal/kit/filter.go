@@ -31,6 +31,16 @@ func newFilter(text string) filter { return filter{LineInput: widget.LineInput{T
 // undoEdit returns the filter as it was before the last edit.
 func (f filter) undoEdit() filter { return newFilter(f.previous) }
 
+// rejected returns the filter without the text that applies now. An open one stays open, or the
+// rest of what the operator types would run as commands.
+func (f filter) rejected() filter {
+	if !f.open {
+		return f.undoEdit()
+	}
+	f.previous = ""
+	return f
+}
+
 // emptyText returns the message for an empty list. It returns fallback if no filter applies.
 func (f filter) emptyText(fallback string) string {
 	if f.appliedText() != "" {

@@ -15,3 +15,5 @@ var (
 
 // viewKey switches between the views of a screen.
 const viewKey = "o"
+
+var keyOnlyKind = widget.Bind("this kind or all", viewKey)

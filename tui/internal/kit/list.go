@@ -31,6 +31,8 @@ type ListSpec[T any] struct {
 	Grammar       Grammar
 	Texts         func(T) []string
 	SearchesTerms bool
+	// KindOf, if set, adds a key that limits the filter to the selected row's kind.
+	KindOf func(T) string
 	// Summary, if set, is loaded with the rows. The values are drawn above the caption.
 	Summary func(context.Context, Env) (describe.Facts, error)
 	// Version, if set, is a cheap check for a list whose refresh is costly. It must change
@@ -159,6 +161,8 @@ func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 			m.summary, m.version = msg.summary, msg.version
 		}
 		m.list, effect = m.list.applyPage(msg.pageMsg)
+	case RefreshMsg:
+		m.version = ""
 	case ConfirmedMsg:
 		m.list, m.bulkWrite = m.list.clearMarks(), len(m.list.marks) > 0
 	case DoneMsg:
@@ -199,11 +203,26 @@ func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ Screen, effect Effect) {
 			m.list = m.list.clearMarks()
 		}
 		return m.withSpec(m.spec.Views[at].Spec(e)), Effect{Reload: true}
+	case m.spec.KindOf != nil && key.Matches(msg, keyOnlyKind):
+		return m.toggleKind(), Effect{Reload: true}
 	case key.Matches(msg, KeyMark, KeyMarkRange, KeyMarkAll) && m.canMark(e):
 		m.list, effect = m.list.handleMarkKey(msg, page)
 		return m, effect
 	}
 	return m, m.choice().run(e, msg, m.actions())
+}
+
+// toggleKind removes the kind from the filter or, if it has none, adds that of the selected row.
+func (m List[T]) toggleKind() Screen {
+	words := strings.Fields(m.list.filter.Text)
+	others := slices.DeleteFunc(slices.Clone(words), func(word string) bool {
+		name, _ := m.spec.Grammar.fieldOf(word)
+		return name == "kind"
+	})
+	if row, ok := m.list.selectedRow(); ok && len(others) == len(words) {
+		others = append(others, "kind:"+m.spec.KindOf(row))
+	}
+	return m.WithFilter(strings.Join(others, " "))
 }
 
 // actions returns the spec's actions, after the one that opens a row.
@@ -253,6 +272,9 @@ func (m List[T]) Keys(e Env) []key.Binding {
 		mark, markMany = []key.Binding{KeyMark}, []key.Binding{KeyMarkAll, KeyMarkRange}
 	}
 	views := Map(m.spec.Views, func(v View[T]) key.Binding { return v.Key })
+	if m.spec.KindOf != nil {
+		views = append(views, keyOnlyKind)
+	}
 	c, actions := m.choice(), m.actions()
 	return slices.Concat(c.keys(e, actions, false), []key.Binding{KeyFilter}, mark, views, c.keys(e, actions, true), markMany, widget.MovementKeys())
 }

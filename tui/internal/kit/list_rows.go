@@ -27,8 +27,8 @@ type listRows[T any] struct {
 // applyPage adds a loaded page and asks for more rows if they are needed. If the relay
 // rejects the filter, it restores the previous filter and reports the error.
 func (l listRows[T]) applyPage(m pageMsg[T]) (listRows[T], Effect) {
-	if m.generation == l.generation && !l.loaded && l.filter.Text != "" && IsFilterError(m.err) {
-		l.filter = l.filter.undoEdit()
+	if m.generation == l.generation && !l.loaded && l.filter.appliedText() != "" && IsFilterError(m.err) {
+		l.filter = l.filter.rejected()
 		l, _ = l.restart()
 		return l, Effect{Err: m.err, Reload: true}
 	}

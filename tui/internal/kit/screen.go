@@ -23,8 +23,8 @@ type Screen interface {
 	// single message. The app calls Load when the screen is shown, on each refresh and for
 	// Effect.Reload, but never while a load is in flight.
 	Load(Env) tea.Cmd
-	// Update handles a key, the result of one of the screen's commands, a ConfirmedMsg or a
-	// DoneMsg. It must not call the service or read the clock.
+	// Update handles a key, the result of one of the screen's commands, or one of this package's
+	// messages. It must not call the service or read the clock.
 	Update(Env, tea.Msg) (Screen, Effect)
 	// View draws the screen within Env.Width columns and Env.Height lines.
 	View(Env) string
@@ -90,6 +90,9 @@ type Effect struct {
 	Hint   string // for the status line
 	Err    error  // for the status line
 }
+
+// RefreshMsg tells a screen that the operator has asked for the next load, so it must not skip it.
+type RefreshMsg struct{}
 
 // ConfirmedMsg tells a screen that the operator has confirmed its dialog.
 type ConfirmedMsg struct{}

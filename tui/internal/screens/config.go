@@ -34,9 +34,13 @@ func configSpec(all bool) kit.ListSpec[workflow.Setting] {
 				return slices.DeleteFunc(list, func(s workflow.Setting) bool { return !all && !s.IsSet() }), err
 			})
 		},
-		// Each read is written to the relay's output, so it is repeated only once a minute.
-		Version: func(_ context.Context, e kit.Env) (string, error) {
-			return display.Time(e.Now.Truncate(time.Minute)), nil
+		// A read is costly and is written to the relay's output, so it is repeated only once a minute.
+		Version: func(ctx context.Context, e kit.Env) (string, error) {
+			st, err := e.Service.Status(ctx)
+			if err == nil && (e.ReadOnly || st.ReadOnly) {
+				err = admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the settings require full access, and this connection is read-only")
+			}
+			return display.Time(st.StartedAt) + display.Time(e.Now.Truncate(time.Minute)), err
 		},
 		Open:    newSetting,
 		Actions: []kit.Action[workflow.Setting]{kit.Copy(func(s workflow.Setting) string { return s.Value })},

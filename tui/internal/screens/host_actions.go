@@ -102,20 +102,31 @@ func parseBlockEnd(f kit.Form) (time.Time, error) {
 	}
 	end, err := input.Future(text, f.Now)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("invalid duration: use 1h, 24h, 7d, a future date or %s", untilUnblocked)
+		return time.Time{}, fmt.Errorf("duration is %s: %w, or %s", describe.Input(text), err, untilUnblocked)
 	}
 	return end.Truncate(time.Millisecond), nil
 }
 
 func unblockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
-	line := func(h admin.Enrolment) string { return hostLine(h) + ", blocked " + describe.Denial(*h.Denial) }
 	return kit.Dialog{
 		Title: "Unblock " + display.Plural(len(hosts), "host") + "?",
-		Lines: dialogText(hosts, line, "This removes every denial of the host itself. A denial of its client ID stays; remove that in the deny list (d)."),
+		Lines: dialogText(hosts, hostLine, "This removes every denial of the host itself. A denial of its client ID stays; remove that in the deny list (d)."),
+		More: func(ctx context.Context) (lines []string, err error) {
+			for _, h := range hosts[:min(len(hosts), maxListedRows)] {
+				denials, err := workflow.DenialsOf(ctx, e.Service, h.Host)
+				if err != nil && !errors.Is(err, admin.ErrNotFound) {
+					return nil, err
+				}
+				for _, n := range denials {
+					lines = append(lines, "- "+hostName(h.Host)+": "+describe.Denial(n))
+				}
+			}
+			return lines, nil
+		},
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (r kit.Result, err error) {
 			done := 0
 			for _, h := range hosts {
-				note, err := unblock(ctx, e.Service, a, cmp.Or(h.RotatedTo, h.Host))
+				note, err := unblock(ctx, e.Service, a, h.Host)
 				if errors.Is(err, admin.ErrNotFound) && h.Denial.HostFP == "" {
 					err = admin.ErrorOfKind(admin.Kind(err), hostName(h.Host)+" is denied by its client ID: remove that in the deny list (3, then d)")
 				}

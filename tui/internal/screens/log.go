@@ -34,21 +34,16 @@ func newLogRow(entry admin.LogEntry) logRow {
 // key identifies an entry even after a restore has renumbered the log.
 func (r logRow) key() string { return fmt.Sprint(r.id, " ", r.at.UnixMilli(), " ", r.op) }
 
-// newLog lists the relay log, newest first: the entries of kind op, or with "" all of them.
-func newLog(op string) kit.Screen {
-	title, caption, empty := "Log", "newest first · all kinds", "the log is empty"
-	narrow := kit.Action[logRow]{Key: widget.Bind("only this kind", "o"), Run: func(_ kit.Env, r logRow) kit.Effect { return kit.Effect{Open: newLog(r.op)} }}
-	if op != "" {
-		title, caption, empty = op, "newest first · only "+op, "no entries of kind "+op
-		narrow = kit.Action[logRow]{Key: widget.Bind("all kinds", "o"), NoRow: true, Run: func(kit.Env, logRow) kit.Effect { return kit.Effect{Close: true} }}
-	}
+// newLog lists the relay log, newest first.
+func newLog() kit.Screen {
 	return kit.NewList(kit.ListSpec[logRow]{
-		Title: title, Caption: caption, Empty: empty, Preview: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
+		Title: "Log", Caption: "newest first", Empty: "the log is empty", Preview: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
 		Open:    newLogEntry,
 		Columns: []widget.Column{{Title: "TIME (UTC)"}, {Title: "KIND"}, {Title: "BY", Drop: 1, IsActor: true}, {Title: "SUMMARY", IsText: true}},
 		Grammar: kit.Grammar{Fields: []string{"since", "until", "actor", "host", "kind"}}, SearchesTerms: true,
+		KindOf: func(r logRow) string { return r.op },
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[logRow] {
-			f := admin.LogFilter{Op: cmp.Or(strings.ToLower(q.Kind), op), Actor: q.Actor, Host: q.Host, Since: q.Since, Until: q.Until}
+			f := admin.LogFilter{Op: strings.ToLower(q.Kind), Actor: q.Actor, Host: q.Host, Since: q.Since, Until: q.Until}
 			return kit.Convert(kit.Matching(fetchLog(e.Service, f), q, func(entry admin.LogEntry) []string {
 				return append(newLogRow(entry).tableRow(e).Cells, string(entry.Receipt))
 			}), newLogRow)
@@ -57,7 +52,7 @@ func newLog(op string) kit.Screen {
 			newest, err := e.Service.Log(ctx, admin.LogFilter{Limit: 1})
 			return cmp.Or(kit.Map(newest, func(entry admin.LogEntry) string { return newLogRow(entry).key() })...), err
 		},
-		Actions: []kit.Action[logRow]{narrow, {Key: kit.KeyCopy, Rare: true, Run: copyLogEntry}},
+		Actions: []kit.Action[logRow]{{Key: kit.KeyCopy, Rare: true, Run: copyLogEntry}},
 	}, "")
 }
 

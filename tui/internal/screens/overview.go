@@ -40,12 +40,23 @@ func overviewLinks(e kit.Env, v admin.Overview) (links []kit.Link) {
 		}
 		links = append(links, kit.Link{ID: conditionID(c), Open: openSubject(e, c)})
 	}
-	for i, queues := range [][]admin.Queue{v.Deepest, v.Longest} {
+	for i, queues := range queueLists(e, v) {
 		for _, q := range queues {
 			links = append(links, kit.Link{ID: fmt.Sprint(i, queueID(q)), Open: kit.Effect{Open: openQueue(q)}})
 		}
 	}
 	return links
+}
+
+// minTwoTablesWidth leaves enough for long names when two tables share a line.
+const minTwoTablesWidth = 110
+
+// queueLists returns the deepest queues and, in a wide window, the longest-waiting ones.
+func queueLists(e kit.Env, v admin.Overview) [][]admin.Queue {
+	if e.Width < minTwoTablesWidth {
+		return [][]admin.Queue{v.Deepest}
+	}
+	return [][]admin.Queue{v.Deepest, v.Longest}
 }
 
 // overview draws the first tab.
@@ -167,27 +178,23 @@ func (m overview) drawAlarmsFrom(first, w, n int) (lines []string, end int) {
 	return lines, end
 }
 
-// queueTables draws the deepest and the longest-waiting queues side by side in h lines.
+// queueTables draws the tables of queueLists side by side in h lines.
 func (m overview) queueTables(w, h int) []string {
-	left := (w - 2) / 2
-	right := w - 2 - left
-	selected := m.selected - len(m.data.Problems)
-	deep := m.queueTable("DEEPEST QUEUES", m.data.Deepest, 2, selected)
-	long := m.queueTable("LONGEST WAITING", m.data.Longest, 1, selected-len(m.data.Deepest))
-	a := strings.Split(deep.View(left, h, "nothing is queued"), "\n")
-	b := strings.Split(long.View(right, h, "nothing is queued"), "\n")
-	lines := make([]string, h)
-	for i := range lines {
-		lines[i] = a[i] + strings.Repeat(" ", max(0, left-widget.Width(a[i]))) + "  " + b[i]
+	lists, selected := queueLists(m.Env, m.data), m.selected-len(m.data.Problems)
+	lines, each := make([]string, h), w/len(lists)
+	for i, list := range lists {
+		table := m.queueTable([]string{"DEEPEST QUEUES", "LONGEST WAITING"}[i], list, selected)
+		for at, line := range strings.Split(table.View(each, h, "nothing is queued"), "\n") {
+			lines[at] += strings.Repeat(" ", max(0, i*each-widget.Width(lines[at]))) + line
+		}
+		selected -= len(list)
 	}
 	return lines
 }
 
-// queueTable lists queues. optional is the index of the column to drop in a narrow window.
-func (m overview) queueTable(title string, list []admin.Queue, optional, selected int) widget.Table {
+func (m overview) queueTable(title string, list []admin.Queue, selected int) widget.Table {
 	t := widget.Table{Theme: m.Theme, NoFooter: true, Columns: []widget.Column{
-		{Title: title, IsName: true, Min: 40}, {Title: "ITEMS", AlignRight: true}, {Title: "OLDEST", AlignRight: true}}}
-	t.Columns[optional].Drop = 1
+		{Title: title, IsName: true}, {Title: "ITEMS", AlignRight: true}, {Title: "OLDEST", AlignRight: true}}}
 	for _, q := range list {
 		t.Rows = append(t.Rows, widget.Row{ID: queueID(q), Cells: []string{hostName(q.Target), display.Count(q.Items), m.Age(q.Oldest)}, Alarm: !q.Live})
 	}

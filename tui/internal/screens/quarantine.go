@@ -2,11 +2,14 @@ package screens
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -84,19 +87,45 @@ func valueOf[T any](p *T) (v T, ok bool) {
 	return *p, true
 }
 
-// heldDialog changes the rows' items or, if a row stands for several, all held mail of their senders.
+// heldDialog changes the rows' items, and all held mail of the senders that have a row for a group.
 func heldDialog(forItems func(kit.Env, []admin.Item) kit.Dialog, op relay.MailOp) func(kit.Env, []quarantineEntry) kit.Dialog {
 	return func(e kit.Env, rows []quarantineEntry) kit.Dialog {
-		if !slices.ContainsFunc(rows, quarantineEntry.isGroup) {
-			return forItems(e, kit.Map(rows, func(q quarantineEntry) admin.Item { return *q.Item }))
-		}
 		var senders []admin.Host
 		for _, q := range rows {
-			if !slices.Contains(senders, q.Item.Sender) {
+			if q.isGroup() && !slices.Contains(senders, q.Item.Sender) {
 				senders = append(senders, q.Item.Sender)
 			}
 		}
-		return senderMailDialog(e, senders, admin.SenderMailPlan{Op: op})
+		var items []admin.Item
+		for _, q := range rows {
+			if !slices.Contains(senders, q.Item.Sender) {
+				items = append(items, *q.Item)
+			}
+		}
+		if len(senders) == 0 {
+			return forItems(e, items)
+		}
+		d := senderMailDialog(e, senders, admin.SenderMailPlan{Op: op})
+		if len(items) > 0 {
+			d.Lines = slices.Concat([]string{"and " + display.Plural(len(items), "single item") + ":"}, dialogText(items, itemLine, senderMailTexts[op].effect))
+			d.Apply = inTurn(d.Apply, changeItems(e, op, items))
+		}
+		return d
+	}
+}
+
+// inTurn returns a write that performs first and, if that succeeds, second.
+func inTurn(first, second kit.Write) kit.Write {
+	return func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
+		done, err := first(ctx, a, f)
+		if err != nil {
+			return done, err
+		}
+		rest, err := second(ctx, a, f)
+		if err != nil {
+			return done, fmt.Errorf("%v · %s", err, done.Text) // not wrapped; see stoppedAfter
+		}
+		return kit.Result{Text: done.Text + "; " + rest.Text}, nil
 	}
 }
 

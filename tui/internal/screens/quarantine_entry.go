@@ -31,7 +31,7 @@ const (
 	kindEvent = "event"
 )
 
-// isGroup reports whether q stands for several held items of one sender. Item is the newest.
+// isGroup reports whether q represents several held items of one sender. Item is the newest.
 func (q quarantineEntry) isGroup() bool { return q.Item != nil && q.Count > 1 }
 
 func (q quarantineEntry) heldAt() time.Time { return cmp.Or(q.Item.Held, &admin.Hold{}).At }

@@ -24,7 +24,7 @@ func (e Entry) Usage() string { return strings.TrimSpace(":" + e.Name + " " + e.
 
 // Tabs returns the numbered tabs. The name of each on the command line is its title.
 func Tabs() []kit.Screen {
-	return []kit.Screen{newOverview(), newQueues(), newHosts(), newQuarantine(""), newBackups(), newJobs(), newLog("")}
+	return []kit.Screen{newOverview(), newQueues(), newHosts(), newQuarantine(""), newBackups(), newJobs(), newLog()}
 }
 
 // Others returns the screens that have no numbered tab.

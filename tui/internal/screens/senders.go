@@ -3,13 +3,9 @@ package screens
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -82,69 +78,4 @@ func hasQueue(u relay.QuotaUsage) bool { return !u.Host.Key.IsZero() }
 func openSenders(_ kit.Env, u relay.QuotaUsage) kit.Effect {
 	target := admin.Host{Key: u.Host.Key, Fingerprint: u.Host.Fingerprint, Name: u.Host.Name}
 	return kit.Effect{Open: newSenders(hostName(target), target, kit.Effect{Close: true, Open: openQueue(admin.Queue{Target: target})})}
-}
-
-const (
-	floodReason = "flood"
-	// senderMailTimeout replaces kit.WriteTimeout, because a flood takes many requests.
-	senderMailTimeout = 10 * time.Minute
-)
-
-// senderMailTexts describes each change to all mail of a sender.
-var senderMailTexts = map[relay.MailOp]struct{ verb, past, mail, effect, confirmWord string }{
-	relay.MailHold:        {"Hold", "held", "mail", "This includes receipts. Held items still count against the quota and still expire. Release or discard them in Quarantine (4).", ""},
-	relay.MailDiscard:     {"Discard", "discarded", "mail", "This includes receipts. Queued and held items are deleted, and their sender is notified.", "yes"},
-	relay.MailRelease:     {"Release", "released", "held mail", releaseEffect, ""},
-	relay.MailDiscardHeld: {"Discard", "discarded", "held mail", "The items are deleted, and their sender is notified.", "discard"},
-}
-
-// senderMailDialog carries out a plan for all mail of the senders, in every queue.
-func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan) kit.Dialog {
-	texts, count := senderMailTexts[plan.Op], display.Plural(len(senders), "sender")
-	d := kit.Dialog{Title: texts.verb + " all " + texts.mail + " from " + count + "?", Lines: []string{"", texts.effect}, ConfirmWord: texts.confirmWord, Timeout: senderMailTimeout}
-	if plan.Op != relay.MailRelease {
-		d.Reason = kit.RequiredReason
-	}
-	if plan.Block {
-		d.Title = fmt.Sprintf("Block %s and %s all %s mail?", count, strings.ToLower(texts.verb), oneOrMany(senders, "its", "their"))
-		d.Lines = append(d.Lines, "To end the block early, use unblock (u) in Hosts (3).")
-		d.Fields, d.Reason, d.Validate = []kit.Field{durationField}, blockReason, validWith(parseBlockEnd)
-		texts.past = "blocked; " + texts.past
-	}
-	if d.Reason.Required {
-		d.Reason.Default = floodReason
-	}
-	d.Plan = func(ctx context.Context) (lines []string, err error) {
-		for _, h := range senders {
-			trial := plan
-			trial.HostAction = admin.HostAction{Action: admin.Action{Actor: e.Actor, Reason: floodReason}, Key: h.Key, DryRun: true}
-			r, err := admin.ChangeSenderMail(ctx, e.Service, trial, nil)
-			if err != nil {
-				return nil, err
-			}
-			lines = append(lines, texts.verb+" "+r.Summary()+" from "+describe.HostLabel(h))
-		}
-		return lines, nil
-	}
-	d.Apply = func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
-		if plan.Block {
-			plan.Until, _ = parseBlockEnd(f) // already validated
-		}
-		var lines []string
-		for _, h := range senders {
-			plan.HostAction = admin.HostAction{Action: a, Key: h.Key}
-			r, err := admin.ChangeSenderMail(ctx, e.Service, plan, nil)
-			if err == nil || r.Block != nil || r.Items > 0 {
-				lines = append(lines, hostName(h)+": "+texts.past+" "+r.Summary())
-			}
-			if err != nil && len(lines) > 0 {
-				err = fmt.Errorf("%v; repeat for the rest · %s", err, strings.Join(lines, "; ")) // not wrapped; see stoppedAfter
-			}
-			if err != nil {
-				return kit.Result{}, err
-			}
-		}
-		return kit.Result{Text: oneOrMany(lines, lines[0], texts.past+" the "+texts.mail+" of "+count)}, nil
-	}
-	return d.FocusOnReason()
 }
