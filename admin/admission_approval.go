@@ -152,7 +152,8 @@ func (f *applicantFinder) findKey(text string) (wire.PublicKey, error) {
 func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
 	i := slices.IndexFunc(f.pending, func(j relay.JoinRequest) bool { return strings.EqualFold(j.Name, name) })
 	if i < 0 {
-		return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s", name, seePending)}
+		// A name never selects a rejected host, which may have copied it from the one that is expected.
+		return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s; for a host that is already approved or rejected, give its fingerprint", name, seePending)}
 	}
 	key := f.pending[i].Key
 	hosts, errHosts := f.resolveHosts(name)

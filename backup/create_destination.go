@@ -8,22 +8,42 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // CheckDestination makes the checks that [Folder.Create] starts with for the same file, and
 // changes nothing. It returns [ErrRefused] or [ErrExists] if the name cannot be used.
 func (f *Folder) CheckDestination(file string) error {
 	if file == "" {
-		return f.checkDir(false)
+		if err := f.checkDir(false); err != nil {
+			return err
+		}
+		return checkWritable(f.Dir)
 	}
 	if strings.HasSuffix(file, "/") { // Create chooses the name
-		return checkParent(filepath.Clean(file))
+		if err := checkParent(filepath.Clean(file)); err != nil {
+			return err
+		}
+		return checkWritable(filepath.Clean(file))
 	}
 	job := &createJob{Folder: f, path: file}
 	if err := job.checkPath(); err != nil {
 		return err
 	}
-	return job.checkAbsent()
+	if err := job.checkAbsent(); err != nil {
+		return err
+	}
+	return checkWritable(filepath.Dir(file))
+}
+
+// checkWritable refuses a folder in which this process could not create a file, or the folder
+// itself if that is missing.
+func checkWritable(dir string) error {
+	if err := safefile.CanCreateIn(dir); err != nil {
+		return fmt.Errorf("check the destination folder: %w", err)
+	}
+	return nil
 }
 
 // checkPath checks the name that the operator chose, and its folder.

@@ -138,9 +138,9 @@ func TestUnblockRemovesEveryDenialOfTheHost(t *testing.T) {
 	r := newRealRelay(t)
 	h := r.enrol("noisy")
 	r.press("3", "d", "a").types("nobody").press("enter", "enter", "enter").types("first").press("enter", "y").sees(`no host matches "nobody"`)
-	r.press("a").types("noisy").press("enter", "enter", "enter").types("first").press("enter", "y").sees("denied noisy")
-	r.press("esc", "b", "ctrl+u").types("7d").press("enter").types("second").press("enter", "y", "d").sees("first", "second")
-	r.press("esc", "u").sees("first", "second").press("y").sees("unblocked noisy").press("d").sees("no active denials")
+	r.press("a").types("noisy").press("enter").types("ci").press("enter", "enter").types("leaked").press("enter", "y").sees("denied noisy")
+	r.press("esc", "b", "ctrl+u").types("7d").press("enter").types("second").press("enter", "y", "d").sees("leaked", "second")
+	r.press("esc", "u").sees("leaked", "second").press("y").sees("unblocked noisy").press("d").sees("no active denials")
 	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host authenticated again", err)
 	}

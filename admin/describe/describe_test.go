@@ -50,7 +50,7 @@ func TestStatus(t *testing.T) {
 		{bare, Fact{"exposed", "mail on 0.0.0.0:7374, metrics without a token; no admin API", ""}},
 		{bare, Fact{"off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL", admin.SeverityWarning}},
 		{bare, Fact{"alerts", "no channel, so nobody is notified; set MBX_ALERTS", admin.SeverityWarning}},
-		{admin.Status{}, Fact{"set-up", "unknown: only a running relay of 0.9.0 or later reports it", ""}},
+		{admin.Status{}, Fact{"set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set", ""}},
 		{issuer(relay.IssuerState{Issuer: "https://a"}), Fact{"issuer", "https://a, no keys yet; new hosts are refused", admin.SeverityCritical}},
 		{issuer(relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: now.Add(-time.Hour), Usable: true, Trouble: "500"}),
 			Fact{"issuer", "i, 2 keys, fetched 1 hour ago; the last fetch failed: 500", admin.SeverityWarning}},

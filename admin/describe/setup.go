@@ -13,7 +13,7 @@ import (
 // addListeners describes how hosts reach the relay, and what else can be reached.
 func (list *Facts) addListeners(s *admin.Setup) {
 	if s == nil {
-		list.add("set-up", "unknown: only a running relay of 0.9.0 or later reports it")
+		list.add("set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set")
 		return
 	}
 	if s.PublicURL == "" {

@@ -23,7 +23,7 @@ var statusNotices = []string{"authority-remembered", "enrolment-review", "store-
 func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	uptime := "not running"
 	if st.Backend == admin.BackendPostgreSQL { // any uptime would be that of one process
-		uptime = st.ReplicaSummary()
+		uptime = st.ReplicaSummary() + ", on PostgreSQL"
 	} else if running {
 		uptime = "up " + display.Approx(max(d.Now.Sub(st.StartedAt), 0))
 	}

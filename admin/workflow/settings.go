@@ -3,6 +3,7 @@ package workflow
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -37,6 +38,11 @@ func (s Setting) SourceText() string {
 // Settings returns the settings that a running relay uses. It requires full access.
 func Settings(ctx context.Context, svc admin.API, a admin.Action) (list []Setting, err error) {
 	d, err := svc.Diagnostics(ctx, a)
+	if errors.Is(err, admin.ErrRefused) {
+		if st, failed := svc.Status(ctx); failed == nil && st.ReadOnly {
+			err = errorOf(admin.ErrRefused, "reading the settings requires full access, and this connection is read-only")
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -102,3 +102,18 @@ func Link(from, to string) error {
 	}
 	return os.Rename(from, to)
 }
+
+// CanCreateIn returns an error if this process may not create a file in dir. For a missing
+// folder, it checks the nearest parent that exists. It changes nothing.
+func CanCreateIn(dir string) error {
+	for {
+		err := unix.Faccessat(unix.AT_FDCWD, dir+"/.", unix.W_OK|unix.X_OK, unix.AT_EACCESS)
+		if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
+			dir = parent
+		} else if err != nil {
+			return &fs.PathError{Op: "write to", Path: dir, Err: err}
+		} else {
+			return nil
+		}
+	}
+}

@@ -37,9 +37,6 @@ func configSpec(all bool) kit.ListSpec[workflow.Setting] {
 		// A read is costly and is written to the relay's output, so it is repeated only once a minute.
 		Version: func(ctx context.Context, e kit.Env) (string, error) {
 			st, err := e.Service.Status(ctx)
-			if err == nil && (e.ReadOnly || st.ReadOnly) {
-				err = admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the settings require full access, and this connection is read-only")
-			}
 			return display.Time(st.StartedAt) + display.Time(e.Now.Truncate(time.Minute)), err
 		},
 		Open:    newSetting,

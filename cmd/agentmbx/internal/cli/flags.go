@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -75,14 +74,5 @@ func (e flagError) Unwrap() error { return e.error }
 
 // explainFlagError returns the usage error for an error from parsing cmd's flags.
 func explainFlagError(cmd *cobra.Command, err error) error {
-	var bad *cmdutil.ValueError
-	switch {
-	case !errors.As(err, &bad):
-		err = fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())
-	case strings.TrimSpace(bad.Value) == "":
-		err = cmdutil.EmptyFlag(cmd, bad.Flag)
-	default:
-		err = bad // pflag's own text quotes all of a value that may be a secret
-	}
-	return errkind.Usage(flagError{err})
+	return errkind.Usage(flagError{fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())})
 }

@@ -126,6 +126,9 @@ func finishCommand(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, a []string) error { return errkind.Usage(args(cmd, a)) }
 	pre := cmd.PreRunE // cobra checks required flags after PreRunE, and not as a usage error
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
+		if err := cmdutil.CheckFlags(cmd); err != nil {
+			return err
+		}
 		err := errors.Join(cmd.ValidateRequiredFlags(), checkFlagGroups(cmd))
 		if err == nil && pre != nil {
 			return pre(cmd, a)

@@ -100,7 +100,7 @@ func wantsJSON(cmd *cobra.Command, args []string, err error) bool {
 	parsedInPart := errors.As(err, new(flagError))
 	for _, name := range []string{"json", "json-lines"} {
 		f := cmd.Flags().Lookup(name)
-		if f != nil && (f.Value.String() == "true" || parsedInPart && slices.Contains(args, "--"+name)) {
+		if f != nil && (f.Value.String() == "true" || parsedInPart && (slices.Contains(args, "--"+name) || slices.Contains(args, "--"+name+"=true"))) {
 			return true
 		}
 	}

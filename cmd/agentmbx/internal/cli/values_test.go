@@ -28,6 +28,7 @@ func TestCommandLineForms(t *testing.T) {
 		"send|--subject|--json|no":                                     "send [no] subject=--json",
 		"relay|set|“https://r.example”|--key|'1F3A'":                   "set [https://r.example] key=1F3A",
 		"relay|admin|enrolments|ls|--state|Live":                       "list [] state=live",
+		"relay|admin|hosts|--state|bad|--state|live":                   "hosts [] state=live",
 		"relay|admin|jobs|run|Backup":                                  "run [backup]",
 		"relay|admin|deny|remove|--yes|1|--reason|'x'":                 "remove [1] reason='x' yes=true",
 		"relay|serve|--trust-proxy|cloudflare|--init|no":               "serve [] init=no trust-proxy=cloudflare",
@@ -80,7 +81,8 @@ func TestTypesMatchTheHelp(t *testing.T) {
 			}
 			placeholder, _ := pflag.UnquoteUsage(f)
 			wantCompletion(cmd.CommandPath()+" --"+f.Name, placeholder, cmdutil.CompleteFlag(f), nil)
-			isKept := f.Value.Set(" x ") == nil && f.Value.String() == " x "
+			isKept := cmd.Flags().Set(f.Name, " x ") == nil && cmdutil.CheckFlags(cmd) == nil && f.Value.String() == " x "
+			_ = f.Value.Set("") // clears the error
 			if isKept != slices.Contains(freeText, f.Name) && !slices.Contains(parsedLater, f.Name) {
 				t.Errorf("%s --%s: got %q; want only free text unchanged", cmd.CommandPath(), f.Name, f.Value)
 			}
@@ -110,7 +112,8 @@ func TestPermanentActionsAreNeverSuggested(t *testing.T) {
 	for line, want := range map[string]string{
 		"relay admin hosts remove": "see", "relay admin hosts revok": "see", "relay admin hosts forgot": "see", "relay rekeys": "see",
 		"relay restart": "see", "restore": "see", "purge": "see", "relay admin accounts purg": "see", "relay admin discard": "see",
-		"relay admin hosts blok": "did you mean block?", "serve": "did you mean relay serve?",
+		"relay admin hosts blok": "did you mean block?", "serve": "did you mean relay serve?", "ask": "see",
+		"status": "did you mean relay status?", "relay join": "did you mean agentmbx join?", "invite": "did you mean agentmbx relay admin invites?",
 	} {
 		var errw bytes.Buffer
 		if Main(strings.Fields(line), nil, io.Discard, &errw); !strings.Contains(errw.String(), `": `+want) {

@@ -70,7 +70,10 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 
 // permanentVerbs name the commands whose effect cannot be undone. They are never suggested,
 // because people and agents run a suggestion without reading its help.
-var permanentVerbs = strings.Fields("cancel delete discard dismiss forget prune purge rekey remove restore revoke rotate-epoch rotate-key")
+var permanentVerbs = strings.Fields("ack cancel delete discard dismiss forget prune purge rekey remove restore revoke rotate-epoch rotate-key")
+
+// usualGuesses has the commands that people often look for in another group.
+var usualGuesses = map[string]string{"join": "agentmbx join", "invite": "agentmbx relay admin invites", "invites": "agentmbx relay admin invites"}
 
 // suggestCommands returns the commands that word may mean: similar subcommands of cmd or,
 // failing that, those of exactly that name one level further down.
@@ -83,12 +86,15 @@ func suggestCommands(cmd *cobra.Command, word string) []string {
 	if at := slices.Index(names, strings.ToLower(word)); at >= 0 {
 		return names[at : at+1]
 	}
+	if meant := usualGuesses[word]; meant != "" {
+		return []string{meant}
+	}
 	if len(names) > 0 {
 		return names
 	}
 	for _, child := range cmd.Commands() {
 		for _, c := range child.Commands() {
-			if c.IsAvailableCommand() && strings.EqualFold(c.Name(), word) {
+			if c.IsAvailableCommand() && !HasAnnotation(child, unlisted) && strings.EqualFold(c.Name(), word) {
 				names = append(names, child.Name()+" "+c.Name())
 			}
 		}

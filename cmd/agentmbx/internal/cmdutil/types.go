@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -27,13 +26,14 @@ type Type struct {
 
 // The types of values, apart from [Choice] and [Suggest].
 var (
-	Text    = Type{}                                 // kept exactly
-	Word    = Type{parse: parseWord}                 // such as a name, URL or number; loses the spaces and quotes around it
-	ID      = Type{parse: parseID}                   // a Word that is usually the ID of a message, in any case
-	Mailbox = Type{parse: parseMailbox}              // a mailbox or an address, with the mailbox in any case
-	File    = Type{parse: parseFile, isPath: true}   // a local path, which may start with ~
-	Backup  = Type{parse: parseBackup, isPath: true} // a File or an s3:// URL
-	Folder  = Type{parse: parseFile, isPath: true, isDir: true}
+	Text      = Type{}                                    // kept exactly
+	Word      = Type{parse: parseWord}                    // such as a name, URL or number; loses the spaces and quotes around it
+	ID        = Type{parse: parseID}                      // a Word that is usually the ID of a message, in any case
+	Mailbox   = Type{parse: parseMailbox}                 // a mailbox or an address, with the mailbox in any case
+	File      = Type{parse: input.Path, isPath: true}     // a local path, which may start with ~
+	Backup    = Type{parse: parseBackup, isPath: true}    // a File or an s3:// URL
+	NewBackup = Type{parse: parseNewBackup, isPath: true} // a File, with advice for an s3:// URL
+	Folder    = Type{parse: input.Path, isPath: true, isDir: true}
 )
 
 // Choice returns the type of a value that must be one of words, in any case.
@@ -77,7 +77,7 @@ func parseMailbox(value string) (string, error) {
 	return parseWord(value)
 }
 
-func parseFile(value string) (string, error) {
+func parseNewBackup(value string) (string, error) {
 	if offsite.IsURL(input.Trim(value)) {
 		return "", errors.New("must be a local path: to back up to a bucket, set MBX_BACKUP_URL")
 	}
@@ -119,47 +119,44 @@ func (t Type) Flag(cmd *cobra.Command, name, value, usage string) *string {
 // FlagVar is like [Type.Flag], but stores the value in p.
 func (t Type) FlagVar(cmd *cobra.Command, p *string, name, value, usage string) {
 	*p = value
-	cmd.Flags().Var(typedValue{t, name, p}, name, usage)
+	cmd.Flags().Var(&typedValue{of: t, value: p}, name, usage)
 }
 
 // typedValue is the pflag.Value of a flag that has a Type.
 type typedValue struct {
 	of    Type
-	name  string
 	value *string
+	err   error // of the last value
 }
 
-func (v typedValue) String() string { return *v.value }
-func (v typedValue) Type() string   { return "string" }
+func (v *typedValue) String() string { return *v.value }
+func (v *typedValue) Type() string   { return "string" }
 
-func (v typedValue) Set(value string) error {
-	clean, err := v.of.clean(value)
-	if err != nil {
-		return &ValueError{Flag: v.name, Value: value, Err: err}
+// Set leaves an error to [CheckFlags], because a later flag may replace the value or ask for help.
+func (v *typedValue) Set(value string) error {
+	if *v.value, v.err = v.of.clean(value); v.err != nil {
+		*v.value = value
 	}
-	*v.value = clean
 	return nil
 }
 
-// ValueError reports a value that the Type of a flag rejects.
-type ValueError struct {
-	Flag, Value string
-	Err         error
-}
-
-func (e *ValueError) Error() string { return BadValue("--"+e.Flag, e.Value, e.Err).Error() }
-func (e *ValueError) Unwrap() error { return e.Err }
-
-// EmptyFlag returns the usage error for a flag that was given an empty or blank value.
-func EmptyFlag(cmd *cobra.Command, name string) error {
-	return errkind.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", name, cmd.CommandPath()))
+// CheckFlags returns a usage error if the Type of any flag has rejected its value.
+func CheckFlags(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if v, ok := f.Value.(*typedValue); ok && v.err != nil {
+			err = errors.Join(err, BadValue("--"+f.Name, *v.value, v.err))
+		}
+	})
+	return err
 }
 
 // CompleteFlag returns the completion of a flag's value. Free text completes to nothing, where
 // the shell would offer files.
 func CompleteFlag(f *pflag.Flag) cobra.CompletionFunc {
-	v, _ := f.Value.(typedValue)
-	return cobra.FixedCompletions(v.of.complete())
+	if v, ok := f.Value.(*typedValue); ok {
+		return cobra.FixedCompletions(v.of.complete())
+	}
+	return cobra.FixedCompletions(Text.complete())
 }
 
 // Takes declares the types of a command's arguments, and returns the command. The last type

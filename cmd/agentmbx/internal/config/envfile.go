@@ -37,8 +37,10 @@ var (
 	envQuoteEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
 	envName        = regexp.MustCompile(`^[A-Za-z_]\w*[ \t]*=`)
 	envExport      = regexp.MustCompile(`^[ \t]*export[ \t]+`)
-	envComment     = regexp.MustCompile(`[^\\ \t][ \t]+#([ \t#]|$|[^\d./][^./]*$)`) // not as in "/mnt/disk #2"
-	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|\(.+\))"?$`)
+	envComment     = regexp.MustCompile(`[^\\ \t][ \t]+#(\D|$)`) // not as in "/mnt/disk #2"
+	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|[A-Z_]+|\(.+\))"?$`)
+	envHome        = regexp.MustCompile(`^"?\$\{?HOME\}?"?$`) // input.Path expands it
+	envSecondName  = regexp.MustCompile(`(^|[ \t])(MBX|AWS)_[A-Z0-9_]+=`)
 	envSpecial     = regexp.MustCompile("[\"\\\\`$]")
 )
 
@@ -64,7 +66,7 @@ func parseEnvFile(path string, file []byte, dialect envDialect) (vars map[string
 		} else if name != "" {
 			e := entry{text: value, source: source{kind: "file", name: name, file: path, key: &yaml.Node{Line: line}}}
 			earlier := vars[name]
-			earlier.hides = nil // bounds the work for a file that repeats a name
+			earlier.hides = earlier.hides[:min(len(earlier.hides), 2)] // bounds the work for a file that repeats a name
 			vars[name] = e.over(earlier)
 		}
 		text, line = rest, line+strings.Count(text[:len(text)-len(rest)], "\n")
@@ -91,8 +93,11 @@ func parseEnvLine(text string, dialect envDialect) (name, value, rest string, er
 	if dialect == asWritten {
 		before := strings.TrimSuffix(strings.TrimRight(m[0], " \t\n"), unquoted)
 		unquoted = withoutComment(unquoted, strings.TrimRight(before, " \t") != before)
-		if envExpansion.MatchString(strings.TrimSpace(quoted) + unquoted) {
+		switch whole := strings.TrimSpace(quoted) + unquoted; {
+		case envExpansion.MatchString(whole) && !envHome.MatchString(whole):
 			return "", "", rest, errors.New("variables and commands are not expanded: write the value itself, or put it in single quotes")
+		case envSecondName.MatchString(unquoted) && !strings.HasPrefix(unquoted, "{"):
+			return "", "", rest, errors.New("there is a second setting on this line: start each on a new line")
 		}
 	}
 	for _, part := range envQuotedPart.FindAllStringSubmatch(quoted, -1) {

@@ -58,6 +58,8 @@ func TestEnvFileAsPeopleWriteIt(t *testing.T) {
 		`A={"to":"a #b"} # why`:      `{"to":"a #b"}`,
 		"A=/mnt/disk #2/backups":     "/mnt/disk #2/backups",
 		"A=" + existing:              existing,
+		"A=/b #see docs/backup.md":   "/b",
+		"A=${HOME}":                  "${HOME}",
 		"A='${B}'":                   "${B}",
 		"export=1\nA=x":              "x",
 	} {
@@ -68,6 +70,7 @@ func TestEnvFileAsPeopleWriteIt(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"A='x": "f:2: a quote is not closed", "A: x": "f:2: expected NAME=value", "A=${B}": "f:2: variables and commands", `A="$(cat key)"`: "f:2: variables and commands",
+		"A=$SECRET": "f:2: variables and commands", "export A=x MBX_RELAY_PORT=1": "f:2: there is a second setting",
 	} {
 		if _, errs := parseEnvFile("f", []byte("B=1\n"+line), asWritten); len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), want) {
 			t.Errorf("%q: got %v; want %q", line, errs, want)
@@ -81,7 +84,7 @@ func TestOverriddenValuesAreReported(t *testing.T) {
 	for name, value := range map[string]string{"MBX_RELAY_DIR": dir, "MBX_RELAY_PORT": "3", "PORT": "4", "MBX_LOG_LEVEL": "warn", "MBX_HEARTBEAT_URL": "https://a.example/s3cret"} {
 		t.Setenv(name, value)
 	}
-	writePrivate(t, settingsFile, "port: 1\nbind: 127.0.0.2\nlog_level: warn\nheartbeat_url: https://b.example/s3cret\n")
+	writePrivate(t, settingsFile, "port: 1\nbind: 127.0.0.2\nlog_level: Warn\nheartbeat_url: https://b.example/s3cret\n")
 	writePrivate(t, storeEnvFile, "MBX_RELAY_BIND=127.0.0.3\nAWS_ENDPOINT_URL_S3=https://a\nAWS_ENDPOINT_URL=https://b\nMBX_BACKUP_KEEP=1\nMBX_BACKUP_KEEP=2\n")
 	r := Bind(&cobra.Command{})
 	if _, err := r.Read(); err != nil {
@@ -135,7 +138,7 @@ func TestStoreEnvFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("MBX_RELAY_DIR", dir)
 	t.Setenv("MBX_RELAY_PORT", "3")
-	writePrivate(t, filepath.Join(dir, settingsFile), "port: 1\nbind: 127.0.0.2\nlog_level: warn\n")
+	writePrivate(t, filepath.Join(dir, settingsFile), "port: 1\nbind: 127.0.0.2\nlog_level: Warn\n")
 	path := writePrivate(t, filepath.Join(dir, storeEnvFile),
 		"MBX_RELAY_PORT=2\nMBX_RELAY_BIND=127.0.0.3\nMBX_RELAY_KEY_FILE="+writePrivate(t, filepath.Join(dir, "k"), "seed\n"))
 	r := Bind(&cobra.Command{})

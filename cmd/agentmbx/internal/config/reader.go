@@ -270,11 +270,27 @@ func (r *Reader) registerSources(v *viper.Viper, st Setting) (from source, err e
 		err = errors.Join(err, v.BindPFlag(key, f))
 	}
 	for _, e := range given.hides {
-		if !isBlank(st, e.text) && input.Trim(e.text) != input.Trim(given.text) {
+		if !isBlank(st, e.text) && !isSameValue(st, e.text, given.text) {
 			r.unused[key] = append(r.unused[key], e.source)
 		}
 	}
 	return cmp.Or(given.source, from), err
+}
+
+// isSameValue reports whether two texts are ordinary spellings of one value.
+func isSameValue(st Setting, a, b string) bool {
+	if a, b = input.Trim(a), input.Trim(b); a == b || st.secret || st.value.syntax().path {
+		return a == b
+	}
+	boolA, errA := input.Bool(a)
+	boolB, errB := input.Bool(b)
+	if errA == nil && errB == nil {
+		return boolA == boolB
+	}
+	if strings.Contains(a, "/") {
+		return strings.TrimSuffix(a, "/") == strings.TrimSuffix(b, "/")
+	}
+	return strings.EqualFold(a, b)
 }
 
 // environmentEntry returns the first variable of a setting that is set, or the zero entry.

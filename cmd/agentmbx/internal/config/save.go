@@ -53,7 +53,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		saved := inSettingsFile || staysInEnvFile
 		switch {
 		case from.kind == "default" || from.kind == "platform" || text == "" || saved:
-		case text == r.defaultOf(st) && !st.protects: // it would override a later edit of another file
+		case text == r.defaultOf(st) && !st.protects && len(r.unused[st.name()]) == 0: // it would override a later edit of another file
 		case slices.Contains([]string{"init", "restore_from"}, st.Key): // for one start only
 		case strings.HasPrefix(st.Key, "s3.") && s.BackupURL == "": // meant for another program
 		case st.value.syntax().section:
@@ -77,14 +77,25 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		files = append(files, f)
 	}
 	files = append(files, env)
-	for _, f := range files {
+	for i, f := range files {
 		old, err := safefile.Read(f.Path, maxSettingsFile)
-		differs := err == nil && !bytes.Equal(old, f.content)
-		if differs || errors.Is(err, safefile.ErrTooLarge) {
+		if err == nil && bytes.Equal(r.withoutDefaults(old), r.withoutDefaults(f.content)) {
+			files[i].content = old
+			continue
+		}
+		if err == nil || errors.Is(err, safefile.ErrTooLarge) {
 			return nil, existsError(f.Path)
 		}
 	}
 	return files, nil
+}
+
+// withoutDefaults removes from an environment file the defaults that an earlier version saved.
+func (r *Reader) withoutDefaults(file []byte) []byte {
+	for _, st := range declaredSettings() {
+		file = bytes.Replace(file, []byte("\n"+formatEnvLine(st.Env[0], r.defaultOf(st))), []byte("\n"), 1)
+	}
+	return file
 }
 
 func existsError(path string) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // operator runs relay commands with only a home folder in the environment.
@@ -207,4 +208,16 @@ func TestConfigCheckProbes(t *testing.T) {
 		t.Errorf("got %+v, %v; want exit code 5 and three errors without the webhook's URL", got, err)
 	}
 	o.wantNothingSaved()
+}
+
+// A flag that has its default is saved if it overrides the settings file. A reload then reports that.
+func TestRelayInitSavesAFlagThatOverridesTheFile(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	testkit.NoError(t, errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(filepath.Join(o.dir, "agentmbx.yaml"), []byte("bind: 127.0.0.2\n"), 0o600)))
+	o.run(nil, "init", "--public-url", o.url, "--bind", "127.0.0.1").want(t, 0, "127.0.0.1")
+	o.serve()
+	if got := o.run(nil, "config", "reload"); got.code != 0 || !strings.Contains(got.errw, "agentmbx.yaml:1 is ignored") {
+		t.Errorf("got %+v; want a warning about the file's bind", got)
+	}
 }

@@ -85,7 +85,7 @@ wherever the replicas run.`,
 func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { // visits only flags that were set
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
-			err = cmdutil.EmptyFlag(cmd, f.Name)
+			err = errkind.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
 		}
 	})
 	return err

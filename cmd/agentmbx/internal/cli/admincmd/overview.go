@@ -19,8 +19,9 @@ import (
 
 func newAdminOverview(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "overview",
-		Short: "Show the relay's problems, health, traffic and queues",
+		Use:        "overview",
+		SuggestFor: []string{"status"},
+		Short:      "Show the relay's problems, health, traffic and queues",
 		Long: `Show the relay's problems, then its status, its traffic, and the fullest and
 longest-waiting queues. The exit code is 0 even if there are problems; for a health
 check, use "agentmbx relay status".`,

@@ -63,7 +63,9 @@ you can revoke them without a restart.`,
 func checkTokenFile(file string) error {
 	_, err := os.Lstat(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		_, err = os.Stat(filepath.Dir(file))
+		if _, err = os.Stat(filepath.Dir(file)); err == nil {
+			err = safefile.CanCreateIn(filepath.Dir(file))
+		}
 		return explainTokenFile(file, err)
 	}
 	return explainTokenFile(file, cmp.Or(err, fs.ErrExist))

@@ -56,7 +56,7 @@ or pruned.`,
   agentmbx relay backup /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	cmdutil.Takes(cmd, cmdutil.File)
+	cmdutil.Takes(cmd, cmdutil.NewBackup)
 	return BindBackup(e, cmd)
 }
 

@@ -79,6 +79,7 @@ func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]
 	if err != nil {
 		return errkind.FromAdmin(err)
 	}
+	connect.PrintNote(cmd, "these are the settings of the relay at "+c.Location())
 	return show(list)
 }
 

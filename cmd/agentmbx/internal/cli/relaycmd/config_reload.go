@@ -2,6 +2,7 @@ package relaycmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -56,6 +58,9 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		if res.Warning != "" {
 			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(res.Warning))
 		}
+		if !*dryRun {
+			warnOfOverrides(cmd.Context(), e, client)
+		}
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, res)
 		}
@@ -67,4 +72,14 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		return err
 	}
 	return cmd
+}
+
+// warnOfOverrides names the values that a relay has read but does not use.
+func warnOfOverrides(ctx context.Context, e cmdutil.Streams, svc admin.API) {
+	settings, _ := workflow.Settings(ctx, svc, admin.Action{Actor: cmdutil.Actor()}) // the reload has worked, and the relay logs them too
+	for _, s := range settings {
+		for _, unused := range s.Overrides {
+			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(unused+" is ignored, because "+s.Origin+" overrides it"))
+		}
+	}
 }
