@@ -215,7 +215,8 @@ func TestRelayInitSavesAFlagThatOverridesTheFile(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
 	testkit.NoError(t, errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(filepath.Join(o.dir, "agentmbx.yaml"), []byte("bind: 127.0.0.2\n"), 0o600)))
-	o.run(nil, "init", "--public-url", o.url, "--bind", "127.0.0.1").want(t, 0, "127.0.0.1")
+	noLimits := []string{"HOME=" + o.home} // init would have to save limits in the file that exists
+	runToEnd(t, plainProgram(t, noLimits, "relay", "init", "--public-url", o.url, "--bind", "127.0.0.1")).want(t, 0, "127.0.0.1")
 	o.serve()
 	if got := o.run(nil, "config", "reload"); got.code != 0 || !strings.Contains(got.errw, "agentmbx.yaml:1 is ignored") {
 		t.Errorf("got %+v; want a warning about the file's bind", got)
