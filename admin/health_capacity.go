@@ -57,7 +57,8 @@ func isContained(r store.Reader, u relay.QuotaUsage, now time.Time) (bool, error
 		return false, translateNotFound(err, nil)
 	}
 	// Held mail is not counted by sender, so assume that all the rest of the queue is this sender's.
-	return q.Held.Items > 0 && q.Items-q.Held.Items < u.Limit.Items/2 && q.Bytes-q.Held.Bytes < u.Limit.Bytes/2, nil
+	isRestSmall := q.Items-q.Held.Items < u.Limit.Items/2 && q.Bytes-q.Held.Bytes < u.Limit.Bytes/2
+	return u.Percent >= 50 && q.Held.Items > 0 && isRestSmall, nil
 }
 
 // maxAlertedQueues is how many queues are remembered as alerted. While that many are

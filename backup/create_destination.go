@@ -13,7 +13,7 @@ import (
 )
 
 // CheckDestination makes the checks that [Folder.Create] starts with for the same file, and
-// changes nothing. It returns [ErrRefused] or [ErrExists] if the name cannot be used.
+// leaves nothing behind. It returns [ErrRefused] or [ErrExists] if the name cannot be used.
 func (f *Folder) CheckDestination(file string) error {
 	if file == "" {
 		if err := f.checkDir(false); err != nil {

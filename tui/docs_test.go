@@ -63,8 +63,8 @@ which of these fields it accepts:
 | 'since:12h' | | rows from an age or a time on, in UTC |
 | 'until:1h' | 'older:' | rows before an age or a time |
 | 'kind:KIND' | 'state:', 'op:' | one kind of row |
-| 'actor:NAME' | 'by:' | an operator's entries in the log |
-| 'host:HOST' | | a host's entries in the log |
+| 'actor:NAME' | 'by:' | log entries by an operator |
+| 'host:HOST' | | log entries about a host |
 
 ## Switch relays
 
@@ -87,7 +87,7 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
    discard the mail. 'h' only holds, and 'b' only blocks.
 3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
    unless you change its duration. The row then shows 'blocked', and the alarm ends.
-4. Later, release ('l') or discard ('x') the sender's row in Quarantine (4).
+4. Later, release ('l') or discard ('x') the held mail in Quarantine (4).
 
 ## Mark rows
 

@@ -38,7 +38,10 @@ func (f Finder) Find(ctx context.Context, text string) (admin.Enrolment, error) 
 	if key, bad := wire.ParsePublicKey(text); bad == nil && f.AnyKey {
 		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
 	}
-	if _, err := f.findApproved(ctx, text, err); err != nil {
+	switch _, why := f.findApproved(ctx, text, err); {
+	case errors.Is(why, admin.ErrNotFound):
+		return h, why
+	case why != nil: // it would only have explained err
 		return h, err
 	}
 	return h, errorOf(admin.ErrNotFound, "%s is approved, but has not enrolled: revoke or reject it to keep it out", describe.Input(text))

@@ -107,7 +107,7 @@ func Link(from, to string) error {
 // folder, it checks the nearest parent that exists. It changes nothing.
 func CanCreateIn(dir string) error {
 	for {
-		err := unix.Faccessat(unix.AT_FDCWD, dir+"/.", unix.W_OK|unix.X_OK, unix.AT_EACCESS)
+		err := unix.Access(dir+"/.", unix.W_OK|unix.X_OK)
 		if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
 			dir = parent
 		} else if err != nil {

@@ -29,6 +29,7 @@ func TestCommandLineForms(t *testing.T) {
 		"relay|set|“https://r.example”|--key|'1F3A'":                   "set [https://r.example] key=1F3A",
 		"relay|admin|enrolments|ls|--state|Live":                       "list [] state=live",
 		"relay|admin|hosts|--state|bad|--state|live":                   "hosts [] state=live",
+		"relay|admin|alerts|show|" + strings.ToLower(id):               "show [" + id + "]",
 		"relay|admin|jobs|run|Backup":                                  "run [backup]",
 		"relay|admin|deny|remove|--yes|1|--reason|'x'":                 "remove [1] reason='x' yes=true",
 		"relay|serve|--trust-proxy|cloudflare|--init|no":               "serve [] init=no trust-proxy=cloudflare",

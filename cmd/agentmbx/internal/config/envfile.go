@@ -38,7 +38,7 @@ var (
 	envName        = regexp.MustCompile(`^[A-Za-z_]\w*[ \t]*=`)
 	envExport      = regexp.MustCompile(`^[ \t]*export[ \t]+`)
 	envComment     = regexp.MustCompile(`[^\\ \t][ \t]+#(\D|$)`) // not as in "/mnt/disk #2"
-	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|[A-Z_]+|\(.+\))"?$`)
+	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|[A-Z_]+|[A-Z][A-Z0-9]*_[A-Z0-9_]+|\(.+\))"?$`)
 	envHome        = regexp.MustCompile(`^"?\$\{?HOME\}?"?$`) // input.Path expands it
 	envSecondName  = regexp.MustCompile(`(^|[ \t])(MBX|AWS)_[A-Z0-9_]+=`)
 	envSpecial     = regexp.MustCompile("[\"\\\\`$]")

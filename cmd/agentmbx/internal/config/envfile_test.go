@@ -70,7 +70,7 @@ func TestEnvFileAsPeopleWriteIt(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"A='x": "f:2: a quote is not closed", "A: x": "f:2: expected NAME=value", "A=${B}": "f:2: variables and commands", `A="$(cat key)"`: "f:2: variables and commands",
-		"A=$SECRET": "f:2: variables and commands", "export A=x MBX_RELAY_PORT=1": "f:2: there is a second setting",
+		"A=$S3_SECRET": "f:2: variables and commands", "export A=x MBX_RELAY_PORT=1": "f:2: there is a second setting",
 	} {
 		if _, errs := parseEnvFile("f", []byte("B=1\n"+line), asWritten); len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), want) {
 			t.Errorf("%q: got %v; want %q", line, errs, want)

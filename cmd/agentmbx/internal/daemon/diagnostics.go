@@ -6,16 +6,18 @@ import (
 	"errors"
 	"os"
 	"runtime/pprof"
+	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
 // diagnostics implements admin.Options.Diagnostics.
 func (lr *liveRelay) diagnostics() (admin.Diagnostics, error) {
 	lr.reloading.Lock() // a reload changes the reader
-	settings, settingsErr := json.Marshal(lr.reader.Describe(lr.currentSettings()))
+	settings, settingsErr := json.Marshal(lr.describeSettings())
 	lr.reloading.Unlock()
 	build := buildinfo.Read()
 	build.Revision = cmp.Or(build.Revision, os.Getenv("RAILWAY_GIT_COMMIT_SHA")) // the image is built without git
@@ -25,4 +27,22 @@ func (lr *liveRelay) diagnostics() (admin.Diagnostics, error) {
 	stacksErr := pprof.Lookup("goroutine").WriteTo(&stacks, 1)
 	return admin.Diagnostics{Version: version, Settings: settings, Log: lr.output.writer.Recent(), Stacks: stacks.String()},
 		errors.Join(settingsErr, versionErr, stacksErr)
+}
+
+// describeSettings returns the settings in use with their sources. The reader knows only its last
+// read, so the list is kept from before the first reload. The caller must hold lr.reloading.
+func (lr *liveRelay) describeSettings() []config.Effective {
+	if lr.described == nil {
+		lr.described = lr.reader.Describe(lr.currentSettings())
+	}
+	return lr.described
+}
+
+// describeReload updates that list after a reload. A changed setting that needs a restart keeps its source.
+func (lr *liveRelay) describeReload(needRestart []string) {
+	for i, s := range lr.reader.Describe(lr.currentSettings()) {
+		if !slices.Contains(needRestart, s.Key) {
+			lr.described[i] = s
+		}
+	}
 }

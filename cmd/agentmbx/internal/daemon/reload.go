@@ -15,6 +15,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	if dryRun { // a reader remembers the files that it has found
 		reader = new(*reader)
 	}
+	lr.describeSettings() // before the read replaces the sources
 	next, err := readSettings(reader)
 	if err != nil {
 		return nil, nil, err
@@ -46,6 +47,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	lr.adminServer.setTokens(s.Admin)
 	lr.hooks.applySettings(next)
 	lr.current.Store(&s)
+	lr.describeReload(needRestart)
 	return applied, needRestart, nil
 }
 

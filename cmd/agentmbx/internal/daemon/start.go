@@ -85,6 +85,7 @@ type liveRelay struct {
 	listening net.Addr // the mail port; set by run
 
 	reloading sync.Mutex                      // held during a reload, which uses reader
+	described []config.Effective              // see describeSettings
 	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
 
 	alertChannels atomic.Pointer[[]string] // the names of the current channels

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -48,4 +50,20 @@ func TestConfigShowOfARemoteRelay(t *testing.T) {
 		t.Errorf("got %+v; want the heartbeat URL as a masked secret", list)
 	}
 	show(full, "--port", "1").want(t, cmdutil.CodeUsage, "--port applies only to a local store")
+}
+
+// A setting that needs a restart is shown with the source of the value that is still in use.
+func TestConfigShowAfterAReload(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "agentmbx.yaml")
+	testkit.NoError(t, os.WriteFile(file, []byte("public_url: https://relay.example\n"), 0o600))
+	token, hash := newToken(t)
+	p := serve(t, dir, "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash, "MBX_RELAY_CHECK_PUBLIC_URL=false")
+	remote := []string{"--url", adminAddressLine.FindStringSubmatch(p.stdout.String())[1], "--token-file", token}
+	testkit.NoError(t, os.WriteFile(file, []byte("limits: {enrolments: 4321}\n"), 0o600))
+	runProgram(t, nil, append([]string{"relay", "config", "reload"}, remote...)...).want(t, 0, "needs a restart: public_url")
+	got := runProgram(t, nil, append([]string{"relay", "config", "show", "--only-set"}, remote...)...)
+	got.want(t, 0, "https://relay.example")
+	got.want(t, 0, "4321")
 }

@@ -79,6 +79,7 @@ check whether the recipient received it at about the time of the last attempt.`,
   agentmbx relay admin alerts show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a delivery"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		d, err := svc.Delivery(ctx, args[0])
 		return cmdutil.Render(d, printDelivery), err
@@ -117,6 +118,7 @@ keeps the changes made before it.`,
   agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as resend --dry-run`,
 		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
 	}
+	cmdutil.Takes(cmd, cmdutil.ID)
 	f := cmdutil.BindAction(cmd, false)
 	cmdutil.Choice(Resolutions...).FlagVar(cmd, &as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
 	cmdutil.Check(cmd, func([]string) error {

@@ -86,7 +86,7 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 	switch {
 	case cmd.Flag("url") == nil:
 		return "this command works only on a relay's own machine"
-	case name == "config show": // it has always shown this shell's settings
+	case name == "config show": // scripts rely on it to show this shell's settings
 		return "for a remote relay's settings, give --url or --context"
 	case name == "backup" && len(args) > 0:
 		return "a remote relay cannot write to FILE"

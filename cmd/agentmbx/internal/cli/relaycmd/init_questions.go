@@ -55,9 +55,10 @@ func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 }
 
 // ask repeats a question until check accepts the answer. It returns "" without asking if
-// there is no terminal, or if --public-url was given and the answer is not a secret.
+// there is no terminal, or if --public-url was given, the answer is not a secret and no earlier
+// run has left answers.
 func (q *questions) ask(ctx context.Context, question string, secret bool, check func(string) (string, error)) (string, error) {
-	mayAsk := secret || !q.cmd.Flags().Changed("public-url")
+	mayAsk := secret || len(q.earlier) > 0 || !q.cmd.Flags().Changed("public-url")
 	for mayAsk && cmdutil.Interactive(q.e.In) {
 		answer, err := q.prompt(ctx, question, secret)
 		if err != nil {
