@@ -79,8 +79,8 @@ type Monitor struct {
 	repairs   atomic.Int64              // how often Recheck has found the store repaired
 	checkedAt atomic.Pointer[time.Time] // by the system clock; nil until Run begins
 
-	// Only Check uses these.
-	survey             Survey // the last that succeeded
+	checking           sync.Mutex // held by Check, which alone uses the fields below
+	survey             Survey     // the last that succeeded
 	alerter            alerter
 	unsaved            []Change
 	probedAt, pingedAt time.Time
@@ -89,7 +89,9 @@ type Monitor struct {
 // Run checks the relay until ctx ends. The start of the relay has just shown that its parts
 // work, so the probes first run after CheckEvery.
 func (m *Monitor) Run(ctx context.Context) {
+	m.checking.Lock()
 	m.probedAt = m.now()
+	m.checking.Unlock()
 	m.checkedAt.Store(new(time.Now()))
 	for {
 		next := time.After(m.Check(ctx))
@@ -111,8 +113,10 @@ func (m *Monitor) Stalled() Condition {
 	return ChecksStalled.If(at != nil && time.Since(*at) > MaxAge)
 }
 
-// Check does one round of Run, and returns the time until the next. Calls must not overlap.
+// Check does one round of Run, and returns the time until the next.
 func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
+	m.checking.Lock()
+	defer m.checking.Unlock()
 	if m.failing.Load() > 0 || m.isDue(m.probedAt) || m.hasNewProblem() {
 		m.probedAt = m.now()
 		m.runProbes(ctx)
