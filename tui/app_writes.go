@@ -85,7 +85,8 @@ func (m app) reportOutcome(id int, done kit.DoneMsg) (app, tea.Cmd) {
 		m.runs = append(slices.Clip(m.runs), trackedRun{*done.Run, done.OnEnd})
 		return m.updateRun(id, runMsg{id: done.Run.ID, run: *done.Run})
 	}
-	if done.Err == nil && (len(done.Lines) > 0 || done.Value != "") {
+	fillsWindow := len(done.Lines) > 0 || done.Value != ""
+	if done.Err == nil && fillsWindow {
 		m.results, m.top = append(slices.Clip(m.results), done.Result), 0
 	}
 	m = m.setStatus(done.Text, done.Err)

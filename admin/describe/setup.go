@@ -44,7 +44,7 @@ func (list *Facts) addListeners(s *admin.Setup) {
 	list.add("exposed", port+"; "+api)
 }
 
-// addMonitoring describes who hears of a problem.
+// addMonitoring describes the alert channels and the heartbeat.
 func (list *Facts) addMonitoring(st admin.Status) {
 	var counts []string
 	for _, state := range store.DeliveryStates {

@@ -87,9 +87,6 @@ func (m List[T]) WithFilter(text string) Screen {
 	return m
 }
 
-// Rows returns the rows that are loaded.
-func (m List[T]) Rows() []T { return m.list.rows }
-
 func (m List[T]) Title() string  { return m.spec.Title }
 func (m List[T]) IsTyping() bool { return m.list.filter.open }
 

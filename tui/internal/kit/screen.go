@@ -91,10 +91,10 @@ type Effect struct {
 	Err    error  // for the status line
 }
 
-// RefreshMsg tells a screen that the operator has asked for the next load, so it must not skip it.
+// RefreshMsg precedes a load that the operator requested, which the screen must not skip.
 type RefreshMsg struct{}
 
-// ConfirmedMsg tells a screen that the operator has confirmed its dialog.
+// ConfirmedMsg notifies a screen that the operator has confirmed its dialog.
 type ConfirmedMsg struct{}
 
 // DoneMsg holds the outcome of a dialog. The app displays it, passes it to the screen that

@@ -89,7 +89,10 @@ func alertActions() []kit.Action[admin.Delivery] {
 	isOpen := func(d admin.Delivery) bool {
 		return d.State == store.DeliveryReview || d.State == store.DeliveryFailed || d.State == store.DeliveryPending
 	}
-	mayHaveArrived := func(d admin.Delivery) bool { return isOpen(d) && (d.State != store.DeliveryPending || d.Parts > 0) }
+	mayHaveArrived := func(d admin.Delivery) bool {
+		neverSent := d.State == store.DeliveryPending && d.Parts == 0
+		return isOpen(d) && !neverSent
+	}
 	return []kit.Action[admin.Delivery]{
 		{Key: widget.Bind("mark delivered", "a"), Many: true, Applies: mayHaveArrived, WhyNot: whyNotResolve, Dialog: confirmAlertsDialog},
 		{Key: keyResend, Many: true, Applies: isOpen, WhyNot: whyNotResolve, Dialog: resendAlertsDialog},

@@ -83,11 +83,11 @@ func fetchLog(svc admin.API, f admin.LogFilter) kit.Fetch[admin.LogEntry] {
 // entry fetches the whole entry.
 func (r logRow) entry(ctx context.Context, e kit.Env) (admin.LogEntry, error) {
 	found, err := e.Service.Log(ctx, admin.LogFilter{Before: r.id + 1, Limit: 1})
-	if err == nil && (len(found) == 0 || newLogRow(found[0]).key() != r.key()) {
-		err = fmt.Errorf("%w: the entry is no longer in the log", admin.ErrNotFound)
-	}
 	if err != nil {
 		return admin.LogEntry{}, err
+	}
+	if len(found) == 0 || newLogRow(found[0]).key() != r.key() {
+		return admin.LogEntry{}, fmt.Errorf("%w: the entry is no longer in the log", admin.ErrNotFound)
 	}
 	return found[0], nil
 }

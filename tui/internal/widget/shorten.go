@@ -33,7 +33,7 @@ func Shorten(name string, others []string, w int) string {
 			}
 		}
 		slices.Sort(forks)
-		if forks = slices.Compact(forks); len(forks) == known { // otherwise the next excerpt has less room for its ends
+		if forks = slices.Compact(forks); len(forks) == known { // otherwise the next excerpt keeps less of each end, so check again
 			return short
 		}
 	}

@@ -100,7 +100,12 @@ func wantsJSON(cmd *cobra.Command, args []string, err error) bool {
 	parsedInPart := errors.As(err, new(flagError))
 	for _, name := range []string{"json", "json-lines"} {
 		f := cmd.Flags().Lookup(name)
-		if f != nil && (f.Value.String() == "true" || parsedInPart && (slices.Contains(args, "--"+name) || slices.Contains(args, "--"+name+"=true"))) {
+		if f == nil {
+			continue
+		}
+		inArgs := slices.Contains(args, "--"+name) || slices.Contains(args, "--"+name+"=true")
+		notReached := parsedInPart && inArgs
+		if f.Value.String() == "true" || notReached {
 			return true
 		}
 	}

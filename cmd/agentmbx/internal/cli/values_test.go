@@ -59,7 +59,7 @@ func TestCommandLineForms(t *testing.T) {
 	}
 }
 
-// What the help calls a file or folder completes as one, and only free text is kept as typed.
+// A value named FILE or FOLDER in the help completes to paths, and only free text is kept as typed.
 func TestTypesMatchTheHelp(t *testing.T) {
 	freeText := strings.Fields("aggregate body did note reason session subject text")
 	parsedLater := strings.Fields("backup-dir bind config event init lan-port memory op port public-url since store-dir tls-cert tls-key trust-proxy type until")

@@ -75,8 +75,8 @@ func RelayName(cmd *cobra.Command) string {
 
 // PrintRelay prints [RelayName] on stderr, once.
 func PrintRelay(cmd *cobra.Command) {
-	if RelayName(cmd) != "" && cmd.Annotations[relayPrinted] == "" {
-		cmd.Annotations[relayPrinted] = "yes"
+	if RelayName(cmd) != "" && !HasAnnotation(cmd, relayPrinted) {
+		Annotate(cmd, relayPrinted)
 		cmd.PrintErrln("relay:", RelayName(cmd))
 	}
 }

@@ -36,7 +36,7 @@ func readAnswers(storeDir string) (a answers, err error) {
 	return a, err
 }
 
-// keep saves the answers in a private file, and adds to failure what happened to them.
+// keep saves the answers in a private file. It returns failure, with the file's path or the error from saving it.
 func (a answers) keep(storeDir string, failure error) error {
 	file, _ := json.Marshal(a) // strings always encode
 	err := sqlite.MakeFolder(storeDir)
