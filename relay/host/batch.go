@@ -6,6 +6,7 @@ import "github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 type batch struct {
 	rows     []outboxRow
 	receipts []pendingReceipt
+	full     bool // a limit was reached, so more rows may be due
 }
 
 // rowKey identifies a row of either queue. A message has no recipient or seq.
@@ -20,7 +21,20 @@ func (r pendingReceipt) key() rowKey { return rowKey{r.hostID, r.msg, r.recipien
 func (b batch) isEmpty() bool { return len(b.rows)+len(b.receipts) == 0 }
 
 func (b batch) plus(n batch) batch {
-	return batch{append(b.rows, n.rows...), append(b.receipts, n.receipts...)}
+	return batch{append(b.rows, n.rows...), append(b.receipts, n.receipts...), b.full || n.full}
+}
+
+// space returns how many more rows of each queue fit in one job.
+func (b batch) space() int { return hostdb.MaxDue - max(len(b.rows), len(b.receipts)) }
+
+// leavesRows reports whether rows may still be due after the batch's job.
+func (b batch) leavesRows() bool {
+	for _, a := range b.all {
+		if a.untried {
+			return true
+		}
+	}
+	return b.full
 }
 
 // all iterates over the messages and then the receipts.

@@ -180,7 +180,10 @@ func BenchmarkHostRow(b *testing.B) {
 				w.clock.Advance(time.Millisecond)
 				alpha.send(beta, "one more")
 				err := alpha.db.Write(context.Background(), func(t *tx) error {
-					rows, _, err := dueMail(t)
+					d := newDispatcher(alpha.Host)
+					d.lastURL = alpha.relayURL()
+					due, err := d.relayBatch(t)
+					rows := due.rows
 					if err == nil && len(rows) != 1 {
 						return fmt.Errorf("got %d rows due; want 1", len(rows))
 					}

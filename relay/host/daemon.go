@@ -63,73 +63,15 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		o.Ready(addr)
 	}
 	g.Go(func() error { return h.db.File.Guard.Wait(ctx) })
-	g.Go(func() error { return h.dispatch(ctx) })
+	g.Go(func() error { return newDispatcher(h).run(ctx) })
 	g.Go(func() error { return h.relay.pollLoop(ctx) })
 	g.Go(func() error { return h.lan.probeLoop(ctx) })
 	return g.Wait()
 }
 
-// Once sends everything that is due, receives until the relay's queue is empty, and
-// returns. It suits scripts and hosts that are not always running.
-func (h *Host) Once(ctx context.Context) (total Report, err error) {
-	lock, err := hostdir.LockDaemon(h.opts.Home)
-	if err != nil {
-		return Report{}, err
-	}
-	defer lock.Unlock()
-	h.relay.waitForToken.Store(true)
-	idle := 0
-	for range 1000 {
-		url := h.relayURL()
-		r, err := h.Tick(ctx)
-		if err != nil {
-			return total, err
-		}
-		total = total.plus(r)
-		if r.leavesWork() || h.relayURL() != url {
-			continue
-		}
-		// The tick may have queued mail or receipts again, and the next run may be hours away.
-		due, err := h.anyDue(ctx)
-		idle++
-		if err != nil || !due || idle > 2 {
-			return total, err
-		}
-	}
-	return total, nil
-}
-
-// plus returns the sum of two reports. The relay's state and More are taken from n.
-func (r Report) plus(n Report) Report {
-	relay := n.Relay
-	relay.add(r.Relay)
-	return Report{
-		Relay:       relay,
-		LAN:         r.LAN.plus(n.LAN),
-		Receipts:    r.Receipts.plus(n.Receipts),
-		Unconfirmed: r.Unconfirmed + n.Unconfirmed, GivenUp: r.GivenUp + n.GivenUp, Retried: r.Retried + n.Retried,
-		More: n.More,
-	}
-}
-
 // SwitchLANOff stops this host from making LAN requests, so that its mail uses the relay.
 // Daemon calls it if DaemonOptions.Listen is empty.
 func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
-
-// madeProgress reports whether a tick sent or received anything. It prevents a busy loop
-// when a relay keeps claiming to have more items.
-func (r Report) madeProgress() bool {
-	return r.Relay.Received+r.Relay.Receipts+r.Relay.Notices+r.Relay.Accepted+r.Relay.ReceiptsSent+
-		r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
-}
-
-// leavesWork reports whether the next tick should start at once.
-func (r Report) leavesWork() bool {
-	if r.Relay.Received > 0 { // received mail has queued receipts
-		return true
-	}
-	return r.More && r.madeProgress()
-}
 
 // lanNetwork returns "tcp4" for an IPv4 address, because with "tcp", 0.0.0.0 would listen
 // on IPv6 too.

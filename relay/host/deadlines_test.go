@@ -35,7 +35,7 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	runRounds(beta)
 	w.clock.Advance(10 * 24 * time.Hour)
 	runWithoutRelay(alpha)
-	testkit.Must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
+	alpha.tickAsDaemon() // the long poll has not run yet
 	runRounds(alpha)
 	wantConfirmedOnce(alpha, beta, msg)
 	testkit.EqualSlices(t, "alerts", alpha.alerts("builder"), nil)

@@ -85,7 +85,8 @@ type Host struct {
 	relay *relayTransport
 	lan   *lanTransport
 
-	tickMu sync.RWMutex // Tick and RotateKey lock it, and the daemon's jobs share it
+	tickMu   sync.RWMutex  // Tick and RotateKey lock it, and the daemon's jobs share it
+	shuffles atomic.Uint64 // seeds the order of the peers, so that a simulation can be replayed
 
 	itemsPerTx int                         // items received in one transaction; tests lower it
 	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one

@@ -32,12 +32,6 @@ const (
 	probeTimeout   = 15 * time.Second
 )
 
-// sendMail sends outbox rows to their peers over the LAN. It skips rows that left the
-// outbox because the relay accepted them earlier in this tick.
-func (lt *lanTransport) sendMail(ctx context.Context, rows []outboxRow) (LANReport, error) {
-	return sendGrouped(ctx, rows, func(r outboxRow) string { return r.hostID }, lt.sendMailTo)
-}
-
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
 	var messages []outboxRow

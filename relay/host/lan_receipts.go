@@ -30,16 +30,6 @@ type pendingReceipt struct {
 	attempt
 }
 
-// dueReceipts returns the receipts to send in this tick, and whether more are due.
-func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
-	more, err = hostdb.ReceiptQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
-		o, err := scanReceipt(hostID, scan)
-		all = append(all, o)
-		return err
-	})
-	return all, more, err
-}
-
 func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error) {
 	o := pendingReceipt{hostID: hostID}
 	err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour)
@@ -60,10 +50,6 @@ func (r pendingReceipt) postponeAfter(t *tx, cause error) error {
 	}
 	return t.Exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
 		t.Now+wait.Milliseconds(), display.Line(reason), string(f), r.msg, r.recipient, r.seq)
-}
-
-func (lt *lanTransport) sendReceipts(ctx context.Context, all []pendingReceipt) (ReceiptReport, error) {
-	return sendGrouped(ctx, all, func(o pendingReceipt) string { return o.hostID }, lt.sendReceiptsTo)
 }
 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")

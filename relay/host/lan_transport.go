@@ -52,28 +52,16 @@ func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
 	return hostdb.Load(ctx, lt.db, hostdb.Fact, "lan_addr")
 }
 
-// sendGrouped groups items by their host, calls send for each host, and adds up the reports.
-func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T, hostOf func(T) string,
-	send func(ctx context.Context, hostID string, items []T) (R, error),
-) (total R, err error) {
-	groups := map[string][]T{}
-	var hostIDs []string
-	for _, item := range items {
-		hostID := hostOf(item)
-		if groups[hostID] == nil {
-			hostIDs = append(hostIDs, hostID)
-		}
-		groups[hostID] = append(groups[hostID], item)
+// sendTo is a peer's job. It announces this host's rotations if announce is set, and then
+// sends the mail and the receipts in b.
+func (lt *lanTransport) sendTo(ctx context.Context, hostID string, b batch, announce bool) (report Report, err error) {
+	if announce {
+		err = lt.announceTo(ctx, hostID)
 	}
-	var mu sync.Mutex
-	err = forEachPeer(hostIDs, func(hostID string) error {
-		report, err := send(ctx, hostID, groups[hostID])
-		mu.Lock()
-		defer mu.Unlock()
-		total = total.plus(report)
-		return err
-	})
-	return total, err
+	var errMail, errReceipts error
+	report.LAN, errMail = lt.sendMailTo(ctx, hostID, b.rows)
+	report.Receipts, errReceipts = lt.sendReceiptsTo(ctx, hostID, b.receipts)
+	return report, errors.Join(err, errMail, errReceipts)
 }
 
 // forEachPeer calls fn for every host, up to maxLANCalls at a time, so that one

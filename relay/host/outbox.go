@@ -21,16 +21,6 @@ type outboxRow struct {
 	attempt
 }
 
-// dueMail returns the outbox rows to send in this tick, and whether more are due.
-func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
-	more, err = hostdb.MailQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
-		r, err := scanMail(hostID, scan)
-		rows = append(rows, r)
-		return err
-	})
-	return rows, more, err
-}
-
 func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 	r := outboxRow{hostID: hostID}
 	err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)

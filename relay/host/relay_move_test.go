@@ -316,7 +316,7 @@ func TestInviteAndSignInFollowAMove(t *testing.T) {
 	signIn := account.Record{V: 1, Base: "http://" + deadAddr, HostID: "h", ClientID: "c", TokenEndpoint: "http://" + deadAddr + "/token"}
 	signIn.Resources.Relay = w.relay.url
 	testkit.NoError(t, homefile.Write(filepath.Join(beta.opts.Home, account.File), testkit.Must(json.Marshal(signIn))))
-	testkit.NoError(t, beta.prepareTick(t.Context()))
+	testkit.NoError(t, beta.reloadSettings(t.Context()))
 	testkit.Equal(t, "the sign-in's relay", testkit.Must(beta.AccountRelay()), url)
 }
 

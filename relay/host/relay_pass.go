@@ -36,6 +36,9 @@ func (r *RelayReport) add(d RelayReport) {
 	r.Quarantined += d.Quarantined
 }
 
+// receivedAny reports whether the relay delivered anything new.
+func (r RelayReport) receivedAny() bool { return r.Received+r.Receipts+r.Notices > 0 }
+
 // runPass opens a session, pushes the mail and receipts that should use the relay and, if
 // pull is set, receives from it. Relay failures go into the report. An error means a local
 // failure.
@@ -57,13 +60,14 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 			return report, false, err
 		}
 	}
-	var failure *relayError
+	failure, failed := errors.AsType[*relayError](err)
+	rt.unreachable.Store(failed && failure.state == hostdb.RelayDown && !failure.pushOnly)
 	switch {
 	case err == nil && s.v1:
 		report.State = hostdb.RelayV1
 	case err == nil:
 		report.State = hostdb.RelayOK
-	case errors.As(err, &failure):
+	case failed:
 		rt.setSession(nil)
 		report.State, report.Detail = failure.state, failure.detail
 		if kind == hostdb.FaultSession || s.v1 {

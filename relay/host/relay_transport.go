@@ -23,6 +23,7 @@ type relayTransport struct {
 
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
+	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
 	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
 
 	offered atomic.Pointer[string] // what syncOffers last published

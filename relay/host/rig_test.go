@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -308,18 +309,20 @@ func (h *testHost) tick() Report {
 // relayPassOnly runs only the relay part of a tick.
 func (h *testHost) relayPassOnly() RelayReport {
 	h.w.t.Helper()
-	var rows []outboxRow
-	var receipts []pendingReceipt
-	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) (err error) {
-		if rows, _, err = dueMail(t); err != nil {
-			return err
-		}
-		receipts, _, err = dueReceipts(t)
-		return err
-	}))
-	r, _, err := h.relay.runPass(context.Background(), rows, receipts, true)
-	testkit.NoError(h.w.t, err)
-	return r
+	d := newDispatcher(h.Host)
+	d.lastURL = h.relayURL()
+	testkit.NoError(h.w.t, d.startPass(context.Background()))
+	d.waitForJobs()
+	testkit.NoError(h.w.t, errors.Join(d.errs...))
+	return d.report.Relay
+}
+
+// tickAsDaemon runs a round that leaves receiving to the long poll, if a session is open.
+func (h *testHost) tickAsDaemon() Report {
+	h.w.t.Helper()
+	d := newDispatcher(h.Host)
+	d.longPoll = true
+	return testkit.Must(d.runRound(context.Background()))
 }
 
 func (h *testHost) outbox() int { return int(queryValue[int64](h, "SELECT count(*) FROM outbox")) }

@@ -299,14 +299,6 @@ func (lt *lanTransport) dueRotations(t *tx) ([]string, error) {
 	return hostdb.Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
 }
 
-func (lt *lanTransport) announceRotations(ctx context.Context) error {
-	hostIDs, err := hostdb.ReadValue(ctx, lt.db, lt.dueRotations)
-	if err != nil {
-		return err
-	}
-	return forEachPeer(hostIDs, func(hostID string) error { return lt.announceTo(ctx, hostID) })
-}
-
 func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	var p *hostdb.Peer
 	var keys, records [][]byte

@@ -2,10 +2,9 @@ package host
 
 import (
 	"context"
-	"errors"
-	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
 // Report is the result of one tick.
@@ -20,83 +19,44 @@ type Report struct {
 }
 
 // Tick runs one round of a daemon's work, and waits for all of it. It sends the mail and
-// receipts that are due at its start, using the relay and then the LAN, and then enforces
+// receipts that are due, using the relay and then the LAN, and then enforces
 // deadlines. Failures of peers or the relay go into the report. An error means a local
 // failure.
 func (h *Host) Tick(ctx context.Context) (report Report, err error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
-	started := h.now().UnixMilli()
-	if err := h.prepareTick(ctx); err != nil {
-		return report, err
-	}
-	var rows []outboxRow
-	var receipts []pendingReceipt
-	var moreRows, moreReceipts, moreItems bool
-	err = h.db.Read(ctx, func(t *tx) (err error) {
-		if rows, moreRows, err = dueMail(t); err != nil {
-			return err
-		}
-		receipts, moreReceipts, err = dueReceipts(t)
-		return err
-	})
+	return newDispatcher(h).runRound(ctx)
+}
+
+// Once sends everything that is due, receives until the relay's queue is empty, and
+// returns. It suits scripts and hosts that are not always running.
+func (h *Host) Once(ctx context.Context) (total Report, err error) {
+	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {
-		return report, err
+		return Report{}, err
 	}
-	// Run every step, even if an earlier one fails.
-	var errs []error
-	try := func(err error) { errs = append(errs, err) }
-	report.Relay, moreItems, err = h.relay.runPass(ctx, rows, receipts, true)
-	try(err)
-	picked := len(rows) + len(receipts)
-	rows = slices.DeleteFunc(rows, func(r outboxRow) bool { return r.untried })
-	receipts = slices.DeleteFunc(receipts, func(o pendingReceipt) bool { return o.untried })
-	moreRows = moreRows || len(rows)+len(receipts) < picked
-	try(h.lan.announceRotations(ctx))
-	report.LAN, err = h.lan.sendMail(ctx, rows)
-	try(err)
-	report.Receipts, err = h.lan.sendReceipts(ctx, receipts)
-	try(err)
-	try(h.finishTick(ctx, started, &report))
-	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
-	moreToSend := moreRows || moreReceipts
-	keepSending := moreToSend && progress
-	report.More = moreItems || keepSending
-	return report, errors.Join(errs...)
-}
-
-// tickRelay is a tick without the LAN, for the rows in b. If polled is set, the long poll
-// does the receiving, so the tick does not pull, and skips the relay if the session is fresh
-// and there is nothing to send.
-func (h *Host) tickRelay(ctx context.Context, b batch, polled bool) (report Report, err error) {
-	started := h.now().UnixMilli()
-	if !polled || !b.isEmpty() || !h.relay.isFresh(h.relay.currentSession()) {
-		report.Relay, report.More, err = h.relay.runPass(ctx, b.rows, b.receipts, !polled)
+	defer lock.Unlock()
+	h.relay.waitForToken.Store(true)
+	idle := 0
+	for range 1000 {
+		url := h.relayURL()
+		r, err := h.Tick(ctx)
+		if err != nil {
+			return total, err
+		}
+		total = total.plus(r)
+		total.More = r.More
+		if r.leavesWork() || h.relayURL() != url {
+			continue
+		}
+		// The tick may have queued mail or receipts again, and the next run may be hours away.
+		due, err := h.anyDue(ctx)
+		idle++
+		if err != nil || !due || idle > 2 {
+			return total, err
+		}
 	}
-	for _, a := range b.all {
-		report.More = report.More || a.untried
-	}
-	err = errors.Join(err, h.finishTick(ctx, started, &report))
-	return report, err
-}
-
-// prepareTick picks up new keys or a new relay. No pass may be running.
-func (h *Host) prepareTick(ctx context.Context) error {
-	if err := h.reloadFiles(ctx); err != nil {
-		return err
-	}
-	if err := h.relay.finishMove(ctx); err != nil {
-		return err
-	}
-	return errors.Join(h.relay.handleRelayChange(ctx), h.db.ExtendOverdue(ctx))
-}
-
-func (h *Host) finishTick(ctx context.Context, started int64, report *Report) (err error) {
-	report.Retried, err = h.retryQuarantine(ctx)
-	if h.relay.currentSession() == nil { // no more notices are coming for now
-		err = errors.Join(err, h.reportDiscards(ctx))
-	}
-	return errors.Join(err, h.enforceDeadlines(ctx, started, report))
+	return total, nil
 }
 
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
@@ -111,4 +71,36 @@ func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
 		return nil
 	})
 	return due, err
+}
+
+// plus returns the sum of two reports. The relay's state is taken from n, if it has one.
+func (r Report) plus(n Report) Report {
+	r.Relay.add(n.Relay)
+	if n.Relay.State != "" {
+		r.Relay.State, r.Relay.Detail = n.Relay.State, n.Relay.Detail
+	}
+	return Report{
+		Relay:       r.Relay,
+		LAN:         r.LAN.plus(n.LAN),
+		Receipts:    r.Receipts.plus(n.Receipts),
+		Unconfirmed: r.Unconfirmed + n.Unconfirmed, GivenUp: r.GivenUp + n.GivenUp, Retried: r.Retried + n.Retried,
+		More: r.More || n.More,
+	}
+}
+
+// sentAny reports whether a row has left its queue.
+func (r Report) sentAny() bool {
+	return r.Relay.Accepted+r.Relay.ReceiptsSent+r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
+}
+
+// madeProgress reports whether anything was sent or received. It prevents a busy loop
+// when a relay keeps claiming to have more items.
+func (r Report) madeProgress() bool { return r.sentAny() || r.Relay.receivedAny() }
+
+// leavesWork reports whether the next tick should start at once.
+func (r Report) leavesWork() bool {
+	if r.Relay.Received > 0 { // received mail has queued receipts
+		return true
+	}
+	return r.More && r.madeProgress()
 }

@@ -49,34 +49,6 @@ func newQueue(table, columns, expiring string) Queue {
 	}
 }
 
-// EachDue calls take for up to MaxDue due rows, and reports whether there are more. The
-// rows are shared evenly among hosts, so that one host's backlog does not delay the others.
-func (q Queue) EachDue(t *Tx, take func(hostID string, scan func(...any) error) error) (more bool, err error) {
-	hostIDs, err := q.DueHosts(t)
-	if err != nil || len(hostIDs) == 0 {
-		return false, err
-	}
-	share, total := max(1, MaxDue/len(hostIDs)), 0
-	for _, hostID := range hostIDs {
-		n := 0
-		for _, rows := range q.rows {
-			err := t.Each(rows, []any{hostID, t.Now, share + 1 - n}, func(scan func(...any) error) error {
-				n++
-				if n > share || total == MaxDue {
-					more = true
-					return nil
-				}
-				total++
-				return take(hostID, scan)
-			})
-			if err != nil {
-				return false, err
-			}
-		}
-	}
-	return more, nil
-}
-
 var errEnough = errors.New("no more rows are needed")
 
 // EachDueFor calls take for a host's first MaxDue due rows, for as long as more returns true.
