@@ -51,7 +51,9 @@ func (b batch) all(yield func(rowKey, attempt) bool) {
 	}
 }
 
-// prefersRelay reports whether a row goes to the relay before it tries the LAN.
+// prefersRelay reports whether a row goes to the relay before it tries the LAN. It does
+// if a relay accepted it before, if it is a receipt for relayed mail, if it is about to expire,
+// or if the LAN has failed or is off.
 func (a attempt) prefersRelay(p *hostdb.Peer, lanOff bool) bool {
 	return a.skipLAN || a.lastHour || a.attempts >= hostdb.RelayAfterAttempts || p.LANDown() || lanOff
 }

@@ -67,7 +67,6 @@ func queueMessages(b *testing.B, alpha, beta *testHost, n int) {
 	b.Helper()
 	err := alpha.db.Write(context.Background(), func(t *tx) error {
 		for i := range n {
-			t.Now++ // IDs start with the time, so equal times would sort randomly
 			d := Draft{From: "builder", To: []string{"reviewer@" + beta.Name()}, Subject: fmt.Sprint("report ", i), Body: benchBody}
 			if _, err := alpha.Host.queueMessage(t, d); err != nil {
 				return err
@@ -78,7 +77,6 @@ func queueMessages(b *testing.B, alpha, beta *testHost, n int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	alpha.w.clock.Advance(time.Duration(n) * time.Millisecond)
 }
 
 func generousLimits(l *relay.Limits) {
@@ -173,24 +171,23 @@ func BenchmarkHostRow(b *testing.B) {
 			alpha, beta := w.pairedHosts(false)
 			queueMessages(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.clock.Now().UnixMilli()+time.Hour.Milliseconds()/2)
+			alpha.SwitchLANOff()
 			testkit.NoError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
-				w.clock.Advance(time.Millisecond)
 				alpha.send(beta, "one more")
 				err := alpha.db.Write(context.Background(), func(t *tx) error {
 					d := newDispatcher(alpha.Host)
 					d.lastURL = alpha.relayURL()
 					due, err := d.relayBatch(t)
-					rows := due.rows
-					if err == nil && len(rows) != 1 {
-						return fmt.Errorf("got %d rows due; want 1", len(rows))
+					if err == nil && len(due.rows) != 2 {
+						return fmt.Errorf("got %d rows; want the first in line and the new one", len(due.rows))
 					}
 					if err != nil {
 						return err
 					}
-					return postponeMail(t, errLANOff, rows[0])
+					return postponeMail(t, errLANOff, due.rows...)
 				})
 				if err != nil {
 					b.Fatal(err)

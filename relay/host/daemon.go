@@ -42,6 +42,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	if err := h.db.Check(ctx); err != nil {
 		return err
 	}
+	h.addIndexes(ctx)
 	g, ctx := errgroup.WithContext(ctx)
 	addr := ""
 	if o.Listen == "" {
@@ -67,6 +68,13 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	g.Go(func() error { return h.relay.pollLoop(ctx) })
 	g.Go(func() error { return h.lan.probeLoop(ctx) })
 	return g.Wait()
+}
+
+// addIndexes completes a host.db that an older version created.
+func (h *Host) addIndexes(ctx context.Context) {
+	if err := h.db.AddOrderIndexes(ctx); err != nil && ctx.Err() == nil {
+		h.log.Warn("cannot add indexes to host.db: sending is slower until the next start", "err", err)
+	}
 }
 
 // SwitchLANOff stops this host from making LAN requests, so that its mail uses the relay.

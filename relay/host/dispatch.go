@@ -275,8 +275,15 @@ func (d *dispatcher) relayBatch(t *tx) (b batch, err error) {
 	}
 	share := max(1, hostdb.MaxDue/max(1, len(peers)))
 	for _, p := range peers {
-		due, err := d.unclaimed(t, p, min(share, b.space()), func(_ *attempt, forRelay bool) bool { return forRelay })
+		if b.space() <= 0 {
+			b.full = true
+			break
+		}
+		due, err := d.unclaimed(t, p, share, func(_ *attempt, forRelay bool) bool { return forRelay })
 		if err != nil {
+			return b, err
+		}
+		if due.rows, err = d.orderForRelay(t, due.rows, share); err != nil {
 			return b, err
 		}
 		b = b.plus(due)

@@ -145,7 +145,7 @@ func Init(ctx context.Context, o Options, name string) error {
 		return err
 	}
 	err = d.Write(ctx, func(t *tx) error { return ensureMailbox(t, "owner", true) })
-	if err := errors.Join(err, d.Close()); err != nil {
+	if err := errors.Join(err, d.AddOrderIndexes(ctx), d.Close()); err != nil {
 		return err
 	}
 	return hostdir.WriteConfig(o.Home, hostdir.Config{V: 1, Host: name})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ const (
 	probeTimeout   = 15 * time.Second
 )
 
+// sendMailTo sends a peer its due rows, and the mail that must arrive before them.
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
 	var messages []outboxRow
@@ -43,6 +45,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 			if still, err := hostdb.InOutbox(t, r.msg, hostID); err != nil {
 				return err
 			} else if still {
+				r.early = false // it failed at the relay, so it needs a new retry time
 				messages = append(messages, r)
 			}
 		}
@@ -53,27 +56,37 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	}
 	enc, cause := lt.ensureEncKey(ctx, p)
 	started := lt.now()
-	for cause == nil && len(messages) > 0 {
+	messages = inSendOrder(messages)
+	for after := ""; cause == nil && len(messages) > 0; {
 		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due, so that the peer's receipts are not held up
 		}
-		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc, &report)
+		next, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]outboxRow, error) { return orderForLAN(t, messages, after) })
 		if err != nil {
 			return report, err
 		}
-		if len(batch) > 0 {
-			var results []lan.Result
-			if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch); cause != nil {
-				messages = append(sealed, left...)
-				break
-			}
-			taken, err := lt.applyResults(ctx, p, sealed, results)
-			if err != nil {
-				return report, err
-			}
-			report = report.plus(taken)
+		if after == "" && p.LANFailed && next[0].early { // do not seal a backlog for a peer that may still be down
+			next = next[:1]
 		}
-		messages = left
+		batch, sealed, left, err := lt.sealBatch(ctx, next, enc, &report)
+		if err != nil {
+			return report, err
+		}
+		after = next[len(next)-len(left)-1].msg
+		messages = slices.DeleteFunc(messages, func(r outboxRow) bool { return r.msg <= after })
+		if len(batch) == 0 {
+			continue
+		}
+		var results []lan.Result
+		if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch); cause != nil {
+			messages = append(slices.DeleteFunc(sealed, func(r outboxRow) bool { return r.early }), messages...)
+			break
+		}
+		taken, err := lt.applyResults(ctx, p, sealed, results)
+		if err != nil {
+			return report, err
+		}
+		report = report.plus(taken)
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()
@@ -108,6 +121,9 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 			}
 		}
 		if cause := err; errors.Is(cause, errUnreadable) || errors.Is(cause, errSeal) {
+			if row.early {
+				continue // its own attempts report the cause
+			}
 			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, row) }); err == nil {
 				report.Failed++
 				continue
@@ -136,7 +152,7 @@ func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messag
 	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, l := range messages {
 			// A receipt may have overtaken this response.
-			waiting, err := hostdb.InOutbox(t, l.msg, l.hostID)
+			waiting, err := l.isWaiting(t)
 			if err != nil {
 				return err
 			}

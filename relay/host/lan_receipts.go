@@ -32,7 +32,7 @@ type pendingReceipt struct {
 
 func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error) {
 	o := pendingReceipt{hostID: hostID}
-	err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour)
+	err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour, &o.early)
 	return o, err
 }
 

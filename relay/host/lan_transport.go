@@ -117,6 +117,11 @@ func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error
 		return nil
 	}
 	return lt.db.Write(ctx, func(t *tx) error {
+		if p.LANFailures > 0 { // the peer is back
+			if err := hostdb.RetryNow(t, "fold = ?2", p.HostID); err != nil {
+				return err
+			}
+		}
 		return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, p.HostID)
 	})
 }

@@ -16,14 +16,15 @@ import (
 type outboxRow struct {
 	msg, hostID string
 	repush      bool  // a relay accepted it before; its deadline is in relay_sent
-	pushFailed  bool  // the last attempt ended with hostdb.FaultPush
+	failedAlone bool  // the last attempt ended with hostdb.FaultItem
+	behind      bool  // it must wait for mail that is not in its batch
 	size        int64 // size of the sealed message, or of the stored one until it is sealed
 	attempt
 }
 
 func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 	r := outboxRow{hostID: hostID}
-	err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)
+	err := scan(&r.msg, &r.repush, &r.failedAlone, &r.size, &r.attempts, &r.lastHour, &r.early)
 	r.skipLAN = r.repush
 	return r, err
 }
@@ -100,9 +101,18 @@ var errUnreadable = errors.New("cannot read the message from host.db")
 // confirmed or its peer was removed. Callers must skip it.
 var errNotQueued = errors.New("the message is no longer queued")
 
+// isWaiting reports whether the row's message should still be sent.
+func (r outboxRow) isWaiting(t *tx) (bool, error) {
+	queued, err := hostdb.InOutbox(t, r.msg, r.hostID)
+	if err != nil || queued || !r.early {
+		return queued, err
+	}
+	return hostdb.IsOnItsWay(t, r.msg, r.hostID)
+}
+
 // load is loadEnvelope for a row that is about to be sent. It may return errNotQueued.
 func (r outboxRow) load(t *tx) (wire.Envelope, error) {
-	if queued, err := hostdb.InOutbox(t, r.msg, r.hostID); err != nil || !queued {
+	if queued, err := r.isWaiting(t); err != nil || !queued {
 		return wire.Envelope{}, cmp.Or(err, errNotQueued)
 	}
 	return loadEnvelope(t, r.msg)
@@ -128,10 +138,11 @@ func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
 type attempt struct {
 	attempts   int    // attempts made before this tick
 	lastHour   bool   // the row is in the last hour before it expires
+	early      bool   // it is not due, but must go before mail that is
 	skipLAN    bool   // a relay accepted the message before, or carried the one that the receipt is for
 	relayError string // why the relay did not accept it
 	fault      hostdb.Fault
-	untried    bool // it can only use the relay, and the relay pass ran out of time
+	untried    bool // the relay pass did not get to it, so it is still due
 }
 
 func (a *attempt) setRelayError(f hostdb.Fault, reason string) { a.fault, a.relayError = f, reason }
@@ -171,5 +182,5 @@ func refusalFault(refusal string) hostdb.Fault {
 	case strings.HasPrefix(refusal, "item over size"):
 		return hostdb.FaultItemSize
 	}
-	return hostdb.FaultPush
+	return hostdb.FaultItem
 }

@@ -165,48 +165,64 @@ func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
 	return hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason))
 }
 
-// retryQuarantine retries items whose sender has become known: the claimed host is now
-// paired, and the item was pushed with its current or a former key. An item with a bad
-// signature is retried once after each of that host's key rotations.
-func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
-	var ids []int64
-	err = h.db.Read(ctx, func(t *tx) error {
-		if found, err := t.Exists("SELECT 1 FROM quarantine"); err != nil || !found {
-			return err
-		}
-		peers, err := hostdb.AllPeers(t)
+// releasable returns up to limit quarantined items whose sender has become known: the claimed
+// host is now paired, and the item was pushed with its current or a former key. An item with a
+// bad signature qualifies once after each of that host's key rotations. The oldest come first.
+func releasable(t *tx, limit int) (ids []int64, err error) {
+	if found, err := t.Exists("SELECT 1 FROM quarantine"); err != nil || !found {
+		return nil, err
+	}
+	peers, err := hostdb.AllPeers(t)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range peers {
+		keys, err := hostdb.KeysOf(t, p)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for _, p := range peers {
-			keys, err := hostdb.KeysOf(t, p)
+		for _, key := range keys {
+			found, err := hostdb.Column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
+				AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.HostID, resultNotPaired, resultBadSignature, limit)
 			if err != nil {
-				return err
+				return nil, err
 			}
-			for _, key := range keys {
-				found, err := hostdb.Column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
-					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.HostID, resultNotPaired, resultBadSignature, maxQuarantineRetries-len(ids))
-				ids = append(ids, found...)
-				if err != nil || len(ids) == maxQuarantineRetries {
-					return err
-				}
-			}
+			ids = append(ids, found...)
 		}
-		return nil
-	})
+	}
 	slices.Sort(ids)
+	return ids[:min(len(ids), limit)], nil
+}
+
+// releaseQuarantined retries up to limit releasable items, and counts those that it accepts.
+func (h *Host) releaseQuarantined(t *tx, limit int) (accepted int, err error) {
+	ids, err := releasable(t, limit)
+	if err != nil {
+		return 0, err
+	}
 	for _, id := range ids {
+		result, err := h.retryItem(t, id)
 		if err != nil {
-			return accepted, err
-		}
-		var result string
-		result, err = h.RetryQuarantined(ctx, id)
-		if errors.Is(err, ErrNotQuarantined) {
-			err = nil
+			return 0, err
 		}
 		if result == resultAccepted {
 			accepted++
 		}
 	}
-	return accepted, err
+	return accepted, nil
+}
+
+// retryQuarantine is releaseQuarantined in a transaction of its own.
+func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
+	err = h.db.WriteIf(ctx, func(t *tx) (bool, error) {
+		ids, err := releasable(t, 1)
+		return len(ids) > 0, err
+	}, func(t *tx) (err error) {
+		accepted, err = h.releaseQuarantined(t, maxQuarantineRetries)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return accepted, nil
 }

@@ -31,6 +31,7 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	newEpoch := ""
 	err = ps.db.Write(ctx, func(t *tx) error {
 		reached := map[string]bool{}
+		retried := map[string]string{} // each peer's last message that was accepted after a failure
 		for i, p := range batch {
 			epoch, err := ps.applyResult(t, p, resultAt(results, i), own, &done)
 			if err != nil {
@@ -41,6 +42,14 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 			}
 			if epoch != "" {
 				reached[p.peer.HostID] = true
+			}
+			if epoch != "" && p.mail != nil && p.attempts > 0 {
+				retried[p.peer.HostID] = p.mail.msg
+			}
+		}
+		for hostID, msg := range retried {
+			if err := hostdb.RetryNextInLine(t, hostID, msg); err != nil {
+				return err
 			}
 		}
 		return hostdb.RetryRefusedByPeer(t, reached)
@@ -103,11 +112,11 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, it outgoin
 // recordBadAccept records that the relay's result for an item was missing or invalid. The
 // item stays queued.
 func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
-	it.setRelayError(hostdb.FaultPush, reason)
+	it.setRelayError(hostdb.FaultItem, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", it.item.ID+" for "+it.peer.Name+": "+reason); err != nil || it.mail == nil {
 		return err
 	}
-	return recordRelayError(t, it.mail, hostdb.FaultPush, reason)
+	return recordRelayError(t, it.mail, hostdb.FaultItem, reason)
 }
 
 // recordRefusal records a rejection. The item stays queued for both transports.
@@ -125,6 +134,16 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 	if refusal == "conflict" {
 		return recordConflict(t, ps.session, it)
 	}
+	if it.fault == hostdb.FaultQuota && it.jsonSize() > smallRequest {
+		willDrain, err := hostdb.FirstIsAtRelay(t, it.peer.HostID)
+		if err != nil {
+			return err
+		}
+		if !willDrain {
+			it.fault = hostdb.FaultQuotaSize
+		}
+	}
+	ps.blocked.record(it.mail)
 	return recordRelayError(t, it.mail, it.fault, it.relayError)
 }
 

@@ -48,6 +48,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		rt.setSession(nil)
 		return report, false, nil
 	}
+	defer settleBehind(rows)
 	s, err := rt.openSession(ctx, url)
 	kind := hostdb.FaultSession
 	if err == nil {

@@ -218,7 +218,11 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
 		left -= len(group)
 		var done RelayReport
-		err := s.db.Write(ctx, func(t *tx) error {
+		err := s.db.Write(ctx, func(t *tx) (err error) {
+			// Mail that waited for its sender's key is older than this page.
+			if done.Received, err = s.transport.host.releaseQuarantined(t, maxQuarantine); err != nil {
+				return err
+			}
 			for _, it := range group {
 				if err := s.transport.host.receiveItem(t, s, it, &done); err != nil {
 					return err

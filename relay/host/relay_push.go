@@ -34,16 +34,25 @@ func (it outgoingItem) jsonSize() int64 {
 	return int64(base64.StdEncoding.EncodedLen(len(it.item.Wire)) + len(it.item.ID) + 170)
 }
 
+// timeoutFault returns the fault of an item whose batch took too long. Only a large item can be the cause.
+func (it outgoingItem) timeoutFault() hostdb.Fault {
+	if it.jsonSize() > smallRequest {
+		return hostdb.FaultItem
+	}
+	return hostdb.FaultPush
+}
+
 // pusher is the state of one pass's pushes.
 type pusher struct {
 	*session
 	report  *RelayReport
 	encKeys map[string]encKeyLookup // each peer is looked up once
+	blocked blockedPeers
 	until   time.Time
 	limit   int64 // maximum bytes in one request
 }
 
-// pushMail pushes those of this tick's messages and receipts that should use the relay. If
+// pushMail pushes a pass's messages and receipts. If
 // a batch fails while the relay still responds, it is split, so that neither a proxy's size
 // limit nor a single item holds up the rest.
 func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, report *RelayReport) error {
@@ -55,8 +64,8 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 	if err != nil {
 		return err
 	}
-	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, until: s.now().Add(maxPassDuration),
-		limit: currentSize(l.Push, s.now(), maxPushBytes)}
+	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, blocked: blockedPeers{},
+		until: s.now().Add(maxPassDuration), limit: currentSize(l.Push, s.now(), maxPushBytes)}
 	orderFairly(items)
 	var failures []error
 	for len(items) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
@@ -86,7 +95,7 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 			items, p.limit = append(batch, rest...), size/2
 			if !s.now().Before(p.until) { // the request used up the pass, so count it as an attempt
 				for _, item := range batch {
-					item.setRelayError(hostdb.FaultPush, cause.Error())
+					item.setRelayError(item.timeoutFault(), cause.Error())
 				}
 			}
 			if err := s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Push = hostdb.SizeLimit{Bytes: p.limit, At: s.now().UnixMilli()} }); err != nil {
@@ -120,7 +129,7 @@ func (s *session) translatePushError(cause error) error {
 // the likely cause, larger items are not tried in this pass.
 func (ps *pusher) recordSingleFailure(ctx context.Context, it outgoingItem, rest []outgoingItem, cause error) error {
 	ps.report.Failed++
-	it.setRelayError(hostdb.FaultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", it.jsonSize(), cause))
+	it.setRelayError(hostdb.FaultItem, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", it.jsonSize(), cause))
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
 		it.setRelayError(hostdb.FaultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", it.jsonSize()))
@@ -150,52 +159,39 @@ func (rt *relayTransport) markUntried(items []outgoingItem) {
 	}
 }
 
-// selectItems returns the messages and receipts to push to the relay, leaving out those
-// that should try the LAN first. An item does not wait for the LAN if a relay accepted it
-// before, if it is a receipt for relayed mail, if it is about to expire, or if the LAN is
-// off or cannot reach the peer.
+// selectItems returns the messages and receipts to push to the relay. It leaves out those whose
+// peer has been removed, and mail that waits behind other mail.
 func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
-	lanOff := rt.host.lan.off.Load()
-	err = rt.db.Read(ctx, func(t *tx) error {
-		peers := map[string]*hostdb.Peer{}
-		forRelay := func(hostID string, a attempt) (*hostdb.Peer, error) {
-			p, ok := peers[hostID]
-			if !ok {
-				var err error
-				if p, err = hostdb.FindPeer(t, hostID); err != nil {
-					return nil, err
-				}
-				peers[hostID] = p
+	peers := map[string]*hostdb.Peer{}
+	err = rt.db.Read(ctx, func(t *tx) (err error) {
+		for key := range (batch{rows: rows, receipts: receipts}).all {
+			if _, loaded := peers[key.hostID]; loaded {
+				continue
 			}
-			if p == nil || !a.prefersRelay(p, lanOff) {
-				return nil, nil
-			}
-			return p, nil
-		}
-		for i := range rows {
-			p, err := forRelay(rows[i].hostID, rows[i].attempt)
-			if err != nil {
+			if peers[key.hostID], err = hostdb.FindPeer(t, key.hostID); err != nil {
 				return err
-			}
-			if p != nil {
-				items = append(items, outgoingItem{attempt: &rows[i].attempt, mail: &rows[i], peer: p})
-			}
-		}
-		for i := range receipts {
-			o := &receipts[i]
-			p, err := forRelay(o.hostID, o.attempt)
-			if err != nil {
-				return err
-			}
-			if p != nil {
-				id := fmt.Sprintf("receipt:%s:%s:%d", o.msg, o.recipient, o.seq)
-				items = append(items, outgoingItem{attempt: &o.attempt, receipt: o, peer: p, hash: wire.HashHex(o.wire),
-					item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: o.wire}})
 			}
 		}
 		return nil
 	})
-	return items, err
+	if err != nil {
+		return nil, err
+	}
+	for i := range rows {
+		r := &rows[i]
+		if p := peers[r.hostID]; p != nil && !r.behind {
+			items = append(items, outgoingItem{attempt: &r.attempt, mail: r, peer: p})
+		}
+	}
+	for i := range receipts {
+		r := &receipts[i]
+		if p := peers[r.hostID]; p != nil {
+			id := fmt.Sprintf("receipt:%s:%s:%d", r.msg, r.recipient, r.seq)
+			items = append(items, outgoingItem{attempt: &r.attempt, receipt: r, peer: p, hash: wire.HashHex(r.wire),
+				item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: r.wire}})
+		}
+	}
+	return items, nil
 }
 
 // orderFairly orders items so that no backlog delays the rest on a slow link:
@@ -204,7 +200,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 func orderFairly(items []outgoingItem) {
 	turn, next := map[*outboxRow]int64{}, map[*hostdb.Peer]int64{}
 	for _, p := range items {
-		if p.mail != nil && p.mail.pushFailed && p.mail.size > smallRequest {
+		if p.mail != nil && p.mail.failedAlone && p.mail.size > smallRequest {
 			turn[p.mail] = hostdb.MaxDue + p.mail.size
 		} else if p.mail != nil {
 			next[p.peer]++
@@ -222,6 +218,9 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 	former := map[*outboxRow][]byte{}
 	for rest = items; len(rest) > 0 && len(batch) < ps.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
 		p := rest[0]
+		if p.mail != nil {
+			ps.blocked.applyTo(p.mail)
+		}
 		if p.mail != nil && p.relayError == "" {
 			old, err := ps.sealItem(ctx, &p)
 			if errors.Is(err, errNotQueued) {
@@ -241,6 +240,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 		if p.relayError != "" {
 			ps.report.Failed++
 			if p.mail != nil {
+				ps.blocked.record(p.mail)
 				failed = append(failed, p.mail)
 			}
 			continue

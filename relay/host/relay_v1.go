@@ -109,7 +109,7 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 	}
 	env.To = recipientsAt(env.To, it.peer.Name)       // v1 routes by the recipients' hosts
 	if len(env.To) == 0 || !allHaveHost(recipients) { // the other recipients would be dropped silently
-		return held(hostdb.FaultPush, "a v1 relay accepts only name@host recipients")
+		return held(hostdb.FaultItem, "a v1 relay accepts only name@host recipients")
 	}
 	sealedBytes, err := wire.Seal(env, enc, s.self.Keyring().Key, s.self.Name())
 	if err != nil {
@@ -124,7 +124,7 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 		return s.translateError(err)
 	}
 	if stored < 1 {
-		return held(hostdb.FaultPush, "the relay refused it: "+reason)
+		return held(hostdb.FaultItem, "the relay refused it: "+reason)
 	}
 	report.Accepted++
 	return s.db.Write(ctx, func(t *tx) error {

@@ -70,6 +70,9 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		return Sent{}, err
 	}
 	e := h.composeEnvelope(t, d, plan)
+	if e.ID, err = newMessageID(t, plan.hosts); err != nil {
+		return Sent{}, err
+	}
 	if e.Thread == "" {
 		if e.Thread, err = threadOf(t, d.ReplyTo, e.ID); err != nil {
 			return Sent{}, err
@@ -138,7 +141,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	now := time.UnixMilli(t.Now)
 	e := wire.Envelope{
-		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: plan.to,
+		V: 3, TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: plan.to,
 		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
 		Refs: d.Refs, Meta: emptyMeta(),
 	}

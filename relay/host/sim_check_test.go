@@ -3,6 +3,7 @@ package host
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -20,6 +21,7 @@ type simMail struct {
 	senderRestored time.Time
 	forgotten      bool // the sender was restored from before it was sent
 	erased         bool // the receiver was restored from before it arrived
+	mayBeLate      bool // a restore may have lost it, or it was too large for the link
 
 	discarded   bool  // by the relay's operator
 	receiptLost bool  // its receipt was discarded
@@ -36,17 +38,55 @@ func (m *simMail) String() string {
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
 		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
-			return t.Each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer'", nil, func(scan func(...any) error) error {
+			return t.Each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer' ORDER BY n", nil, func(scan func(...any) error) error {
 				var id string
 				var n int64
 				err := scan(&id, &n)
 				if first := h.received[wireID(id)]; first != 0 && first != n {
 					s.t.Errorf("step %d: %s received %s twice", s.steps, h.Name(), id)
 				}
+				if h.received[wireID(id)] == 0 {
+					s.checkOrder(wireID(id))
+				}
 				h.received[wireID(id)] = n
 				return err
 			})
 		}))
+	}
+}
+
+// checkOrder fails if the message that has just arrived was overtaken, unless an exception in
+// docs/delivery.md applies to it.
+func (s *sim) checkOrder(id string) {
+	i := slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == id })
+	m := s.mail[i]
+	lost := m.mayBeLate || m.erased || m.discarded || !m.senderRestored.IsZero()
+	abandoned := m.cancelled != "" || m.state == "undelivered" || m.state == "unconfirmed"
+	tooOld := s.clock.Now().Sub(m.at) >= min(hostdb.RedeliverFor, time.Duration(s.relay.Limits.RetentionDays)*simDay)
+	if lost || abandoned || tooOld {
+		return
+	}
+	s.ordered++
+	for _, later := range s.mail[i+1:] {
+		if later.from == m.from && m.to.received[later.id] != 0 {
+			s.t.Errorf("step %d: %s was overtaken by %s", s.steps, m, later.id)
+		}
+	}
+}
+
+func (m *simMail) wasPushed() bool {
+	return queryValue[bool](m.from.testHost, "SELECT count(*) > 0 FROM wires WHERE msg = ?", m.id)
+}
+
+// excuseLargeMail runs before h sends. On a faulty link, its large mail may be overtaken.
+func (s *sim) excuseLargeMail(h *simHost) {
+	if s.steps >= max(h.lossy, h.capped) {
+		return
+	}
+	for _, m := range s.mail {
+		if m.from == h && len(m.body) >= 2000 {
+			m.mayBeLate = true
+		}
 	}
 }
 

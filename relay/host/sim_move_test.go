@@ -32,6 +32,7 @@ func (s *sim) announceMove(h *simHost) {
 	if s.steps < h.asleep || !s.serves(h.RelayURL()) {
 		return
 	}
+	s.excuseLargeMail(h)
 	s.logf("  %s ticks once: %v", h.Name(), testkit.Must(h.Tick(ctx)))
 	s.checkArrivals()
 	s.checkVerdicts(h)

@@ -23,8 +23,8 @@ import (
 )
 
 // TestSimulation runs a real relay and three real hosts through random weeks of
-// faults, then heals the network. Every message must have arrived exactly once
-// and be confirmed, apart from the exceptions in sim_check_test.go.
+// faults, then heals the network. Every message must have arrived exactly once,
+// in order, and be confirmed, apart from the exceptions in sim_check_test.go.
 //
 // MBX_SIM_SEEDS sets the number of seeds, and MBX_SIM_SEED runs a single one.
 func TestSimulation(t *testing.T) {
@@ -38,10 +38,10 @@ func TestSimulation(t *testing.T) {
 		last = first
 	}
 	var mu sync.Mutex
-	sent, outcomes := 0, map[string]int{}
+	sent, ordered, outcomes := 0, 0, map[string]int{}
 	t.Cleanup(func() {
-		t.Logf("%d messages: %v", sent, outcomes)
-		if sent > 500 && outcomes["confirmed"] < sent*2/3 {
+		t.Logf("%d messages, %d checked for their order: %v", sent, ordered, outcomes)
+		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2; sent > 500 && tooFew {
 			t.Error("too many messages fall under an exception for the simulation to show anything")
 		}
 	})
@@ -60,6 +60,7 @@ func TestSimulation(t *testing.T) {
 			s.checkHosts()
 			mu.Lock()
 			defer mu.Unlock()
+			ordered += s.ordered
 			for _, m := range s.mail {
 				sent++
 				outcomes[s.outcome(m)]++
@@ -77,6 +78,9 @@ type sim struct {
 	mail   []*simMail
 	events []string
 	steps  int
+
+	ordered   int // the arrivals whose order was checked
+	lanWeight int // how often hosts join the LAN
 
 	url       string // where the relay is now
 	former    string // its URL before a move, while that still works
@@ -116,6 +120,7 @@ type simCopy struct {
 func newSim(t *testing.T, seed uint64) *sim {
 	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
 	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
+	s.lanWeight = pick(s, 1, 8)
 	s.relay.Stop()
 	s.relay.SeqNow = nil // number items as in production, not 1, 2, 3
 	s.relay.Start()
@@ -196,6 +201,7 @@ func (s *sim) tick(h *simHost) {
 	if !s.serves(h.RelayURL()) {
 		h.setURL()
 	}
+	s.excuseLargeMail(h)
 	r := testkit.Must(h.Once(s.t.Context()))
 	if r != (Report{Relay: RelayReport{State: hostdb.RelayOK}}) {
 		s.logf("  %s ticks: %v", h.Name(), r)
@@ -219,7 +225,7 @@ func (s *sim) event(h *simHost) {
 		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
 		{3, fmt.Sprint("loses requests and responses until step ", until), func() { h.lossy = until }},
 		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
-		{1, "joins the LAN", func() { h.lanUp.Store(s.steps >= h.asleep) }},
+		{s.lanWeight, "joins the LAN", func() { s.joinLAN(h) }},
 		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
 		{4, "rotates its key", func() { testkit.Must(h.RotateKey(ctx)) }},
 		{4, "copies host.db", h.save},
@@ -241,10 +247,20 @@ func (s *sim) event(h *simHost) {
 	e.do()
 }
 
+// joinLAN makes h reachable. Some of its peers notice, as their daemons' probes would.
+func (s *sim) joinLAN(h *simHost) {
+	h.lanUp.Store(s.steps >= h.asleep)
+	for _, other := range s.hosts {
+		if s.steps >= other.asleep && s.rand.IntN(3) > 0 {
+			testkit.NoError(s.t, other.lan.probePeers(s.t.Context()))
+		}
+	}
+}
+
 func (s *sim) send(from *simHost) {
 	to := s.hosts[(slices.Index(s.hosts, from)+1+s.rand.IntN(2))%3]
 	for range pick(s, 1, 1, 1, 3) {
-		s.clock.Advance(time.Millisecond) // IDs then sort the same way in every run
+		s.clock.Advance(time.Millisecond) // IDs for different peers then sort the same way in every run
 		m := &simMail{from: from, to: to, at: s.clock.Now(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
 		m.id = testkit.Must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
 		s.mail = append(s.mail, m)
@@ -276,6 +292,7 @@ func (h *simHost) restore() {
 			m.noticeLost = m.discarded
 			m.senderRestored, m.forgotten = h.s.clock.Now(), m.forgotten || i >= h.saved.mail
 		}
+		m.mayBeLate = m.mayBeLate || m.to == h && m.wasPushed() // it may have been in quarantine
 		m.erased = m.erased || m.to == h && h.received[m.id] != 0 && h.saved.received[m.id] == 0
 	}
 	h.received = maps.Clone(h.saved.received)
@@ -290,6 +307,7 @@ func (s *sim) saveRelay() {
 func (s *sim) replaceRelay() {
 	for _, m := range s.mail {
 		m.noticeLost = m.discarded
+		m.mayBeLate = m.mayBeLate || m.wasPushed()
 	}
 	r, how := s.relay, "empty"
 	if len(s.backups) > 0 {

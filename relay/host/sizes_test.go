@@ -222,5 +222,5 @@ func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
 		return recordLANFailure(tx, testkit.Must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
-	testkit.Equal(t, "new messages offered to the relay", len(testkit.Must(alpha.relay.selectItems(t.Context(), []outboxRow{{hostID: "beta"}}, nil))), 1)
+	testkit.Equal(t, "new messages offered to the relay", attempt{}.prefersRelay(testkit.Must(alpha.pairedPeer(t.Context(), "beta")), false), true)
 }

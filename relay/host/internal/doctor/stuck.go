@@ -15,12 +15,16 @@ import (
 // before doctor fails.
 const outageGrace = 10 * time.Minute
 
+const checkTheRelay = "ask the relay's operator to check agentmbx relay status, and the logs and limits of any proxy in front of it"
+
 var faultFixes = map[hostdb.Fault]string{
 	hostdb.FaultSession:   "apply the fix under the relay line above",
-	hostdb.FaultPush:      "ask the relay's operator to check agentmbx relay status, and the logs and limits of any proxy in front of it",
+	hostdb.FaultPush:      checkTheRelay,
+	hostdb.FaultItem:      checkTheRelay,
 	hostdb.FaultProxySize: "ask the relay's operator to raise the proxy's request size limit to 8 MiB (nginx: client_max_body_size 8m)",
 	hostdb.FaultItemSize:  "ask the relay's operator to raise MBX_RELAY_LIMIT_MAX_ITEM_BYTES, or bring both hosts onto one LAN",
 	hostdb.FaultQuota:     "start the peer's daemon so that it fetches its mail, or ask the relay's operator to raise the quota",
+	hostdb.FaultQuotaSize: "start the peer's daemon so that it fetches its mail, or ask the relay's operator to raise the quota in bytes",
 	hostdb.FaultRate:      "wait a minute; if it continues, ask the relay's operator to raise MBX_RELAY_LIMIT_PUSHES_PER_MINUTE",
 	hostdb.FaultTarget:    "run agentmbx doctor on the peer: it must be enrolled at this relay; after its rotate-key, an older relay requires one LAN contact",
 	hostdb.FaultSender:    "run agentmbx doctor and agentmbx peers on the peer: it must be paired with this host's current key",
@@ -73,7 +77,7 @@ func (c *checker) checkReceiving(t *hostdb.Tx) error {
 	text := "mail could not be fetched from the relay " + c.forDuration(l.BehindSince)
 	switch {
 	case l.PullError != "":
-		c.fail("receiving", text+": "+l.PullError, faultFixes[hostdb.FaultPush])
+		c.fail("receiving", text+": "+l.PullError, checkTheRelay)
 	case c.now.Sub(time.UnixMilli(l.BehindSince)) >= outageGrace:
 		c.fail("receiving", text, faultFixes[hostdb.FaultSession])
 	}

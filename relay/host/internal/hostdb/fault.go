@@ -8,16 +8,28 @@ type Fault string
 const (
 	NoFault        Fault = ""
 	FaultSession   Fault = "session"    // no session with the relay
-	FaultPush      Fault = "push"       // the push failed, or its response was invalid
+	FaultPush      Fault = "push"       // the whole push failed
+	FaultItem      Fault = "item"       // this item failed while the relay was responding
 	FaultProxySize Fault = "proxy-size" // 413 for a single item
 	FaultItemSize  Fault = "item-size"  // over the relay's max_item_bytes
 	FaultQuota     Fault = "quota"
+	FaultQuotaSize Fault = "quota-size" // a large message that may not fit even when the peer has fetched its mail
 	FaultRate      Fault = "rate"
 	FaultTarget    Fault = "target"   // the relay does not know the peer
 	FaultSender    Fault = "sender"   // the peer does not accept this host's key
 	FaultMessage   Fault = "message"  // the message cannot be read or sealed
 	FaultNoRoute   Fault = "no-route" // the LAN is off and no relay is set
 )
+
+// DelaysLaterMail reports whether the peer's later mail waits for a message with this fault.
+// It does not if the fault is the message's own, because that may never end.
+func (f Fault) DelaysLaterMail() bool {
+	switch f {
+	case NoFault, FaultItem, FaultItemSize, FaultProxySize, FaultQuotaSize, FaultMessage:
+		return false
+	}
+	return true
+}
 
 // RepeatedFailures is the number of failures in a row that doctor reports.
 const RepeatedFailures = 2

@@ -11,6 +11,7 @@ const MaxDue = 200
 // Queue describes a table of rows to send to peers. Each row is due at its next_at.
 type Queue struct {
 	Table    string
+	columns  string   // what the row queries select
 	expiring string   // SQL condition for the rows that expire after OutboxLife
 	nextHost string   // query for the next host ID after a given one
 	hasDue   string   // query for whether a host has a due row
@@ -26,7 +27,7 @@ var (
 
 // The queues of outgoing mail and receipts.
 var (
-	MailQueue = newQueue("outbox", `msg, state = 'repush', fault = 'push', coalesce(
+	MailQueue = newQueue("outbox", `msg, state = 'repush', fault = 'item', coalesce(
 		(SELECT length(wire) FROM wires w WHERE w.msg = outbox.msg AND w.fold = outbox.fold),
 		(SELECT length(envelope) FROM messages WHERE id = msg))`, "state = 'queued'")
 	ReceiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, relay", "true")
@@ -34,14 +35,15 @@ var (
 )
 
 // newQueue returns the Queue for a table. Its row queries select columns, then the attempt
-// count and whether the row is in its last hour.
+// count, whether the row is in its last hour, and whether it is not due yet.
 func newQueue(table, columns, expiring string) Queue {
-	columns += fmt.Sprintf(", attempts, queued_at <= ?2 - %d", LastHourAge.Milliseconds())
+	columns += fmt.Sprintf(", attempts, queued_at <= ?2 - %d, next_at BETWEEN ?2 + 1 AND ?2 + %d", LastHourAge.Milliseconds(), MaxBackoff.Milliseconds())
 	rows := func(when string) string {
 		return "SELECT " + columns + " FROM " + table + " WHERE " + when + " ORDER BY next_at, msg LIMIT ?3"
 	}
 	return Queue{
 		Table:    table,
+		columns:  columns,
 		expiring: expiring,
 		nextHost: "SELECT min(fold) FROM " + table + " WHERE fold > ?",
 		hasDue:   "SELECT 1 FROM " + table + " WHERE " + dueCondition + " UNION ALL SELECT 1 FROM " + table + " WHERE " + tooFarAhead + " LIMIT 1",
@@ -54,17 +56,24 @@ var errEnough = errors.New("no more rows are needed")
 // EachDueFor calls take for a host's first MaxDue due rows, for as long as more returns true.
 func (q Queue) EachDueFor(t *Tx, hostID string, more func() bool, take func(scan func(...any) error) error) error {
 	for _, rows := range q.rows {
-		err := t.Each(rows, []any{hostID, t.Now, MaxDue}, func(scan func(...any) error) error {
-			if !more() {
-				return errEnough
-			}
-			return take(scan)
-		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err := eachWhile(t, rows, []any{hostID, t.Now, MaxDue}, more, take); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func eachWhile(t *Tx, query string, args []any, more func() bool, take func(scan func(...any) error) error) error {
+	err := t.Each(query, args, func(scan func(...any) error) error {
+		if !more() {
+			return errEnough
+		}
+		return take(scan)
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
 }
 
 // DueHosts returns the IDs of the hosts that have due rows. It skips from host to host in
