@@ -27,6 +27,16 @@ func (b batch) plus(n batch) batch {
 // space returns how many more rows of each queue fit in one job.
 func (b batch) space() int { return hostdb.MaxDue - max(len(b.rows), len(b.receipts)) }
 
+// hasRetries reports whether any row has failed before.
+func (b batch) hasRetries() bool {
+	for _, a := range b.all {
+		if a.attempts > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // leavesRows reports whether rows may still be due after the batch's job.
 func (b batch) leavesRows() bool {
 	for _, a := range b.all {

@@ -4,20 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
-)
-
-const (
-	tickInterval        = 2 * time.Second
-	changeCheckInterval = 100 * time.Millisecond // how often to check for writes by other processes
-	pushGap             = 600 * time.Millisecond // minimum gap between pushes of new mail; a relay allows 120 a minute
-	pollPause           = 2 * time.Second        // delay after a failed long poll
-	maxPollGap          = 25 * time.Second
 )
 
 // DaemonOptions configures a daemon.
@@ -43,6 +34,8 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		return err
 	}
 	h.addIndexes(ctx)
+	h.isDaemon.Store(true)
+	defer h.isDaemon.Store(false)
 	g, ctx := errgroup.WithContext(ctx)
 	addr := ""
 	if o.Listen == "" {

@@ -88,8 +88,9 @@ type Host struct {
 	tickMu   sync.RWMutex  // Tick and RotateKey lock it, and the daemon's jobs share it
 	shuffles atomic.Uint64 // seeds the order of the peers, so that a simulation can be replayed
 
-	itemsPerTx int                         // items received in one transaction; tests lower it
-	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
+	itemsPerTx   int                         // items received in one transaction; tests lower it
+	idleInterval time.Duration               // tickInterval; tests raise it
+	pairingKey   func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
 }
 
 // env holds what a Host shares with its transports.
@@ -100,6 +101,7 @@ type env struct {
 	db           *hostdb.DB
 	self         *hostdir.Identity
 	tickRequests chan struct{} // signals the daemon to tick
+	isDaemon     atomic.Bool   // Daemon is running
 	ackChecked   atomic.Bool   // checkAck has run since the home was opened
 
 	// crashPoint is called at each point where a crash would matter. Only tests set it.
@@ -164,7 +166,8 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 	if e.db, err = hostdb.Open(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
-	h := &Host{env: e, itemsPerTx: 100, pairingKey: wire.PairingKey}
+	e.db.AfterCommit = e.announceCommit
+	h := &Host{env: e, itemsPerTx: 100, idleInterval: tickInterval, pairingKey: wire.PairingKey}
 	if err := h.queueRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.Close())
 	}
@@ -195,14 +198,6 @@ func (h *Host) reloadFiles(ctx context.Context) error {
 		return err
 	}
 	return h.self.ReloadConfig()
-}
-
-// requestTick asks the daemon to run a tick soon. It does not block.
-func (e *env) requestTick() {
-	select {
-	case e.tickRequests <- struct{}{}:
-	default:
-	}
 }
 
 // relayURL returns the URL of the relay in use, or "" if there is none.

@@ -78,7 +78,11 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 			continue
 		}
 		var results []lan.Result
-		if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch); cause != nil {
+		cause = lt.budgetFor(hostID).Do(ctx, func() (err error) {
+			results, err = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch)
+			return err
+		})
+		if cause != nil {
 			messages = append(slices.DeleteFunc(sealed, func(r outboxRow) bool { return r.early }), messages...)
 			break
 		}

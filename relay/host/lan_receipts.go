@@ -81,7 +81,10 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due [
 	case p.Addr == "":
 		cause = lan.ErrUnreachable
 	default:
-		results, cause = lt.client.Receipts(ctx, lt.signingCaller(), p.Addr, wires)
+		cause = lt.budgetFor(hostID).Do(ctx, func() (err error) {
+			results, err = lt.client.Receipts(ctx, lt.signingCaller(), p.Addr, wires)
+			return err
+		})
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()

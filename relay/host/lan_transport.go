@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -25,12 +26,25 @@ type lanTransport struct {
 	port atomic.Int64 // 0 if this host does not listen
 	off  atomic.Bool
 
-	mu          sync.Mutex           // guards lastRequest
-	lastRequest map[string]time.Time // the time of each peer's newest signed request
+	mu          sync.Mutex              // guards the fields below
+	lastRequest map[string]time.Time    // the time of each peer's newest signed request
+	budgets     map[string]*pace.Budget // of the requests to each peer
 }
 
 func newLANTransport(h *Host) *lanTransport {
-	return &lanTransport{env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(), lastRequest: map[string]time.Time{}}
+	return &lanTransport{
+		env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(),
+		lastRequest: map[string]time.Time{}, budgets: map[string]*pace.Budget{},
+	}
+}
+
+func (lt *lanTransport) budgetFor(hostID string) *pace.Budget {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	if lt.budgets[hostID] == nil {
+		lt.budgets[hostID] = pace.New(pace.PeerLimit)
+	}
+	return lt.budgets[hostID]
 }
 
 var errLANOff = errors.New("the LAN is disabled by --no-lan")

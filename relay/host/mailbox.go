@@ -201,33 +201,49 @@ func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Messag
 	return h.markDelivery(ctx, mailbox, id, StateAcked, note, did)
 }
 
-// markDelivery commits a delivery's new state and wakes the daemon to send the receipt.
+// markDelivery commits a delivery's new state and wakes the daemon to send the receipt. It
+// takes no write lock if the delivery has that state already.
 func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
+	m, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (Message, error) {
+		m, _, err := loadDelivery(t, mailbox, id)
+		return m, err
+	})
+	if err != nil || stateRank[state] <= stateRank[m.State] {
+		return m, err
+	}
 	defer h.requestTick()
 	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
+}
+
+// loadDelivery returns a message in a mailbox, and the ID of the host that sent it.
+func loadDelivery(t *tx, mailbox, id string) (m Message, origin string, err error) {
+	d, found, err := hostdb.FindDelivery(t, id, mailbox)
+	if err != nil {
+		return Message{}, "", err
+	}
+	if !found {
+		return Message{}, "", fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
+	}
+	m = messageIn(d)
+	if err := m.fillFromEnvelope(d.Envelope); err != nil {
+		return Message{}, "", err
+	}
+	m.ID = id
+	return m, d.Origin, nil
+}
+
+// messageIn returns the fields of a Message that do not come from its envelope.
+func messageIn(d hostdb.Delivery) Message {
+	return Message{Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
 }
 
 // advanceDelivery raises a delivery to state and, in the same transaction, queues a receipt
 // for the sending host. It changes nothing if the delivery is already in that state or a
 // later one.
 func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Message, error) {
-	m := Message{Mailbox: mailbox}
-	var env []byte
-	var origin string
-	found, err := t.Get(`SELECT m.envelope, m.at, m.origin, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
-		WHERE d.msg = ? AND d.mailbox = ?`, []any{id, mailbox}, &env, hostdb.ScanMillis(&m.StoredAt), &origin, &m.State, &m.Note, &m.Did)
-	if err != nil {
-		return Message{}, err
-	}
-	if !found {
-		return Message{}, fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
-	}
-	if err := m.fillFromEnvelope(env); err != nil {
-		return Message{}, err
-	}
-	m.ID = id
-	if stateRank[state] <= stateRank[m.State] {
-		return m, nil
+	m, origin, err := loadDelivery(t, mailbox, id)
+	if err != nil || stateRank[state] <= stateRank[m.State] {
+		return m, err
 	}
 	m.State, m.Note, m.Did = state, note, did
 	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, did, id, mailbox)
@@ -263,6 +279,7 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 		if err := t.Exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.Now); err != nil {
 			return err
 		}
+		t.Delivered = true
 		if origin == "" {
 			continue
 		}

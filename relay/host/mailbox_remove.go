@@ -64,6 +64,7 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 // a cursor there sees them. It takes their positions from the sequence that numbers new mail.
 // A message that both mailboxes have is not moved.
 func moveDeliveries(t *tx, from, to string, count int64) error {
+	t.Delivered = true
 	err := t.Exec(`UPDATE OR IGNORE deliveries SET mailbox = ?2, n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
 		FROM (SELECT msg, row_number() OVER (ORDER BY n) AS position FROM deliveries WHERE mailbox = ?1) AS moved
 		WHERE deliveries.msg = moved.msg AND mailbox = ?1`, from, to)

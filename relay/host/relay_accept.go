@@ -22,7 +22,11 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	}
 	own := ps.self.PublicKey()
 	ps.crashPoint("push:stored")
-	results, err := ps.client.Push(ctx, ps.relayCaller(), items)
+	var results []relayclient.PushResult
+	err = ps.transport.budget.Do(ctx, func() (err error) {
+		results, err = ps.client.Push(ctx, ps.relayCaller(), items)
+		return err
+	})
 	if err != nil {
 		return err, nil
 	}
@@ -112,6 +116,7 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, it outgoin
 // recordBadAccept records that the relay's result for an item was missing or invalid. The
 // item stays queued.
 func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
+	ps.transport.markSessionStale() // the relay may have a new key
 	it.setRelayError(hostdb.FaultItem, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", it.item.ID+" for "+it.peer.Name+": "+reason); err != nil || it.mail == nil {
 		return err

@@ -129,7 +129,7 @@ func TestDaemonsFollowAMove(t *testing.T) {
 	alpha.waitConfirmed(alpha.send(beta, "before"))
 	w.relay.announce(url)
 	during := alpha.send(beta, "during")
-	beta.requestTick()
+	w.clock.Advance(hostdb.SessionCheckInterval)
 	testkit.WaitUntil(t, "both have moved", func() bool { return alpha.auditCount("relay.moved")+beta.auditCount("relay.moved") == 2 })
 	w.relay.intercept(requestLost)
 	after := alpha.send(beta, "after")

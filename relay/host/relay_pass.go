@@ -49,11 +49,16 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		return report, false, nil
 	}
 	defer settleBehind(rows)
-	s, err := rt.openSession(ctx, url)
-	kind := hostdb.FaultSession
+	// While the long poll shows that the relay is up, new rows use the open session and save a
+	// round trip. If they fail, the session may be the cause, so they are retried with the next one.
+	s, kind := rt.currentSession(), hostdb.FaultSession
+	if pull || !rt.isFresh(s) || (batch{rows: rows, receipts: receipts}).hasRetries() {
+		if s, err = rt.openSession(ctx, url); err == nil {
+			kind = hostdb.FaultPush
+			rt.setSession(s)
+		}
+	}
 	if err == nil {
-		kind = hostdb.FaultPush
-		rt.setSession(s)
 		more, err = s.exchangeMail(ctx, rows, receipts, pull, &report)
 	}
 	if err != nil {

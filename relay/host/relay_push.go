@@ -52,6 +52,14 @@ type pusher struct {
 	limit   int64 // maximum bytes in one request
 }
 
+// maxBudgetWait is the longest that a pass waits for the budget before a request.
+const maxBudgetWait = 3 * time.Second
+
+// hasTime reports whether the pass may make another request.
+func (ps *pusher) hasTime() bool {
+	return ps.now().Before(ps.until) && ps.transport.budget.UntilMail(time.Now()) <= maxBudgetWait
+}
+
 // pushMail pushes a pass's messages and receipts. If
 // a batch fails while the relay still responds, it is split, so that neither a proxy's size
 // limit nor a single item holds up the rest.
@@ -68,7 +76,7 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 		until: s.now().Add(maxPassDuration), limit: currentSize(l.Push, s.now(), maxPushBytes)}
 	orderFairly(items)
 	var failures []error
-	for len(items) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
+	for len(items) > 0 && p.hasTime() && len(failures) < maxItemFailures {
 		batch, size, rest, err := p.nextBatch(ctx, items)
 		if err != nil {
 			return err
@@ -195,16 +203,16 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 }
 
 // orderFairly orders items so that no backlog delays the rest on a slow link:
-// receipts first, then one message for each peer in turn. Large messages that
-// have failed before go last, smallest first, since each may hang for minutes.
+// one message for each peer in turn, with the receipts after the first turn. Large messages
+// that have failed alone go last, smallest first, since each may hang for minutes.
 func orderFairly(items []outgoingItem) {
-	turn, next := map[*outboxRow]int64{}, map[*hostdb.Peer]int64{}
+	turn, next := map[*outboxRow]int64{}, map[*hostdb.Peer]int64{} // receipts have turn 0, and follow the mail in items
 	for _, p := range items {
 		if p.mail != nil && p.mail.failedAlone && p.mail.size > smallRequest {
 			turn[p.mail] = hostdb.MaxDue + p.mail.size
 		} else if p.mail != nil {
-			next[p.peer]++
 			turn[p.mail] = next[p.peer]
+			next[p.peer]++
 		}
 	}
 	slices.SortStableFunc(items, func(a, b outgoingItem) int { return cmp.Compare(turn[a.mail], turn[b.mail]) })

@@ -1,12 +1,14 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -84,6 +86,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
 	s.version = info.Version
+	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.followMove(ctx, info.Move); err != nil {
 		return nil, err
 	}

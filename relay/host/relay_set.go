@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -104,7 +105,12 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	if err != nil {
 		return RelaySet{}, err
 	}
-	return out, h.self.SetRelay(url)
+	return out, h.saveRelayURL(url)
+}
+
+func (h *Host) saveRelayURL(url string) error {
+	defer h.sendSignal(wake.Daemon)
+	return h.self.SetRelay(url)
 }
 
 func relayFingerprint(key string) (string, error) {
@@ -119,7 +125,7 @@ func relayFingerprint(key string) (string, error) {
 }
 
 // UnsetRelay stops using the relay. Its stored state, including the pinned key, is kept.
-func (h *Host) UnsetRelay() error { return h.self.SetRelay("") }
+func (h *Host) UnsetRelay() error { return h.saveRelayURL("") }
 
 // ParseRelayURL validates a relay's URL and returns its canonical form. Errors do not quote s.
 func ParseRelayURL(s string) (string, error) { return relayclient.ParseURL(s) }

@@ -11,7 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // relayTransport exchanges mail with the relay. It holds the state that outlives a session.
@@ -20,6 +22,9 @@ type relayTransport struct {
 	*env
 	host   *Host // stores what is received
 	tokens *account.Source
+	budget *pace.Budget  // of pushes
+	opened chan struct{} // signals pollLoop that there is a session
+	inputs sessionInputs // at the start of the last pass; only a dispatcher that holds Host.tickMu uses it
 
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
@@ -39,7 +44,7 @@ type relayTransport struct {
 
 func newRelayTransport(h *Host) *relayTransport {
 	tokens := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
-	return &relayTransport{env: h.env, host: h, tokens: tokens}
+	return &relayTransport{env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit), opened: make(chan struct{}, 1)}
 }
 
 func (rt *relayTransport) close() {
@@ -72,6 +77,31 @@ func (rt *relayTransport) setSession(s *session) {
 	rt.mu.Lock()
 	rt.session = s
 	rt.mu.Unlock()
+	if s.usesLongPoll() {
+		select {
+		case rt.opened <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// sessionInputs is the local state that openSession acts on. After a change, the open session is stale.
+type sessionInputs struct {
+	url, stored string
+	hostKey     wire.PublicKey
+}
+
+func (rt *relayTransport) loadInputs(t *tx) (in sessionInputs, err error) {
+	in.url, in.hostKey = rt.relayURL(), rt.self.PublicKey()
+	in.stored, err = hostdb.SessionInputs(t, in.url)
+	return in, err
+}
+
+func (rt *relayTransport) setInputs(in sessionInputs) {
+	if in != rt.inputs {
+		rt.inputs = in
+		rt.markSessionStale()
+	}
 }
 
 func (rt *relayTransport) currentSession() *session {
@@ -100,8 +130,7 @@ func (rt *relayTransport) dropSession(s *session) {
 	}
 }
 
-// isFresh reports whether s is recent and still valid, so that an idle tick need not
-// contact the relay.
+// isFresh reports whether s is recent and still valid, so that a pass need not open another.
 func (rt *relayTransport) isFresh(s *session) bool {
 	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
@@ -110,12 +139,22 @@ func (rt *relayTransport) isFresh(s *session) bool {
 // usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
 func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
 
+// Times of the long poll.
+const (
+	minPollGap = 100 * time.Millisecond // after a poll that brought nothing new
+	maxPollGap = 25 * time.Second
+	pollPause  = 2 * time.Second // after a failure
+)
+
 // pollLoop long-polls the relay, so that mail is received as soon as it is queued.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		s := rt.currentSession()
 		if !s.usesLongPoll() {
-			_ = backoff.Sleep(ctx, changeCheckInterval)
+			select {
+			case <-ctx.Done():
+			case <-rt.opened:
+			}
 			continue
 		}
 		var report RelayReport
@@ -140,8 +179,8 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		case err != nil:
 			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
-		case rt.now().Sub(started) < changeCheckInterval && report.Received == 0:
-			_ = backoff.Sleep(ctx, changeCheckInterval) // avoid a busy loop if the relay does not hold the poll
+		case rt.now().Sub(started) < minPollGap && !report.receivedAny():
+			_ = backoff.Sleep(ctx, minPollGap) // avoid a busy loop if the relay does not hold the poll
 		}
 	}
 	return nil

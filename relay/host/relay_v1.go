@@ -115,7 +115,12 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 	if err != nil {
 		return held(hostdb.FaultMessage, sealError(err).Error())
 	}
-	stored, reason, err := s.client.V1Push(ctx, s.relayCaller(), [][]byte{sealedBytes})
+	var stored int
+	var reason string
+	err = s.transport.budget.Do(ctx, func() (err error) {
+		stored, reason, err = s.client.V1Push(ctx, s.relayCaller(), [][]byte{sealedBytes})
+		return err
+	})
 	if statusOf(err) == http.StatusRequestEntityTooLarge {
 		return held(hostdb.FaultProxySize, err.Error())
 	}

@@ -202,6 +202,9 @@ func (s *sim) tick(h *simHost) {
 		h.setURL()
 	}
 	s.excuseLargeMail(h)
+	if h.relay.isFresh(h.relay.currentSession()) { // a daemon would push before it checks the relay again
+		s.logf("  %s pushes: %v", h.Name(), h.tickAsDaemon())
+	}
 	r := testkit.Must(h.Once(s.t.Context()))
 	if r != (Report{Relay: RelayReport{State: hostdb.RelayOK}}) {
 		s.logf("  %s ticks: %v", h.Name(), r)

@@ -50,6 +50,8 @@ func appendInfo(b []byte, in relay.Info) []byte {
 		}
 	}
 	b = appendFeatures(append(b, `},"features":`...), in.Features)
+	// This is outside limits, because released versions of agentmbx bench refuse a load over any of those.
+	b = appendInt(append(b, `,"pushes_per_minute":`...), in.Limits.PushesPerMinute)
 	if in.Move != nil {
 		b = append(append(b, `,"move":`...), in.Move.Signed...)
 	}

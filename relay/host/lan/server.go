@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
@@ -15,8 +16,8 @@ import (
 
 // Rate limits.
 const (
-	peerRequestsPerMinute     = 600 // per peer, counted after its signature is verified
-	unsignedRequestsPerMinute = 30  // per client address, separately for hello, join and rotate
+	peerRequestsPerMinute     = pace.PeerLimit // per peer, counted after its signature is verified
+	unsignedRequestsPerMinute = 30             // per client address, separately for hello, join and rotate
 	rateKeys                  = 4096
 )
 

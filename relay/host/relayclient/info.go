@@ -36,6 +36,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		You      *youResponse              `json:"you"`
 		Features any                       `json:"features"`
 		Move     jsontext.Value            `json:"move"`
+		PushRate jsontext.Value            `json:"pushes_per_minute"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
@@ -54,6 +55,9 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		if n, ok := jsonInteger(v); ok {
 			in.Served[name] = n
 		}
+	}
+	if n, ok := jsonInteger(a.PushRate); ok && n > 0 {
+		in.PushesPerMinute = int(min(n, math.MaxInt32))
 	}
 	if a.You == nil {
 		return in, nil

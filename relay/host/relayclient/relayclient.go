@@ -31,6 +31,9 @@ type Info struct {
 	You      *You             // nil when the relay does not know the caller
 	Features Features
 	Move     []byte // the unverified announcement of a new URL, or nil; see wire.ParseMove
+
+	// PushesPerMinute is the relay's rate limit for one host, or 0 if it is not published.
+	PushesPerMinute int
 }
 
 // Features are the optional parts of the protocol that a relay advertises.

@@ -48,7 +48,11 @@ var (
 // statements. Other processes may write too; each writer waits up to ten seconds for the
 // lock. It is safe for concurrent use.
 type DB struct {
-	File    *sqlitefile.DB
+	File *sqlitefile.DB
+
+	// AfterCommit, if set before the first write, is called after each commit.
+	AfterCommit func(t *Tx)
+
 	writer  *conn
 	writing sync.Mutex
 	readers *sqlitefile.Pool[*conn]
@@ -113,6 +117,10 @@ var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 // initialises an empty database only if create is set, because for an existing host an
 // empty file means that its mail was lost.
 func (d *DB) migrate(ctx context.Context, create bool) error {
+	// Migrate takes the write lock, which a command that only reads must not wait for.
+	if current, err := d.isCurrent(ctx); current || err != nil {
+		return err
+	}
 	return hostSchema.Migrate(ctx, d.File, func(version int) (string, error) {
 		switch {
 		case version == schemaVersion:
@@ -128,6 +136,17 @@ func (d *DB) migrate(ctx context.Context, create bool) error {
 		}
 		return strings.Join(steps[version:], "\n") + hostSchema.Stamp(schemaVersion), nil
 	})
+}
+
+// isCurrent reports whether the file has this version's schema and is in WAL mode.
+func (d *DB) isCurrent(ctx context.Context) (bool, error) {
+	version, err := hostSchema.Version(ctx, d.File.QueryRowContext)
+	if err != nil || version != schemaVersion {
+		return false, err
+	}
+	var mode string
+	err = d.File.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode)
+	return mode == "wal", err
 }
 
 // Close closes every connection and its statements. Closing only the pool would leave the
@@ -160,7 +179,12 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	}
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return translateError(d.File.Guard.Explain(d.writer.runTx("BEGIN IMMEDIATE", d.now(), fn)))
+	t := d.writer.newTx(d.now())
+	err := t.run("BEGIN IMMEDIATE", fn)
+	if err == nil && d.AfterCommit != nil {
+		d.AfterCommit(t)
+	}
+	return translateError(d.File.Guard.Explain(err))
 }
 
 // Read runs fn in a read transaction, which sees a single snapshot.
@@ -169,22 +193,10 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	case <-d.readers.Ready():
 		c := d.readers.Take()
 		defer d.readers.Put(c)
-		return translateError(c.runTx("BEGIN", d.now(), fn))
+		return translateError(c.newTx(d.now()).run("BEGIN", fn))
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// DataVersion returns a number that changes when another process commits. The call takes
-// microseconds.
-func (d *DB) DataVersion() (n int64, err error) {
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	st, err := d.writer.prepare("PRAGMA data_version")
-	if err == nil {
-		err = st.QueryRow().Scan(&n)
-	}
-	return n, translateError(err)
 }
 
 // Exec runs one statement in a write transaction of its own.

@@ -46,3 +46,13 @@ func (s Session) Save(t *Tx, url string) error {
 		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
 		url, string(s.Source), s.Ends, s.RenewAt, display.Line(s.RenewError), display.Line(s.Reason))
 }
+
+// SessionInputs returns a string that changes with the stored state that opening a session acts
+// on: the relay's pin, enrolment and backoff, the token's renewal, the pairings and the peers' keys.
+func SessionInputs(t *Tx, url string) (string, error) {
+	return Value[string](t, `SELECT json_array(
+		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, state, hold_until) FROM relays WHERE url = ?1),
+		(SELECT renew_at FROM sessions WHERE url = ?1),
+		(SELECT value FROM facts WHERE name = ?2),
+		(SELECT group_concat(hex(key)) FROM peers))`, url, pairingsFact)
+}

@@ -13,8 +13,10 @@ type conn struct {
 	stmts map[string]*sql.Stmt
 }
 
-func (c *conn) runTx(begin string, now time.Time, fn func(t *Tx) error) (err error) {
-	ctx := context.Background()
+func (c *conn) newTx(now time.Time) *Tx { return &Tx{conn: c, Now: now.UnixMilli()} }
+
+func (t *Tx) run(begin string, fn func(t *Tx) error) (err error) {
+	ctx, c := context.Background(), t.conn
 	if _, err := c.raw.ExecContext(ctx, begin); err != nil {
 		return err
 	}
@@ -24,7 +26,6 @@ func (c *conn) runTx(begin string, now time.Time, fn func(t *Tx) error) (err err
 			_, _ = c.raw.ExecContext(ctx, "ROLLBACK")
 		}
 	}()
-	t := &Tx{conn: c, Now: now.UnixMilli()}
 	if err := fn(t); err != nil {
 		return err
 	}
@@ -62,9 +63,10 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 // would then commit on their own. It is therefore safe to pass several statements to
 // errors.Join.
 type Tx struct {
-	conn   *conn
-	Now    int64 // the transaction's time, in Unix milliseconds
-	failed error
+	conn      *conn
+	Now       int64 // the transaction's time, in Unix milliseconds
+	Delivered bool  // the transaction has put mail in a mailbox
+	failed    error
 }
 
 // prepare returns the prepared statement for query, or the error of an earlier failed statement.

@@ -1,0 +1,57 @@
+package host
+
+import (
+	"context"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
+)
+
+// requestTick asks this Host's daemon to check for work. It does not block.
+func (e *env) requestTick() {
+	select {
+	case e.tickRequests <- struct{}{}:
+	default:
+	}
+}
+
+// announceCommit wakes the processes that wait for what t has committed.
+func (e *env) announceCommit(t *tx) {
+	if t.Delivered {
+		e.sendSignal(wake.Mail)
+	}
+	if !e.isDaemon.Load() { // a daemon's own commits would keep waking it
+		e.sendSignal(wake.Daemon)
+	}
+}
+
+func (e *env) sendSignal(s wake.Signal) {
+	if err := s.Send(e.opts.Home); err != nil {
+		e.log.Warn("cannot wake other processes, so mail is slower", "err", err)
+	}
+}
+
+// mailPollInterval is how often WaitForMail checks without a wake-up, which can be lost and
+// which older programs do not send.
+const mailPollInterval = time.Second
+
+// WaitForMail calls check at once, whenever any process has put mail in a mailbox, and
+// otherwise once a second. It returns when check reports true or fails, or when ctx ends.
+func (h *Host) WaitForMail(ctx context.Context, check func() (done bool, err error)) error {
+	watcher := wake.Mail.Watch(h.opts.Home, h.log)
+	defer watcher.Close()
+	poll := time.NewTicker(timeouts.Of(mailPollInterval))
+	defer poll.Stop()
+	for {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-watcher.C:
+		case <-poll.C:
+		}
+	}
+}

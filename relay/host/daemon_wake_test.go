@@ -1,0 +1,82 @@
+package host
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// openCommand opens h's home again, as a command in another process does.
+func (h *testHost) openCommand() *testHost {
+	command := &testHost{w: h.w, opts: h.opts}
+	command.open()
+	h.w.t.Cleanup(func() { testkit.NoError(h.w.t, command.Close()) })
+	return command
+}
+
+// Nothing polls within the test's timeout, so each step depends on its wake-up.
+func TestCommitsWakeTheDaemonAndWaitingCommands(t *testing.T) {
+	for name, overLAN := range map[string]bool{"LAN": true, "relay": false} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := w.pairedHosts(overLAN)
+			for _, h := range []*testHost{alpha, beta} {
+				h.tick()
+				h.idleInterval = time.Hour
+				h.runDaemon()
+			}
+			alpha.sql("UPDATE peers SET addr = '' WHERE addr = ?", deadAddr)
+			sender, receiver := alpha.openCommand(), beta.openCommand()
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+			defer cancel()
+			for range 3 {
+				msg := ""
+				testkit.NoError(t, receiver.WaitForMail(ctx, func() (bool, error) {
+					if msg == "" {
+						msg = sender.send(beta, "hello")
+					}
+					return receiver.copiesOf(msg) == 1, nil
+				}))
+				alpha.waitConfirmed(msg)
+			}
+
+			// The relay learns at once that a peer may no longer send.
+			before := alpha.relayRow().SendersFor
+			testkit.Must(sender.RemovePeer(t.Context(), "beta"))
+			testkit.WaitUntil(t, "the sender list is published", func() bool { return alpha.relayRow().SendersFor != before })
+		})
+	}
+}
+
+func TestDaemonFindsMailWithoutAWakeUp(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.pairedHosts(true)
+	alpha.runDaemon()
+	older := alpha.openCommand()
+	older.db.AfterCommit = nil
+	for range 2 {
+		msg := older.send(beta, "hello")
+		testkit.WaitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
+	}
+}
+
+func TestReadsTakeNoWriteLock(t *testing.T) {
+	w := newWorld(t)
+	ctx := t.Context()
+	alpha, beta := w.pairedHosts(true)
+	msg := alpha.send(beta, "hello")
+	alpha.tick()
+	testkit.Must(beta.Read(ctx, "reviewer", msg))
+	testkit.Must(beta.RotateKey(ctx))
+	testkit.NoError(t, beta.db.Write(ctx, func(*tx) error {
+		command := beta.openCommand()
+		command.wantArrivals([]string{msg})
+		testkit.Equal(t, "subject", testkit.Must(command.Read(ctx, "reviewer", msg)).Subject, "hello")
+		testkit.Equal(t, "peers", len(testkit.Must(command.Peers(ctx))), 1)
+		testkit.Equal(t, "mailboxes", len(testkit.Must(command.Mailboxes(ctx))), 2)
+		testkit.Equal(t, "sent", len(testkit.Must(command.SentMails(ctx, 10))), 0)
+		return nil
+	}))
+}
