@@ -142,7 +142,7 @@ func programTexts(t *testing.T) map[token.Position]string {
 			return err
 		}
 		isProgram := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")
-		if entry.Name() == ".git" || entry.Name() == ".ci" {
+		if entry.IsDir() && slices.Contains([]string{".git", ".ci"}, entry.Name()) { // in a worktree, .git is a file
 			return fs.SkipDir
 		} else if !isProgram {
 			return nil
