@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,11 @@ import (
 )
 
 // newRoot builds the whole tree of commands.
-func newRoot(e cmdutil.Streams) *cobra.Command {
+func newRoot(e cmdutil.Streams) *cobra.Command { return newRootFor(e, nil) }
+
+// newRootFor builds enough of the tree to run args. Agents run a host's commands for every
+// message, so those do not wait for the much larger rest of the tree.
+func newRootFor(e cmdutil.Streams, args []string) *cobra.Command {
 	root := cmdutil.NewGroup(&cobra.Command{
 		Use:   "agentmbx",
 		Short: "Send mail between agents on different machines, or run a relay",
@@ -41,11 +46,15 @@ and "man agentmbx", also lists the tools for testing and integration.
 	})
 	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
 	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
-	cmdutil.AddGroup(root, "relay", "Run a relay, as its operator:", newRelay(e))
-	for _, tool := range []*cobra.Command{relaycmd.NewBench(e), evidencecmd.New(e), accountcmd.New(e), railwaycmd.New(e), demo.New(e)} {
-		root.AddCommand(cmdutil.Unlisted(tool))
+	root.AddCommand(newVersion(e))
+	isRequested := func(c *cobra.Command) bool { return len(args) > 0 && c.Name() == args[0] }
+	if !slices.ContainsFunc(root.Commands(), isRequested) {
+		cmdutil.AddGroup(root, "relay", "Run a relay, as its operator:", newRelay(e))
+		for _, tool := range []*cobra.Command{relaycmd.NewBench(e), evidencecmd.New(e), accountcmd.New(e), railwaycmd.New(e), demo.New(e)} {
+			root.AddCommand(cmdutil.Unlisted(tool))
+		}
+		root.AddCommand(newCompletion(e), newGenerate(e))
 	}
-	root.AddCommand(newCompletion(e), newGenerate(e), newVersion(e))
 	cmdutil.HideUnlisted(root)
 	root.SetHelpCommand(newHelp())
 	root.CompletionOptions.DisableDefaultCmd = true

@@ -46,6 +46,34 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	})
 }
 
+func TestHelpIsTheSameInAPartialTree(t *testing.T) {
+	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
+		args := append(strings.Fields(cmd.CommandPath())[1:], "-h")
+		var got, want bytes.Buffer
+		for _, root := range []*cobra.Command{newRootFor(cmdutil.Streams{Out: &got}, args), newRoot(cmdutil.Streams{Out: &want})} {
+			root.SetArgs(args)
+			if err := root.Execute(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got.String() != want.String() {
+			t.Errorf("got\n%s\nwant\n%s", &got, &want)
+		}
+	})
+}
+
+func TestMailCommandsBuildLittleOfTheTree(t *testing.T) {
+	allocations := func(args ...string) float64 {
+		return testing.AllocsPerRun(1, func() { Main(args, strings.NewReader(""), io.Discard, io.Discard) })
+	}
+	limit := allocations("-h") / 4
+	for _, name := range []string{"send", "inbox", "ack"} {
+		if got := allocations(name, "-h"); got > limit {
+			t.Errorf("%s: got %.0f allocations; want at most %.0f, a quarter of those for the whole tree", name, got, limit)
+		}
+	}
+}
+
 // An invalid command line exits with 2 and prints one line.
 func TestUsageErrors(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
