@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"regexp"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // DownloadAction selects a backup to download.
@@ -36,7 +36,7 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 		switch {
 		case usable && named && isPreferred(e, found):
 			found = e
-		case usable && offsite.IsURL(e.Path) && backupNumber.ReplaceAllString(filepath.Base(e.Path), "") == backupNumber.ReplaceAllString(name, ""):
+		case usable && offsite.IsURL(e.Path) && backupNumber().ReplaceAllString(filepath.Base(e.Path), "") == backupNumber().ReplaceAllString(name, ""):
 			copies = append(copies, e)
 		case e.Problem != "" && mayConcernIt:
 			hint = e.Problem
@@ -59,7 +59,7 @@ func isPreferred(e, found backup.Entry) bool {
 	return e.Verified && !found.Verified
 }
 
-var backupNumber = regexp.MustCompile(`-\d+\.db`)
+var backupNumber = lazyregexp.New(`-\d+\.db`)
 
 // DownloadBackup implements Downloader, and logs the download before it begins.
 func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error {

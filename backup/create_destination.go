@@ -73,7 +73,7 @@ func (job *createJob) checkName(dir, base string) error {
 			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", ErrRefused, end)
 		}
 	}
-	isNumberedOrMarker := numberedName.MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)
+	isNumberedOrMarker := numberedName().MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)
 	switch {
 	case !utf8.ValidString(job.path):
 		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, job.path)

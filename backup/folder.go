@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"regexp"
 	"strconv"
 	"time"
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -60,7 +60,7 @@ func (f *Folder) reachStep(name string) {
 }
 
 // numberedName matches the names of numbered backups and their manifests.
-var numberedName = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?(\.json)?$`)
+var numberedName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?(\.json)?$`)
 
 // backupName returns the file name of backup number n.
 func (f *Folder) backupName(at time.Time, n int64) string {
@@ -87,7 +87,7 @@ func (f *Folder) now() time.Time {
 
 // numberInName returns the number in a numbered backup's name, or 0 for any other name.
 func numberInName(name string) (n int64) {
-	if m := numberedName.FindStringSubmatch(name); m != nil {
+	if m := numberedName().FindStringSubmatch(name); m != nil {
 		n, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
 	}
 	return n

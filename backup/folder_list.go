@@ -104,7 +104,7 @@ func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 	path := filepath.Join(f.Dir, name)
 	r, err := ReadManifest(path)
 	if err != nil {
-		if !numberedName.MatchString(name) {
+		if !numberedName().MatchString(name) {
 			return Entry{}, false
 		}
 		e = Entry{Path: path, Problem: "its manifest cannot be used: " + err.Error()}

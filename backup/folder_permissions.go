@@ -145,7 +145,7 @@ func (f *Folder) hasOnlyRelayFiles() (bool, error) {
 	}
 	for _, e := range entries {
 		name := strings.TrimSuffix(e.Name(), failedSuffix)
-		if name != "lost+found" && name != f.markerName() && !numberedName.MatchString(name) && !f.isPartial(name) && !strings.HasPrefix(name, mountMarkerPrefix) {
+		if name != "lost+found" && name != f.markerName() && !numberedName().MatchString(name) && !f.isPartial(name) && !strings.HasPrefix(name, mountMarkerPrefix) {
 			return false, nil
 		}
 	}

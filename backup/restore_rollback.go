@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -24,8 +24,8 @@ const keepRollbacks = 3
 // rollbackName matches the file names of replaced stores. nonAlphanumeric matches the
 // characters to drop from the epoch in such a name.
 var (
-	rollbackName    = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
-	nonAlphanumeric = regexp.MustCompile(`[^0-9A-Za-z]`)
+	rollbackName    = lazyregexp.New(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
+	nonAlphanumeric = lazyregexp.New(`[^0-9A-Za-z]`)
 )
 
 // nameRollback chooses the path of the replaced store and the command that undoes the
@@ -41,7 +41,7 @@ func (job *restoreJob) nameRollback() error {
 	}
 	epoch := "unread"
 	if job.current.path != "" {
-		epoch = cmp.Or(nonAlphanumeric.ReplaceAllString(job.current.info.Epoch, ""), epoch)
+		epoch = cmp.Or(nonAlphanumeric().ReplaceAllString(job.current.info.Epoch, ""), epoch)
 	}
 	base := fmt.Sprintf("relay-%s-%.8s", job.startedAt.Format("20060102T150405Z"), epoch)
 	dir := filepath.Join(job.StoreDir, rollbackFolder)
@@ -183,7 +183,7 @@ func listRollbacks(storeDir string) (list []Manifest, err error) {
 		return nil, err
 	}
 	for _, e := range entries {
-		if !rollbackName.MatchString(e.Name()) || !e.Type().IsRegular() {
+		if !rollbackName().MatchString(e.Name()) || !e.Type().IsRegular() {
 			continue
 		}
 		r, err := ReadManifest(filepath.Join(dir, e.Name()))

@@ -78,7 +78,7 @@ func (f *Folder) originalPath(path string) string {
 	for _, dir := range f.backupDirs() {
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
-			if linked && !numberedName.MatchString(e.Name()) {
+			if linked && !numberedName().MatchString(e.Name()) {
 				continue
 			}
 			if other, err := e.Info(); err == nil && os.SameFile(st, other) {

@@ -7,13 +7,13 @@ package railway
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // The environment variables that this package reads. Railway documents each as either
@@ -177,11 +177,11 @@ func (r *envReader) readMountPath(name string) string {
 	return path.Clean(v)
 }
 
-var hostName = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$`)
+var hostName = lazyregexp.New(`^([A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$`)
 
 func (r *envReader) readDomain(name string) string {
 	v := r.getenv(name)
-	isDomain := len(v) <= maxDomain && hostName.MatchString(v)
+	isDomain := len(v) <= maxDomain && hostName().MatchString(v)
 	if v != "" && !isDomain {
 		return r.addFault(name, "a domain name without a scheme, port or path")
 	}

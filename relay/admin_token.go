@@ -7,11 +7,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -31,7 +31,7 @@ const (
 	TokenRevoked = "revoked"
 )
 
-var tokenName = regexp.MustCompile(`^[a-z0-9][a-z0-9._@+-]{0,63}$`)
+var tokenName = lazyregexp.New(`^[a-z0-9][a-z0-9._@+-]{0,63}$`)
 
 // TokenGrant says what an admin token allows. Its JSON is a stored format.
 type TokenGrant struct {
@@ -116,7 +116,7 @@ func (t AdminToken) Compare(u AdminToken) int {
 // CreateAdminToken stores the hash of secret, which must be random, under a name that no
 // active token has. If life is 0, the token never expires.
 func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, act Action) (created AdminToken, err error) {
-	if !tokenName.MatchString(name) {
+	if !tokenName().MatchString(name) {
 		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadAction)
 	}
 	err = r.runAdminAction(ctx, "token-create", act, func(tx *txn, entry *actionEntry) (bool, error) {

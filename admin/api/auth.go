@@ -9,12 +9,12 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -135,7 +135,7 @@ func (auth *authenticator) checkToken(ctx context.Context, token string) (grant 
 		return grant, wrongToken
 	case full == 1 || reading == 1:
 		return relay.TokenGrant{ReadOnly: full == 0}, nil
-	case auth.named == nil || !tokenPattern.MatchString(token):
+	case auth.named == nil || !tokenPattern().MatchString(token):
 		return grant, wrongToken
 	}
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
@@ -155,13 +155,13 @@ func (auth *authenticator) checkToken(ctx context.Context, token string) (grant 
 }
 
 // tokenPattern matches the start of a token that agentmbx generated.
-var tokenPattern = regexp.MustCompile(TokenPrefix + "[0-9a-f]{16}")
+var tokenPattern = lazyregexp.New(TokenPrefix + "[0-9a-f]{16}")
 
 // hasTokenInURL reports whether the request's URL contains a token, either as a query
 // parameter or as user info, which clients send as Basic authorization. A token that
 // matches tokenPattern is found anywhere in the URL.
 func hasTokenInURL(r *http.Request) bool {
-	if r.URL.User != nil || strings.Contains(r.Host, "@") || tokenPattern.MatchString(r.RequestURI) {
+	if r.URL.User != nil || strings.Contains(r.Host, "@") || tokenPattern().MatchString(r.RequestURI) {
 		return true
 	}
 	for _, line := range r.Header["Authorization"] {

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -82,13 +82,13 @@ func (f Finder) FindToRevoke(ctx context.Context, a admin.Action, text string) (
 }
 
 // hostLabel matches what describe.HostLabel returns, so that a table's cell can name a host.
-var hostLabel = regexp.MustCompile(`^\S+ \(([0-9a-f-]{19})\)$`)
+var hostLabel = lazyregexp.New(`^\S+ \(([0-9a-f-]{19})\)$`)
 
 func (f Finder) findEnrolled(ctx context.Context, text string) (h admin.Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return h, errorOf(admin.ErrBadRequest, "the host is empty: give a name, a fingerprint or a key")
 	}
-	if label := hostLabel.FindStringSubmatch(text); label != nil {
+	if label := hostLabel().FindStringSubmatch(text); label != nil {
 		text = label[1]
 	}
 	found, err := f.Service.Resolve(ctx, text)

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 const (
@@ -19,11 +20,11 @@ const (
 )
 
 // beatName matches beats/TIME-BEAT-ID, a marker that could not overwrite writer-ID.
-var beatName = regexp.MustCompile(`^` + beatFolder + `/[\dTZ.]+-(\d{15})-([^/]+)$`)
+var beatName = lazyregexp.New(`^` + beatFolder + `/[\dTZ.]+-(\d{15})-([^/]+)$`)
 
 // writerOf returns the writer whose marker has the given name, if it is a marker.
 func writerOf(name string) (id string, ok bool) {
-	if m := beatName.FindStringSubmatch(name); m != nil {
+	if m := beatName().FindStringSubmatch(name); m != nil {
 		return m[2], true
 	}
 	return strings.CutPrefix(name, writerPrefix)
@@ -68,8 +69,8 @@ func (b *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) 
 	}
 	for _, o := range recent {
 		o.name = beatFolder + "/" + o.name
-		if m := beatName.FindStringSubmatch(o.name); m != nil {
-			if old := beatName.FindStringSubmatch(b.highest[m[2]].name); old == nil || old[1] <= m[1] {
+		if m := beatName().FindStringSubmatch(o.name); m != nil {
+			if old := beatName().FindStringSubmatch(b.highest[m[2]].name); old == nil || old[1] <= m[1] {
 				b.highest[m[2]] = o
 			}
 		}
@@ -92,7 +93,7 @@ func (f *Folder) pickRecords(s *folderScan, objects []object) (picked []object) 
 	s.partlyRead = map[int64]bool{}
 	counts := map[int64]int64{}
 	for _, o := range objects {
-		if !recordName.MatchString(o.name) {
+		if !recordName().MatchString(o.name) {
 			continue
 		}
 		store := parseRecordName(o.name).store

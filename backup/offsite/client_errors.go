@@ -68,7 +68,7 @@ func translateError(ctx context.Context, op string, at Location, err error) erro
 // nextStep says what to do about a rejected request.
 func nextStep(e minio.ErrorResponse) string {
 	switch {
-	case e.Code == minio.InvalidRegion && regionName.MatchString(e.Region):
+	case e.Code == minio.InvalidRegion && regionName().MatchString(e.Region):
 		return "set AWS_REGION=" + e.Region + ", and check that any AWS_ENDPOINT_URL belongs to that region"
 	case e.Code == codeSkew:
 		return "correct this machine's clock"

@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 	regionHeader              = "X-Amz-Bucket-Region"
 )
 
-var regionName = regexp.MustCompile(`^[\w.-]{1,63}$`)
+var regionName = lazyregexp.New(`^[\w.-]{1,63}$`)
 
 // diagnosingTransport gives one error code to all the ways in which servers report a wrong region,
 // and one to a wrong clock. Unless a region is set, the library then retries in the right one.
@@ -51,7 +52,7 @@ func (t diagnosingTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	res.Body = io.NopCloser(bytes.NewReader(body))
 	var e minio.ErrorResponse
 	_ = xml.Unmarshal(body, &e) // the response to a HEAD has no body
-	if region := t.findRegion(r, res, e); regionName.MatchString(region) && !isSignedFor(r, region) {
+	if region := t.findRegion(r, res, e); regionName().MatchString(region) && !isSignedFor(r, region) {
 		res.Header.Set(codeHeader, minio.InvalidRegion)
 		res.Header.Set(regionHeader, region)
 	} else if date, err := http.ParseTime(res.Header.Get("Date")); err == nil && time.Since(date).Abs() > maxSkew {

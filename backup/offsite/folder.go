@@ -5,21 +5,21 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const foreignProblem = "written by another relay with this key"
 
 var (
-	backupName      = regexp.MustCompile(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?$`)
-	fingerprintName = regexp.MustCompile(`^[0-9a-f]{4}(-[0-9a-f]{4}){3}$`)
+	backupName      = lazyregexp.New(`^relay-\d{8}T\d{6}Z-(\d{6,15})\.db(\.age)?$`)
+	fingerprintName = lazyregexp.New(`^[0-9a-f]{4}(-[0-9a-f]{4}){3}$`)
 )
 
 // Folder is one relay's part of a bucket. It is safe for concurrent use, but calls of
@@ -52,7 +52,7 @@ func (c *Client) Folder(prefix Location, key wire.PublicKey) *Folder {
 func (c *Client) Folders(ctx context.Context, prefix Location) (folders []*Folder, err error) {
 	list, err := c.listObjects(ctx, prefix)
 	for _, o := range list {
-		if name, ok := strings.CutSuffix(o.name, "/"); ok && fingerprintName.MatchString(name) {
+		if name, ok := strings.CutSuffix(o.name, "/"); ok && fingerprintName().MatchString(name) {
 			folders = append(folders, &Folder{client: c, at: prefix.join(name), fingerprint: name})
 		}
 	}
@@ -62,13 +62,13 @@ func (c *Client) Folders(ctx context.Context, prefix Location) (folders []*Folde
 // Resolve interprets a URL of the form PREFIX[/FINGERPRINT][/NAME]. Without a
 // fingerprint it means the folder of key or, if key is zero, the only folder.
 func (c *Client) Resolve(ctx context.Context, at Location, key wire.PublicKey) (f *Folder, name string, err error) {
-	if parent, last := at.split(); backupName.MatchString(strings.TrimSuffix(last, manifestSuffix)) {
+	if parent, last := at.split(); backupName().MatchString(strings.TrimSuffix(last, manifestSuffix)) {
 		at, name = parent, strings.TrimSuffix(last, manifestSuffix)
 	}
 	switch parent, last := at.split(); {
 	case !key.IsZero() && last == key.Fingerprint():
 		return c.Folder(parent, key), name, nil
-	case fingerprintName.MatchString(last):
+	case fingerprintName().MatchString(last):
 		return &Folder{client: c, at: at, fingerprint: last}, name, nil
 	case !key.IsZero():
 		return c.Folder(at, key), name, nil

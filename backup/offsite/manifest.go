@@ -43,7 +43,7 @@ func (m signedManifest) objectName() string {
 
 // numberOf returns the number in a name that matches backupName.
 func numberOf(name string) int64 {
-	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // the pattern matches only digits
+	n, _ := strconv.ParseInt(backupName().FindStringSubmatch(name)[1], 10, 64) // the pattern matches only digits
 	return n
 }
 

@@ -220,7 +220,7 @@ func (f *Folder) abortBelow(ctx context.Context, s folderScan, prefix string) (e
 			if prefix == "" || minio.ToErrorResponse(u.Err).StatusCode == http.StatusForbidden {
 				continue // the right to list uploads is optional
 			}
-		case dir == f.at && backupName.MatchString(name) && s.isLeftover(name, u.Initiated):
+		case dir == f.at && backupName().MatchString(name) && s.isLeftover(name, u.Initiated):
 			u.Err = f.client.s3.AbortMultipartUpload(ctx, f.at.Bucket, u.Key, u.UploadID)
 		}
 		if code := minio.ToErrorResponse(u.Err).Code; code != minio.NoSuchUpload && code != minio.NotImplemented {

@@ -98,11 +98,11 @@ func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) e
 			case !h.deleted || h.visible || keys[base].visible:
 			case strings.HasPrefix(name, writerPrefix):
 				return f.removeIfOurs(ctx, s, r, writerContext, h)
-			case isRecord && recordName.MatchString(record):
+			case isRecord && recordName().MatchString(record):
 				if ref := parseRecordName(record); ref.n < oldest.Record && ref.store == r.StoreCreated.UnixMilli() {
 					return f.removeIfOurs(ctx, s, r, recordContext, h)
 				}
-			case backupName.MatchString(base) && numberOf(base) < oldest.Backup && isManifest == hasManifest:
+			case backupName().MatchString(base) && numberOf(base) < oldest.Backup && isManifest == hasManifest:
 				if err := checkNewest(); err != nil {
 					return err
 				}

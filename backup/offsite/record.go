@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
@@ -34,7 +34,7 @@ type Record struct {
 	Config []byte `json:"config,omitempty"` // the configuration file; only if encrypted
 }
 
-var recordName = regexp.MustCompile(`^(\d{9,15})-(\d{1,15})\.json$`)
+var recordName = lazyregexp.New(`^(\d{9,15})-(\d{1,15})\.json$`)
 
 // recordRef is a record without its contents.
 type recordRef struct {
@@ -50,7 +50,7 @@ func (r recordRef) objectName() string { return fmt.Sprintf("%09d-%d.json", r.n,
 
 // parseRecordName returns the numbers in a record's name, or zeros for any other name.
 func parseRecordName(name string) (r recordRef) {
-	if m := recordName.FindStringSubmatch(name); m != nil { // the pattern matches only digits
+	if m := recordName().FindStringSubmatch(name); m != nil { // the pattern matches only digits
 		r.n, _ = strconv.ParseInt(m[1], 10, 64)
 		r.store, _ = strconv.ParseInt(m[2], 10, 64)
 	}
@@ -161,7 +161,7 @@ func (s folderScan) findRecord(name string) recordRef {
 func (f *Folder) NewestRecord(ctx context.Context) (name string, err error) {
 	list, err := f.client.listObjects(ctx, f.at.join(recordFolder))
 	for _, o := range list {
-		if recordName.MatchString(o.name) {
+		if recordName().MatchString(o.name) {
 			name = max(name, o.name)
 		}
 	}

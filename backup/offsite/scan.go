@@ -110,7 +110,7 @@ func isManifestOrWriter(name string) bool {
 		return true
 	}
 	name, isManifest := strings.CutSuffix(name, manifestSuffix)
-	return isManifest && backupName.MatchString(name)
+	return isManifest && backupName().MatchString(name)
 }
 
 // signedObject is a manifest or a marker. It is cached parsed, because checking signatures is slow.
@@ -152,7 +152,7 @@ func (f *Folder) scanObjects(ctx context.Context, s *folderScan) error {
 		}
 	}
 	for _, o := range objects {
-		if _, finished := sizes[o.name+manifestSuffix]; !finished && backupName.MatchString(o.name) {
+		if _, finished := sizes[o.name+manifestSuffix]; !finished && backupName().MatchString(o.name) {
 			s.unfinished = append(s.unfinished, o)
 		}
 	}

@@ -3,12 +3,12 @@ package delivery
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // lenientOptions accepts settings as people write them: keys in any case, words for
@@ -17,7 +17,7 @@ import (
 var lenientOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json.WithUnmarshalers(json.JoinUnmarshalers(
 	input.Scalars,
 	input.Scalar(func(s string) ([]string, error) {
-		if list := listEntry.FindAllString(s, -1); list != nil {
+		if list := listEntry().FindAllString(s, -1); list != nil {
 			return list, nil
 		}
 		return []string{s}, nil // an invalid entry, because an empty list may mean all
@@ -25,7 +25,7 @@ var lenientOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json
 )))
 
 // listEntry matches text up to a comma or semicolon that is not in double quotes.
-var listEntry = regexp.MustCompile(`(?:\s*(?:"(?:\\.|[^"\\])*"|[^,;\s]))+`)
+var listEntry = lazyregexp.New(`(?:\s*(?:"(?:\\.|[^"\\])*"|[^,;\s]))+`)
 
 // decodeSettings reads an object of settings into a struct.
 func decodeSettings(object []byte, to any, options ...json.Options) error {

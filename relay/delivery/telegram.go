@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,8 +27,8 @@ type telegramSettings struct {
 const telegramMaxLength = 4096
 
 var (
-	telegramToken = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
-	telegramChat  = regexp.MustCompile(`^(-?[1-9][0-9]{0,18}|@[A-Za-z0-9_]+)$`)
+	telegramToken = lazyregexp.New(`^[0-9]+:[A-Za-z0-9_-]+$`)
+	telegramChat  = lazyregexp.New(`^(-?[1-9][0-9]{0,18}|@[A-Za-z0-9_]+)$`)
 )
 
 func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, error) {
@@ -43,9 +43,9 @@ func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, e
 	token = input.Trim(token)
 	chat := input.Trim(string(s.ChatID))
 	switch {
-	case !telegramToken.MatchString(token):
+	case !telegramToken().MatchString(token):
 		return nil, badKey("token", "must be a bot token from @BotFather")
-	case !telegramChat.MatchString(chat):
+	case !telegramChat().MatchString(chat):
 		return nil, badKey("chat_id", "must be a numeric chat ID or a channel's @name")
 	}
 	p := newHTTPChannel(name, u.JoinPath("bot"+token, "sendMessage"), telegramMaxLength-headingReserve-1, wire.UTF16Len[string], o)

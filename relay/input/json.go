@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"io"
 	"reflect"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // FieldError is a mistake in a document. It never holds a value.
@@ -50,12 +51,12 @@ func lineAt(text []byte, offset int64) int {
 }
 
 // keyWords matches the short words at the start of a key.
-var keyWords = regexp.MustCompile(`^\x{feff}?<*(?:(?:[A-Z]?[a-z]{1,13}(?:[A-Z][a-z]{2,12})?|[A-Z]{1,13}|(?i:s3|sha256))(?:[-_.]|$)){0,8}(?:[A-Za-z]{1,13}[ :=])?`)
+var keyWords = lazyregexp.New(`^\x{feff}?<*(?:(?:[A-Z]?[a-z]{1,13}(?:[A-Z][a-z]{2,12})?|[A-Z]{1,13}|(?i:s3|sha256))(?:[-_.]|$)){0,8}(?:[A-Za-z]{1,13}[ :=])?`)
 
 // QuoteKey quotes a mistyped key as far as it consists of words. The rest may be a secret
 // that a missing separator has made part of the key.
 func QuoteKey(key string) string {
-	if words := keyWords.FindString(key); words != key {
+	if words := keyWords().FindString(key); words != key {
 		key = words + "…"
 	}
 	return strconv.Quote(key)
@@ -123,7 +124,7 @@ func explainSyntax(text []byte, e *jsontext.SyntacticError) string {
 	return key + ": check the commas, colons, brackets and double quotes, and remove any comment"
 }
 
-var listIndex = regexp.MustCompile(`/\d+$`)
+var listIndex = lazyregexp.New(`/\d+$`)
 
 func explainValue(e *json.SemanticError) string {
 	if errors.Is(e, json.ErrUnknownName) {
@@ -140,7 +141,7 @@ func explainValue(e *json.SemanticError) string {
 	if cause, ok := errors.AsType[*FieldError](e); ok {
 		problem[reflect.Struct] = "is invalid: " + cause.Text // a time
 	}
-	return fmt.Sprintf("%.60s %s", listIndex.ReplaceAllString(string(e.JSONPointer[1:]), ""), cmp.Or(problem[t.Kind()], "has the wrong type or format"))
+	return fmt.Sprintf("%.60s %s", listIndex().ReplaceAllString(string(e.JSONPointer[1:]), ""), cmp.Or(problem[t.Kind()], "has the wrong type or format"))
 }
 
 // CountValues estimates the elements and members in the outermost depth levels of a JSON

@@ -3,11 +3,12 @@ package input
 import (
 	"errors"
 	"math/big"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 const maxNumberLength = 100
@@ -15,10 +16,10 @@ const maxNumberLength = 100
 var (
 	// term matches a decimal number and its unit. A comma or space may only separate
 	// groups of three digits, so that "1,5" is not read as 15.
-	term = regexp.MustCompile(`^((?:(?:[1-9]\d{0,2}(?:[, ]\d{3})+|\d+(?:_\d+)*)(?:\.\d*)?|\.\d+)(?:[eE]\+?\d\d?)?) ?(\pL*) ?`)
+	term = lazyregexp.New(`^((?:(?:[1-9]\d{0,2}(?:[, ]\d{3})+|\d+(?:_\d+)*)(?:\.\d*)?|\.\d+)(?:[eE]\+?\d\d?)?) ?(\pL*) ?`)
 
 	// dotGroup matches a number such as 10.000, which is ten thousand in many countries.
-	dotGroup   = regexp.MustCompile(`^[1-9]\d{0,2}\.\d{3}$`)
+	dotGroup   = lazyregexp.New(`^[1-9]\d{0,2}\.\d{3}$`)
 	separators = strings.NewReplacer(",", "", " ", "", "_", "")
 )
 
@@ -35,7 +36,7 @@ func sum(s string, maxTerms int, scale func(unit string) int64) (n int64, ok boo
 	}
 	total := new(big.Rat)
 	for i := 0; i == 0 || s != ""; i++ {
-		m := term.FindStringSubmatch(s)
+		m := term().FindStringSubmatch(s)
 		if m == nil || i == maxTerms {
 			return 0, false
 		}
@@ -47,7 +48,7 @@ func sum(s string, maxTerms int, scale func(unit string) int64) (n int64, ok boo
 		}
 		if m[2] == "" {
 			isOnlyTerm := i == 0 && s == ""
-			if !isOnlyTerm || !number.IsInt() || dotGroup.MatchString(m[1]) {
+			if !isOnlyTerm || !number.IsInt() || dotGroup().MatchString(m[1]) {
 				return 0, false
 			}
 		}

@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // ErrDateOrder is returned for a date such as 01/02/2026. Dates such as 25/12/2026
@@ -20,15 +21,15 @@ var (
 	errNoDate  = errors.New("the day is missing: put a date before the time, as in 2026-12-01 22:00")
 	errWeekday = errors.New("the weekday does not match the date: correct or remove it")
 
-	yearLast = regexp.MustCompile(`^\d\d?[-/.] ?\d\d?[-/.] ?\d\d`)
-	unixTime = regexp.MustCompile(`^@?(1\d{9})(?:\.?(\d{3}))?$`) // 2026120109 may be a date and an hour
-	weekday  = regexp.MustCompile(`^(MON|TUE|WED|THU|FRI|SAT|SUN)[A-Z]* `)
+	yearLast = lazyregexp.New(`^\d\d?[-/.] ?\d\d?[-/.] ?\d\d`)
+	unixTime = lazyregexp.New(`^@?(1\d{9})(?:\.?(\d{3}))?$`) // 2026120109 may be a date and an hour
+	weekday  = lazyregexp.New(`^(MON|TUE|WED|THU|FRI|SAT|SUN)[A-Z]* `)
 	// dateFiller matches what separates the day, month and year.
-	dateFiller = regexp.MustCompile(`(?:(\d)(?:ST|ND|RD|TH)|(SEP)T)?[-/., ]+`)
+	dateFiller = lazyregexp.New(`(?:(\d)(?:ST|ND|RD|TH)|(SEP)T)?[-/., ]+`)
 	// timeParts matches a date, a time of day, a zone, and the year that date(1) prints last.
-	timeParts = regexp.MustCompile(`^(.*?)(?:^|T| AT | )(\d[\d:]* ?[AP]M|\d\d?:[\d:.,]+|\d{6}) ?([A-Z+-].*?)??( \d{4})?$`)
+	timeParts = lazyregexp.New(`^(.*?)(?:^|T| AT | )(\d[\d:]* ?[AP]M|\d\d?:[\d:.,]+|\d{6}) ?([A-Z+-].*?)??( \d{4})?$`)
 	// zoneOffset matches an offset with the name that Go or JavaScript prints beside it.
-	zoneOffset = regexp.MustCompile(`^(?:GMT)?([+-]\d{4})(?: [A-Z]{3,5}| \(.*\))?$`)
+	zoneOffset = lazyregexp.New(`^(?:GMT)?([+-]\d{4})(?: [A-Z]{3,5}| \(.*\))?$`)
 )
 
 // Time parses a date that starts with the year or names the month, with an optional
@@ -83,13 +84,13 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 		return t.UTC(), nil
 	}
 	s = strings.ToUpper(strings.Join(strings.Fields(strings.ReplaceAll(Trim(s), ", ", " ")), " "))
-	if m := unixTime.FindStringSubmatch(s); m != nil {
+	if m := unixTime().FindStringSubmatch(s); m != nil {
 		ms, err := strconv.ParseInt(m[1]+cmp.Or(m[2], "000"), 10, 64)
 		return time.UnixMilli(ms).UTC(), err
 	}
 	date, clock, zone := strings.TrimSuffix(strings.TrimSuffix(s, " UTC"), " GMT"), "0:00", ""
-	if m := timeParts.FindStringSubmatch(s); m != nil {
-		date, clock, zone = m[1]+m[4], m[2], zoneOffset.ReplaceAllString(m[3], "$1")
+	if m := timeParts().FindStringSubmatch(s); m != nil {
+		date, clock, zone = m[1]+m[4], m[2], zoneOffset().ReplaceAllString(m[3], "$1")
 	}
 	sinceMidnight, err := Clock(clock)
 	if err != nil || s == "" {
@@ -110,17 +111,17 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 
 // parseDate returns midnight UTC on the date s, which is in upper case.
 func parseDate(s string, now time.Time) (time.Time, error) {
-	named := weekday.FindString(s)
+	named := weekday().FindString(s)
 	s = s[len(named):]
 	switch days, relative := map[string]int{"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}[s]; {
 	case relative && !now.IsZero():
 		s = now.AddDate(0, 0, days).Format(time.DateOnly)
 	case s == "":
 		return time.Time{}, errNoDate
-	case yearLast.MatchString(s):
+	case yearLast().MatchString(s):
 		return time.Time{}, ErrDateOrder
 	}
-	day, err := parseLayouts(dateFiller.ReplaceAllString(s, "$1$2 "), "2006 1 2", "20060102", "2006 Jan 2", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006")
+	day, err := parseLayouts(dateFiller().ReplaceAllString(s, "$1$2 "), "2006 1 2", "20060102", "2006 Jan 2", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006")
 	if err == nil && named != "" && !strings.EqualFold(named[:3], day.Format("Mon")) {
 		err = errWeekday
 	}

@@ -2,8 +2,9 @@ package wire
 
 import (
 	"crypto/hmac"
-	"regexp"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // Limits on pairing through a relay.
@@ -55,12 +56,12 @@ func (r PairRequest) IsZero() bool { return r == PairRequest{} }
 // IsZero reports whether there is no reply.
 func (r PairReply) IsZero() bool { return r == PairReply{} }
 
-var pairingMACForm = regexp.MustCompile(`^[A-Za-z0-9_-]{43}$`)
+var pairingMACForm = lazyregexp.New(`^[A-Za-z0-9_-]{43}$`)
 
 // WellFormed checks the form of every field, which also bounds the slot's size. It does not
 // verify the MACs.
 func (s PairSlot) WellFormed() bool {
-	if !pairingMACForm.MatchString(s.ID) || s.Expires < 0 {
+	if !pairingMACForm().MatchString(s.ID) || s.Expires < 0 {
 		return false
 	}
 	if !s.Request.IsZero() && !s.Request.wellFormed() {
@@ -70,12 +71,12 @@ func (s PairSlot) WellFormed() bool {
 }
 
 func (r PairRequest) wellFormed() bool {
-	return ValidHostName(r.Host) && !r.HostKey.IsZero() && pairingMACForm.MatchString(r.MAC)
+	return ValidHostName(r.Host) && !r.HostKey.IsZero() && pairingMACForm().MatchString(r.MAC)
 }
 
 func (r PairReply) wellFormed() bool {
 	isKnownResult := r.Result == PairAccepted || r.Result == PairTaken || r.Result == PairExpired
-	return isKnownResult && r.Request.wellFormed() && pairingMACForm.MatchString(r.MAC)
+	return isKnownResult && r.Request.wellFormed() && pairingMACForm().MatchString(r.MAC)
 }
 
 // LinkKey authenticates the messages for one link. Both hosts derive it from the link.

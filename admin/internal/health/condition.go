@@ -12,11 +12,11 @@ package health
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -151,10 +151,10 @@ func (c Condition) Text() string {
 }
 
 // folders matches the folders of an absolute path.
-var folders = regexp.MustCompile(`(^|[\s"'(=])/([^\s/]+/)*`)
+var folders = lazyregexp.New(`(^|[\s"'(=])/([^\s/]+/)*`)
 
 // ShortText is like Text, but names files without their folders.
-func (c Condition) ShortText() string { return folders.ReplaceAllString(c.Text(), "$1") }
+func (c Condition) ShortText() string { return folders().ReplaceAllString(c.Text(), "$1") }
 
 // Message returns the text of the condition's alert. Alerts leave the machine, so they have no paths.
 func (c Condition) Message() string { return cmp.Or(c.AlertText, c.ShortText()) }

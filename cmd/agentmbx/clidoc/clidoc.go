@@ -8,12 +8,13 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // A Page is one generated documentation file.
@@ -95,7 +96,7 @@ type option struct {
 
 // defaultInUsage matches a default that a flag's usage describes because it is computed at
 // run time.
-var defaultInUsage = regexp.MustCompile(` \(default:? (.*)\)$`)
+var defaultInUsage = lazyregexp.New(` \(default:? (.*)\)$`)
 
 // valueNames maps the type names that pflag gives unnamed values to placeholders.
 var valueNames = map[string]string{"string": "TEXT", "strings": "TEXT", "stringArray": "TEXT", "int": "NUMBER", "float": "NUMBER", "duration": "DURATION"}
@@ -112,7 +113,7 @@ func readOption(f *pflag.Flag) option {
 			o.value, o.separator = "", " "
 		}
 	}
-	if m := defaultInUsage.FindStringSubmatch(o.usage); m != nil {
+	if m := defaultInUsage().FindStringSubmatch(o.usage); m != nil {
 		o.usage, o.def = strings.TrimSuffix(o.usage, m[0]), m[1]
 		return o
 	}

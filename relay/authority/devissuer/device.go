@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -130,14 +130,14 @@ func (i *Issuer) handleDeviceToken(r *request) (any, error) {
 	return map[string]any{"access_token": bearer, "token_type": "Bearer", "expires_in": seconds(sessionLife)}, nil
 }
 
-var ownerName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
+var ownerName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
 // Approve approves the login with a user code. account defaults to "dev", and org to the
 // account. It returns ErrNotFound if no pending login has the code.
 func (i *Issuer) Approve(code, account, org string) (Login, error) {
 	account = cmp.Or(account, defaultAccount)
 	org = cmp.Or(org, account)
-	if !ownerName.MatchString(account) || !ownerName.MatchString(org) {
+	if !ownerName().MatchString(account) || !ownerName().MatchString(org) {
 		return Login{}, adminError{ErrBadCall, "account and organisation names must have 1 to 64 letters, digits or . _ @ - and start with a letter or digit"}
 	}
 	return i.decideLogin(code, func(l *login) { l.account, l.org = account, org })

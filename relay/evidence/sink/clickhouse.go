@@ -8,13 +8,13 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // ClickHouse is a sink that writes to a ClickHouse server, version 18.16 or newer, over HTTP.
@@ -121,11 +121,11 @@ func (c *ClickHouse) prepareTable(ctx context.Context, t table) (url.Values, err
 	return settings, nil
 }
 
-var versionNumber = regexp.MustCompile(`^\d+\.\d+`)
+var versionNumber = lazyregexp.New(`^\d+\.\d+`)
 
 func (c *ClickHouse) queryVersion(ctx context.Context, settings url.Values) (string, error) {
 	version, err := c.query(ctx, settings, "SELECT version() FORMAT TabSeparated", nil)
-	if err == nil && !versionNumber.MatchString(version) {
+	if err == nil && !versionNumber().MatchString(version) {
 		err = errNotClickHouse
 	}
 	return version, err

@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
@@ -106,14 +106,14 @@ const (
 
 // exception matches the code of an error in a response: "Code: 27, e.displayText() = …",
 // or in newer versions "Code: 27. DB::Exception: …".
-var exception = regexp.MustCompile(`(?m)^Code: (\d{1,5})[.,]`)
+var exception = lazyregexp.New(`(?m)^Code: (\d{1,5})[.,]`)
 
 // responseError returns the error that a response reports, if any. After status 200, an
 // error can still follow in a header or in the body. The server's message is left out
 // because it quotes the data.
 func responseError(resp *http.Response, body []byte) error {
 	code := resp.Header.Get("X-ClickHouse-Exception-Code")
-	if m := exception.FindSubmatch(body); m != nil && code == "" {
+	if m := exception().FindSubmatch(body); m != nil && code == "" {
 		code = string(m[1])
 	}
 	if n, err := strconv.Atoi(code); err == nil && n > 0 {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // table is a ClickHouse table that the sink writes to.
@@ -55,11 +55,11 @@ func (t table) insertStatement() string {
 }
 
 // typeWrappers captures a simple type inside wrappers that do not change its values.
-var typeWrappers = regexp.MustCompile(`^(?:LowCardinality\(|Nullable\()*(\w+(?:\(\d+\))?)\)*$`)
+var typeWrappers = lazyregexp.New(`^(?:LowCardinality\(|Nullable\()*(\w+(?:\(\d+\))?)\)*$`)
 
 // canUseType reports whether dataType stores every value of the column unchanged.
 func (c column) canUseType(dataType string) bool {
-	dataType = typeWrappers.ReplaceAllString(dataType, "$1")
+	dataType = typeWrappers().ReplaceAllString(dataType, "$1")
 	switch {
 	case c.dataType == "UInt64", c.dataType == "Int64": // no event has a negative number
 		return slices.Contains([]string{"Int64", "UInt64", "Int128", "UInt128", "Int256", "UInt256"}, dataType)
@@ -138,7 +138,7 @@ func (c *ClickHouse) createSchema(ctx context.Context, settings url.Values) erro
 }
 
 // viewFormatting matches what a server adds to a view's query: spaces and database names.
-var viewFormatting = regexp.MustCompile("\\s+|(\\w+|`[^`]*`)\\.")
+var viewFormatting = lazyregexp.New("\\s+|(\\w+|`[^`]*`)\\.")
 
 // upgradeView replaces the view of an earlier release. It leaves any other view alone.
 func (c *ClickHouse) upgradeView(ctx context.Context, settings url.Values) error {
@@ -149,7 +149,7 @@ func (c *ClickHouse) upgradeView(ctx context.Context, settings url.Values) error
 	if err != nil {
 		return err
 	}
-	if !strings.HasSuffix(viewFormatting.ReplaceAllString(definition, ""), viewFormatting.ReplaceAllString(oldViewQuery, "")) {
+	if !strings.HasSuffix(viewFormatting().ReplaceAllString(definition, ""), viewFormatting().ReplaceAllString(oldViewQuery, "")) {
 		return nil
 	}
 	err = c.exec(ctx, settings, "CREATE OR REPLACE VIEW evidence AS "+viewQuery, nil)

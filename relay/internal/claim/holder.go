@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // A holder identifies a claim and its process. All of it is in the name of the claim's file,
@@ -27,8 +28,8 @@ type holder struct {
 const takeoverSuffix = ".takeover"
 
 var (
-	holderName = regexp.MustCompile(`^([a-z0-9-]*)_([a-z0-9-]*)_(\d+)_(\d*)_([1-9]\d{0,8})_([a-z0-9]+)(\.takeover)?$`)
-	notInName  = regexp.MustCompile(`[^a-z0-9-]`)
+	holderName = lazyregexp.New(`^([a-z0-9-]*)_([a-z0-9-]*)_(\d+)_(\d*)_([1-9]\d{0,8})_([a-z0-9]+)(\.takeover)?$`)
+	notInName  = lazyregexp.New(`[^a-z0-9-]`)
 )
 
 // thisProcess returns a new identity for a claim on a database in dir.
@@ -49,7 +50,7 @@ func newNonce() string { return strings.ToLower(rand.Text()[:10]) }
 
 // nameField makes s safe in a file name, even on a share that ignores case.
 func nameField(s string) string {
-	return notInName.ReplaceAllString(strings.ToLower(strings.TrimSpace(s)), "-")
+	return notInName().ReplaceAllString(strings.ToLower(strings.TrimSpace(s)), "-")
 }
 
 func (h holder) fileName() string {
@@ -63,7 +64,7 @@ func (h holder) fileName() string {
 // parseHolder returns false for a file that is not a claim, such as one that NFS or FUSE
 // renamed because it was removed while open.
 func parseHolder(fileName string) (holder, bool) {
-	m := holderName.FindStringSubmatch(fileName)
+	m := holderName().FindStringSubmatch(fileName)
 	if m == nil {
 		return holder{}, false
 	}

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
@@ -98,19 +98,19 @@ func translateError(err error) error {
 
 // The server names these only in its message. They choose the advice, never the outcome.
 var (
-	deniedObject   = regexp.MustCompile(`^permission denied (?:for|to) (database|function|schema|table|view|sequence|set parameter) "?(\w*)`)
-	systemFunction = regexp.MustCompile(`\bpg_[a-z_]+`)
+	deniedObject   = lazyregexp.New(`^permission denied (?:for|to) (database|function|schema|table|view|sequence|set parameter) "?(\w*)`)
+	systemFunction = lazyregexp.New(`\bpg_[a-z_]+`)
 )
 
 // functionOf returns the system function that an error is about, or "".
 func functionOf(pg *pgconn.PgError) string {
-	return systemFunction.FindString(strings.ReplaceAll(pg.Message+" "+pg.Where+" "+pg.Routine, "pg_catalog.", ""))
+	return systemFunction().FindString(strings.ReplaceAll(pg.Message+" "+pg.Where+" "+pg.Routine, "pg_catalog.", ""))
 }
 
 // missingPrivilege explains codeNoPrivilege. It omits the database's name, a part of the URL.
 func missingPrivilege(pg *pgconn.PgError) string {
 	const asOwner = "connect as the owner of the database and of its schema " + schema
-	switch m := deniedObject.FindStringSubmatch(pg.Message); {
+	switch m := deniedObject().FindStringSubmatch(pg.Message); {
 	case pg.Routine == "pg_terminate_backend":
 		return "permission denied for another role's session: GRANT pg_signal_backend to the relay's role"
 	case m == nil && functionOf(pg) != "":

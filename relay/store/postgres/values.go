@@ -6,27 +6,27 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 var (
-	indexHint   = regexp.MustCompile(` INDEXED BY \w+`)
-	placeholder = regexp.MustCompile(`\?\d*`)
-	lowerOfArg  = regexp.MustCompile(`lower\((\$\d+)\)`)
+	indexHint   = lazyregexp.New(` INDEXED BY \w+`)
+	placeholder = lazyregexp.New(`\?\d*`)
+	lowerOfArg  = lazyregexp.New(`lower\((\$\d+)\)`)
 )
 
 // rewriteQuery converts a statement of package tables to PostgreSQL's syntax. As in SQLite, a
 // placeholder without a number follows the highest so far, and lower changes only ASCII.
 func rewriteQuery(query string) string {
 	highest := 0
-	query = placeholder.ReplaceAllStringFunc(query, func(p string) string {
+	query = placeholder().ReplaceAllStringFunc(query, func(p string) string {
 		n, err := strconv.Atoi(p[1:])
 		if err != nil {
 			n = highest + 1
@@ -34,8 +34,8 @@ func rewriteQuery(query string) string {
 		highest = max(highest, n)
 		return "$" + strconv.Itoa(n)
 	})
-	query = lowerOfArg.ReplaceAllString(query, `lower($1 COLLATE "C")`)
-	return indexHint.ReplaceAllString(query, "")
+	query = lowerOfArg().ReplaceAllString(query, `lower($1 COLLATE "C")`)
+	return indexHint().ReplaceAllString(query, "")
 }
 
 // encodeArgs copies arguments into the protocol's form. Numbers are sent as text, so that

@@ -4,7 +4,6 @@ package kit
 
 import (
 	"context"
-	"regexp"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -64,11 +64,11 @@ func (e Env) RowDescriber() describe.Describer {
 
 // contextCommand matches the suggested commands that act on the shell's current context.
 // A restore command is not one of them: its --store-dir overrides any context.
-var contextCommand = regexp.MustCompile(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
+var contextCommand = lazyregexp.New(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
 
 // WithContextFlag adds the flag that selects this relay to a text that suggests a command.
 func (e Env) WithContextFlag(text string) string {
-	if e.ContextFlag == "" || !contextCommand.MatchString(text) {
+	if e.ContextFlag == "" || !contextCommand().MatchString(text) {
 		return text
 	}
 	return text + " (use " + e.ContextFlag + ")"

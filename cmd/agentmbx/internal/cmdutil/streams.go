@@ -6,7 +6,8 @@ import (
 	"io"
 	"os"
 	"os/user"
-	"regexp"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // IsTerminal reports whether w is a terminal whose lines can be written over.
@@ -32,7 +33,7 @@ func Actor() string {
 }
 
 // sudoUserName allows no space or colon, so a name cannot imitate another part of an actor.
-var sudoUserName = regexp.MustCompile(`^[\pL\pN_.@$\\-]+$`)
+var sudoUserName = lazyregexp.New(`^[\pL\pN_.@$\\-]+$`)
 
 // maxSudoUser leaves room in an actor for a token's name and an address.
 const maxSudoUser = 48
@@ -44,7 +45,7 @@ func actorName(user string, uid int, sudoUser string) string {
 	if uid != 0 && user != ServiceUser {
 		return actor
 	}
-	if sudoUser == user || len(sudoUser) > maxSudoUser || !sudoUserName.MatchString(sudoUser) {
+	if sudoUser == user || len(sudoUser) > maxSudoUser || !sudoUserName().MatchString(sudoUser) {
 		return actor
 	}
 	return actor + " sudo:" + sudoUser

@@ -6,13 +6,13 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // hostName requires a letter: digits and dots alone are a mistyped IP address.
-var hostName = regexp.MustCompile(`^[A-Za-z0-9.-]*[A-Za-z][A-Za-z0-9.-]*$`)
+var hostName = lazyregexp.New(`^[A-Za-z0-9.-]*[A-Za-z][A-Za-z0-9.-]*$`)
 
 // ParseHost parses an address to listen on.
 func ParseHost(s string) (string, error) {
@@ -33,7 +33,7 @@ func ParseHost(s string) (string, error) {
 	if _, err := netip.ParseAddr(s); err == nil {
 		return s, nil
 	}
-	if len(s) > 254 || !hostName.MatchString(s) {
+	if len(s) > 254 || !hostName().MatchString(s) {
 		return "", errors.New("expected " + hostFormat)
 	}
 	return s, nil

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -41,12 +41,12 @@ type Context struct {
 func (c Context) Location() string { return cmp.Or(c.URL, c.StoreDir) }
 
 // contextName is too short for a token.
-var contextName = regexp.MustCompile(`^[\pL\pN][\pL\pN._-]{0,39}$`)
+var contextName = lazyregexp.New(`^[\pL\pN][\pL\pN._-]{0,39}$`)
 
 // Check validates c without reading its files. Its errors quote no value.
 func (c Context) Check() error {
 	switch {
-	case !contextName.MatchString(c.Name):
+	case !contextName().MatchString(c.Name):
 		return errors.New("a context requires a name of up to 40 letters, digits, dots, hyphens or underscores")
 	case (c.URL == "") == (c.StoreDir == ""), (c.URL == "") != (c.TokenFile == ""), c.URL == "" && c.CAFile != "":
 		return errors.New("a context requires either a URL and a token file, or only a store's folder")
@@ -188,7 +188,7 @@ func parseContexts(path string, b []byte) (cs Contexts, _ error) {
 	}
 	top := f.readFields(root, "current", "contexts")
 	cs.Current = f.readText(top["current"])
-	if cs.Current != "" && !contextName.MatchString(cs.Current) {
+	if cs.Current != "" && !contextName().MatchString(cs.Current) {
 		f.errorf(top["current"], "expected the name of a context")
 	}
 	if list := top["contexts"]; list != nil && list.Kind == yaml.SequenceNode {

@@ -6,11 +6,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 )
 
@@ -20,8 +20,8 @@ const EnvDatabaseURL = "MBX_RELAY_DATABASE_URL"
 var (
 	// urlParts captures the hosts, the database and the query. net/url cannot parse every
 	// list of hosts.
-	urlParts            = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#@]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
-	unexpandedReference = regexp.MustCompile(`\$\{|^\$\w+$`)
+	urlParts            = lazyregexp.New(`^postgres(?:ql)?://(?:[^/?#@]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
+	unexpandedReference = lazyregexp.New(`\$\{|^\$\w+$`)
 )
 
 // databaseURL requires a host and a database, because the driver would take missing
@@ -29,10 +29,10 @@ var (
 func databaseURL(to *string) value {
 	const want = "postgres://USER:PASSWORD@HOST:5432/DATABASE"
 	return text(to, want, func(s string) (string, error) {
-		if unexpandedReference.MatchString(s) {
+		if unexpandedReference().MatchString(s) {
 			return "", errors.New("it contains an unresolved reference to a variable: check the service and variable names, as in ${{Postgres.DATABASE_URL}}")
 		}
-		parts := urlParts.FindStringSubmatch(s)
+		parts := urlParts().FindStringSubmatch(s)
 		if parts == nil || strings.ContainsAny(s, " \t\r\n") {
 			return "", errors.New("expected " + want + ", with special characters in the password percent-encoded")
 		}

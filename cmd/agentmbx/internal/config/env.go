@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -20,7 +20,15 @@ var checkedPrefixes = []string{"MBX_RELAY_", "MBX_BACKUP_", "MBX_DRILL_", "MBX_A
 
 // CheckHostVariables refuses unknown relay and account variables.
 func CheckHostVariables() error {
-	return joinFaults(unknownVariables(declaredSettings(), append([]string{"MBX_ACCOUNT_"}, checkedPrefixes...)))
+	prefixes := append([]string{"MBX_ACCOUNT_"}, checkedPrefixes...)
+	isChecked := func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return hasPrefix(name, prefixes)
+	}
+	if !slices.ContainsFunc(os.Environ(), isChecked) {
+		return nil // the usual case does not build the table of settings
+	}
+	return joinFaults(unknownVariables(declaredSettings(), prefixes))
 }
 
 // unknownVariables finds mistyped variables, which would otherwise be ignored.
@@ -78,7 +86,8 @@ func variablesExcept(known []string) (names []string) {
 
 func hasPrefix(name string, prefixes []string) bool {
 	// The first name in an environment file may start with a byte order mark.
-	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(input.Trim(name), p) })
+	name = input.Trim(name)
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
 // suggestName returns the known name that typed most likely means, and whether it resembles typed.
@@ -115,10 +124,12 @@ func commonAffixLen(a, b string) int {
 	return prefix + suffix
 }
 
-var serviceLinkPattern = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
+var serviceLinkPattern = lazyregexp.New(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
 
 // isServiceLink reports whether Kubernetes set a variable for a Service such as mbx-relay.
-func isServiceLink(name, text string) bool { return serviceLinkPattern.MatchString(name + "=" + text) }
+func isServiceLink(name, text string) bool {
+	return serviceLinkPattern().MatchString(name + "=" + text)
+}
 
 // readSecret reads a variable or the file that its _FILE form names. It removes the
 // variable from the environment, so that child processes and /proc do not show it.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -14,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -31,17 +31,17 @@ const (
 )
 
 var (
-	envAssignment  = regexp.MustCompile(`(?s)^[ \t]*([A-Za-z_]\w*)[ \t]*=[ \t]*(?P<quoted>(?:` + envQuoted + `)*)(?P<rest>` + envUnquoted + `)?[ \t]*(?:\n|$)`)
-	envQuotedPart  = regexp.MustCompile(`(?s)` + envQuoted)
-	envEscape      = regexp.MustCompile(`\\(?:\n|(.))`)
-	envQuoteEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
-	envName        = regexp.MustCompile(`^[A-Za-z_]\w*[ \t]*=`)
-	envExport      = regexp.MustCompile(`^[ \t]*export[ \t]+`)
-	envComment     = regexp.MustCompile(`[^\\ \t][ \t]+#(\D|$)`) // not as in "/mnt/disk #2"
-	envExpansion   = regexp.MustCompile(`^"?\$(\{[A-Z_]\w*\}|[A-Z_]+|[A-Z][A-Z0-9]*_[A-Z0-9_]+|\(.+\))"?$`)
-	envHome        = regexp.MustCompile(`^"?\$\{?HOME\}?"?$`) // input.Path expands it
-	envSecondName  = regexp.MustCompile(`(^|[ \t])(MBX|AWS)_[A-Z0-9_]+=`)
-	envSpecial     = regexp.MustCompile("[\"\\\\`$]")
+	envAssignment  = lazyregexp.New(`(?s)^[ \t]*([A-Za-z_]\w*)[ \t]*=[ \t]*(?P<quoted>(?:` + envQuoted + `)*)(?P<rest>` + envUnquoted + `)?[ \t]*(?:\n|$)`)
+	envQuotedPart  = lazyregexp.New(`(?s)` + envQuoted)
+	envEscape      = lazyregexp.New(`\\(?:\n|(.))`)
+	envQuoteEscape = lazyregexp.New("\\\\(?:\n|([\"\\\\`$]))")
+	envName        = lazyregexp.New(`^[A-Za-z_]\w*[ \t]*=`)
+	envExport      = lazyregexp.New(`^[ \t]*export[ \t]+`)
+	envComment     = lazyregexp.New(`[^\\ \t][ \t]+#(\D|$)`) // not as in "/mnt/disk #2"
+	envExpansion   = lazyregexp.New(`^"?\$(\{[A-Z_]\w*\}|[A-Z_]+|[A-Z][A-Z0-9]*_[A-Z0-9_]+|\(.+\))"?$`)
+	envHome        = lazyregexp.New(`^"?\$\{?HOME\}?"?$`) // input.Path expands it
+	envSecondName  = lazyregexp.New(`(^|[ \t])(MBX|AWS)_[A-Z0-9_]+=`)
+	envSpecial     = lazyregexp.New("[\"\\\\`$]")
 )
 
 // envDialect says how to read an environment file.
@@ -58,7 +58,7 @@ func parseEnvFile(path string, file []byte, dialect envDialect) (vars map[string
 	vars = map[string]entry{}
 	for text, line := strings.ReplaceAll(string(input.Text(file)), "\r", "\n"), 1; text != ""; {
 		if dialect == asWritten {
-			text = text[len(envExport.FindString(text)):]
+			text = text[len(envExport().FindString(text)):]
 		}
 		name, value, rest, err := parseEnvLine(text, dialect)
 		if err != nil && len(errs) < maxFileErrors {
@@ -77,33 +77,33 @@ func parseEnvFile(path string, file []byte, dialect envDialect) (vars map[string
 // parseEnvLine parses the assignment at the start of text. name is "" for any other line.
 func parseEnvLine(text string, dialect envDialect) (name, value, rest string, err error) {
 	first, rest, _ := strings.Cut(text, "\n")
-	m := envAssignment.FindStringSubmatch(text)
+	m := envAssignment().FindStringSubmatch(text)
 	switch first = strings.TrimSpace(first); {
 	case first == "" || first[0] == '#' || first[0] == ';':
 		return "", "", rest, nil
-	case m == nil && envExport.MatchString(first):
+	case m == nil && envExport().MatchString(first):
 		return "", "", rest, errors.New("expected NAME=value, without export")
-	case m == nil && envName.MatchString(first):
+	case m == nil && envName().MatchString(first):
 		return "", "", rest, errors.New("a quote is not closed, or the file ends in a backslash")
 	case m == nil:
 		return "", "", rest, errors.New("expected NAME=value")
 	}
 	name, rest = m[1], text[len(m[0]):]
-	quoted, unquoted := m[envAssignment.SubexpIndex("quoted")], m[envAssignment.SubexpIndex("rest")]
+	quoted, unquoted := m[envAssignment().SubexpIndex("quoted")], m[envAssignment().SubexpIndex("rest")]
 	if dialect == asWritten {
 		before := strings.TrimSuffix(strings.TrimRight(m[0], " \t\n"), unquoted)
 		unquoted = withoutComment(unquoted, strings.TrimRight(before, " \t") != before)
 		switch whole := strings.TrimSpace(quoted) + unquoted; {
-		case envExpansion.MatchString(whole) && !envHome.MatchString(whole):
+		case envExpansion().MatchString(whole) && !envHome().MatchString(whole):
 			return "", "", rest, errors.New("variables and commands are not expanded: write the value itself, or put it in single quotes")
-		case envSecondName.MatchString(unquoted) && !strings.HasPrefix(unquoted, "{"):
+		case envSecondName().MatchString(unquoted) && !strings.HasPrefix(unquoted, "{"):
 			return "", "", rest, errors.New("there is a second setting on this line: start each on a new line")
 		}
 	}
-	for _, part := range envQuotedPart.FindAllStringSubmatch(quoted, -1) {
-		value += part[1] + envQuoteEscape.ReplaceAllString(part[2], "$1")
+	for _, part := range envQuotedPart().FindAllStringSubmatch(quoted, -1) {
+		value += part[1] + envQuoteEscape().ReplaceAllString(part[2], "$1")
 	}
-	return name, value + envEscape.ReplaceAllString(unquoted, "$1"), rest, nil
+	return name, value + envEscape().ReplaceAllString(unquoted, "$1"), rest, nil
 }
 
 // withoutComment removes a comment from the unquoted end of a value. A "#" in a JSON document
@@ -116,7 +116,7 @@ func withoutComment(value string, followsSpace bool) string {
 	if strings.HasPrefix(value, "{") {
 		start = max(0, strings.LastIndexByte(value, '}'))
 	}
-	at := envComment.FindStringIndex(value[start:])
+	at := envComment().FindStringIndex(value[start:])
 	if at == nil {
 		return value
 	}
@@ -130,7 +130,7 @@ func withoutComment(value string, followsSpace bool) string {
 // formatEnvLine returns an assignment that systemd, sh and parseEnvFile read alike.
 func formatEnvLine(name, value string) string {
 	if input.ShellQuote(value) != value {
-		value = `"` + envSpecial.ReplaceAllString(value, `\$0`) + `"`
+		value = `"` + envSpecial().ReplaceAllString(value, `\$0`) + `"`
 	}
 	return name + "=" + value + "\n"
 }

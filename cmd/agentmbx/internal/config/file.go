@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -53,7 +53,7 @@ func (r *Reader) readFile(storeDir string) (faults []Fault) {
 	return faults
 }
 
-var likeSettingsFile = regexp.MustCompile(`(?i)^\.?(agentmbx|config|settings|relay)\.ya?ml(\.txt|\.ya?ml)?\s*$|^agentmbx\.(json|toml|conf)$`)
+var likeSettingsFile = lazyregexp.New(`(?i)^\.?(agentmbx|config|settings|relay)\.ya?ml(\.txt|\.ya?ml)?\s*$|^agentmbx\.(json|toml|conf)$`)
 
 // findFile returns the settings file in dir, or "". It warns about misnamed ones.
 func (r *Reader) findFile(dir string) (found string) {
@@ -69,7 +69,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	}
 	others, _ := os.ReadDir(dir) // only for the warning
 	for _, other := range others {
-		if name := filepath.Join(dir, other.Name()); name != found && likeSettingsFile.MatchString(other.Name()) {
+		if name := filepath.Join(dir, other.Name()); name != found && likeSettingsFile().MatchString(other.Name()) {
 			r.cmd.PrintErrf("agentmbx: warning: %q is ignored: move its settings to %s\n", name, filepath.Base(cmp.Or(found, settingsFile)))
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // Reader reads the settings of one command. It is not safe for concurrent use.
@@ -215,14 +216,14 @@ var secretAssignment = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(pattern)
 })
 
-var shortNumber = regexp.MustCompile(`^-?[\d.,]{1,6}$`)
+var shortNumber = lazyregexp.New(`^-?[\d.,]{1,6}$`)
 
 // quoteValue shows an invalid value, unless it may be a secret.
 func quoteValue(st Setting, e entry) string {
 	if st.secret {
 		return "refused (not shown, it may be a token)"
 	}
-	if e.kind == "file" && !shortNumber.MatchString(e.text) {
+	if e.kind == "file" && !shortNumber().MatchString(e.text) {
 		return "invalid" // it may be a secret on the wrong line
 	}
 	return cmdutil.QuoteValue(e.text)

@@ -3,12 +3,12 @@ package config
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // settingsHead is the text that precedes the tables of the settings page.
@@ -81,7 +81,7 @@ func settingsGroup(key string) string {
 
 // derivedDefault matches a default that a setting's doc describes because it depends on
 // other settings.
-var derivedDefault = regexp.MustCompile(` \(default (.*)\)$`)
+var derivedDefault = lazyregexp.New(` \(default (.*)\)$`)
 
 // settingRow formats a table row with a setting's names, defaults, syntax and description.
 func settingRow(st Setting, platform string, served bool) string {
@@ -93,7 +93,7 @@ func settingRow(st Setting, platform string, served bool) string {
 		names = append(names, "`--"+st.flag+"`")
 	}
 	def, doc := "none", strings.ReplaceAll(st.doc, "`", "")
-	switch m := derivedDefault.FindStringSubmatch(doc); {
+	switch m := derivedDefault().FindStringSubmatch(doc); {
 	case m != nil:
 		doc, def = strings.TrimSuffix(doc, m[0]), m[1]
 	case st.def != "":

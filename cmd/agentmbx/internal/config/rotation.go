@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -13,15 +12,16 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 const secretCheckEvery = 5 * time.Second
 
 var (
 	// descriptorPath matches the files that not every system can read twice.
-	descriptorPath = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
+	descriptorPath = lazyregexp.New(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
 	// loginPart matches the user and password in a URL or a keyword/value connection string.
-	loginPart = regexp.MustCompile(`://([^/?#]*@)?|[?&](user|password)=[^&]*|(^|\s)(user|password)\s*=\s*('(\\.|[^'\\])*'|\S*)`)
+	loginPart = lazyregexp.New(`://([^/?#]*@)?|[?&](user|password)=[^&]*|(^|\s)(user|password)\s*=\s*('(\\.|[^'\\])*'|\S*)`)
 )
 
 // SecretFiles reads the _FILE forms of the rotating settings again. It is safe for concurrent
@@ -35,7 +35,7 @@ type SecretFiles struct {
 func (r *Reader) secretFiles(table []Setting) *SecretFiles {
 	last := map[string]entry{}
 	for _, st := range table {
-		if from := r.sources[st.name()]; st.rotates && from.valueFile != "" && !descriptorPath.MatchString(from.valueFile) {
+		if from := r.sources[st.name()]; st.rotates && from.valueFile != "" && !descriptorPath().MatchString(from.valueFile) {
 			last[st.name()] = entry{text: r.texts[st.name()], source: from}
 		}
 	}
@@ -74,7 +74,7 @@ func (f *SecretFiles) apply(table []Setting) (errs error) {
 	return errs
 }
 
-func withoutLogin(url string) string { return loginPart.ReplaceAllString(input.Trim(url), "") }
+func withoutLogin(url string) string { return loginPart().ReplaceAllString(input.Trim(url), "") }
 
 // Watch reports a file that fails two checks in a row, and its recovery, until ctx ends.
 func (f *SecretFiles) Watch(ctx context.Context, log *slog.Logger) {

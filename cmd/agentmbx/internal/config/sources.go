@@ -3,12 +3,12 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // Given returns the flags and variables that set any of keys in the last read.
@@ -62,7 +62,7 @@ func (r *Reader) Describe(s Settings) (list []Effective) {
 	return list
 }
 
-var variableName = regexp.MustCompile(`\bMBX_\w+`)
+var variableName = lazyregexp.New(`\bMBX_\w+`)
 
 // AddSources adds to each line of err where its settings come from, if that is a file.
 // A line names a setting by its variable, or by starting with its key. Only these
@@ -73,7 +73,7 @@ func (r *Reader) AddSources(err error) error {
 	}
 	lines := strings.Split(err.Error(), "\n")
 	for i, line := range lines {
-		named := variableName.FindAllString(line, -1)
+		named := variableName().FindAllString(line, -1)
 		for _, st := range declaredSettings() {
 			from := r.sources[st.name()]
 			isNamed := slices.Contains(named, st.Env[0]) || strings.HasPrefix(line, st.Key+": ")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // value is a setting's type, bound to the field that it fills. The same parser reads
@@ -121,10 +121,10 @@ func checked(to *string, want string, check func(string) error) value {
 
 // unquotedKey matches the contents of relay.key after a shell has removed their quotes, as
 // it does when it reads an environment file.
-var unquotedKey = regexp.MustCompile(`^\{publicKey:([A-Za-z0-9+/=]+),privateKey:([A-Za-z0-9+/=]+)\}$`)
+var unquotedKey = lazyregexp.New(`^\{publicKey:([A-Za-z0-9+/=]+),privateKey:([A-Za-z0-9+/=]+)\}$`)
 
 func requoteKey(s string) (string, error) {
-	return unquotedKey.ReplaceAllString(s, `{"publicKey":"$1","privateKey":"$2"}`), nil
+	return unquotedKey().ReplaceAllString(s, `{"publicKey":"$1","privateKey":"$2"}`), nil
 }
 
 func word(to *string) value {

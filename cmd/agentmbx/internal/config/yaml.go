@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"sort"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // parsedFile holds the settings of a YAML file with their positions. Viper's own reader
@@ -101,8 +101,8 @@ func decodeYAML(b []byte) (docs []*yaml.Node, err error) {
 func isNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
 var (
-	linePrefix  = regexp.MustCompile(`^yaml: (line \d+: )?`)
-	needsQuotes = regexp.MustCompile(`:\s+([*@%:]|.*:\s)`)
+	linePrefix  = lazyregexp.New(`^yaml: (line \d+: )?`)
+	needsQuotes = lazyregexp.New(`:\s+([*@%:]|.*:\s)`)
 )
 
 // syntaxError reports the first line with which the file fails in the same way. The
@@ -110,7 +110,7 @@ var (
 // compares message text because the YAML library has no type for syntax errors.
 func syntaxError(b []byte, err error) error {
 	lines := bytes.SplitAfter(b, []byte("\n"))
-	problem := linePrefix.ReplaceAllString(err.Error(), "")
+	problem := linePrefix().ReplaceAllString(err.Error(), "")
 	i := sort.Search(len(lines)-1, func(i int) bool {
 		head := bytes.Join(lines[:i+1], nil)
 		_, err := decodeYAML(head)
@@ -130,7 +130,7 @@ func syntaxError(b []byte, err error) error {
 		problem = "remove the Markdown fence"
 	case bytes.Contains(line, []byte(`" <`)):
 		problem = `put single quotes around a quoted name and its address, as in '"Name" <address>'`
-	case needsQuotes.Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
+	case needsQuotes().Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
 		problem = "put the value in quotes"
 	}
 	return &input.FieldError{Line: i + 1, Text: "invalid YAML: " + problem}

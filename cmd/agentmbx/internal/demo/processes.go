@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strconv"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // demoMailbox receives all of the demo's mail.
@@ -81,7 +81,7 @@ type demoRelay struct {
 }
 
 // startupPattern reads the address and the key from the start-up lines of "relay serve".
-var startupPattern = regexp.MustCompile(`listening on (http://\S+)(?s:.*)relay key +(\S+)`)
+var startupPattern = lazyregexp.New(`listening on (http://\S+)(?s:.*)relay key +(\S+)`)
 
 // startRelayProcess starts the relay, each time on the same store and port.
 func (d *demo) startRelayProcess(ctx context.Context) error {
@@ -92,7 +92,7 @@ func (d *demo) startRelayProcess(ctx context.Context) error {
 		return err
 	}
 	r.proc = p
-	m := startupPattern.FindStringSubmatch(text)
+	m := startupPattern().FindStringSubmatch(text)
 	if m == nil {
 		return errors.New("the relay did not print its address")
 	}

@@ -15,6 +15,7 @@ var (
 		"TestCrashDuringPushes",
 		"TestLostVolumeEndToEnd",
 		"TestOperatorCommands",
+		"TestPackageInitAllocatesLittle",
 		"TestRestoreCommand",
 		"TestSecondServeTakesOver",
 		"TestStopsCleanly",

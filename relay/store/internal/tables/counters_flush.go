@@ -3,6 +3,7 @@ package tables
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,7 +27,7 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.queues, upsertQueues, func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
+	if err := flushAll(c, c.queues, upsertQueues(), func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
 		if err := c.refreshOldest(k, v); err != nil {
 			return err
 		}
@@ -34,7 +35,7 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.shares, upsertShares, func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
+	if err := flushAll(c, c.shares, upsertShares(), func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
 		return writeIfChanged(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
@@ -44,7 +45,7 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.accounts, upsertAccounts, func(rows *rowBatch, k string, v *counter[store.Usage]) error {
+	if err := flushAll(c, c.accounts, upsertAccounts(), func(rows *rowBatch, k string, v *counter[store.Usage]) error {
 		return writeIfChanged(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM accounts WHERE account = ?", k)
@@ -54,7 +55,7 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	return flushAll(c, c.totals, upsertTotals, func(rows *rowBatch, k string, v *counter[int64]) error {
+	return flushAll(c, c.totals, upsertTotals(), func(rows *rowBatch, k string, v *counter[int64]) error {
 		return writeIfChanged(c, v, func(n int64) error {
 			if db.remote == nil {
 				return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
@@ -114,11 +115,14 @@ type manyRows []string
 
 const remoteRows = 32
 
-func forManyRows(statement string) (list manyRows) {
-	for n := 1; n <= remoteRows; n++ {
-		list = append(list, repeatRow(statement, n))
-	}
-	return list
+// forManyRows builds the statements on first use, because most commands open no store.
+func forManyRows(statement string) func() manyRows {
+	return sync.OnceValue(func() (list manyRows) {
+		for n := 1; n <= remoteRows; n++ {
+			list = append(list, repeatRow(statement, n))
+		}
+		return list
+	})
 }
 
 // repeatRow returns statement with n copies of its row of placeholders.

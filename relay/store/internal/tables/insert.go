@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"regexp"
+	"sync"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -23,12 +24,12 @@ type insertBuffer struct {
 	wires []byte // copies: the caller may reuse its slice
 }
 
-var itemTables = regexp.MustCompile(`\b(items|dedup|charged)\b`)
+var itemTables = lazyregexp.New(`\b(items|dedup|charged)\b`)
 
 // needsItems reports whether a statement may depend on buffered rows. DedupRow searches
 // the buffer itself.
 func needsItems(query string) bool {
-	return query != selectDedup && query != dedupExists && itemTables.MatchString(query)
+	return query != selectDedup && query != dedupExists && itemTables().MatchString(query)
 }
 
 func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
@@ -95,7 +96,7 @@ func (c *Conn) DiscardInserts() (items []store.Item) {
 const insertItem = "INSERT INTO items (" + ItemColumns + ", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 
 var (
-	insertItems       = forPowersOfTwo(insertItem)
+	insertItems       = sync.OnceValue(func() map[int]string { return forPowersOfTwo(insertItem) })
 	insertRemoteItems = forManyRows("WITH new AS (" + insertItem + " RETURNING " + dedupColumns + ") INSERT INTO dedup (" + dedupColumns + ") SELECT * FROM new")
 )
 
@@ -122,12 +123,12 @@ func (c *Conn) insertRows(items []store.Item) error {
 		args = append(args, it.Target[:], it.Seq, it.Kind, it.ID, it.Sender[:], it.SenderHost, it.Hash[:], it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 	}
 	if c.remote != nil {
-		if err := c.sendMaintained(insertRemoteItems[len(items)-1], args...); err != nil {
+		if err := c.sendMaintained(insertRemoteItems()[len(items)-1], args...); err != nil {
 			return err
 		}
 		return c.sendIfLarge(items)
 	}
-	if err := c.Run(insertItems[len(items)], args...); err != nil {
+	if err := c.Run(insertItems()[len(items)], args...); err != nil {
 		return err
 	}
 	if len(items) == 1 {

@@ -3,8 +3,8 @@ package tables
 import (
 	"encoding/binary"
 	"errors"
-	"regexp"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -122,7 +122,7 @@ func newPrefetched() *prefetched {
 	}
 }
 
-var writtenTable = regexp.MustCompile(`^(?:INSERT INTO|UPDATE|DELETE FROM) (\w+)`)
+var writtenTable = lazyregexp.New(`^(?:INSERT INTO|UPDATE|DELETE FROM) (\w+)`)
 
 // invalidate forgets what a write may change. It decides by the text, so that no write can
 // leave a stale row behind.
@@ -130,7 +130,7 @@ func (p *prefetched) invalidate(query string) {
 	if p == nil || p.maintained {
 		return
 	}
-	table := writtenTable.FindStringSubmatch(query)
+	table := writtenTable().FindStringSubmatch(query)
 	switch {
 	case table == nil:
 		*p = *newPrefetched()

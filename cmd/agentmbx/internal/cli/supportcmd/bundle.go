@@ -7,12 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,15 +34,15 @@ type part struct {
 
 // pastedSecret matches the secrets that have a recognisable form. The relay never reports
 // one, but an operator may have pasted one into a reason.
-var pastedSecret = regexp.MustCompile(`(?i)(` + admin.TokenPrefix + `|` + wire.InvitePrefix + `|` + wire.LinkPrefix + `|AGE-SECRET-KEY-)[\w-]{16,}`)
+var pastedSecret = lazyregexp.New(`(?i)(` + admin.TokenPrefix + `|` + wire.InvitePrefix + `|` + wire.LinkPrefix + `|AGE-SECRET-KEY-)[\w-]{16,}`)
 
 func (b *bundle) add(name, about string, data []byte, err error) {
 	const mask = "********"
 	p := part{Name: name, About: about}
 	if err != nil {
-		p.Error = pastedSecret.ReplaceAllString(err.Error(), mask)
+		p.Error = pastedSecret().ReplaceAllString(err.Error(), mask)
 	} else {
-		p.data = pastedSecret.ReplaceAll(data, []byte(mask))
+		p.data = pastedSecret().ReplaceAll(data, []byte(mask))
 		p.Bytes = len(p.data)
 	}
 	b.Parts = append(b.Parts, p)
