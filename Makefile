@@ -29,7 +29,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := $(strip -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt rules staticcheck check install uninstall install-check release-check vulncheck
+.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-build bench-turn bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt rules staticcheck check install uninstall install-check release-check vulncheck
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -147,9 +147,12 @@ bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces
 RELEASE = $(shell sed -n 's/^const releaseCommit = "\(.......\).*/\1/p' .ci/compat/main_test.go)
 RELEASE_BINARY = $(shell git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null && echo bin/release-$(RELEASE))
 
-bench-relay: build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
+# bench-build builds the programs that bench-relay and bench-turn run.
+bench-build: build
 	$(if $(RELEASE_BINARY),$(MAKE) $(RELEASE_BINARY),@echo "git history does not have release $(RELEASE), so it is not measured" >&2)
 	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
+
+bench-relay: bench-build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
 	bin/bench -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
 
 bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS='-only one,wake'; needs PostgreSQL installed)
@@ -166,7 +169,15 @@ bin/release-%:
 bench-check: ## test the benchmark's NATS module
 	$(GO) -C relay/bench/nats test -trimpath -vet=off -count=1 .
 
-bench-host: ## measure a host's sealing, pushing, pulling and memory use
+NATS_CLI = bin/natscli-v0.5.0/nats
+
+bin/natscli-%/nats:
+	GOBIN="$(CURDIR)/$(@D)" $(GO) install -trimpath github.com/nats-io/natscli/nats@$*
+
+bench-turn: bench-build $(NATS_CLI) ## compare the time from send to inbox with the release and NATS, and count idle wake-ups (BENCH_FLAGS='-only turn,lan')
+	bin/bench -hosts -bin bin/agentmbx -peer-cli $(NATS_CLI) -idle 2m $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+
+bench-host: bench-turn ## make bench-turn; measure a host's sealing, pushing, pulling and memory use
 	$(GO) test -run '^$$' -bench 'Host(Seal|Open|Row)' ./relay/host
 	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
 

@@ -24,7 +24,7 @@ const note = "NATS " + server.VERSION + " runs JetStream with file storage and `
 	"A request of several items is an atomic batch, which NATS syncs as a whole, as the relay does."
 
 var peers = []harness.Peer{
-	{Name: "NATS, 1 stream", SingleSender: true, Note: note, Serve: serve, Connect: withStreams(1)},
+	{Name: "NATS, 1 stream", SingleSender: true, Note: note, Serve: serve, Connect: withStreams(1), Converse: converse},
 	{Name: "NATS, 16 streams", Note: note, Serve: serve, Connect: withStreams(16)},
 }
 

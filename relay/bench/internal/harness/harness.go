@@ -1,4 +1,5 @@
-// Package harness compares the relay with other servers under the same load.
+// Package harness compares the relay with other servers under the same load. With -hosts,
+// it measures how long an agent waits for a message from another host.
 //
 // Every server is a child process with its data on a real disk. The servers of a row
 // take turns in each round, and a ratio is the median of the same-round ratios,
@@ -39,6 +40,8 @@ type Peer struct {
 	Serve func(ctx context.Context, dir string, ready func(url string)) error
 	// Connect returns a client for the given number of senders.
 	Connect func(ctx context.Context, url string, senders int, mail *load.Mail) (Client, error)
+	// Converse, if set, prepares the server for a conversation through its command-line tool.
+	Converse func(ctx context.Context, url string, cli Tool) (Messenger, error)
 }
 
 // A Client puts load on one server.
@@ -72,6 +75,8 @@ func exit(f func(context.Context) error) {
 type options struct {
 	quick, json, presign bool
 	replicas             bool // compare PostgreSQL with SQLite
+	hosts                bool // measure turns between two hosts
+	peerCLI              string
 	rounds               int
 	window, idle         time.Duration
 	overload             time.Duration
@@ -87,19 +92,28 @@ type options struct {
 	storedHosts int // hosts in the full store
 	storedItems int
 	polls       int
+
+	roundTurns            int
+	shortTurns, longTurns int           // in the conversations without pauses
+	pause                 time.Duration // ample for a waiting command to start
+	settle                time.Duration // ample for a daemon to send its last receipts
 }
 
 func parseOptions(args []string) (options, error) {
 	o := options{senders: 16, batch: 100, depth: 9000, page: 500, storedHosts: 100_000, storedItems: 1_000_000, polls: 5000}
+	o.roundTurns, o.shortTurns, o.pause, o.settle = 20, 40, 300*time.Millisecond, 5*time.Second
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	f.BoolVar(&o.quick, "quick", false, "check the benchmark in a few seconds, with sizes too small to measure anything")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of Markdown")
 	f.BoolVar(&o.replicas, "replicas", false, "compare replicas on PostgreSQL, which must be installed, with SQLite")
+	f.BoolVar(&o.hosts, "hosts", false, "measure the turns of a conversation between two hosts, and an idle daemon")
+	f.StringVar(&o.peerCLI, "peer-cli", "", "with -hosts, the `binary` of the NATS CLI to compare with")
+	f.IntVar(&o.longTurns, "turns", 400, "with -hosts, turns in the long conversation; the default exhausts the relay's rate limit")
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
 	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
-	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls")
+	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls, or an idle daemon")
 	f.DurationVar(&o.overload, "overload", time.Minute, "how long the memory row loads each relay")
-	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+" (default all)")
+	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+" (default all)")
 	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
 	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
 	f.StringVar(&o.other, "other", "", "earlier agentmbx `binary` to measure in the same rounds")
@@ -111,9 +125,15 @@ func parseOptions(args []string) (options, error) {
 	if o.quick {
 		o.rounds, o.window, o.idle, o.overload = 1, 20*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
 		o.senders, o.batch, o.depth, o.page, o.storedHosts, o.storedItems, o.polls = 2, 5, 20, 5, 50, 200, 12
+		o.roundTurns, o.shortTurns, o.longTurns, o.pause, o.settle = 2, 2, 3, time.Millisecond, 0
 	}
-	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.overload <= 0 || o.body < 1 || o.profileBatch < 1 {
-		return o, errors.New("-rounds, -window, -idle, -overload, -body and -profile-batch must be positive")
+	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.overload <= 0 || o.body < 1 || o.profileBatch < 1 || o.longTurns < 1 {
+		return o, errors.New("-rounds, -window, -idle, -overload, -body, -turns and -profile-batch must be positive")
+	}
+	if o.hosts {
+		if o.replicas || o.presign || o.profile != "" {
+			return o, errors.New("-hosts cannot be combined with -replicas, -presign or -profile")
+		}
 	}
 	if o.replicas {
 		if o.presign || o.other != "" || o.profile != "" {
@@ -130,6 +150,9 @@ func parseOptions(args []string) (options, error) {
 }
 
 func (o options) selectedRows() []row {
+	if o.hosts {
+		return hostRows
+	}
 	if o.replicas {
 		return replicaRows
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	RunChild()
+	RunChild(channelPeer)
 	os.Exit(m.Run())
 }
 
@@ -183,6 +183,8 @@ func TestBadArguments(t *testing.T) {
 		"-only one,nonsense":       `unknown row "nonsense"`,
 		"-replicas -only full":     `unknown row "full"`,
 		"-replicas -presign":       "cannot be combined",
+		"-hosts -replicas":         "cannot be combined",
+		"-hosts -turns 0":          "must be positive",
 		"-rounds 0":                "must be positive",
 		"-quick -bin false":        "relay did not start",
 		"-quick -bin /no/such/bin": "no such file",

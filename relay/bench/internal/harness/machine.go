@@ -83,6 +83,32 @@ func memoryOf(pid int) (now, peak int64, err error) {
 	return now, peak, nil
 }
 
+// contextSwitchesOf returns the voluntary and involuntary context switches of all threads
+// of a process.
+func contextSwitchesOf(pid int) (sum int64, err error) {
+	dir := fmt.Sprintf("/proc/%d/task", pid)
+	threads, err := os.ReadDir(dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, thread := range threads {
+		status, err := os.ReadFile(filepath.Join(dir, thread.Name(), "status"))
+		if err != nil {
+			return 0, err
+		}
+		for line := range strings.Lines(string(status)) {
+			if _, count, ok := strings.Cut(line, "voluntary_ctxt_switches:"); ok {
+				n, err := strconv.ParseInt(strings.TrimSpace(count), 10, 64)
+				if err != nil {
+					return 0, err
+				}
+				sum += n
+			}
+		}
+	}
+	return sum, nil
+}
+
 // clockTick is the unit of times in /proc: a hundredth of a second on every
 // Linux that Go runs on.
 const clockTick = 10 * time.Millisecond

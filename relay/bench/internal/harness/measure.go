@@ -174,12 +174,10 @@ func (b *bench) commandEntry(name string, p *process, binary string, latency fun
 		if err != nil {
 			return sample{}, err
 		}
-		var stderr strings.Builder
 		cmd := exec.CommandContext(ctx, binary, args...)
-		cmd.Stderr = &stderr
-		out, err := cmd.Output()
+		out, err := outputOf(cmd)
 		if err != nil {
-			return sample{}, fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
+			return sample{}, err
 		}
 		var r load.Report
 		after, err := p.cpuUsage()

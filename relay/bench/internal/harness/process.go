@@ -3,13 +3,16 @@ package harness
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -17,6 +20,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
@@ -33,6 +38,9 @@ const (
 	readyPrefix  = "listening on " // precedes the URL in a server's output
 )
 
+// readyLine matches a server's URL, or the LAN address of a host's daemon.
+var readyLine = regexp.MustCompile(readyPrefix + `(.+)|^ready: .*, LAN ([^,]+)`)
+
 // RunChild runs a server and exits if the harness started this process. Otherwise it returns.
 func RunChild(peers ...Peer) {
 	for _, p := range slices.Concat(peers, []Peer{{Name: bareName, Serve: serveBare}, {Name: profiledName, Serve: serveProfiled}, {Name: delayName, Serve: serveDelay}}) {
@@ -48,7 +56,8 @@ func RunChild(peers ...Peer) {
 type process struct {
 	name, dir, url string
 	cmd            *exec.Cmd
-	stderr         bytes.Buffer // read only after cmd.Wait
+	output         bytes.Buffer // read only after reader.Wait
+	reader         errgroup.Group
 	client         Client
 
 	// These are set for the first replica on PostgreSQL.
@@ -103,28 +112,44 @@ func (b *bench) startChild(ctx context.Context, name, dir string, env ...string)
 	return b.startProcess(ctx, name, dir, append(env, childEnv+"="+name, dirEnv+"="+dir, profileEnv+"="+b.profile), self)
 }
 
-// startProcess runs a server and waits until it prints its URL.
+// startProcess runs a server or a host's daemon, and waits until it prints its address.
 func (b *bench) startProcess(ctx context.Context, name, dir string, env []string, program string, args ...string) (*process, error) {
 	p := &process{name: name, dir: dir, cmd: exec.Command(program, args...)}
-	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), &p.stderr
-	out, err := p.cmd.StdoutPipe() // servers print only a few start-up lines, which fit in the pipe
+	out, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), p.cmd.Stdout
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
 	b.running = append(b.running, p)
+	defer p.reader.Go(func() error { // a full pipe would block the process
+		_, err := p.output.ReadFrom(out)
+		return err
+	})
 	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = p.cmd.Process.Kill() })()
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if _, url, ok := strings.Cut(lines.Text(), readyPrefix); ok {
-			p.url = url
+	lines := bufio.NewScanner(io.TeeReader(out, &p.output))
+	for lines.Scan() {
+		if match := readyLine.FindStringSubmatch(lines.Text()); match != nil {
+			p.url = cmp.Or(match[1], match[2])
 			return p, nil
 		}
 	}
-	return nil, fmt.Errorf("%s did not start", name) // stopAll adds its error output
+	return nil, errors.Join(fmt.Errorf("%s did not start", name), lines.Err()) // stopAll adds its output
+}
+
+// outputOf runs cmd and returns its standard output. An error includes its standard error.
+func outputOf(cmd *exec.Cmd) ([]byte, error) {
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
+	}
+	return out, nil
 }
 
 // stopAll stops every server and removes its data.
@@ -152,8 +177,8 @@ func (p *process) stop() (err error) {
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
 	defer time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() }).Stop()
-	if failure := p.cmd.Wait(); failure != nil {
-		err = fmt.Errorf("%s: %w\n%s", p.name, failure, &p.stderr)
+	if failure := errors.Join(p.reader.Wait(), p.cmd.Wait()); failure != nil {
+		err = fmt.Errorf("%s: %w\n%s", p.name, failure, &p.output)
 	}
 	return errors.Join(err, os.RemoveAll(p.dir))
 }

@@ -23,6 +23,8 @@ type Report struct {
 	Rows      []Row      `json:"rows"`
 	Idle      *Idle      `json:"idle,omitempty"`
 	Memory    []Overload `json:"memory,omitempty"`
+	Turns     []Turns    `json:"turns,omitempty"`
+	WakeUps   []WakeUps  `json:"wake_ups,omitempty"`
 	Notes     []string   `json:"notes"`
 }
 
@@ -91,22 +93,15 @@ func (r *Report) addNote(text string) {
 	}
 }
 
-func (r *Report) write(out io.Writer, asJSON bool) error {
-	if asJSON {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		return enc.Encode(r)
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "Measured on %s.\n", r.Machine)
-	fmt.Fprintf(&b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, display.Count(r.ItemBytes))
-	fmt.Fprintf(&b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
+func (r *Report) writeRows(b *strings.Builder) {
+	fmt.Fprintf(b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, display.Count(r.ItemBytes))
+	fmt.Fprintf(b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
 	meaning, otherCPU := "the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower", "Client"
 	if r.Replicas {
 		meaning, otherCPU = "this row's items/s divided by SQLite's, in the same round", "Database"
 	}
-	fmt.Fprintf(&b, "A ratio is %s.\n\n", meaning)
-	fmt.Fprintf(&b, "| Load | Server | Items/s | Ratio | p50 ms | p99 ms | Server CPU µs/item | %s CPU µs/item | Peak MiB |\n", otherCPU)
+	fmt.Fprintf(b, "A ratio is %s.\n\n", meaning)
+	fmt.Fprintf(b, "| Load | Server | Items/s | Ratio | p50 ms | p99 ms | Server CPU µs/item | %s CPU µs/item | Peak MiB |\n", otherCPU)
 	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, row := range r.Rows {
 		name, ratio, rate := row.Load, "", row.ItemsPerS
@@ -117,8 +112,24 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 		if r.Replicas {
 			cpu = row.DatabaseCPU
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
+		fmt.Fprintf(b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
 			display.Count(int(rate.Median)), display.Count(int(rate.Min)), display.Count(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
+	}
+}
+
+func (r *Report) write(out io.Writer, asJSON bool) error {
+	if asJSON {
+		enc := json.NewEncoder(out)
+		enc.SetIndent("", "  ")
+		return enc.Encode(r)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "Measured on %s.\n", r.Machine)
+	if len(r.Rows) > 0 {
+		r.writeRows(&b)
+	}
+	if len(r.Turns) > 0 {
+		r.writeTurns(&b)
 	}
 	b.WriteString("\n")
 	if i := r.Idle; i != nil {
@@ -128,6 +139,9 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	for _, o := range r.Memory {
 		fmt.Fprintf(&b, "- With a budget of %d MiB, %s long polls and %g s of overload, the relay peaks at %d MiB. It delivered %d small items (push p99 %.0f ms) and %d large ones, and returned BUSY to %d large pushes.\n",
 			o.BudgetMiB, display.Count(o.Polls), o.Seconds, o.PeakMiB, o.SmallPushes, o.SmallP99, o.LargeItems, o.Refused)
+	}
+	for _, w := range r.WakeUps {
+		fmt.Fprintf(&b, "- An idle daemon of %s wakes %s times in %g s (context switches of all its threads).\n", w.System, display.Count(int(w.Count)), w.Seconds)
 	}
 	if r.Presigned {
 		b.WriteString("- Pushes were signed before each round.\n")

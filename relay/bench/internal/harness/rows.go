@@ -66,7 +66,12 @@ func (b *bench) startRelay(ctx context.Context, name, binary string) (*process, 
 
 func (b *bench) startServer(ctx context.Context, name, binary string, env ...string) (*process, error) {
 	_, limits := liftedLimits()
-	return b.startProcess(ctx, name, b.newDir(), append(limits, env...), binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
+	return b.serveRelay(ctx, name, binary, append(limits, env...))
+}
+
+// serveRelay runs "relay serve" with the settings in env.
+func (b *bench) serveRelay(ctx context.Context, name, binary string, env []string) (*process, error) {
+	return b.startProcess(ctx, name, b.newDir(), env, binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
 }
 
 // startBinaries starts the relay and then the earlier binary, if there is one.
