@@ -30,6 +30,9 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		return err
 	}
 	defer lock.Unlock()
+	if err := h.db.Connect(); err != nil {
+		return err
+	}
 	if err := h.db.Check(ctx); err != nil {
 		return err
 	}

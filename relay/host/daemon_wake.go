@@ -40,7 +40,7 @@ const mailPollInterval = time.Second
 // otherwise once a second. It returns when check reports true or fails, or when ctx ends.
 func (h *Host) WaitForMail(ctx context.Context, check func() (done bool, err error)) error {
 	watcher := wake.Mail.Watch(h.opts.Home, h.log)
-	defer watcher.Close()
+	defer h.closing.Go(watcher.Close) // Linux takes several milliseconds to end a watch
 	poll := time.NewTicker(timeouts.Of(mailPollInterval))
 	defer poll.Stop()
 	for {

@@ -85,8 +85,9 @@ type Host struct {
 	relay *relayTransport
 	lan   *lanTransport
 
-	tickMu   sync.RWMutex  // Tick and RotateKey lock it, and the daemon's jobs share it
-	shuffles atomic.Uint64 // seeds the order of the peers, so that a simulation can be replayed
+	tickMu   sync.RWMutex   // Tick and RotateKey lock it, and the daemon's jobs share it
+	closing  sync.WaitGroup // the watchers of WaitForMail that have yet to stop
+	shuffles atomic.Uint64  // seeds the order of the peers, so that a simulation can be replayed
 
 	itemsPerTx   int                         // items received in one transaction; tests lower it
 	idleInterval time.Duration               // tickInterval; tests raise it
@@ -177,6 +178,7 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 
 // Close closes the home. The Host must not be used afterwards.
 func (h *Host) Close() error {
+	defer h.closing.Wait()
 	h.lan.client.Close()
 	h.relay.close()
 	return h.db.Close()

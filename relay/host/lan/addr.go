@@ -4,9 +4,10 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 var errAddr = errors.New("not an address: use HOST or HOST:PORT")
@@ -40,18 +41,20 @@ func NormalizeAddr(addr string) (string, error) {
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is4() {
 		return joinIP(ip, port)
 	}
-	if !validName.MatchString(host) {
+	if !validName(host) {
 		return "", errAddr
 	}
 	return net.JoinHostPort(strings.ToLower(host), strconv.Itoa(int(port))), nil
 }
 
 func joinIP(ip netip.Addr, port uint16) (string, error) {
-	if z := ip.Zone(); z != "" && !validName.MatchString(z) {
+	if z := ip.Zone(); z != "" && !validName(z) {
 		return "", errAddr
 	}
 	return netip.AddrPortFrom(ip.Unmap(), port).String(), nil
 }
 
-// validName matches what could be a DNS name or the name of a network interface.
-var validName = regexp.MustCompile(`^[0-9A-Za-z_][0-9A-Za-z._-]{0,252}$`)
+// validName reports whether s could be a DNS name or the name of a network interface.
+func validName(s string) bool { return len(s) <= 253 && namePattern().MatchString(s) }
+
+var namePattern = lazyregexp.New(`^[0-9A-Za-z_][0-9A-Za-z._-]*$`)

@@ -4,9 +4,10 @@ import (
 	"errors"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // Errors of ParseURL. None repeats its input, which may hold a password.
@@ -68,7 +69,7 @@ func validHost(h string) bool {
 	if _, err := netip.ParseAddr(h); err == nil {
 		return true
 	}
-	return hostName.MatchString(h)
+	return len(h) <= 253 && hostName().MatchString(h)
 }
 
-var hostName = regexp.MustCompile(`^[0-9A-Za-z._-]{1,253}$`)
+var hostName = lazyregexp.New(`^[0-9A-Za-z._-]+$`)

@@ -13,7 +13,7 @@ import (
 // Every command pays for package initialisation. Bytes measure it without a clock.
 func TestPackageInitAllocatesLittle(t *testing.T) {
 	t.Parallel()
-	const limit = 800 << 10
+	const limit = 400 << 10
 	cmd := exec.CommandContext(t.Context(), testkit.Program(t), "version")
 	cmd.Env = []string{"GODEBUG=inittrace=1"}
 	trace, err := cmd.CombinedOutput()

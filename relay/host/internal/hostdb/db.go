@@ -79,37 +79,32 @@ func Open(ctx context.Context, home string, create bool, now func() time.Time) (
 		return nil, err
 	}
 	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
-	if err := d.openConns(ctx, create); err != nil {
-		return nil, errors.Join(err, d.Close())
+	if err := d.migrate(ctx, create); err != nil {
+		return nil, errors.Join(translateError(err), d.Close())
+	}
+	d.writer = d.newConn()
+	for range readerConns {
+		d.readers.Put(d.newConn())
 	}
 	return d, nil
 }
 
-func (d *DB) openConns(ctx context.Context, create bool) error {
-	err := d.migrate(ctx, create)
-	if err != nil {
-		return translateError(err)
-	}
-	if d.writer, err = d.newConn(ctx); err != nil {
-		return err
-	}
+// Connect opens every connection now. Otherwise each opens on first use, which saves a command
+// a few milliseconds, but could give a daemon connections to two files if host.db is replaced.
+func (d *DB) Connect() error {
+	d.writing.Lock()
+	err := d.writer.open()
+	d.writing.Unlock()
 	for range readerConns {
-		c, err := d.newConn(ctx)
-		if err != nil {
-			return err
-		}
-		d.readers.Put(c)
+		<-d.readers.Ready()
+		c := d.readers.Take()
+		defer d.readers.Put(c)
+		err = errors.Join(err, c.open())
 	}
-	return nil
+	return translateError(err)
 }
 
-func (d *DB) newConn(ctx context.Context) (*conn, error) {
-	c, err := d.File.Conn(ctx)
-	if err != nil {
-		return nil, translateError(err)
-	}
-	return &conn{raw: c, stmts: map[string]*sql.Stmt{}}, nil
-}
+func (d *DB) newConn() *conn { return &conn{file: d.File, stmts: map[string]*sql.Stmt{}} }
 
 var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 

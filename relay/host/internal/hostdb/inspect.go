@@ -56,11 +56,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	}
 	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	c, err := d.newConn(ctx)
-	if err != nil {
-		return err
-	}
-	d.readers.Put(c)
+	d.readers.Put(d.newConn())
 	version, err := ReadValue(ctx, d, func(t *Tx) (int, error) { return hostSchema.Version(ctx, t.conn.raw.QueryRowContext) })
 	switch {
 	case err != nil:

@@ -6,17 +6,30 @@ import (
 	"database/sql"
 	"errors"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
 type conn struct {
-	raw   *sql.Conn
+	file  *sqlitefile.DB
+	raw   *sql.Conn // nil until the first use
 	stmts map[string]*sql.Stmt
+}
+
+func (c *conn) open() (err error) {
+	if c.raw == nil {
+		c.raw, err = c.file.Conn(context.Background())
+	}
+	return err
 }
 
 func (c *conn) newTx(now time.Time) *Tx { return &Tx{conn: c, Now: now.UnixMilli()} }
 
 func (t *Tx) run(begin string, fn func(t *Tx) error) (err error) {
 	ctx, c := context.Background(), t.conn
+	if err := c.open(); err != nil {
+		return err
+	}
 	if _, err := c.raw.ExecContext(ctx, begin); err != nil {
 		return err
 	}
@@ -40,6 +53,9 @@ func (t *Tx) run(begin string, fn func(t *Tx) error) (err error) {
 }
 
 func (c *conn) close() error {
+	if c.raw == nil {
+		return nil
+	}
 	var errs []error
 	for _, st := range c.stmts {
 		errs = append(errs, st.Close())
