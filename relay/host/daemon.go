@@ -2,11 +2,17 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"strconv"
+	"strings"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -14,7 +20,8 @@ import (
 // DaemonOptions configures a daemon.
 type DaemonOptions struct {
 	// Listen is the host:port on which to serve the LAN. If it is empty, the LAN is switched
-	// off and mail uses only the relay.
+	// off and mail uses only the relay. If the port is taken, a host without LAN peers runs
+	// without listening, unless it has no relay and the port is not the default.
 	Listen string
 
 	// Ready, if not nil, is called once with the LAN address, or with "" if the LAN is off.
@@ -30,6 +37,11 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		return err
 	}
 	defer lock.Unlock()
+	listener, listenErr := listenOnLAN(o.Listen)
+	if listener != nil {
+		defer listener.Close() // in case it is never served
+	}
+	defer h.describeDaemon(listenErr)()
 	if err := h.db.Connect(); err != nil {
 		return err
 	}
@@ -41,17 +53,18 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	defer h.isDaemon.Store(false)
 	g, ctx := errgroup.WithContext(ctx)
 	addr := ""
-	if o.Listen == "" {
+	switch {
+	case o.Listen == "":
 		h.SwitchLANOff()
-	} else {
-		l, err := net.Listen(lanNetwork(o.Listen), o.Listen)
-		if err != nil {
-			return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", err)
+	case listenErr != nil:
+		if err := h.continueWithoutLAN(ctx, o.Listen, listenErr); err != nil {
+			return err
 		}
-		addr = l.Addr().String()
-		h.lan.port.Store(int64(l.Addr().(*net.TCPAddr).Port))
+	default:
+		addr = listener.Addr().String()
+		h.lan.port.Store(int64(listener.Addr().(*net.TCPAddr).Port))
 		srv := lan.NewServer(lan.Options{Node: h, Version: h.opts.Version, Now: h.now})
-		g.Go(func() error { return srv.Serve(ctx, l) })
+		g.Go(func() error { return srv.Serve(ctx, listener) })
 	}
 	if err := h.lan.saveListenAddr(ctx, addr); err != nil {
 		h.log.Warn("cannot save the LAN address: agentmbx pair and join may use the wrong port", "err", err)
@@ -77,14 +90,48 @@ func (h *Host) addIndexes(ctx context.Context) {
 // Daemon calls it if DaemonOptions.Listen is empty.
 func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
 
-// lanNetwork returns "tcp4" for an IPv4 address, because with "tcp", 0.0.0.0 would listen
-// on IPv6 too.
-func lanNetwork(listen string) string {
-	host, _, err := net.SplitHostPort(listen)
-	if ip := net.ParseIP(host); err == nil && ip != nil && ip.To4() != nil {
-		return "tcp4"
+// listenOnLAN returns nil if addr is empty.
+func listenOnLAN(addr string) (net.Listener, error) {
+	if addr == "" {
+		return nil, nil
 	}
-	return "tcp"
+	host, _, err := net.SplitHostPort(addr)
+	if err == nil && net.ParseIP(host).To4() != nil {
+		return net.Listen("tcp4", addr) // with "tcp", 0.0.0.0 would listen on IPv6 too
+	}
+	return net.Listen("tcp", addr)
+}
+
+// continueWithoutLAN returns nil if the daemon can do its work although it failed to listen on addr.
+func (h *Host) continueWithoutLAN(ctx context.Context, addr string, listenErr error) error {
+	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	if err != nil {
+		return err
+	}
+	setUpForLAN := h.relayURL() == "" && !strings.HasSuffix(addr, ":"+strconv.Itoa(lan.DefaultPort))
+	if !errors.Is(listenErr, syscall.EADDRINUSE) || setUpForLAN || hostdb.AnyOnLAN(peers) {
+		return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", listenErr)
+	}
+	h.log.Warn("not listening on the LAN, which no peer uses: to pair over it, restart with another --lan-port", "err", listenErr)
+	return nil
+}
+
+// describeDaemon makes this process's version and settings known to commands, until withdraw is called.
+func (h *Host) describeDaemon(listenErr error) (withdraw func()) {
+	d := hostdir.Daemon{Version: h.opts.Version, Variables: hostdir.NetworkVariables()}
+	if listenErr != nil {
+		d.LANProblem = listenErr.Error()
+	}
+	lock, err := d.Publish(h.opts.Home)
+	if err != nil {
+		h.log.Warn("cannot store the daemon's version: commands will take it for an older one", "err", err)
+		return func() {}
+	}
+	return func() {
+		if err := lock.Unlock(); err != nil {
+			h.log.Warn("cannot unlock "+hostdir.DaemonFile, "err", err)
+		}
+	}
 }
 
 // DaemonRuns reports whether a daemon is running for this home. addr is the LAN address of
@@ -95,4 +142,36 @@ func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err erro
 	}
 	addr, err = h.lan.savedListenAddr(ctx)
 	return runs, addr, err
+}
+
+// DaemonStatus lists the problems of the home's daemon. Each text includes the next step, and is
+// empty if there is no such problem or no daemon is running.
+type DaemonStatus struct {
+	Runs    bool
+	Version string // it is another version than Options.Version
+	Relay   string // it cannot use its relay
+	LAN     string // it could not listen on the LAN
+}
+
+// DaemonStatus checks the home's daemon, which may be in another process.
+func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
+	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
+	if err != nil || !runs {
+		return DaemonStatus{}, err
+	}
+	s := DaemonStatus{Runs: true}
+	if problem := doctor.DescribeVersion(d, h.opts.Version); problem != "" {
+		s.Version = problem + ": " + doctor.RestartDaemon
+	}
+	if problem, fix := doctor.DescribeLANProblem(d); problem != "" {
+		s.LAN = problem + ": " + fix
+	}
+	r, err := hostdb.ReadValue(ctx, h.db, hostdb.RelayInUse)
+	if err != nil {
+		return DaemonStatus{}, err
+	}
+	if hostdb.IsUnusable(r.State) {
+		s.Relay = "the daemon cannot use the relay (" + r.State + "), so mail through it is delayed: run agentmbx doctor"
+	}
+	return s, nil
 }

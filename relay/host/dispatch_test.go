@@ -15,10 +15,12 @@ import (
 )
 
 // runDaemon runs h's daemon until the test ends.
-func (h *testHost) runDaemon() {
+func (h *testHost) runDaemon() { h.runDaemonOn("127.0.0.1:0") }
+
+func (h *testHost) runDaemonOn(listen string) {
 	ctx, stop := context.WithCancel(context.Background())
 	ready, ended := make(chan string, 1), make(chan error, 1)
-	o := DaemonOptions{Listen: "127.0.0.1:0", Ready: func(addr string) { ready <- addr }}
+	o := DaemonOptions{Listen: listen, Ready: func(addr string) { ready <- addr }}
 	go func() { ended <- h.Daemon(ctx, o) }()
 	h.w.t.Cleanup(func() {
 		stop()

@@ -46,7 +46,8 @@ type Diagnosis struct {
 func Doctor(ctx context.Context, o Options) Diagnosis { return diagnose(ctx, o.doctorOptions()) }
 
 // DoctorOnline is like [Doctor], but also asks the relay whether a peer was revoked since the
-// last sync. It changes nothing, and gives up on the relay after a few seconds.
+// last sync, and tries a relay that the daemon cannot reach. It changes nothing, and gives up
+// on the relay after a few seconds.
 func DoctorOnline(ctx context.Context, o Options) Diagnosis {
 	opts := o.doctorOptions()
 	opts.Client = &relayclient.Options{Now: o.Now, Transport: o.Transport}
@@ -67,7 +68,7 @@ func diagnose(ctx context.Context, o doctor.Options) Diagnosis {
 }
 
 func (o Options) doctorOptions() doctor.Options {
-	return doctor.Options{Home: o.Home, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile, Now: o.nowFunc()()}
+	return doctor.Options{Home: o.Home, Version: o.Version, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile, Now: o.nowFunc()()}
 }
 
 // String formats the diagnosis with one line for each check, any fix below it, and a

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -54,7 +55,7 @@ type Options struct {
 	// RelayURL, if not empty, overrides the configured relay.
 	RelayURL string
 
-	// Version is the program version that GET /v1/status reports.
+	// Version is the program version that GET /v1/status reports. Doctor compares it with the daemon's.
 	Version string
 
 	// Now is the clock; nil means time.Now.
@@ -156,6 +157,14 @@ func Init(ctx context.Context, o Options, name string) error {
 
 // Open opens a home. It returns ErrNoHome when there is none.
 func Open(ctx context.Context, o Options) (*Host, error) {
+	h, err := openHome(ctx, o)
+	if err != nil {
+		return nil, doctor.ExplainOpenError(o.doctorOptions(), err)
+	}
+	return h, nil
+}
+
+func openHome(ctx context.Context, o Options) (*Host, error) {
 	self, err := hostdir.LoadIdentity(o.Home)
 	if err != nil {
 		return nil, err

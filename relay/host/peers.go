@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -21,11 +22,12 @@ type Peer struct {
 	Fingerprint string         `json:"fingerprint"`
 	Addr        string         `json:"addr"`
 	PairedAt    time.Time      `json:"paired_at"`
-	SeenAt      *time.Time     `json:"seen_at"` // nil if never seen
+	SeenAt      *time.Time     `json:"seen_at"` // its last LAN contact, message or receipt; nil if there was none
 	Reachable   bool           `json:"lan_reachable"`
-	EncKey      bool           `json:"enc_key"` // whether its encryption key is pinned
+	EncKey      bool           `json:"enc_key"` // whether its encryption key is known, from the LAN or the relay
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
 	Revoked     bool           `json:"revoked,omitempty"` // a relay has reported its revocation; it is still paired
+	Pending     bool           `json:"pending,omitempty"` // this host has used its link, and it has not confirmed the pairing yet
 }
 
 // ErrTaken is returned when pairing if another host already has the same name or key.
@@ -81,11 +83,16 @@ func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.
 func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 	peers = []Peer{}
 	err = h.db.Read(ctx, func(t *tx) error {
+		pairings, err := hostdb.LoadPairings(t)
+		if err != nil {
+			return err
+		}
 		rows, err := hostdb.AllPeers(t)
 		for _, p := range rows {
 			out := Peer{
 				Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
-				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused, Revoked: p.Revoked,
+				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: p.HasEncKey(), AdRefused: p.AdRefused, Revoked: p.Revoked,
+				Pending: slices.ContainsFunc(pairings.Joins, func(j hostdb.PairJoin) bool { return j.PairedAt == p.PairedAt && wire.FoldName(j.Host) == p.HostID }),
 			}
 			if p.SeenAt > 0 {
 				out.SeenAt = new(time.UnixMilli(p.SeenAt).UTC())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -32,4 +33,23 @@ func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	w.relay.wipe() // starts a new epoch
 	alpha.tick()
 	testkit.Equal(t, "outbox after another epoch", alpha.outbox(), 0)
+}
+
+func TestPeersShowsPeersOnTheRelay(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.host("alpha"), w.host("beta")
+	peerOf := func(h *testHost) Peer { return testkit.Must(h.Peers(t.Context()))[0] }
+	testkit.Must(beta.JoinLink(t.Context(), testkit.Must(alpha.NewPairLink(t.Context(), LinkOptions{Life: time.Hour}))))
+	testkit.Equal(t, "pending", peerOf(beta).Pending, true)
+	alpha.tick()
+	alpha.sendByRelay(beta, "hello")
+	testkit.Equal(t, "encryption key", peerOf(alpha).EncKey, true)
+	testkit.Equal(t, "seen before any contact", peerOf(alpha).SeenAt, nil)
+
+	w.clock.Advance(time.Minute)
+	beta.syncAll()
+	alpha.tick()
+	testkit.Equal(t, "pending after the reply", peerOf(beta).Pending, false)
+	testkit.Equal(t, "seen when it sent the mail", peerOf(beta).SeenAt.Sub(t0), 0)
+	testkit.Equal(t, "seen when it made the receipt", peerOf(alpha).SeenAt.Sub(t0), time.Minute)
 }

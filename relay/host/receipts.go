@@ -162,6 +162,9 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		}
 		return "rejected:unknown message", nil
 	}
+	if err := hostdb.MarkSeen(t, p, r.At); err != nil {
+		return "", err
+	}
 	if isUnknownReport(r) {
 		return h.applyUnknownReport(t, r, p)
 	}

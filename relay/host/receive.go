@@ -89,6 +89,11 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	if err != nil {
 		return e.ID, "rejected:undecryptable body", nil
 	}
+	if sent, err := wire.ParseTime(e.TS); err == nil {
+		if err := hostdb.MarkSeen(t, p, sent); err != nil {
+			return e.ID, "", err
+		}
+	}
 	result, err = h.storeEnvelope(t, e, raw, body, p, overRelay)
 	return e.ID, result, err
 }

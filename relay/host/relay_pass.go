@@ -82,6 +82,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 			}
 		}
 		if failure.backingOff {
+			rt.logState(url, failure.state, failure.detail)
 			return report, false, nil
 		}
 	default:

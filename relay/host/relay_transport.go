@@ -39,6 +39,7 @@ type relayTransport struct {
 	session     *session  // the session that was opened last
 	republished time.Time // when the relay was last found without this host's encryption key
 	lookedUp    time.Time // when the relay was last asked for peers' rotations
+	logged      string    // the URL and state that logState reported last
 	drained     time.Time // when the relay's queue was last read to its end
 }
 
@@ -192,6 +193,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	if failure == nil {
 		failure = &relayError{}
 	}
+	rt.logState(url, state, failure.detail)
 	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
@@ -224,6 +226,23 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
 			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)
 	})
+}
+
+// logState makes a daemon log each change of the relay's state. It does not compare with the
+// stored state, which commands change too.
+func (rt *relayTransport) logState(url, state, detail string) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	current := url + " " + state
+	if !rt.isDaemon.Load() || current == rt.logged {
+		return
+	}
+	rt.logged = current
+	if hostdb.IsWorking(state) {
+		rt.log.Info("connected to the relay", "relay", url, "state", state)
+	} else {
+		rt.log.Warn("cannot use the relay; will retry: see agentmbx doctor", "relay", url, "state", state, "err", display.Line(detail))
+	}
 }
 
 // successInterval is how often a relay's unchanged working state is stored again.

@@ -36,6 +36,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 		return Report{}, err
 	}
 	defer lock.Unlock()
+	defer h.describeDaemon(nil)()
 	h.addIndexes(ctx)
 	h.relay.waitForToken.Store(true)
 	idle := 0

@@ -39,10 +39,11 @@ type Result struct {
 // Options names the home to check and the settings that its daemon would use.
 type Options struct {
 	Home                    string
+	Version                 string // of this program; "" if unknown
 	RelayURL                string // overrides the configured relay
 	TokenCommand, TokenFile string
 	Now                     time.Time
-	Client                  *relayclient.Options // if set, the relay is asked about revoked peers
+	Client                  *relayclient.Options // if set, the relay may be contacted
 
 	// Tests replace these functions. If they are nil, Run asks the operating system.
 	FreeBytes func(dir string) (int64, error)
@@ -58,21 +59,26 @@ type checker struct {
 	keys          *hostdir.Keyring // nil if they cannot be read
 	schemaVersion int              // host.db's version, since the doctor does not migrate it
 	daemonRunning bool
-	lockUnknown   bool     // the daemon's lock cannot be read
-	badAccount    bool     // the login or the cloud key is unusable
-	revoked       []string // the IDs of the revoked peers
+	daemon        *hostdir.Daemon // nil unless the daemon describes itself
+	lockUnknown   bool            // the daemon's lock cannot be read
+	badAccount    bool            // the login or the cloud key is unusable
+	revoked       []string        // the IDs of the revoked peers
 	checks        []Check
 }
 
-// Run checks a home, even one that cannot be opened.
-func Run(ctx context.Context, o Options) Result {
+func newChecker(o Options) *checker {
 	if o.FreeBytes == nil {
 		o.FreeBytes = safefile.Free
 	}
 	if o.Writable == nil {
 		o.Writable = writeAccess
 	}
-	c := &checker{opts: o, now: o.Now}
+	return &checker{opts: o, now: o.Now}
+}
+
+// Run checks a home, even one that cannot be opened.
+func Run(ctx context.Context, o Options) Result {
+	c := newChecker(o)
 	if c.checkHome() {
 		c.checkConfig()
 		c.checkKeys()
@@ -92,8 +98,9 @@ func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) 
 
 func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
 	checkRevoked := func(t *hostdb.Tx) error { return c.checkRevoked(ctx, t) }
+	checkRelay := func(t *hostdb.Tx) error { return c.checkRelay(ctx, t) }
 	for _, check := range []func(*hostdb.Tx) error{
-		c.checkClock, c.checkDaemon, c.checkIdentity, c.checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
+		c.checkClock, c.checkDaemon, c.checkIdentity, checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
 		c.checkRotations, checkRevoked, c.checkPeers, c.checkTokens, c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck,
 	} {
 		if err := check(t); err != nil {

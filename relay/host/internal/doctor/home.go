@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -65,7 +64,7 @@ func (c *checker) hasHostData() bool {
 
 func (c *checker) checkWritable(name, path string) bool {
 	switch err := c.opts.Writable(path); {
-	case err == nil:
+	case err == nil, errors.Is(err, os.ErrNotExist):
 		return true
 	case errors.Is(err, unix.EROFS):
 		c.fail(name, path+" is on a read-only file system", "remount it read-write")
@@ -131,17 +130,7 @@ func (c *checker) checkDisk() {
 	}
 }
 
-func (c *checker) checkLock() {
-	running, err := hostdir.DaemonRuns(c.opts.Home)
-	if err != nil {
-		text, _, _ := strings.Cut(oneLine(err), ": ")
-		c.fail("daemon", text, "remove "+hostdir.LockFile+" while the daemon is stopped")
-	}
-	c.daemonRunning, c.lockUnknown = running, err != nil
-}
-
 func (c *checker) checkDatabase(ctx context.Context) {
-	path := filepath.Join(c.opts.Home, hostdb.FileName)
 	before := c.checks
 	err := hostdb.Inspect(ctx, c.opts.Home, c.now, func(d *hostdb.DB, version int) error {
 		c.schemaVersion = version
@@ -149,7 +138,7 @@ func (c *checker) checkDatabase(ctx context.Context) {
 		if err := d.Check(ctx); err != nil {
 			return err
 		}
-		if c.checkWritable("database", path) {
+		if c.checkDatabaseAccess() {
 			c.ok("database", hostdb.FileName+" passed the integrity check")
 		}
 		return d.Read(ctx, func(t *hostdb.Tx) error { return c.checkContents(ctx, t) })
@@ -158,10 +147,55 @@ func (c *checker) checkDatabase(ctx context.Context) {
 		return
 	}
 	c.checks = before
+	if hostdb.IsAccessError(err) && !c.checkDatabaseAccess() {
+		return
+	}
 	for _, known := range []error{hostdb.ErrForeignDB, hostdb.ErrNewerDB, hostdb.ErrDamagedDB} {
 		if errors.Is(err, known) {
 			err = known // drop SQLite's details
 		}
 	}
 	c.failWithFileError("database", err)
+}
+
+// openError is an error from opening a home, with the text of the check that explains it.
+type openError struct {
+	check Check
+	err   error
+}
+
+func (e *openError) Error() string { return e.check.Text + ": " + e.check.Fix }
+func (e *openError) Unwrap() error { return e.err }
+
+// ExplainOpenError gives err the cause and fix that Run reports, if err is only a symptom: a
+// failure of the file system or of SQLite, or a missing host in a folder that has a host's data.
+func ExplainOpenError(o Options, err error) error {
+	c := newChecker(o)
+	lostConfig := errors.Is(err, hostdir.ErrNoHome) && c.hasHostData()
+	if !lostConfig && !isPathError(err) && !hostdb.IsAccessError(err) {
+		return err
+	}
+	if c.checkHome() {
+		c.checkConfig()
+		c.checkKeys()
+		c.checkDisk()
+		c.checkDatabaseAccess()
+	}
+	for _, check := range c.checks {
+		if check.Level == LevelFail {
+			return &openError{check, err}
+		}
+	}
+	return err
+}
+
+// checkDatabaseAccess reports whether those of SQLite's files that exist are writable.
+func (c *checker) checkDatabaseAccess() bool {
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		path := filepath.Join(c.opts.Home, hostdb.FileName+suffix)
+		if !c.checkWritable("database", path) {
+			return false
+		}
+	}
+	return true
 }

@@ -28,24 +28,6 @@ func (c *checker) checkClock(t *hostdb.Tx) error {
 	return err
 }
 
-// checkDaemon reports whether the daemon is running. A host without peers or pairing tokens
-// does not need one yet.
-func (c *checker) checkDaemon(t *hostdb.Tx) error {
-	needed, err := hostdb.Value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
-	if err != nil || c.lockUnknown {
-		return err
-	}
-	switch {
-	case c.daemonRunning:
-		c.ok("daemon", "running")
-	case needed:
-		c.warn("daemon", "not running: mail is not sent or received", runDaemon)
-	default:
-		c.info("daemon", "not running", runDaemon)
-	}
-	return nil
-}
-
 // maxPeerLines is the most peers whose problems are listed individually.
 const maxPeerLines = 10
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -19,7 +20,7 @@ const (
 
 const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
-func (c *checker) checkRelay(t *hostdb.Tx) error {
+func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 	url := c.relayURL()
 	if url == "" && c.config.V == 0 {
 		return nil // config.json is unreadable, so the relay is unknown
@@ -62,7 +63,7 @@ func (c *checker) checkRelay(t *hostdb.Tx) error {
 		}
 		c.reportRefusal(r, row, waiting)
 	default:
-		c.reportOutage(r)
+		c.reportOutage(ctx, r)
 	}
 	if !hostdb.IsWorking(r.State) {
 		return nil
@@ -161,7 +162,7 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 
 // reportOutage reports a sync that failed for a reason other than a refusal, such as a
 // relay or network error.
-func (c *checker) reportOutage(r *hostdb.Relay) {
+func (c *checker) reportOutage(ctx context.Context, r *hostdb.Relay) {
 	last := "no successful sync yet"
 	if r.OKAt > 0 {
 		last = "last successful sync " + c.timeAgo(r.OKAt)
@@ -169,6 +170,9 @@ func (c *checker) reportOutage(r *hostdb.Relay) {
 	text := fmt.Sprintf("%s: %s %s (%s): %s", r.URL, r.State, c.forDuration(r.StateAt), last, r.Detail)
 	if r.Expected != "" {
 		text += "; " + describePin(r)
+	}
+	if c.reportDaemonCutOff(ctx, r, text) {
+		return
 	}
 	if fix := ConnectionFixes[r.Cause]; fix != "" {
 		c.warn("relay", text, fix)

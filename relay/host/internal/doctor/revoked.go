@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// askTimeout limits all requests to the relay together.
+// askTimeout limits one check's requests to the relay together.
 const askTimeout = 5 * time.Second
 
 // DescribeRevoked explains a revoked peer to the owner. It uses no text from the relay.
@@ -49,6 +49,16 @@ func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
 
 // askRelay adds the IDs of the peers that the relay has revoked to reported.
 func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, reported map[string]bool) error {
+	return c.withRelay(ctx, r, func(ctx context.Context, client *relayclient.Client, info relayclient.Info) error {
+		if info.RelayKey != r.Key || !info.Features.Rotations {
+			return errors.New("it presents another key, or is too old")
+		}
+		return c.lookUpRevoked(ctx, t, client, reported)
+	})
+}
+
+// withRelay fetches the relay's info and calls fn with it, all within askTimeout.
+func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(context.Context, *relayclient.Client, relayclient.Info) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(askTimeout))
 	defer cancel()
 	client, err := relayclient.New(r.URL, *c.opts.Client)
@@ -60,9 +70,10 @@ func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, r
 	if err != nil {
 		return err
 	}
-	if info.RelayKey != r.Key || !info.Features.Rotations {
-		return errors.New("it presents another key, or is too old")
-	}
+	return fn(ctx, client, info)
+}
+
+func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, client *relayclient.Client, reported map[string]bool) error {
 	for offset := 0; ; offset += relayclient.MaxRotationKeys {
 		keys, former, err := hostdb.LookupKeys(t, relayclient.MaxRotationKeys, offset)
 		if err != nil || len(keys)+len(former) == 0 {

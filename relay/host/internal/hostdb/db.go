@@ -235,6 +235,15 @@ func translateError(err error) error {
 	return sqlitefile.Explain(FileName, err)
 }
 
+// IsAccessError reports whether SQLite could not open or write one of its files.
+func IsAccessError(err error) bool {
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR:
+		return true
+	}
+	return false
+}
+
 // IsConstraint reports whether err is a constraint violation, which the data itself caused.
 func IsConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }
 

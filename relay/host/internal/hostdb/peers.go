@@ -1,6 +1,7 @@
 package hostdb
 
 import (
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,6 +27,27 @@ type Peer struct {
 
 // LANDown reports whether the peer has no LAN address, or was unreachable at it.
 func (p *Peer) LANDown() bool { return p.Addr == "" || p.LANFailures > 0 }
+
+// AnyOnLAN reports whether any of peers has a LAN address.
+func AnyOnLAN(peers []*Peer) bool {
+	return slices.ContainsFunc(peers, func(p *Peer) bool { return p.Addr != "" })
+}
+
+// HasEncKey reports whether mail can be sealed for the peer, with a pinned or an advertised key.
+func (p *Peer) HasEncKey() bool {
+	advertised := !p.AdKey.IsZero() && p.AdRefused == ""
+	return advertised || !p.EncKey.IsZero()
+}
+
+// MarkSeen records that a peer was active at a time that it has signed. Mail may wait at a
+// relay for days, so its arrival says nothing about the peer.
+func MarkSeen(t *Tx, p *Peer, signed time.Time) error {
+	at := min(signed.UnixMilli(), t.Now)
+	if at <= p.SeenAt {
+		return nil
+	}
+	return t.Exec("UPDATE peers SET seen_at = ? WHERE fold = ?", at, p.HostID)
+}
 
 const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms, " + isRevoked
 

@@ -34,6 +34,12 @@ func IsWorking(state string) bool {
 	return state == RelayOK || state == RelayV1
 }
 
+// IsUnusable reports whether state is a failure. An expired session is not, because the host
+// replaces it at once.
+func IsUnusable(state string) bool {
+	return state != "" && state != RelaySessionExpired && !IsWorking(state)
+}
+
 // IsRefusal reports whether state means that the relay is reachable but does not admit this host.
 func IsRefusal(state string) bool {
 	switch state {
@@ -91,6 +97,15 @@ func LoadRelay(t *Tx, url string) (*Relay, error) {
 		r.Cause = Cause(cause)
 	}
 	return r, err
+}
+
+// RelayInUse returns the relay that the daemon used last, which MBX_RELAY_URL may have selected.
+func RelayInUse(t *Tx) (*Relay, error) {
+	url, err := Fact(t, "relay")
+	if err != nil {
+		return nil, err
+	}
+	return LoadRelay(t, url)
 }
 
 // SetRelayCause stores the cause of a relay's state. LoadRelay ignores it once the state

@@ -23,6 +23,7 @@ const (
 	NextKeysFile = "keys.next.json" // the new keys during a rotation
 	KeysLockFile = "keys.lock"      // held while keys.json is replaced
 	LockFile     = "daemon.lock"
+	DaemonFile   = "daemon.json" // describes the daemon that holds a lock on it
 )
 
 // ErrNoHome is returned for a folder that does not contain a host.

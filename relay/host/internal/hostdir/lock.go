@@ -42,8 +42,9 @@ func LockDaemon(home string) (*flock.Flock, error) {
 var ErrDaemonRuns = errors.New("a daemon is already running for this host: stop it before starting another")
 
 // DaemonRuns reports whether a daemon is running for the home. It creates no files.
-func DaemonRuns(home string) (bool, error) {
-	path := filepath.Join(home, LockFile)
+func DaemonRuns(home string) (bool, error) { return isLocked(filepath.Join(home, LockFile)) }
+
+func isLocked(path string) (bool, error) {
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	} else if err != nil {

@@ -16,8 +16,9 @@ func NewDoctor(e cmdutil.Streams) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check this host and suggest fixes",
 		Long: `Check this host and suggest fixes. Each check prints ok, info, warn or fail.
-doctor reads the host's files, even if they are damaged, and changes nothing. Its only
-network requests ask the relay whether a peer was revoked; --offline omits them.
+doctor reads the host's files, even if they are damaged, and changes nothing. It asks
+the relay whether a peer was revoked, and tries a relay that the daemon cannot reach.
+With --offline it makes no network requests.
 
 The exit code is 5 when a check fails, for example when mail keeps failing for a
 cause on this host or its relay. A peer that is only offline is not a failure.
@@ -29,7 +30,7 @@ again after it lost its identity at the relay.`,
   agentmbx doctor --json`,
 	}
 	h, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
-	offline := cmd.Flags().Bool("offline", false, "do not ask the relay whether a peer was revoked")
+	offline := cmd.Flags().Bool("offline", false, "do not contact the relay")
 	clearClone := cmd.Flags().Bool("clear-clone", false, "first forget the evidence that another copy of this home is in use")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := h.hostOptions()

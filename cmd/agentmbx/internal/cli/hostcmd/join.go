@@ -200,6 +200,9 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	if link.Host == nil {
 		return cmdutil.Lines(out, append(lines, "next   agentmbx pair, to pair another machine with this one; agentmbx daemon, to send and receive")...), nil
 	}
+	if _, err := checkDaemonVersion(ctx, e, h); err != nil {
+		return nil, err
+	}
 	for end := time.Now().Add(replyWait); !confirmed && err == nil && time.Now().Before(end) && backoff.Sleep(ctx, replyPoll) == nil; {
 		confirmed, err = h.JoinLink(ctx, link)
 	}

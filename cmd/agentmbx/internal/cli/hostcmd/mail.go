@@ -34,7 +34,8 @@ without bodies. --notify marks them as notified, which their senders can see.
 
 With --wait, if there is nothing to list, the command waits until a message arrives. To
 wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
-must exist, and mail from other hosts arrives only while the daemon runs.
+must exist, and mail from other hosts arrives only while the daemon runs. The command
+warns if the daemon is stopped or cannot use its relay.
 The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		Example: `  agentmbx inbox
   agentmbx inbox reviewer --notify --json

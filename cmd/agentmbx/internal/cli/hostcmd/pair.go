@@ -99,6 +99,10 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	if err != nil {
 		return nil, err
 	}
+	daemon, err := checkDaemonVersion(ctx, c.Streams, h)
+	if err != nil {
+		return nil, err
+	}
 	c.out = pairOutput{Addrs: []string{}, Daemon: runs}
 	wantLink := !c.lanOnly && h.RelayURL() != ""
 	outlivesToken := wantLink && c.ttl > host.MaxTokenLife
@@ -125,12 +129,26 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	case c.out.Link != "":
 		lines = append(lines, "link   "+c.out.Link)
 		fmt.Fprintln(c.Err, c.linkAdvice()+"\nThe token works only on the LAN, while this host's daemon listens there.")
+		if daemon.LAN != "" {
+			fmt.Fprintln(c.Err, "warning: "+daemon.LAN)
+		}
 	case !runs:
 		fmt.Fprintln(c.Err, "the daemon is not running: start agentmbx daemon so that the other machine can join")
+	case daemon.LAN != "":
+		fmt.Fprintln(c.Err, daemon.LAN)
 	case served == "":
 		fmt.Fprintln(c.Err, "the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
 	}
 	return cmdutil.Lines(c.out, lines...), nil
+}
+
+// checkDaemonVersion warns if the daemon, which completes a pairing, is another version.
+func checkDaemonVersion(ctx context.Context, e cmdutil.Streams, h *host.Host) (host.DaemonStatus, error) {
+	s, err := h.DaemonStatus(ctx)
+	if s.Version != "" {
+		fmt.Fprintln(e.Err, "warning: "+s.Version)
+	}
+	return s, err
 }
 
 // createToken creates a token for the LAN, and returns the lines that describe it.

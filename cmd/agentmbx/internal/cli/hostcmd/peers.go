@@ -43,6 +43,9 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 		if p.SeenAt != nil {
 			seen = wire.FormatTime(*p.SeenAt)
 		}
+		if p.Pending {
+			seen += "  pairing not confirmed yet"
+		}
 		if p.Revoked {
 			seen += "  REVOKED at the relay: see agentmbx doctor"
 		}
