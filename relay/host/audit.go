@@ -18,8 +18,10 @@ type Event struct {
 // Audit returns up to limit audit entries, newest first. If event is not empty, it returns
 // only entries of that type.
 func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Event, err error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Event, error) {
-		return hostdb.Collect(t, func(e *Event) []any { return []any{hostdb.ScanMillis(&e.At), &e.Event, &e.Detail} },
-			"SELECT at, event, detail FROM audit WHERE ?1 = '' OR event = ?1 ORDER BY id DESC LIMIT ?2", event, limit)
-	})
+	entries, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]hostdb.AuditEntry, error) { return hostdb.AuditLog(t, event, limit) })
+	events = make([]Event, len(entries))
+	for i, e := range entries {
+		events[i] = Event(e)
+	}
+	return events, err
 }

@@ -16,7 +16,7 @@ type rowKey struct {
 }
 
 func (r outboxRow) key() rowKey      { return rowKey{hostID: r.hostID, msg: r.msg} }
-func (r pendingReceipt) key() rowKey { return rowKey{r.hostID, r.msg, r.recipient, r.seq} }
+func (r pendingReceipt) key() rowKey { return rowKey{r.hostID, r.Msg, r.Recipient, r.Seq} }
 
 func (b batch) isEmpty() bool { return len(b.rows)+len(b.receipts) == 0 }
 

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -34,30 +33,17 @@ func (s Stage) Effect() string {
 	return "after the relay accepted it, so it may still be delivered"
 }
 
-// waitingMail returns the waiting routes that match where. A v2 push always stores its bytes
-// first. An attempt over the LAN or v1 leaves no record while it runs, so one is assumed
-// wherever it is possible.
-func waitingMail(t *tx, where string, args ...any) (list []Waiting, err error) {
-	err = t.Each(`SELECT r.msg, r.fold, p.name, r.recipients, m.subject, CASE
-			WHEN s.msg IS NOT NULL THEN 'relay-accepted'
-			WHEN w.msg IS NOT NULL OR p.addr <> '' AND p.enc_key IS NOT NULL OR EXISTS (SELECT 1 FROM relays WHERE key IS NULL AND enrolled <> '') THEN 'attempted'
-			ELSE 'unsent' END
-		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) LEFT JOIN wires w USING (msg, fold) JOIN messages m ON m.id = r.msg
-		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args, func(scan func(...any) error) error {
-		var w Waiting
-		var to []byte
-		if err := scan(&w.ID, &w.hostID, &w.Host, &to, &w.Subject, &w.Stage); err != nil {
-			return err
-		}
-		list = append(list, w)
-		return json.Unmarshal(to, &list[len(list)-1].To)
-	})
-	return list, err
+func waitingMail(routes []hostdb.WaitingRoute) (list []Waiting) {
+	for _, r := range routes {
+		list = append(list, Waiting{ID: r.ID, Host: r.Host, To: r.To, Subject: r.Subject, Stage: Stage(r.Stage), hostID: r.HostID})
+	}
+	return list
 }
 
 // WaitingMail returns the mail that [Host.Cancel] can stop, oldest first.
 func (h *Host) WaitingMail(ctx context.Context) ([]Waiting, error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Waiting, error) { return waitingMail(t, "true") })
+	routes, err := hostdb.ReadValue(ctx, h.db, hostdb.AllWaiting)
+	return waitingMail(routes), err
 }
 
 // Cancel stops all attempts to send mail that [Host.WaitingMail] returned. It cannot recall a
@@ -77,11 +63,11 @@ func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done in
 
 func cancelBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
 	for _, planned := range batch {
-		current, err := waitingMail(t, "r.msg = ? AND r.fold = ?", planned.ID, planned.hostID)
+		current, err := hostdb.FindWaiting(t, planned.ID, planned.hostID)
 		if err != nil {
 			return nil, err
 		}
-		done = append(done, current...)
+		done = append(done, waitingMail(current)...)
 	}
 	for _, w := range done {
 		state := "unconfirmed"

@@ -50,20 +50,12 @@ func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Repo
 // confirm by the deadline. It does not rely on the relay, which cannot report mail that it
 // has lost. Mail that was just requeued gets that attempt first.
 func (h *Host) expireUnconfirmed(t *tx, fetchedUntil int64) (n int, err error) {
-	type late struct {
-		msg, hostID string
-		recipients  []byte
-	}
-	rows, err := hostdb.Collect(t, func(l *late) []any { return []any{&l.msg, &l.hostID, &l.recipients} },
-		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
-		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
-			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
-		ORDER BY s.deadline LIMIT ?`, fetchedUntil, t.Now-maxWireLife.Milliseconds(), hostdb.MaxDue)
+	rows, err := hostdb.PastDeadline(t, fetchedUntil, maxWireLife)
 	if err != nil {
 		return 0, err
 	}
 	for _, l := range rows {
-		if err := h.markUnconfirmed(t, l.msg, l.hostID, l.recipients); err != nil {
+		if err := h.markUnconfirmed(t, l.Msg, l.HostID, l.Recipients); err != nil {
 			return n, err
 		}
 		n++
@@ -81,7 +73,7 @@ func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) err
 	if !anyHasHost(recipients) {
 		// The recipients are bare names or roles. If another host confirmed the message, no
 		// receipt is expected from this one.
-		if confirmed, err := t.Exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
+		if confirmed, err := hostdb.AnyConfirmation(t, msg); err != nil || confirmed {
 			return err
 		}
 	}
@@ -108,11 +100,7 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 	if n.Discarded {
 		return resultAccepted, applyDiscard(t, n)
 	}
-	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
-	hostIDs, err := hostdb.Column[string](t, open+"target = ?", n.ItemID, n.Target[:])
-	if err == nil && len(hostIDs) == 0 { // the relay may have moved the item to the peer's new key
-		hostIDs, err = hostdb.Column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
-	}
+	hostIDs, err := hostdb.NoticeTargets(t, n)
 	if err != nil {
 		return "", err
 	}
@@ -125,7 +113,7 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 }
 
 func (h *Host) markExpired(t *tx, msg, hostID string) error {
-	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
+	uncertain, err := hostdb.MayHaveArrived(t, msg, hostID)
 	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
 		return err
 	}

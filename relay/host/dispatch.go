@@ -173,7 +173,7 @@ func (d *dispatcher) prepareRound(ctx context.Context) error {
 	}
 	if d.retryAfterFix && hostdb.IsWorking(d.last.State) {
 		// The relay may have recovered while those rows were claimed, too early to retry them.
-		if err := d.db.Write(ctx, func(t *tx) error { return hostdb.RetryNow(t, "fault = ?2", string(hostdb.FaultSession)) }); err != nil {
+		if err := d.db.Write(ctx, hostdb.RetrySessionFaults); err != nil {
 			return err
 		}
 		d.retryAfterFix = false

@@ -144,7 +144,7 @@ func (d *dispatcher) startPeer(ctx context.Context, t *tx, p *hostdb.Peer) error
 	if d.busy[p.HostID] || len(d.busy) >= limit {
 		return nil
 	}
-	announce, err := t.Exists("SELECT 1 FROM rotation_peers WHERE fold = ?2 AND "+rotationDue, t.Now, p.HostID)
+	announce, err := hostdb.IsRotationDue(t, p.HostID)
 	if err != nil {
 		return err
 	}

@@ -110,7 +110,7 @@ func FuzzItem(f *testing.F) {
 	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
 	sent := testkit.Must(h.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hello", Body: "hello"}))
 	beta := &wiretest.Host{Name: "beta", Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
-	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return ensureMailbox(t, "reviewer", true) }))
+	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return hostdb.EnsureMailbox(t, "reviewer") }))
 
 	_, good := alpha.Envelope(beta, "hello", "hello")
 	f.Add(good)

@@ -148,7 +148,7 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err != nil {
 		return err
 	}
-	err = d.Write(ctx, func(t *tx) error { return ensureMailbox(t, "owner", true) })
+	err = d.Write(ctx, func(t *tx) error { return hostdb.EnsureMailbox(t, "owner") })
 	if err := errors.Join(err, d.AddOrderIndexes(ctx), d.Close()); err != nil {
 		return err
 	}

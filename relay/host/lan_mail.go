@@ -236,7 +236,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 	}
 	return enc, lt.db.Write(ctx, func(t *tx) error {
 		// Match the host key too, because the peer may have rotated it during the request.
-		n, err := t.ExecCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.HostID, p.Key[:])
+		n, err := hostdb.PinEncKey(t, p, enc)
 		if err != nil || n == 0 {
 			return err
 		}
@@ -248,8 +248,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 func postponeMail(t *tx, cause error, messages ...outboxRow) error {
 	for _, m := range messages {
 		f, reason := m.combinedFailure(cause)
-		err := t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
-			t.Now+hostdb.RetryDelay(m.attempts).Milliseconds(), display.Line(reason), string(f), m.msg, m.hostID)
+		err := hostdb.PostponeMail(t, m.msg, m.hostID, hostdb.RetryDelay(m.attempts), f, reason)
 		if err != nil {
 			return err
 		}

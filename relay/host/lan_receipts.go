@@ -6,7 +6,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -23,21 +22,16 @@ func (r ReceiptReport) plus(n ReceiptReport) ReceiptReport {
 
 // pendingReceipt is a row of receipts_out.
 type pendingReceipt struct {
-	msg, recipient string
-	seq            int64
-	hostID         string
-	wire           []byte
+	hostdb.ReceiptID
+	hostID string
+	wire   []byte
 	attempt
 }
 
 func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error) {
 	o := pendingReceipt{hostID: hostID}
-	err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour, &o.early)
+	err := scan(&o.Msg, &o.Recipient, &o.Seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour, &o.early)
 	return o, err
-}
-
-func (r pendingReceipt) deleteRow(t *tx) error {
-	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", r.msg, r.recipient, r.seq)
 }
 
 // postponeAfter records a failed attempt and schedules a retry. If the peer does not
@@ -48,8 +42,7 @@ func (r pendingReceipt) postponeAfter(t *tx, cause error) error {
 	if isUnsupported(cause) {
 		wait, reason = unsupportedReceiptDelay, hostdb.ReceiptsUnsupported
 	}
-	return t.Exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
-		t.Now+wait.Milliseconds(), display.Line(reason), string(f), r.msg, r.recipient, r.seq)
+	return r.Postpone(t, wait, f, reason)
 }
 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
@@ -58,7 +51,7 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due [
 	var all []pendingReceipt // receipts that the relay has not accepted in this tick
 	p, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) (*hostdb.Peer, error) {
 		for _, o := range due {
-			if queued, err := t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq); err != nil {
+			if queued, err := o.IsQueued(t); err != nil {
 				return nil, err
 			} else if queued {
 				all = append(all, o)
@@ -95,12 +88,12 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due [
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {
 			case result == resultAccepted, result == resultDuplicate, result == resultStale:
 				report.Sent++
-				if err := o.deleteRow(t); err != nil {
+				if err := o.Delete(t); err != nil {
 					return err
 				}
 			case rejected:
 				report.Sent++
-				if err := errors.Join(o.deleteRow(t), hostdb.Audit(t, "receipt.rejected", p.Name+": "+after)); err != nil {
+				if err := errors.Join(o.Delete(t), hostdb.Audit(t, "receipt.rejected", p.Name+": "+after)); err != nil {
 					return err
 				}
 			default:

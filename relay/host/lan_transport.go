@@ -132,11 +132,11 @@ func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error
 	}
 	return lt.db.Write(ctx, func(t *tx) error {
 		if p.LANFailures > 0 { // the peer is back
-			if err := hostdb.RetryNow(t, "fold = ?2", p.HostID); err != nil {
+			if err := hostdb.RetryPeer(t, p.HostID); err != nil {
 				return err
 			}
 		}
-		return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, p.HostID)
+		return hostdb.RecordLANContact(t, p.HostID)
 	})
 }
 
@@ -148,12 +148,12 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 	}
 	if lanStatus(cause) == http.StatusUnauthorized {
 		// The peer may have lost key rotations that it accepted earlier, for example in a restore.
-		if err := hostdb.AnnounceAgain(t, "fold = ?2", p.HostID); err != nil {
+		if err := hostdb.AnnounceAgainTo(t, p.HostID); err != nil {
 			return err
 		}
 	}
 	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	if err := t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID); err != nil {
+	if err := hostdb.RecordLANFailure(t, p.HostID, down); err != nil {
 		return err
 	}
 	return hostdb.TryOtherAddr(t, p.HostID)

@@ -191,7 +191,7 @@ func (h *Host) endJoin(ctx context.Context, link wire.LinkKey, result string) er
 		case err != nil || peer == nil:
 			return err
 		case result == wire.PairAccepted: // the relay may have refused mail until now
-			return hostdb.RetryNow(t, "fold = ?2", peer.HostID)
+			return hostdb.RetryPeer(t, peer.HostID)
 		case result == "":
 			return h.storeAlert(t, "owner", "Pairing not confirmed: "+peer.Name,
 				"This host got no reply to its pairing request. If mail to "+peer.Name+" is not confirmed, pair again with a new link.\n")

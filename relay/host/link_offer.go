@@ -90,7 +90,7 @@ func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error)
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
-		n, err := t.ExecCount("DELETE FROM pair_tokens")
+		n, err := hostdb.DeleteAllTokens(t)
 		tokens = int(n)
 		return err
 	})
@@ -181,7 +181,7 @@ func (h *Host) decideRequest(ctx context.Context, offer hostdb.PairOffer, q wire
 		if result != wire.PairAccepted {
 			return hostdb.Audit(t, "peer.refused", fmt.Sprintf("%s %s: %s", q.Host, q.HostKey.Fingerprint(), refusalTexts[result]))
 		}
-		return t.Exec("DELETE FROM pair_tokens WHERE key = ?", o.TokenKey[:])
+		return hostdb.DeleteToken(t, o.TokenKey)
 	})
 	return offer, err
 }

@@ -56,18 +56,6 @@ type Message struct {
 	Did        string    `json:"did,omitempty"`
 }
 
-// ensureMailbox creates a mailbox if it does not exist. byLocalUser is true if a local user
-// created or used it, and false if it exists only because mail arrived for it. In the
-// second case it must not receive mail for a bare name (one without @host), because any
-// peer could have caused its creation.
-func ensureMailbox(t *tx, name string, byLocalUser bool) error {
-	if !byLocalUser {
-		return hostdb.EnsureMailboxForMail(t, name)
-	}
-	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?, ?, 1)
-		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE NOT made`, name, t.Now)
-}
-
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
 // the roles.
 func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) error {
@@ -79,30 +67,16 @@ func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) erro
 			return fmt.Errorf("role %q: %w", r, ErrBadName)
 		}
 	}
-	list := ""
-	if len(roles) > 0 {
-		list = " " + strings.Join(roles, " ") + " "
-	}
-	return h.db.Write(ctx, func(t *tx) error {
-		return t.Exec(`INSERT INTO mailboxes (name, roles, created_at, made) VALUES (?1, ?2, ?3, 1)
-			ON CONFLICT (name) DO UPDATE SET made = 1, roles = iif(?2 = '', roles, ?2)`, name, list, t.Now)
-	})
+	return h.db.Write(ctx, func(t *tx) error { return hostdb.AddMailbox(t, name, roles) })
 }
 
 // Mailboxes lists this host's mailboxes.
 func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
-	boxes = []Mailbox{}
-	err = h.db.Read(ctx, func(t *tx) error {
-		return t.Each(`SELECT name, roles, (SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND state <> 'acked')
-			FROM mailboxes m ORDER BY name`, nil, func(scan func(...any) error) error {
-			var m Mailbox
-			var roles string
-			err := scan(&m.Name, &roles, &m.Open)
-			m.Roles = strings.Fields(roles)
-			boxes = append(boxes, m)
-			return err
-		})
-	})
+	rows, err := hostdb.ReadValue(ctx, h.db, hostdb.AllMailboxes)
+	boxes = make([]Mailbox, len(rows))
+	for i, m := range rows {
+		boxes[i] = Mailbox{Name: m.Name, Roles: strings.Fields(m.Roles), Open: m.Open}
+	}
 	return boxes, err
 }
 
@@ -116,34 +90,18 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 	}
 	msgs = []Message{}
 	err = h.db.Read(ctx, func(t *tx) error {
-		var from int64
-		if after != "" {
-			found, err := t.Get(`SELECT coalesce(d.n, m.n) FROM messages m LEFT JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?
-				WHERE m.id = ?`, []any{mailbox, after}, &from)
-			if err == nil && !found {
-				err = fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
-			}
-			if err != nil {
-				return err
-			}
+		from, found, err := hostdb.PositionOf(t, mailbox, after)
+		if err != nil {
+			return err
 		}
-		cond := "AND d.state <> 'acked'"
-		if all {
-			cond = ""
+		if after != "" && !found {
+			return fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
 		}
-		return t.Each(`SELECT m.id, m.envelope, m.at, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
-			WHERE d.mailbox = ? AND d.n > ? `+cond+` ORDER BY d.n LIMIT ?`, []any{mailbox, from, limit},
-			func(scan func(...any) error) error {
-				m := Message{Mailbox: mailbox}
-				var id string
-				var env []byte
-				if err := scan(&id, &env, hostdb.ScanMillis(&m.StoredAt), &m.State, &m.Note, &m.Did); err != nil {
-					return err
-				}
-				m.fillSummary(id, env)
-				msgs = append(msgs, m)
-				return nil
-			})
+		return hostdb.EachDelivery(t, mailbox, from, all, limit, func(d hostdb.Delivery) {
+			m := messageIn(d)
+			m.fillSummary(d.Msg, d.Envelope)
+			msgs = append(msgs, m)
+		})
 	})
 	return msgs, err
 }
@@ -246,7 +204,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Mes
 		return m, err
 	}
 	m.State, m.Note, m.Did = state, note, did
-	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, did, id, mailbox)
+	err = hostdb.SetDeliveryState(t, id, mailbox, state, note, did)
 	if err == nil {
 		err = hostdb.MarkMailboxUsed(t, mailbox)
 	}
@@ -258,7 +216,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Mes
 	return m, err
 }
 
-// wireID returns the ID in a message's envelope, given its local ID. See localMessageID.
+// wireID returns the ID in a message's envelope, given its local ID. See hostdb.LocalMessageID.
 func wireID(id string) string {
 	id, _, _ = strings.Cut(id, "@")
 	return id
@@ -267,19 +225,17 @@ func wireID(id string) string {
 // storeMessage stores an envelope with its plaintext body under id, and delivers it to the
 // mailboxes. origin is the ID of the sending host, or "" for this host.
 func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
-	err := t.Exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
-		id, origin, e.From, e.Subject, e.Kind, t.Now, opened)
+	err := hostdb.InsertMessage(t, id, origin, e, opened)
 	if err != nil {
 		return err
 	}
 	for _, box := range mailboxes {
-		if err := ensureMailbox(t, box, false); err != nil {
+		if err := hostdb.EnsureMailboxForMail(t, box); err != nil {
 			return err
 		}
-		if err := t.Exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.Now); err != nil {
+		if err := hostdb.Deliver(t, id, box); err != nil {
 			return err
 		}
-		t.Delivered = true
 		if origin == "" {
 			continue
 		}
@@ -316,6 +272,6 @@ func emptyMeta() wire.Meta {
 // MailboxesWith returns the names of the local mailboxes that hold the message id.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
-		return hostdb.Column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", id)
+		return hostdb.MailboxesWith(t, id)
 	})
 }

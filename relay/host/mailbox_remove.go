@@ -31,7 +31,7 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 	}
 	err = h.db.Write(ctx, func(t *tx) error {
 		for _, box := range []string{name, cmp.Or(moveTo, name)} {
-			found, err := t.Exists("SELECT 1 FROM mailboxes WHERE name = ?", box)
+			found, err := hostdb.MailboxExists(t, box)
 			if err != nil {
 				return err
 			}
@@ -40,36 +40,23 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 			}
 		}
 		var open int64
-		_, err := t.Get("SELECT count(*), coalesce(sum(state <> 'acked'), 0) FROM deliveries WHERE mailbox = ?", []any{name}, &messages, &open)
+		var err error
+		messages, open, err = hostdb.CountDeliveries(t, name)
 		switch {
 		case err != nil:
 			return err
 		case moveTo != "":
-			err = moveDeliveries(t, name, moveTo, messages)
+			err = hostdb.MoveDeliveries(t, name, moveTo, messages)
 		case open > 0:
 			return fmt.Errorf("%w: %s has %s that nobody has acked", ErrMailboxInUse, name, display.Plural(open, "message"))
 		}
 		if err != nil {
 			return err
 		}
-		if err := t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name); err != nil {
+		if err := hostdb.DeleteMailbox(t, name); err != nil {
 			return err
 		}
 		return hostdb.MarkMailboxUsed(t, name)
 	})
 	return messages, err
-}
-
-// moveDeliveries moves a mailbox's count messages to the end of another, so that a reader with
-// a cursor there sees them. It takes their positions from the sequence that numbers new mail.
-// A message that both mailboxes have is not moved.
-func moveDeliveries(t *tx, from, to string, count int64) error {
-	t.Delivered = true
-	err := t.Exec(`UPDATE OR IGNORE deliveries SET mailbox = ?2, n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
-		FROM (SELECT msg, row_number() OVER (ORDER BY n) AS position FROM deliveries WHERE mailbox = ?1) AS moved
-		WHERE deliveries.msg = moved.msg AND mailbox = ?1`, from, to)
-	if err != nil {
-		return err
-	}
-	return t.Exec("UPDATE sqlite_sequence SET seq = seq + ? WHERE name = 'messages'", count)
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -31,7 +30,7 @@ func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 
 func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error {
 	r.setRelayError(f, reason)
-	return t.Exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.hostID)
+	return hostdb.SetOutboxError(t, r.msg, r.hostID, reason)
 }
 
 // markUndelivered ends a route as undelivered and alerts the sender. relayState is the
@@ -58,8 +57,8 @@ func (h *Host) reportRouteFailure(t *tx, msg, host, what, reason string) error {
 }
 
 func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
-	var sender, subject string
-	if _, err := t.Get("SELECT sender, subject FROM messages WHERE id = ?", []any{msg}, &sender, &subject); err != nil {
+	sender, subject, err := hostdb.SenderAndSubject(t, msg)
+	if err != nil {
 		return err
 	}
 	return h.storeAlert(t, senderMailbox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
@@ -79,14 +78,12 @@ func senderMailbox(sender string) string {
 // started and whose last attempt failed. Mail that a relay once accepted has its own
 // deadline.
 func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
-	type failed struct{ msg, hostID, reason string }
-	rows, err := hostdb.Collect(t, func(r *failed) []any { return []any{&r.msg, &r.hostID, &r.reason} },
-		"SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+hostdb.Exhausted+" ORDER BY queued_at LIMIT ?2", started, hostdb.MaxDue)
+	rows, err := hostdb.ExhaustedMail(t, started)
 	if err != nil {
 		return 0, err
 	}
 	for _, r := range rows {
-		if err := h.markUndelivered(t, r.msg, r.hostID, "rejected", "it could not be delivered for 72 hours: "+r.reason); err != nil {
+		if err := h.markUndelivered(t, r.Msg, r.HostID, "rejected", "it could not be delivered for 72 hours: "+r.Reason); err != nil {
 			return 0, err
 		}
 	}
@@ -121,8 +118,7 @@ func (r outboxRow) load(t *tx) (wire.Envelope, error) {
 // loadEnvelope loads a message that this host sent. It returns errUnreadable if the message
 // is missing or malformed.
 func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
-	var env []byte
-	found, err := t.Get("SELECT envelope FROM messages WHERE id = ?", []any{msg}, &env)
+	env, found, err := hostdb.Envelope(t, msg)
 	if err != nil {
 		return wire.Envelope{}, err
 	}
@@ -163,10 +159,6 @@ func (a *attempt) combinedFailure(cause error) (hostdb.Fault, string) {
 	}
 	return hostdb.NoFault, lanReason(cause)
 }
-
-// setFailure is the SQL that records a failed attempt in either queue. Its
-// parameters are the next attempt's time, the reason and the fault.
-const setFailure = " SET attempts = attempts + 1, next_at = ?1, error = ?2, fault = ?3, faults = iif(?3 = '', 0, faults + 1) "
 
 // refusalFault classifies the reason that follows "rejected:" in a push result.
 func refusalFault(refusal string) hostdb.Fault {

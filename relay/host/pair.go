@@ -54,14 +54,14 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
-		n, err := hostdb.Value[int](t, "SELECT count(*) FROM pair_tokens")
+		n, err := hostdb.CountTokens(t)
 		if err != nil {
 			return err
 		}
 		if n >= maxTokens {
 			return ErrTooManyOpen
 		}
-		return t.Exec("INSERT INTO pair_tokens (key, expires_at) VALUES (?, ?)", key[:], t.Now+life.Milliseconds())
+		return hostdb.AddToken(t, key, life)
 	})
 }
 
@@ -96,14 +96,14 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	}
 	err = h.db.Write(ctx, func(t *tx) error {
 		if moved {
-			if err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:]); err != nil {
+			if err := hostdb.SetSeenAddr(t, p.HostID, from.Key, addr); err != nil {
 				return err
 			}
 			if err := hostdb.TryOtherAddr(t, p.HostID); err != nil {
 				return err
 			}
 		}
-		return t.Exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.Now, p.HostID)
+		return hostdb.MarkSeenNow(t, p.HostID)
 	})
 	if err != nil {
 		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.Name, "err", err)
@@ -134,18 +134,20 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
-		id, key, err := matchToken(t, j)
+		keys, err := hostdb.TokenKeys(t)
 		if err != nil {
 			return err
 		}
-		if id == 0 { // the intended token is unknown, so the failure counts against all of them
-			return t.Exec("UPDATE pair_tokens SET failures = failures + 1")
+		match := slices.IndexFunc(keys, func(key [32]byte) bool { return wire.CheckPairingMAC(key, wire.PairJoin, j.Transcript, j.MAC) })
+		if match < 0 { // the intended token is unknown, so the failure counts against all of them
+			return hostdb.CountTokenFailure(t)
 		}
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
 			return err
 		}
+		key := keys[match]
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
-		if err := t.Exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
+		if err := hostdb.DeleteToken(t, key); err != nil {
 			return err
 		}
 		return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
@@ -168,21 +170,6 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 	return mac, nil
 }
 
-func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
-	err = t.Each("SELECT id, key FROM pair_tokens ORDER BY id", nil, func(scan func(...any) error) error {
-		var n int64
-		var k [32]byte
-		if err := scan(&n, hostdb.KeyColumn(k[:])); err != nil {
-			return err
-		}
-		if wire.CheckPairingMAC(k, wire.PairJoin, j.Transcript, j.MAC) {
-			id, key = n, k
-		}
-		return nil
-	})
-	return id, key, err
-}
-
 // EncKey implements lan.Node.
 func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 	k := h.self.Keyring()
@@ -190,7 +177,7 @@ func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 	// have lost a rotation and be unable to verify this response. Announce the rotations
 	// again to recently seen peers; Seen has just recorded the caller.
 	if len(k.Rotations) > 0 {
-		if err := h.db.Write(ctx, func(t *tx) error { return hostdb.AnnounceAgain(t, "seen_at >= ?1 - 60000") }); err != nil {
+		if err := h.db.Write(ctx, hostdb.AnnounceToRecentPeers); err != nil {
 			return wire.EncPublicKey{}, "", err
 		}
 	}

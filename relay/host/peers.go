@@ -42,20 +42,9 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 	case err != nil:
 		return err
 	case p != nil:
-		return t.Exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
+		return hostdb.UpdatePeer(t, hostID, name, ownerKey, addr)
 	}
-	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now)
-	if err != nil {
-		return err
-	}
-	// Another process may have just rotated the keys that signed this pairing, so
-	// announce a recent rotation to the new peer too.
-	err = t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
-			WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds())
-	if err != nil {
-		return err
-	}
-	return hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint())
+	return hostdb.InsertPeer(t, name, key, ownerKey, addr)
 }
 
 // checkPairable returns ErrTaken if the name or key conflicts with another host. Otherwise
@@ -64,7 +53,7 @@ func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.
 	if hostID == h.self.HostID() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
-	taken, err := t.Exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], hostID)
+	taken, err := hostdb.IsKeyTaken(t, key, hostID)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +120,7 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 // dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
 // and discards the receipts queued for the peer.
 func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, err error) {
-	resent, err := hostdb.Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.HostID)
+	resent, err := hostdb.HandedOverTo(t, p.HostID)
 	for _, msg := range resent {
 		if err == nil {
 			err = hostdb.MarkHandedOver(t, msg, p.HostID)
@@ -140,36 +129,22 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, e
 	if err != nil {
 		return 0, err
 	}
-	individual, err := hostdb.Column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", p.HostID, maxAlerts+1)
+	individual, err := hostdb.OldestQueued(t, p.HostID, maxAlerts+1)
 	if err != nil {
 		return 0, err
 	}
 	if len(individual) > maxAlerts {
 		individual = nil // each sender gets a summary instead
 	}
-	waiting, err := countBySender(t, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", p.HostID)
+	waiting, err := countByMailbox(hostdb.QueuedBySender(t, p.HostID))
 	if err != nil {
 		return 0, err
 	}
-	held, err := countBySender(t, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
-		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, p.HostID)
+	held, err := countByMailbox(hostdb.RelayedBySender(t, p.HostID))
 	if err != nil {
 		return 0, err
 	}
-	err = t.ExecAll([]string{
-		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
-		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
-		"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'",
-		"UPDATE relay_sent SET state = 'unconfirmed', state_at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'",
-		"DELETE FROM outbox WHERE fold = ?",
-		"DELETE FROM wires WHERE fold = ?",
-		"DELETE FROM receipts_out WHERE fold = ?",
-		"DELETE FROM receipts_sent WHERE fold = ?",
-		"DELETE FROM rotation_peers WHERE fold = ?",
-		"DELETE FROM retired_keys WHERE fold = ?",
-		"DELETE FROM facts WHERE name = 'revoked ' || ?",
-		"DELETE FROM peers WHERE fold = ?",
-	}, p.HostID, t.Now)
+	err = hostdb.DeletePeer(t, p.HostID)
 	if err != nil {
 		return 0, err
 	}
@@ -202,14 +177,10 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, e
 // maxAlerts is the most messages that get individual alerts when a peer is removed.
 const maxAlerts = 50
 
-func countBySender(t *tx, query, hostID string) (counts map[string]int, err error) {
-	counts = map[string]int{}
-	err = t.Each(query, []any{hostID}, func(scan func(...any) error) error {
-		var sender string
-		var n int
-		err := scan(&sender, &n)
-		counts[senderMailbox(sender)] += n
-		return err
-	})
+func countByMailbox(senders []hostdb.SenderCount, err error) (map[string]int, error) {
+	counts := map[string]int{}
+	for _, s := range senders {
+		counts[senderMailbox(s.Sender)] += s.Messages
+	}
 	return counts, err
 }

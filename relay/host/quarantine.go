@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -50,10 +49,10 @@ func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reas
 	if raw == nil {
 		raw = []byte{}
 	}
-	return t.Exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
-		SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10
-		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE item_id = ?5 AND sender = ?6 AND kind = ?4 AND wire = ?9)`,
-		s.url, s.epoch, it.Seq, truncate(it.Kind, 20), truncate(it.ID, 3*wire.MaxItemID), truncate(it.Sender, 64), claimedHost(it.Kind, raw), truncate(reason, 200), raw, t.Now)
+	return hostdb.Quarantined{
+		Relay: s.url, Epoch: s.epoch, Seq: it.Seq, Kind: truncate(it.Kind, 20), ItemID: truncate(it.ID, 3*wire.MaxItemID),
+		Sender: truncate(it.Sender, 64), Claims: claimedHost(it.Kind, raw), Reason: truncate(reason, 200), Wire: raw,
+	}.Insert(t)
 }
 
 func truncate(s string, n int) string { return s[:min(len(s), n)] }
@@ -80,8 +79,8 @@ func claimedHost(kind string, raw []byte) string {
 // checkQuarantineSpace returns a *relayError if the quarantine is full.
 func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	var n, bytes int64
-	err := rt.db.Read(ctx, func(t *tx) error {
-		_, err := t.Get("SELECT count(*), coalesce(sum(bytes), 0) FROM quarantine", nil, &n, &bytes)
+	err := rt.db.Read(ctx, func(t *tx) (err error) {
+		n, bytes, err = hostdb.QuarantineSize(t)
 		return err
 	})
 	if err != nil {
@@ -93,17 +92,14 @@ func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	return nil
 }
 
-const quarantineColumns = "id, relay, epoch, seq, kind, item_id, sender, claims, reason, bytes, at"
-
-func (q *Quarantined) columns() []any {
-	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, hostdb.ScanMillis(&q.At)}
-}
-
 // Quarantine returns up to limit quarantined items with IDs greater than after, oldest first.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Quarantined, error) {
-		return hostdb.Collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
-	})
+	rows, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]hostdb.Quarantined, error) { return hostdb.ListQuarantined(t, after, limit) })
+	list = make([]Quarantined, len(rows))
+	for i, q := range rows {
+		list[i] = Quarantined(q)
+	}
+	return list, err
 }
 
 // Quarantined returns one quarantined item, including its raw bytes.
@@ -111,12 +107,12 @@ func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err er
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
 
-func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
-	found, err := t.Get("SELECT "+quarantineColumns+", wire FROM quarantine WHERE id = ?", []any{id}, append(q.columns(), &q.Wire)...)
+func getQuarantined(t *tx, id int64) (Quarantined, error) {
+	q, found, err := hostdb.FindQuarantined(t, id)
 	if err == nil && !found {
 		err = fmt.Errorf("%d: %w", id, ErrNotQuarantined)
 	}
-	return q, err
+	return Quarantined(q), err
 }
 
 // RetryQuarantined verifies a quarantined item again and returns the result. If the item
@@ -144,7 +140,7 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 	case resultAccepted, resultDuplicate, resultStale:
 		return result, removeQuarantined(t, q, "quarantine.released", result)
 	}
-	return result, t.Exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.Now, q.ID)
+	return result, hostdb.KeepQuarantined(t, q.ID, truncate(result, 200))
 }
 
 // DiscardQuarantined deletes a quarantined item permanently.
@@ -159,44 +155,15 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 }
 
 func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
-	if err := t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
+	if err := hostdb.DeleteQuarantined(t, q.ID); err != nil {
 		return err
 	}
 	return hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason))
 }
 
-// releasable returns up to limit quarantined items whose sender has become known: the claimed
-// host is now paired, and the item was pushed with its current or a former key. An item with a
-// bad signature qualifies once after each of that host's key rotations. The oldest come first.
-func releasable(t *tx, limit int) (ids []int64, err error) {
-	if found, err := t.Exists("SELECT 1 FROM quarantine"); err != nil || !found {
-		return nil, err
-	}
-	peers, err := hostdb.AllPeers(t)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range peers {
-		keys, err := hostdb.KeysOf(t, p)
-		if err != nil {
-			return nil, err
-		}
-		for _, key := range keys {
-			found, err := hostdb.Column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
-				AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.HostID, resultNotPaired, resultBadSignature, limit)
-			if err != nil {
-				return nil, err
-			}
-			ids = append(ids, found...)
-		}
-	}
-	slices.Sort(ids)
-	return ids[:min(len(ids), limit)], nil
-}
-
 // releaseQuarantined retries up to limit releasable items, and counts those that it accepts.
 func (h *Host) releaseQuarantined(t *tx, limit int) (accepted int, err error) {
-	ids, err := releasable(t, limit)
+	ids, err := hostdb.Releasable(t, limit)
 	if err != nil {
 		return 0, err
 	}
@@ -215,7 +182,7 @@ func (h *Host) releaseQuarantined(t *tx, limit int) (accepted int, err error) {
 // retryQuarantine is releaseQuarantined in a transaction of its own.
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 	err = h.db.WriteIf(ctx, func(t *tx) (bool, error) {
-		ids, err := releasable(t, 1)
+		ids, err := hostdb.Releasable(t, 1)
 		return len(ids) > 0, err
 	}, func(t *tx) (err error) {
 		accepted, err = h.releaseQuarantined(t, maxQuarantineRetries)

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -37,11 +36,10 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 		r.Note = newMailboxNote
 	}
 	signed := wire.MakeReceipt(h.self.Keyring().Key, r)
-	if err := t.Exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
+	if err := hostdb.SetReceiptSeq(t, id, mailbox, seq); err != nil {
 		return err
 	}
-	return t.Exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
-		r.Msg, r.Recipient, seq, origin, signed, t.Now, overRelay)
+	return hostdb.QueueReceipt(t, origin, r, signed, overRelay)
 }
 
 // signedByAnother is the relay's reason for rejecting a receipt that the pushing host did
@@ -54,47 +52,27 @@ const signedByAnother = "receipt is not signed by the sending host"
 func (h *Host) handleRefusedReceipt(t *tx, pending pendingReceipt, refusal string) error {
 	r, err := wire.CheckReceipt(pending.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
-		return t.Exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", pending.relayError, pending.msg, pending.recipient, pending.seq)
+		return pending.SetError(t, pending.relayError)
 	}
-	if err := pending.deleteRow(t); err != nil {
+	if err := pending.Delete(t); err != nil {
 		return err
 	}
-	box, _, _ := wire.SplitAddress(pending.recipient)
-	id, _, err := localMessageID(t, pending.msg, pending.hostID)
+	box, _, _ := wire.SplitAddress(pending.Recipient)
+	id, _, err := hostdb.LocalMessageID(t, pending.Msg, pending.hostID)
 	if err != nil {
 		return err
 	}
-	if newer, err := t.Exists("SELECT 1 FROM deliveries WHERE msg = ? AND mailbox = ? AND seq > ?", id, box, pending.seq); err != nil || newer {
+	if newer, err := hostdb.HasNewerReceipt(t, id, box, pending.Seq); err != nil || newer {
 		return err
 	}
 	return h.queueReceipt(t, id, pending.hostID, r, box, true)
-}
-
-// markRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose
-// it unnoticed. A lost "delivered" receipt is replaced when the sender resends the message,
-// but nothing triggers that for later states, so those receipts are scheduled to be sent a
-// second time.
-func (r pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
-	receipt, err := wire.CheckReceipt(r.wire)
-	err = t.Exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
-		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
-		r.msg, r.recipient, r.hostID, r.seq, r.wire, t.Now+keep.Milliseconds(), err == nil && receipt.State != StateDelivered, t.Now+hostdb.FirstResend.Milliseconds())
-	return errors.Join(err, r.deleteRow(t))
 }
 
 // confirmAgain queues new receipts for a duplicate message, whose sender evidently did not
 // get the first ones. They must be new, because the relay would drop the earlier ones as
 // duplicates.
 func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, overRelay bool) error {
-	var receipts []wire.Receipt
-	var boxes []string
-	err := t.Each("SELECT mailbox, state, at, note, did FROM deliveries WHERE msg = ?", []any{id}, func(scan func(...any) error) error {
-		var r wire.Receipt
-		var box string
-		err := scan(&box, &r.State, hostdb.ScanMillis(&r.At), &r.Note, &r.Did)
-		boxes, receipts = append(boxes, box), append(receipts, r)
-		return err
-	})
+	boxes, receipts, err := hostdb.DeliveryStates(t, id)
 	if err == nil && len(boxes) == 0 {
 		boxes, err = h.prunedMailboxes(t, e, origin)
 		receipts = slices.Repeat([]wire.Receipt{{State: StateDelivered, At: time.UnixMilli(t.Now)}}, len(boxes))
@@ -114,7 +92,7 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 // that one due instead, so that duplicate messages do not grow the queue.
 func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
-	n, err := t.ExecCount("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.Now, overRelay, r.Msg, r.Recipient, origin)
+	n, err := hostdb.RetryReceipts(t, origin, r, overRelay)
 	if err != nil || n > 0 {
 		return err
 	}
@@ -152,12 +130,12 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	if !slices.ContainsFunc(keys, r.SignedBy) {
 		return resultBadSignature, nil
 	}
-	found, err := t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ?", r.Msg, p.HostID)
+	found, err := hostdb.HasRoute(t, r.Msg, p.HostID)
 	if err != nil {
 		return "", err
 	}
 	if !found {
-		if pruned, err := t.Exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ''", r.Msg); err != nil || pruned {
+		if pruned, err := hostdb.WasSentAndPruned(t, r.Msg); err != nil || pruned {
 			return resultStale, err // this host sent the message and has since pruned it
 		}
 		return "rejected:unknown message", nil
@@ -168,9 +146,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	if isUnknownReport(r) {
 		return h.applyUnknownReport(t, r, p)
 	}
-	var state string
-	var seq int64
-	known, err := t.Get("SELECT state, seq FROM confirmations WHERE msg = ? AND recipient = ?", []any{r.Msg, r.Recipient}, &state, &seq)
+	state, seq, known, err := hostdb.ConfirmedState(t, r.Msg, r.Recipient)
 	if err != nil {
 		return "", err
 	}
@@ -182,7 +158,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 			return resultDuplicate, nil
 		}
 	} else { // a peer could claim any number of mailboxes
-		n, err := hostdb.Value[int](t, "SELECT count(*) FROM confirmations WHERE msg = ?", r.Msg)
+		n, err := hostdb.CountConfirmations(t, r.Msg)
 		if err != nil {
 			return "", err
 		}
@@ -190,9 +166,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 			return "rejected:too many recipients", nil
 		}
 	}
-	err = t.Exec(`INSERT INTO confirmations (msg, recipient, fold, state, at, note, did, seq, receipt) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
-		ON CONFLICT (msg, recipient) DO UPDATE SET state = ?4, at = ?5, note = ?6, did = ?7, seq = ?8, receipt = ?9`,
-		r.Msg, r.Recipient, p.HostID, r.State, r.At.UnixMilli(), r.Note, r.Did, r.Seq, raw)
+	err = hostdb.SaveConfirmation(t, p.HostID, r, raw)
 	if err != nil {
 		return "", err
 	}

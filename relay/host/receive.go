@@ -16,7 +16,7 @@ const (
 	resultAccepted     = "accepted"
 	resultDuplicate    = "duplicate"
 	resultStale        = "stale"
-	resultNotPaired    = "rejected:host not paired"
+	resultNotPaired    = hostdb.NotPaired
 	resultUnreadable   = "rejected:unreadable item"
 	resultBadSignature = hostdb.BadSignature
 )
@@ -123,7 +123,7 @@ func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 }
 
 func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb.Peer, overRelay bool) (string, error) {
-	id, known, err := localMessageID(t, e.ID, p.HostID)
+	id, known, err := hostdb.LocalMessageID(t, e.ID, p.HostID)
 	if err != nil {
 		return "", err
 	}
@@ -141,32 +141,13 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 		return "", err
 	}
 	if len(boxes) == 0 { // no mailbox matches: keep only the ID, to detect duplicates
-		return resultAccepted, t.Exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.HostID, t.Now)
+		return resultAccepted, hostdb.RememberID(t, e.ID, p.HostID)
 	}
 	opened, err := wire.OpenedForm(raw, body)
 	if err != nil {
 		return "", err
 	}
 	return resultAccepted, h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay)
-}
-
-// localMessageID returns the local ID of a message from origin, and whether it was received
-// before. If another host's message already has the ID, the local ID is id@origin.
-// Otherwise one recipient of a message could block it at another by sending its own message
-// with that ID first.
-func localMessageID(t *tx, id, origin string) (localID string, known bool, err error) {
-	known, err = t.Get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &localID)
-	if known || err != nil {
-		return localID, known, err
-	}
-	if known, err = t.Exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", id, origin); err != nil {
-		return "", false, err
-	}
-	taken, err := t.Exists("SELECT 1 FROM messages WHERE id = ?", id)
-	if taken {
-		id += "@" + origin
-	}
-	return id, known, err
 }
 
 func (h *Host) isLocalAddress(addr string) bool {
@@ -187,11 +168,11 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 				p.addMailbox(name)
 			}
 		case to == "*":
-			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", "")
+			err = p.addLocal(t, hostdb.MailboxesExcept, "")
 		case strings.HasPrefix(to, "role:"):
 			err = p.addRole(t, strings.TrimPrefix(to, "role:"))
 		case !slices.Contains(e.Meta.LocalNames, to):
-			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name = ?", to)
+			err = p.addLocal(t, hostdb.MailboxesNamed, to)
 		}
 		if err != nil {
 			return nil, err

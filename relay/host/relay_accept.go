@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -88,7 +87,7 @@ func (ps *pusher) applyResult(t *tx, it outgoingItem, r relayclient.PushResult, 
 	}
 	if it.receipt != nil {
 		report.ReceiptsSent++
-		return a.Epoch, it.receipt.markRelayed(t, retention(ps.limits.RetentionDays))
+		return a.Epoch, it.receipt.MarkRelayed(t, it.receipt.hostID, it.receipt.wire, retention(ps.limits.RetentionDays))
 	}
 	report.Accepted++
 	return a.Epoch, ps.recordAccept(t, it, a, target, r)
@@ -158,28 +157,16 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 // end as unconfirmed, but not as undelivered. It stays in the outbox, since a
 // rejection is not signed.
 func recordConflict(t *tx, s *session, it outgoingItem) error {
-	msg, hostID := it.mail.msg, it.mail.hostID
-	n, err := t.ExecCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, hostID)
-	if err != nil || n == 0 {
+	c := s.relayCopy(it)
+	c.Deadline = t.Now + (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds()
+	if err := c.SaveConflict(t); err != nil {
 		return err
-	}
-	err = t.Exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
-		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
-		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
-		msg, hostID, s.url, it.item.Target[:], s.epoch, t.Now, (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds())
-	if err != nil {
-		return err
-	}
-	var former []byte
-	if _, err := t.Get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, &former); err != nil {
-		return err
-	}
-	if len(former) > 0 {
-		if err := t.Exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, hostID); err != nil {
-			return err
-		}
 	}
 	return recordRelayError(t, it.mail, hostdb.NoFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
+}
+
+func (s *session) relayCopy(it outgoingItem) hostdb.RelayCopy {
+	return hostdb.RelayCopy{Msg: it.mail.msg, HostID: it.mail.hostID, Relay: s.url, Epoch: s.epoch, Target: it.item.Target, Hash: it.hash}
 }
 
 const notConfirmed = "it left the relay without being confirmed, and was sent again"
@@ -192,37 +179,26 @@ func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wir
 	if err != nil {
 		return err
 	}
-	at, deadline := clampAccept(a, ps.limits.RetentionDays, it.sealedAt, t.Now)
+	c := ps.relayCopy(it)
+	c.Seq, c.Epoch, c.Accept, c.Sig = target.Seq, a.Epoch, r.Accept, r.Sig
+	c.AcceptedAt, c.Deadline = clampAccept(a, ps.limits.RetentionDays, it.sealedAt, t.Now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
-		return t.Exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
-			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
-			ps.url, it.item.Target[:], it.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.Now, msg, hostID)
+		return c.SaveSettled(t)
 	}
-	// A routine resend within the same epoch keeps the first copy's accept time and deadline.
-	var resends, fetched int
-	resent, err := t.Get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
-		[]any{msg, hostID, a.Epoch}, &at, &deadline, &resends, &fetched)
+	resent, err := c.LoadResend(t)
 	if err != nil {
 		return err
 	}
 	if resent && r.Status == resultAccepted {
-		fetched++
-		if deadline < t.Now && it.peer.Confirms { // the deadline passed while this host was asleep
-			deadline = t.Now + hostdb.DeadlineGrace.Milliseconds()
+		c.Fetched++
+		if c.Deadline < t.Now && it.peer.Confirms { // the deadline passed while this host was asleep
+			c.Deadline = t.Now + hostdb.DeadlineGrace.Milliseconds()
 		}
 	}
-	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, hostID, a.Epoch, r.Status == resultAccepted)
-	if err != nil {
+	if err := c.SaveAccepted(t, r.Status == resultAccepted); err != nil {
 		return err
 	}
-	err = t.Exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
-		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
-		msg, hostID, ps.url, it.item.Target[:], it.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
-		t.Now, backoff.Double(hostdb.FirstResend, hostdb.MaxResend, resends).Milliseconds(), resends, fetched, uncertain)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(hostdb.RemoveFromOutbox(t, msg, hostID), hostdb.SetRouteState(t, msg, hostID, "relay-accepted")); err != nil || fetched == 0 {
+	if err := errors.Join(hostdb.RemoveFromOutbox(t, msg, hostID), hostdb.SetRouteState(t, msg, hostID, "relay-accepted")); err != nil || c.Fetched == 0 {
 		return err
 	}
 	return hostdb.SetRouteError(t, msg, hostID, notConfirmed)

@@ -249,10 +249,10 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	}
 	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
 		// End any backoff from the relay, which may have rejected this host for lack of a token.
-		if err := t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay); err != nil {
+		if err := hostdb.EndRelayBackoff(t, r.Resources.Relay); err != nil {
 			return err
 		}
-		if err := t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay); err != nil {
+		if err := hostdb.RenewSessionNow(t, r.Resources.Relay); err != nil {
 			return err
 		}
 		return hostdb.Audit(t, "account.login", r.Base+" "+r.ClientID)

@@ -59,7 +59,7 @@ func (e *env) saveInvite(ctx context.Context, url string, invite wire.Invite) er
 	if err != nil {
 		return fmt.Errorf("save the invite: %w", err)
 	}
-	return e.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
+	return e.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) })
 }
 
 // connectNow opens a session for a command, without waiting for an earlier failure's backoff.
@@ -69,7 +69,7 @@ func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
 	if url == "" {
 		return nil, ErrNoRelay
 	}
-	if err := rt.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url); err != nil {
+	if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
 		return nil, err
 	}
 	s, err := rt.openSession(ctx, url)

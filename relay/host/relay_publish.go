@@ -67,7 +67,7 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 				return err
 			}
 		}
-		return t.Exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", iat.UnixMilli(), want, s.url)
+		return hostdb.SetAdPublished(t, s.url, want, iat.UnixMilli())
 	})
 }
 
@@ -94,7 +94,7 @@ func (s *session) publishSenderList(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	keys, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) { return hostdb.KeyList(t, "SELECT key FROM peers") })
+	keys, err := hostdb.ReadValue(ctx, s.db, hostdb.PeerKeys)
 	if err != nil {
 		return err
 	}
@@ -128,10 +128,10 @@ func (s *session) publishSenderList(ctx context.Context) error {
 			next = 1
 		}
 		s.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
-		return s.db.Exec(ctx, "UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
+		return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersTime(t, s.url, next) })
 	}
 	if err != nil {
 		return s.translateError(err)
 	}
-	return s.db.Exec(ctx, "UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
+	return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersPublished(t, s.url, want, iat) })
 }

@@ -231,7 +231,7 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 			if left > 0 {
 				return nil
 			}
-			n, err := t.ExecCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
+			n, err := hostdb.AdvanceCursor(t, s.url, s.epoch, after, page.LastSeq)
 			if err == nil && n == 0 {
 				err = errCursorMoved
 			}
@@ -323,5 +323,5 @@ func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool,
 			return false, err
 		}
 	}
-	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", lastSeq, s.url, s.epoch, lastSeq)
+	return false, s.db.Write(ctx, func(t *tx) error { return hostdb.SetAcked(t, s.url, s.epoch, lastSeq) })
 }

@@ -194,7 +194,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 	for i := range receipts {
 		r := &receipts[i]
 		if p := peers[r.hostID]; p != nil {
-			id := fmt.Sprintf("receipt:%s:%s:%d", r.msg, r.recipient, r.seq)
+			id := fmt.Sprintf("receipt:%s:%s:%d", r.Msg, r.Recipient, r.Seq)
 			items = append(items, outgoingItem{attempt: &r.attempt, receipt: r, peer: p, hash: wire.HashHex(r.wire),
 				item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: r.wire}})
 		}
@@ -271,14 +271,12 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 		for _, p := range fresh {
 			// Skip a message that was confirmed or cancelled meanwhile. Cancel relies on every
 			// pushed message having stored bytes.
-			n, err := t.ExecCount(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
-				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
-				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,
-				p.mail.msg, p.mail.hostID, p.peer.Key[:], p.item.Wire, p.hash, p.sealedAt, former[p.mail])
+			sealed := hostdb.Sealed{Target: p.peer.Key, Wire: p.item.Wire, Hash: p.hash, At: p.sealedAt}
+			saved, err := sealed.Save(t, p.mail.msg, p.mail.hostID, former[p.mail])
 			if err != nil {
 				return err
 			}
-			if n == 0 {
+			if !saved {
 				batch = slices.DeleteFunc(batch, func(other outgoingItem) bool { return other.mail == p.mail })
 			}
 		}

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"net/http"
@@ -17,11 +16,10 @@ import (
 // previous bytes. An item that cannot be sealed is marked as failed. It may return
 // errNotQueued.
 func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, err error) {
-	var target, sealedBytes []byte
+	var stored hostdb.Sealed
 	var env wire.Envelope
 	err = ps.db.Read(ctx, func(t *tx) (err error) {
-		if _, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{it.mail.msg, it.mail.hostID},
-			&target, &sealedBytes, &it.hash, &it.sealedAt); err != nil {
+		if stored, err = hostdb.LoadSealed(t, it.mail.msg, it.mail.hostID); err != nil {
 			return err
 		}
 		env, err = it.mail.load(t)
@@ -34,11 +32,12 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 	if err != nil {
 		return nil, err
 	}
-	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: sealedBytes}
+	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: stored.Wire}
 	if sent, err := wire.ParseTime(env.TS); err == nil && it.mail.repush && ps.features.Redeliver {
 		it.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
 	}
-	if bytes.Equal(target, it.peer.Key[:]) {
+	if stored.Target == it.peer.Key {
+		it.hash, it.sealedAt = stored.Hash, stored.At
 		return nil, nil
 	}
 	it.sealedAt = 0
@@ -63,7 +62,7 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 		return nil, nil
 	}
 	it.hash = wire.HashHex(it.item.Wire)
-	return sealedBytes, nil
+	return stored.Wire, nil
 }
 
 type encKeyLookup struct {
@@ -98,10 +97,9 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 			if err := hostdb.Audit(t, "enc_ad.refused", p.Name+": "+refused); err != nil {
 				return err
 			}
-			return t.Exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.HostID, p.Key[:])
+			return hostdb.RefuseAd(t, p, refused)
 		}
-		return t.Exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
-			ad.EncPub[:], ad.IAT.UnixMilli(), p.HostID, p.Key[:])
+		return hostdb.AcceptAd(t, p, ad)
 	})
 }
 

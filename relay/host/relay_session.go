@@ -150,7 +150,7 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 		if r.Served == fp {
 			return nil
 		}
-		if err := t.Exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.URL); err != nil {
+		if err := hostdb.SetServedKey(t, r.URL, fp); err != nil {
 			return err
 		}
 		return hostdb.Audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.URL, fp, want))
@@ -222,7 +222,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 	if you != nil && you.Key == s.self.PublicKey() && you.Host == s.self.Name() { // 0.5.x hosts compare the spelling
 		if r.Enrolled != want {
 			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
-			if err := s.db.Exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
+			if err := s.db.Write(ctx, func(t *tx) error { return hostdb.SetEnrolled(t, s.url, want) }); err != nil {
 				return err
 			}
 		}
@@ -247,7 +247,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 			}
 		}
 		// A relay that did not know this host also lacks its encryption key and sender list.
-		if err := t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || expired {
+		if err := hostdb.SetNewlyEnrolled(t, s.url, want); err != nil || expired {
 			return err
 		}
 		return hostdb.Audit(t, "relay.enrolled", s.url)

@@ -83,7 +83,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 				}
 				return nil
 			}
-			return t.Exec("UPDATE relays SET expected = ? WHERE url = ?", want, url)
+			return hostdb.SetExpectedKey(t, url, want)
 		}
 		served := info.RelayKey.Fingerprint()
 		if want != "" && served != want {
@@ -95,7 +95,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		if err := hostdb.ChangeLink(t, url, func(l *hostdb.Link) { setLimits(l, info) }); err != nil {
 			return err
 		}
-		if err := hostdb.RetryNow(t, "fault <> ?2", string(hostdb.NoFault)); err != nil {
+		if err := hostdb.RetryAllFaults(t); err != nil {
 			return err
 		}
 		out.Pinned, out.Fingerprint = true, served

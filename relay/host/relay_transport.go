@@ -206,25 +206,21 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		if err != nil {
 			return err
 		}
-		stateAt, okAt, until, holds := r.StateAt, r.OKAt, int64(0), r.Holds
 		if r.State != state {
-			stateAt = t.Now
+			r.StateAt = t.Now
 		}
+		r.State, r.Detail, r.Cause, r.HoldUntil = state, display.Line(failure.detail), failure.cause, 0
 		if hostdb.IsWorking(state) {
-			okAt, holds = t.Now, 0 // only success resets the count of refusals
+			r.OKAt, r.Holds = t.Now, 0 // only success resets the count of refusals
 		}
 		if failure.wait > 0 {
-			until = t.Now + failure.wait.Milliseconds()
+			r.HoldUntil = t.Now + failure.wait.Milliseconds()
 		}
 		if failure.hold {
-			holds = r.Holds + 1
-			until = t.Now + refusalBackoff(holds).Milliseconds()
+			r.Holds++
+			r.HoldUntil = t.Now + refusalBackoff(r.Holds).Milliseconds()
 		}
-		if err := hostdb.SetRelayCause(t, url, state, failure.cause); err != nil {
-			return err
-		}
-		return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
-			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)
+		return r.SaveState(t)
 	})
 }
 

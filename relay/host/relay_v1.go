@@ -34,7 +34,7 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	return s.db.Write(ctx, func(t *tx) error {
 		// A relay that did not know this host may number items from 1 again. Reset the
 		// cursor, or new items would be acked unread.
-		if err := t.Exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
+		if err := hostdb.SetEnrolledV1(t, s.url, want); err != nil {
 			return err
 		}
 		return hostdb.Audit(t, "relay.enrolled", s.url+" (v1)")
@@ -95,7 +95,7 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 		if env, err = it.mail.load(t); err != nil {
 			return err
 		}
-		_, err = t.Get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{it.mail.msg, it.mail.hostID}, &recipients)
+		recipients, err = hostdb.Recipients(t, it.mail.msg, it.mail.hostID)
 		return err
 	})
 	if errors.Is(err, errNotQueued) {
@@ -180,7 +180,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 				return err
 			}
 		}
-		return t.Exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, s.url)
+		return hostdb.SetV1Cursor(t, s.url, cursor)
 	})
 	if err != nil {
 		return err

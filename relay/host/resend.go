@@ -15,10 +15,10 @@ import (
 func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	url := rt.relayURL()
 	return rt.db.WriteIf(ctx, func(t *tx) (bool, error) {
-		same, err := t.Exists("SELECT 1 FROM facts WHERE name = 'relay' AND value = ?", url)
+		same, err := hostdb.IsRelayInUse(t, url)
 		return !same, err
 	}, func(t *tx) error {
-		changed, err := t.Exists("SELECT 1 FROM facts WHERE name = 'relay'")
+		changed, err := hostdb.HasRun(t)
 		if err == nil && changed {
 			err = hostdb.StartOver(t, url)
 		}
@@ -28,7 +28,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 		if err := hostdb.SetFact(t, "relay", url); err != nil {
 			return err
 		}
-		n, err := hostdb.Requeue(t, "relay <> ?2", "0", url)
+		n, err := hostdb.RequeueOtherRelays(t, url)
 		if err != nil || n == 0 {
 			return err
 		}
@@ -59,10 +59,10 @@ func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info 
 	case 0 < r.Position && r.Position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
 		return s.db.Write(ctx, func(t *tx) error {
-			if err := t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil {
+			if err := hostdb.ResetCursor(t, s.url); err != nil {
 				return err
 			}
-			n, err := hostdb.Requeue(t, "relay = ?2", "0", s.url)
+			n, err := hostdb.RequeueRelay(t, s.url)
 			if err != nil {
 				return err
 			}
@@ -81,13 +81,13 @@ func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) 
 		if err != nil {
 			return err
 		}
-		if err := t.Exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, s.url); err != nil || r.Epoch == "" {
+		if err := hostdb.SetEpoch(t, s.url, epoch); err != nil || r.Epoch == "" {
 			return err
 		}
 		if err := hostdb.StartOver(t, s.url); err != nil {
 			return err
 		}
-		n, err := hostdb.Requeue(t, "(?2 OR epoch <> ?3)", "0", rewind != "", epoch)
+		n, err := hostdb.RequeueOtherEpochs(t, epoch, rewind != "")
 		if err != nil {
 			return err
 		}

@@ -1,14 +1,12 @@
 package host
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
@@ -63,9 +61,8 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		return Rotated{}, err
 	}
 	out := Rotated{Fingerprint: k.Key.Public().Fingerprint(), Resumed: resumed}
-	err = h.db.Read(ctx, func(t *tx) error {
-		pub := k.Key.Public()
-		_, err := t.Get("SELECT count(*) FROM rotation_peers WHERE new_key = ?", []any{pub[:]}, &out.Peers)
+	err = h.db.Read(ctx, func(t *tx) (err error) {
+		out.Peers, err = hostdb.CountUnawarePeers(t, k.Key.Public())
 		if err == nil {
 			out.Warning, err = rotationWarning(t, h.relayURL())
 		}
@@ -89,7 +86,7 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 		return "", fmt.Errorf("sending it to the relay was interrupted: %w", failure)
 	}
 	refusals, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
-		return hostdb.Column[string](t, "SELECT refused FROM rotations WHERE relay <> ? ORDER BY at", h.relayURL())
+		return hostdb.RotationRefusals(t, h.relayURL())
 	})
 	if err != nil || len(refusals) == 0 {
 		return "", err
@@ -109,8 +106,8 @@ func rotationWarning(t *tx, url string) (string, error) {
 	if err != nil || l.RotationsPerDay <= 0 {
 		return "", err
 	}
-	var n int64
-	if _, err := t.Get("SELECT count(*) FROM rotations WHERE at > ?", []any{t.Now - (24 * time.Hour).Milliseconds()}, &n); err != nil || n < l.RotationsPerDay {
+	n, err := hostdb.CountRecentRotations(t)
+	if err != nil || n < l.RotationsPerDay {
 		return "", err
 	}
 	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.RotationsPerDay), nil
@@ -138,42 +135,8 @@ func (h *Host) queueRotations(ctx context.Context) error {
 			return err
 		}
 		err = h.db.Write(ctx, func(t *tx) error {
-			// Keep the rotations in order even if the clock went back between them.
-			n, err := t.ExecCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
-				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
-			if err != nil || n == 0 {
-				return err
-			}
-			if err := dropAbandonedRotations(t, keyring); err != nil {
-				return err
-			}
-			if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
-				return err
-			}
-			return hostdb.Audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
+			return hostdb.QueueRotation(t, r, record, keyring.Rotations)
 		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// dropAbandonedRotations deletes the rotations to keys that the home no longer has, because
-// keys.json was replaced with that of another copy. No peer or relay may follow them.
-func dropAbandonedRotations(t *tx, keyring *hostdir.Keyring) error {
-	queued, err := hostdb.Column[[]byte](t, "SELECT record FROM rotations")
-	if err != nil {
-		return err
-	}
-	for _, record := range queued {
-		if slices.ContainsFunc(keyring.Rotations, func(own []byte) bool { return bytes.Equal(own, record) }) {
-			continue
-		}
-		err := t.ExecAll([]string{
-			"DELETE FROM rotation_peers WHERE new_key IN (SELECT new_key FROM rotations WHERE record = ?)",
-			"DELETE FROM rotations WHERE record = ?",
-		}, record)
 		if err != nil {
 			return err
 		}
@@ -191,7 +154,7 @@ type sentRotations struct {
 // so such a rotation is not sent again. Its reason says whether the old key is lost.
 func (s *session) sendRotations(ctx context.Context) (sent sentRotations, err error) {
 	records, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([][]byte, error) {
-		return hostdb.Column[[]byte](t, "SELECT record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
+		return hostdb.UnsentRotations(t, s.url)
 	})
 	if err != nil {
 		return sent, err
@@ -252,17 +215,17 @@ func (s *session) refusesOldKey(status *relayclient.StatusError) bool {
 // because items get new sequence numbers under the new key. That applies after a 404 too:
 // an earlier request may have succeeded and its response been lost.
 func (s *session) finishRotation(t *tx, r wire.Rotation) error {
-	n, err := t.ExecCount("UPDATE rotations SET relay = ?1, refused = '' WHERE new_key = ?2 AND relay <> ?1", s.url, r.NewPub[:])
+	n, err := hostdb.MarkRotationSent(t, s.url, r.NewPub)
 	if err != nil || n == 0 {
 		return err
 	}
-	return t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url)
+	return hostdb.ResetCursor(t, s.url)
 }
 
 // recordRefusedRotation stores why the relay refused r, which is sent again in the next pass.
 func (s *session) recordRefusedRotation(ctx context.Context, r wire.Rotation, status *relayclient.StatusError) error {
 	return s.db.Write(ctx, func(t *tx) error {
-		n, err := t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), r.NewPub[:])
+		n, err := hostdb.MarkRotationRefused(t, r.NewPub, status.Error())
 		if err != nil || n == 0 {
 			return err
 		}
@@ -288,15 +251,12 @@ func (s *session) publishRotations(ctx context.Context) error {
 	return nil
 }
 
-// rotationDue is the SQL condition for a due row of rotation_peers. ?1 is the current time.
-var rotationDue = fmt.Sprintf("(next_at <= ?1 OR next_at > ?1 + %d)", hostdb.MaxBackoff.Milliseconds())
-
 // dueRotations returns the peers to which a rotation should be announced now.
 func (lt *lanTransport) dueRotations(t *tx) ([]string, error) {
 	if lt.off.Load() {
 		return nil, nil
 	}
-	return hostdb.Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
+	return hostdb.PeersWithRotationsDue(t)
 }
 
 func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
@@ -307,13 +267,8 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil {
 			return err
 		}
-		return t.Each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
-			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{hostID}, func(scan func(...any) error) error {
-			var k, r []byte
-			err := scan(&k, &r, &attempts)
-			keys, records = append(keys, k), append(records, r)
-			return err
-		})
+		keys, records, attempts, err = hostdb.RotationsFor(t, hostID)
+		return err
 	})
 	if err != nil || p == nil || len(records) == 0 {
 		return err
@@ -338,31 +293,10 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 			if i < len(results) && slices.Contains(results[i:], "rotated") {
 				result = "rotated" // a peer that has a later key needs no earlier one
 			}
-			if err := recordAnnouncement(t, p, k, result, attempts); err != nil {
+			if err := hostdb.RecordAnnouncement(t, p, k, result, attempts); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-}
-
-// recordAnnouncement stores a peer's result for the rotation to key. A peer that refuses
-// it may have been paired with other keys. It is asked again later, and doctor reports it.
-func recordAnnouncement(t *tx, p *hostdb.Peer, key []byte, result string, attempts int) error {
-	const where = " WHERE fold = ?1 AND new_key = ?2"
-	if result == "rotated" {
-		return t.Exec("DELETE FROM rotation_peers"+where, p.HostID, key)
-	}
-	reason, refused := strings.CutPrefix(result, "rejected:")
-	if !refused {
-		return t.Exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.HostID, key, t.Now+hostdb.RetryDelay(attempts).Milliseconds())
-	}
-	if err := t.Exec("UPDATE rotation_peers SET next_at = ?3"+where, p.HostID, key, t.Now+hostdb.MaxBackoff.Milliseconds()); err != nil {
-		return err
-	}
-	n, err := t.ExecCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.HostID, key, truncate(reason, 200))
-	if err != nil || n == 0 {
-		return err
-	}
-	return hostdb.Audit(t, "rotation.refused", p.Name+": "+reason)
 }

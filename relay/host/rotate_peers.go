@@ -101,29 +101,14 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	case p.Key != r.OldPub:
 		return "rejected:not the paired key", nil
 	}
-	taken, err := t.Exists("SELECT 1 FROM peers WHERE key = ?1 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", r.NewPub[:])
+	taken, err := hostdb.IsKeyTaken(t, r.NewPub, p.HostID)
 	if err != nil {
 		return "", err
 	}
 	if taken || r.NewPub == h.Key() {
 		return "rejected:the new key is known already", nil
 	}
-	// A peer's times always increase, because hostdb.LookupKeys relies on their order.
-	err = t.Exec("INSERT INTO retired_keys (key, fold, retired_at) SELECT ?1, ?2, max(?3, coalesce(max(retired_at) + 1, 0)) FROM retired_keys WHERE fold = ?2",
-		p.Key[:], p.HostID, t.Now)
-	if err != nil {
-		return "", err
-	}
-	err = t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID)
-	if err != nil {
-		return "", err
-	}
-	// Retry the outgoing mail that waited for the new key, and the quarantined
-	// mail that arrived before this record.
-	if err := hostdb.RetryNow(t, "fold = ?2", p.HostID); err != nil {
-		return "", err
-	}
-	if err := t.Exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.HostID); err != nil {
+	if err := hostdb.RotatePeer(t, p, r); err != nil {
 		return "", err
 	}
 	return "rotated", hostdb.Audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.Name, p.Key.Fingerprint(), r.NewPub.Fingerprint()))

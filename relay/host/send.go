@@ -3,7 +3,6 @@ package host
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -86,7 +85,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	if err != nil {
 		return Sent{}, err
 	}
-	if err := ensureMailbox(t, d.From, true); err != nil {
+	if err := hostdb.EnsureMailbox(t, d.From); err != nil {
 		return Sent{}, err
 	}
 	if err := h.storeMessage(t, e.ID, e, opened, "", plan.local, false); err != nil {
@@ -101,14 +100,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		}
 	}
 	for _, p := range plan.hosts {
-		to, err := json.Marshal(plan.recipients[p.HostID])
-		if err != nil {
-			return Sent{}, err
-		}
-		if err := t.Exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.HostID, string(to), t.Now); err != nil {
-			return Sent{}, err
-		}
-		if err := t.Exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.HostID, t.Now, t.Now); err != nil {
+		if err := hostdb.QueueMail(t, e.ID, p.HostID, plan.recipients[p.HostID]); err != nil {
 			return Sent{}, err
 		}
 		s.Hosts = append(s.Hosts, p.Name)
@@ -120,7 +112,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	for _, name := range plan.unmatched {
 		if len(plan.hosts) == 0 {
 			s.Warnings = append(s.Warnings, "no mailbox here matches "+name+", and no host is paired")
-		} else if err := t.Exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.Now+hostdb.NameWait.Milliseconds()); err != nil {
+		} else if err := hostdb.AddNameCheck(t, e.ID, name); err != nil {
 			return Sent{}, err
 		}
 	}
@@ -164,8 +156,7 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 
 // threadOf returns the thread of the message replyTo, or id to start a new thread.
 func threadOf(t *tx, replyTo, id string) (string, error) {
-	var env []byte
-	found, err := t.Get("SELECT envelope FROM messages WHERE id = ?", []any{replyTo}, &env)
+	env, found, err := hostdb.Envelope(t, replyTo)
 	if err != nil || !found {
 		return id, err
 	}
@@ -216,7 +207,7 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 			err = h.resolveAddress(t, &p, to, name, host)
 		case to == "*":
 			if err = everyPeer(to); err == nil {
-				err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", d.From)
+				err = p.addLocal(t, hostdb.MailboxesExcept, d.From)
 			}
 		case isRole && wire.ValidAgentName(role):
 			if err = everyPeer(to); err == nil {
@@ -224,7 +215,7 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 			}
 		case wire.ValidAgentName(to):
 			before := len(p.local)
-			if err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name = ?", to); err != nil {
+			if err = p.addLocal(t, hostdb.MailboxesNamed, to); err != nil {
 				break
 			}
 			if len(p.local) > before || slices.Contains(p.local, to) {
@@ -277,17 +268,18 @@ func (p *routePlan) addHost(peer *hostdb.Peer, to string) {
 }
 
 func (p *routePlan) addRole(t *tx, role string) error {
-	const query = "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name"
-	found, err := t.Exists(query, " "+role+" ")
-	if err != nil || !found {
+	names, err := hostdb.MailboxesWithRole(t, role)
+	if len(names) == 0 {
 		p.unmatched = append(p.unmatched, "role:"+role)
-		return err
 	}
-	return p.addLocal(t, query, " "+role+" ")
+	for _, name := range names {
+		p.addMailbox(name)
+	}
+	return err
 }
 
-func (p *routePlan) addLocal(t *tx, query, arg string) error {
-	names, err := hostdb.Column[string](t, query, arg)
+func (p *routePlan) addLocal(t *tx, find func(*tx, string) ([]string, error), name string) error {
+	names, err := find(t, name)
 	for _, name := range names {
 		p.addMailbox(name)
 	}

@@ -52,8 +52,7 @@ type Confirmation struct {
 // SentMail returns a message that this host sent.
 func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err error) {
 	err = h.db.Read(ctx, func(t *tx) error {
-		var env []byte
-		found, err := t.Get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{id}, &env, hostdb.ScanMillis(&m.StoredAt))
+		env, at, found, err := hostdb.OwnMessage(t, id)
 		if err != nil {
 			return err
 		}
@@ -63,6 +62,7 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 		if err := m.fillFromEnvelope(env); err != nil {
 			return err
 		}
+		m.StoredAt = at
 		return m.loadProgress(t, id)
 	})
 	return m, err
@@ -72,56 +72,44 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err error) {
 	ms = []SentMessage{}
 	err = h.db.Read(ctx, func(t *tx) error {
-		err := t.Each(`SELECT id, envelope, at FROM messages m WHERE origin = '' AND EXISTS (SELECT 1 FROM routes WHERE msg = m.id)
-			ORDER BY n DESC LIMIT ?`, []any{limit}, func(scan func(...any) error) error {
-			var m SentMessage
-			var id string
-			var env []byte
-			if err := scan(&id, &env, hostdb.ScanMillis(&m.StoredAt)); err != nil {
+		ids, err := hostdb.NewestSent(t, limit)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			env, at, _, err := hostdb.OwnMessage(t, id)
+			if err != nil {
 				return err
 			}
+			m := SentMessage{Message: Message{StoredAt: at}}
 			m.fillSummary(id, env)
-			ms = append(ms, m)
-			return nil
-		})
-		for i := range ms {
-			if err == nil {
-				err = ms[i].loadProgress(t, ms[i].ID)
+			if err := m.loadProgress(t, id); err != nil {
+				return err
 			}
+			ms = append(ms, m)
 		}
-		return err
+		return nil
 	})
 	return ms, err
 }
 
-func routesOf(t *tx, id string) (routes []Route, err error) {
-	routes = []Route{}
-	err = t.Each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
-		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown)), `+hostdb.Stopped+`
-		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
-		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
-		var r Route
-		var to []byte
-		if err := scan(&r.Host, &to, &r.State, hostdb.ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped); err != nil {
-			return err
-		}
-		if r.Stopped == hostdb.Discarded {
-			r.Relay = r.Stopped
-		}
-		routes = append(routes, r)
-		return json.Unmarshal(to, &routes[len(routes)-1].To)
-	})
-	return routes, err
-}
-
-func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
-	if m.Routes, err = routesOf(t, id); err != nil {
+func (m *SentMessage) loadProgress(t *tx, id string) error {
+	routes, err := hostdb.RoutesOf(t, id)
+	if err != nil {
 		return err
 	}
-	m.Confirmations, err = hostdb.Collect(t, func(c *Confirmation) []any {
-		return []any{&c.Recipient, &c.State, hostdb.ScanMillis(&c.At), &c.Note, &c.Did, &c.NewMailbox}
-	},
-		"SELECT recipient, state, at, note, did, state = 'delivered' AND note = ? FROM confirmations WHERE msg = ? ORDER BY recipient", newMailboxNote, id)
+	m.Routes = make([]Route, len(routes))
+	for i, r := range routes {
+		m.Routes[i] = Route(r)
+	}
+	receipts, err := hostdb.Confirmations(t, id)
+	m.Confirmations = make([]Confirmation, len(receipts))
+	for i, r := range receipts {
+		m.Confirmations[i] = Confirmation{
+			Recipient: r.Recipient, State: r.State, At: r.At, Note: r.Note, Did: r.Did,
+			NewMailbox: r.State == StateDelivered && r.Note == newMailboxNote,
+		}
+	}
 	return err
 }
 

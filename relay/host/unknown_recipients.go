@@ -66,12 +66,12 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result
 			names = append(names, to)
 		}
 	}
-	n, err := t.ExecCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.HostID)
+	n, err := hostdb.SetUnknownNames(t, r.Msg, p.HostID, names)
 	if err != nil || n == 0 {
 		return resultDuplicate, err
 	}
 	// If no recipient is left at that host, no other receipt will come.
-	all, err := t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.HostID, len(names))
+	all, err := hostdb.HasOnlyRecipients(t, r.Msg, p.HostID, len(names))
 	if err == nil && all {
 		err = errors.Join(hostdb.EndRoute(t, r.Msg, p.HostID, "settled", "handed-over"), hostdb.SetRouteError(t, r.Msg, p.HostID, "the host has no mailbox for "+doctor.JoinNames(names)))
 	}
@@ -82,7 +82,7 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result
 }
 
 func (h *Host) checkNamesDue(t *tx, fetchedUntil int64) error {
-	msgs, err := hostdb.Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", fetchedUntil, hostdb.MaxDue)
+	msgs, err := hostdb.NameChecksDue(t, fetchedUntil)
 	for _, msg := range slices.Compact(msgs) {
 		if err == nil {
 			err = h.checkNames(t, msg, fetchedUntil)
@@ -94,20 +94,20 @@ func (h *Host) checkNamesDue(t *tx, fetchedUntil int64) error {
 // checkNames runs checkName for each unresolved name of a message, and schedules another
 // check for those that stay undecided. fetchedUntil is the result of receiptsThrough.
 func (h *Host) checkNames(t *tx, msg string, fetchedUntil int64) error {
-	names, err := hostdb.Column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
+	names, err := hostdb.UncheckedNames(t, msg)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
 		decided, err := h.checkName(t, msg, name, fetchedUntil)
 		if err == nil && decided {
-			err = t.Exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
+			err = hostdb.EndNameCheck(t, msg, name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return t.Exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.Now+hostdb.NameWait.Milliseconds(), msg)
+	return hostdb.PostponeNameChecks(t, msg)
 }
 
 // checkName alerts the sender if every host has seen the message and none has
@@ -115,15 +115,7 @@ func (h *Host) checkNames(t *tx, msg string, fetchedUntil int64) error {
 func (h *Host) checkName(t *tx, msg, name string, fetchedUntil int64) (decided bool, err error) {
 	// A receipt does not say which role it is for, so any receipt counts for a
 	// role unless its host reports that role as unknown.
-	outcomes, err := hostdb.Column[string](t, `SELECT CASE
-			WHEN instr(' ' || r.unknown || ' ', ' ' || ?2 || ' ') THEN 'unknown'
-			WHEN r.unknown <> '' THEN 'found'
-			WHEN r.state IN ('undelivered', 'unconfirmed') THEN 'failed'
-			WHEN r.at > ?3 OR r.state IN ('queued', 'relay-accepted') AND coalesce(s.fetched, 0) < ?4 THEN 'pending'
-			WHEN EXISTS (SELECT 1 FROM confirmations c WHERE c.msg = r.msg AND c.fold = r.fold
-				AND (?2 GLOB 'role:*' OR instr(c.recipient, ?2 || '@') = 1)) THEN 'found'
-			ELSE 'silent' END
-		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, fetchedUntil-hostdb.NameWait.Milliseconds(), hostdb.RepeatedFailures)
+	outcomes, err := hostdb.NameOutcomes(t, msg, name, fetchedUntil)
 	has := func(outcome string) bool { return slices.Contains(outcomes, outcome) }
 	state, what, reason := "undelivered", "Undelivered", "no paired host has a mailbox for "+name
 	switch {
@@ -137,8 +129,7 @@ func (h *Host) checkName(t *tx, msg, name string, fetchedUntil int64) (decided b
 		state, what, reason = "unconfirmed", "Undelivered/unconfirmed", "no paired host has confirmed a mailbox for "+name
 	}
 	reason += "; check the spelling"
-	err = t.Exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
-		AND (unknown <> '' AND error <> '' OR json_array_length(recipients) = 1)`, msg, state, t.Now, reason)
+	err = hostdb.FailUnmatchedRoutes(t, msg, state, reason)
 	if err != nil {
 		return false, err
 	}

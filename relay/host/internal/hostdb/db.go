@@ -1,5 +1,5 @@
-// Package hostdb opens and migrates host.db, runs its transactions, and holds the rows
-// and statements that do not depend on the host's keys or the network.
+// Package hostdb opens and migrates host.db, runs its transactions, and holds all the SQL
+// of package host.
 //
 // A write that returns nil is durable. Other processes may use the file at the same time.
 // Times are stored as Unix milliseconds. A hostID is a host name normalised by
@@ -12,7 +12,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -194,11 +193,6 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	}
 }
 
-// Exec runs one statement in a write transaction of its own.
-func (d *DB) Exec(ctx context.Context, query string, args ...any) error {
-	return d.Write(ctx, func(t *Tx) error { return t.Exec(query, args...) })
-}
-
 // WriteIf runs fn as Write does, but only if needed returns true in a read transaction
 // first. An idle host therefore takes no write lock.
 func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn func(t *Tx) error) error {
@@ -246,37 +240,3 @@ func IsAccessError(err error) bool {
 
 // IsConstraint reports whether err is a constraint violation, which the data itself caused.
 func IsConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }
-
-// Shrink returns free pages to the file system. The first call rewrites the file
-// to switch on incremental vacuum. Later calls work in short steps, so that a
-// running daemon can write in between.
-func (d *DB) Shrink(ctx context.Context) error {
-	run := func(script string) error {
-		d.writing.Lock()
-		defer d.writing.Unlock()
-		if _, err := d.writer.raw.ExecContext(ctx, script); err != nil {
-			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", translateError(err))
-		}
-		return nil
-	}
-	for last := math.MaxInt; ; {
-		var free, mode int
-		err := d.Write(ctx, func(t *Tx) error {
-			_, err := t.Get("SELECT * FROM pragma_freelist_count, pragma_auto_vacuum", nil, &free, &mode)
-			if err != nil || mode == 0 {
-				return err
-			}
-			return t.Each("PRAGMA incremental_vacuum(2048)", nil, func(func(...any) error) error { return nil })
-		})
-		if err == nil && free > 0 && mode == 0 {
-			err = run("PRAGMA auto_vacuum = incremental; PRAGMA temp_store = file; VACUUM; PRAGMA temp_store = memory")
-		}
-		if err != nil {
-			return err
-		}
-		if free == 0 || free >= last {
-			return run("PRAGMA wal_checkpoint(TRUNCATE)")
-		}
-		last = free
-	}
-}

@@ -25,8 +25,8 @@ var (
 	overdue = fmt.Sprintf("queued_at < ?1 - %d AND next_at < ?1 - %d AND extensions < %d",
 		LastHourAge.Milliseconds(), MaxBackoff.Milliseconds(), MaxExtensions)
 
-	// Exhausted matches rows older than OutboxLife that have no attempt due.
-	Exhausted = fmt.Sprintf("queued_at < ?1 - %d AND next_at > ?1", OutboxLife.Milliseconds())
+	// exhausted matches rows older than OutboxLife that have no attempt due.
+	exhausted = fmt.Sprintf("queued_at < ?1 - %d AND next_at > ?1", OutboxLife.Milliseconds())
 )
 
 // ExtendOverdue gives another hour of quick retries to rows that aged while the host was
@@ -86,8 +86,8 @@ func AnyDeadlinePassed(t *Tx, fetchedUntil int64) (bool, error) {
 		{"name_checks WHERE next_at <= ?", fetchedUntil},
 		{"receipts_sent WHERE resend_at <= ?", fetchedUntil},
 		{"receipts_sent WHERE expires_at < ?", t.Now},
-		{"outbox WHERE state = 'queued' AND " + Exhausted, t.Now},
-		{"receipts_out WHERE " + Exhausted, t.Now},
+		{"outbox WHERE state = 'queued' AND " + exhausted, t.Now},
+		{"receipts_out WHERE " + exhausted, t.Now},
 		{"pair_tokens WHERE expires_at <= ?", t.Now},
 	} {
 		if found, err := t.Exists("SELECT 1 FROM "+q.from, q.at); err != nil || found {

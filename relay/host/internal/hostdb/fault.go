@@ -38,9 +38,9 @@ const RepeatedFailures = 2
 // Doctor matches this stored value, so it must not be reworded.
 const ReceiptsUnsupported = "an older peer: it takes no receipts"
 
-// RetryNow ends the backoff of the queued messages and receipts that match the SQL
+// retryNow ends the backoff of the queued messages and receipts that match the SQL
 // condition where. arg is bound to ?2.
-func RetryNow(t *Tx, where, arg string) error {
+func retryNow(t *Tx, where, arg string) error {
 	for _, q := range Queues {
 		if err := t.Exec("UPDATE "+q.Table+" SET next_at = ?1 WHERE next_at > ?1 AND "+where, t.Now, arg); err != nil {
 			return err
@@ -54,12 +54,24 @@ func RetryNow(t *Tx, where, arg string) error {
 // those peers.
 func RetryRefusedByPeer(t *Tx, hostIDs map[string]bool) error {
 	for hostID := range hostIDs {
-		if err := RetryNow(t, "fault IN ('target', 'sender') AND fold = ?2", hostID); err != nil {
+		if err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", hostID); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// BadSignature is the reason stored with a quarantined item whose signature did not verify.
-const BadSignature = "rejected:bad signature"
+// RetrySessionFaults ends the backoff of the rows that failed for lack of a session.
+func RetrySessionFaults(t *Tx) error {
+	return retryNow(t, "fault = ?2", string(FaultSession))
+}
+
+// RetryPeer ends the backoff of a peer's messages and receipts.
+func RetryPeer(t *Tx, hostID string) error {
+	return retryNow(t, "fold = ?2", hostID)
+}
+
+// RetryAllFaults ends the backoff of every row that has a fault.
+func RetryAllFaults(t *Tx) error {
+	return retryNow(t, "fault <> ?2", string(NoFault))
+}

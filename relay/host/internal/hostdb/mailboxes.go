@@ -1,23 +1,82 @@
 package hostdb
 
-import "time"
+import "strings"
 
-// Delivery is a message in one mailbox.
-type Delivery struct {
-	Msg, Origin, Mailbox string
-	Envelope             []byte
-	StoredAt             time.Time
-	State, Note, Did     string
+// A mailbox is new if arriving mail created it, and no local user has added it, sent from it
+// or changed the state of a message in it. Its name may be a sender's typing mistake.
+const newMailboxes = "SELECT m.name FROM mailboxes m JOIN facts f ON f.name = 'new mailbox ' || m.name WHERE NOT m.made"
+
+// EnsureMailboxForMail creates a mailbox, marked as new, if it does not exist. It receives no
+// mail for a bare name (one without @host), because any peer could have caused its creation.
+func EnsureMailboxForMail(t *Tx, name string) error {
+	n, err := t.ExecCount("INSERT INTO mailboxes (name, created_at, made) VALUES (?, ?, 0) ON CONFLICT DO NOTHING", name, t.Now)
+	if err != nil || n == 0 {
+		return err
+	}
+	return SetFact(t, "new mailbox "+name, "")
 }
 
-const selectDeliveries = "SELECT m.id, m.origin, d.mailbox, m.envelope, m.at, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg "
-
-func (d *Delivery) columns() []any {
-	return []any{&d.Msg, &d.Origin, &d.Mailbox, &d.Envelope, ScanMillis(&d.StoredAt), &d.State, &d.Note, &d.Did}
+// MarkMailboxUsed records that a mailbox is no longer new.
+func MarkMailboxUsed(t *Tx, name string) error {
+	return t.Exec("DELETE FROM facts WHERE name = ?", "new mailbox "+name)
 }
 
-// FindDelivery returns a message if the mailbox has it.
-func FindDelivery(t *Tx, msg, mailbox string) (d Delivery, found bool, err error) {
-	found, err = t.Get(selectDeliveries+"WHERE d.msg = ? AND d.mailbox = ?", []any{msg, mailbox}, d.columns()...)
-	return d, found, err
+// IsNewMailbox reports whether a mailbox is new.
+func IsNewMailbox(t *Tx, name string) (bool, error) {
+	return t.Exists(newMailboxes+" AND m.name = ?", name)
+}
+
+// NewMailboxes returns the names of the new mailboxes, in order.
+func NewMailboxes(t *Tx) ([]string, error) { return Column[string](t, newMailboxes+" ORDER BY m.name") }
+
+// EnsureMailbox creates a mailbox for a local user, or marks an existing one as theirs.
+func EnsureMailbox(t *Tx, name string) error {
+	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?, ?, 1)
+		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE NOT made`, name, t.Now)
+}
+
+// AddMailbox is like EnsureMailbox, and replaces the roles unless roles is empty.
+func AddMailbox(t *Tx, name string, roles []string) error {
+	if err := EnsureMailbox(t, name); err != nil || len(roles) == 0 {
+		return err
+	}
+	return t.Exec("UPDATE mailboxes SET roles = ? WHERE name = ?", " "+strings.Join(roles, " ")+" ", name)
+}
+
+// Mailbox is a mailbox with its number of messages that are not acked.
+type Mailbox struct {
+	Name  string
+	Roles string // separated by spaces
+	Open  int64
+}
+
+// AllMailboxes returns the mailboxes, ordered by name.
+func AllMailboxes(t *Tx) ([]Mailbox, error) {
+	return Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles, &m.Open} },
+		"SELECT name, roles, (SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND state <> 'acked') FROM mailboxes m ORDER BY name")
+}
+
+// MailboxesExcept returns the mailboxes of local users, apart from name.
+func MailboxesExcept(t *Tx, name string) ([]string, error) {
+	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", name)
+}
+
+// MailboxesNamed returns name if it is a local user's mailbox.
+func MailboxesNamed(t *Tx, name string) ([]string, error) {
+	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND name = ?", name)
+}
+
+// MailboxesWithRole returns the mailboxes that have a role.
+func MailboxesWithRole(t *Tx, role string) ([]string, error) {
+	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name", " "+role+" ")
+}
+
+// MailboxExists reports whether there is a mailbox with this name.
+func MailboxExists(t *Tx, name string) (bool, error) {
+	return t.Exists("SELECT 1 FROM mailboxes WHERE name = ?", name)
+}
+
+// DeleteMailbox deletes a mailbox and its deliveries.
+func DeleteMailbox(t *Tx, name string) error {
+	return t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
 }

@@ -1,7 +1,7 @@
 package hostdb
 
 import (
-	"errors"
+	"encoding/json"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
@@ -77,45 +77,42 @@ func StopRoute(t *Tx, msg, hostID, state, how, detail string) error {
 	return SetRouteError(t, msg, hostID, how+" "+detail)
 }
 
-// MarkConfirmed records that a peer has confirmed a message, which ends its route.
-func MarkConfirmed(t *Tx, msg string, p *Peer) error {
-	if err := errors.Join(resendEarlier(t, msg, p.HostID), EndRoute(t, msg, p.HostID, "settled", "confirmed")); err != nil {
-		return err
-	}
-	err := t.ExecAll([]string{
-		// A late receipt overrides an earlier failure.
-		"UPDATE relay_sent SET state = 'settled' WHERE msg = ?1 AND fold = ?2 AND state <> 'settled'",
-		// The peer verified the message, so it knows the keys that this host had by then.
-		`DELETE FROM rotation_peers WHERE fold = ?2 AND
-			(SELECT at FROM rotations r WHERE r.new_key = rotation_peers.new_key) < (SELECT at FROM messages WHERE id = ?1)`,
-	}, msg, p.HostID)
-	if err != nil || p.Confirms {
-		return err
-	}
-	return t.Exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.HostID)
+// setFailure is the SQL that records a failed attempt in either queue. Its
+// parameters are the next attempt's time, the reason and the fault.
+const setFailure = " SET attempts = attempts + 1, next_at = ?1, error = ?2, fault = ?3, faults = iif(?3 = '', 0, faults + 1) "
+
+// PostponeMail records a message's failed attempt, and schedules the next one after wait.
+func PostponeMail(t *Tx, msg, hostID string, wait time.Duration, f Fault, reason string) error {
+	return t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5", t.Now+wait.Milliseconds(), display.Line(reason), string(f), msg, hostID)
 }
 
-// NextReceiptSeq returns the next sequence number for a receipt. The numbers increase even
-// if the clock goes back. They are at least the current time, so they also stay ahead of
-// numbers that were lost when host.db was restored from a backup.
-func NextReceiptSeq(t *Tx) (int64, error) {
-	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'")
+// SetOutboxError stores why a message is waiting.
+func SetOutboxError(t *Tx, msg, hostID, reason string) error {
+	return t.Exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), msg, hostID)
+}
+
+// FailedMail is an outbox row with the reason for its last failure.
+type FailedMail struct{ Msg, HostID, Reason string }
+
+// ExhaustedMail returns up to MaxDue rows that had run out of attempts at the time started.
+func ExhaustedMail(t *Tx, started int64) ([]FailedMail, error) {
+	return Collect(t, func(r *FailedMail) []any { return []any{&r.Msg, &r.HostID, &r.Reason} },
+		"SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2", started, MaxDue)
+}
+
+// OldestQueued returns up to limit of a peer's queued messages.
+func OldestQueued(t *Tx, hostID string, limit int) ([]string, error) {
+	return Column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", hostID, limit)
+}
+
+// QueueMail adds a stored message's route to a host, and its outbox row.
+func QueueMail(t *Tx, msg, hostID string, recipients []string) error {
+	to, err := json.Marshal(recipients)
 	if err != nil {
-		return 0, err
-	}
-	seq := max(last+1, t.Now)
-	return seq, SetFact(t, "receipt_seq", seq)
-}
-
-// ExpireReceipts deletes queued receipts that could not be delivered in time, and the
-// copies of relayed receipts whose retention at the relay has ended.
-func ExpireReceipts(t *Tx, started int64) error {
-	if err := t.Exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.Now); err != nil {
 		return err
 	}
-	n, err := t.ExecCount("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE "+Exhausted+" LIMIT 1000)", started)
-	if err != nil || n == 0 {
+	if err := t.Exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", msg, hostID, string(to), t.Now); err != nil {
 		return err
 	}
-	return Audit(t, "receipt.expired", display.Plural(n, "receipt")+" dropped after 72 hours of failed delivery")
+	return t.Exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", msg, hostID, t.Now, t.Now)
 }

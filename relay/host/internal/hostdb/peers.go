@@ -88,12 +88,12 @@ func PeerOrGone(t *Tx, hostID string) (*Peer, error) {
 // KeysOf returns the keys that may have signed a peer's mail: its current key, then its
 // retired keys, newest first.
 func KeysOf(t *Tx, p *Peer) ([]wire.PublicKey, error) {
-	retired, err := KeyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.HostID)
+	retired, err := keyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.HostID)
 	return append([]wire.PublicKey{p.Key}, retired...), err
 }
 
-// KeyList returns the results of a query for host keys.
-func KeyList(t *Tx, query string, args ...any) ([]wire.PublicKey, error) {
+// keyList returns the results of a query for host keys.
+func keyList(t *Tx, query string, args ...any) ([]wire.PublicKey, error) {
 	return Collect(t, func(k *wire.PublicKey) []any { return []any{KeyColumn(k[:])} }, query, args...)
 }
 
@@ -104,27 +104,111 @@ func TryOtherAddr(t *Tx, hostID string) error {
 		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, hostID)
 }
 
-// HasRotation reports whether this host's rotation to key is queued in the database.
-func HasRotation(t *Tx, key wire.PublicKey) (bool, error) {
-	return t.Exists("SELECT 1 FROM rotations WHERE new_key = ?", key[:])
+// PinEncKey pins a peer's encryption key. It returns 0 if the peer's host key has changed.
+func PinEncKey(t *Tx, p *Peer, enc wire.EncPublicKey) (int64, error) {
+	return t.ExecCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.HostID, p.Key[:])
 }
 
-// AnnounceAgain queues all of this host's rotations for the peers that match
-// where. ?1 is the current time, and args start at ?2.
-func AnnounceAgain(t *Tx, where string, args ...any) error {
-	return t.Exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
-		append([]any{t.Now}, args...)...)
+// RecordLANContact records a request to a peer that succeeded.
+func RecordLANContact(t *Tx, hostID string) error {
+	return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, hostID)
 }
 
-// Limits on a pairing token.
-const (
-	MaxTokenLife     = time.Hour
-	MaxTokenFailures = 5 // failed attempts after which the token is void
-)
+// RecordLANFailure records a failed request to a peer. down means that it got no response.
+func RecordLANFailure(t *Tx, hostID string, down bool) error {
+	return t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, hostID)
+}
 
-// DeleteExpiredTokens deletes pairing tokens that have expired or failed too often. It also
-// deletes those that expire more than MaxTokenLife from now, which happens if the clock was
-// set back.
-func DeleteExpiredTokens(t *Tx) error {
-	return t.Exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.Now, MaxTokenLife.Milliseconds(), MaxTokenFailures)
+// SetSeenAddr stores the address of a peer's request, if the peer still has this key.
+func SetSeenAddr(t *Tx, hostID string, key wire.PublicKey, addr string) error {
+	return t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, hostID, key[:])
+}
+
+// MarkSeenNow records a request from a peer.
+func MarkSeenNow(t *Tx, hostID string) error {
+	return t.Exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.Now, hostID)
+}
+
+// UpdatePeer stores the details of a peer that has paired again.
+func UpdatePeer(t *Tx, hostID, name, ownerKey, addr string) error {
+	return t.Exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
+}
+
+// InsertPeer stores a new peer.
+func InsertPeer(t *Tx, name string, key wire.PublicKey, ownerKey, addr string) (err error) {
+	hostID := wire.FoldName(name)
+	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now)
+	if err != nil {
+		return err
+	}
+	// Another process may have just rotated the keys that signed this pairing, so
+	// announce a recent rotation to the new peer too.
+	err = t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
+			WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds())
+	if err != nil {
+		return err
+	}
+	return Audit(t, "peer.paired", name+" "+key.Fingerprint())
+}
+
+// IsKeyTaken reports whether a key is retired, or belongs to a peer other than hostID.
+func IsKeyTaken(t *Tx, key wire.PublicKey, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], hostID)
+}
+
+// DeletePeer deletes a peer with everything that is queued for it, and ends its routes.
+func DeletePeer(t *Tx, hostID string) error {
+	return t.ExecAll([]string{
+		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
+		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
+		"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'",
+		"UPDATE relay_sent SET state = 'unconfirmed', state_at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'",
+		"DELETE FROM outbox WHERE fold = ?",
+		"DELETE FROM wires WHERE fold = ?",
+		"DELETE FROM receipts_out WHERE fold = ?",
+		"DELETE FROM receipts_sent WHERE fold = ?",
+		"DELETE FROM rotation_peers WHERE fold = ?",
+		"DELETE FROM retired_keys WHERE fold = ?",
+		"DELETE FROM facts WHERE name = 'revoked ' || ?",
+		"DELETE FROM peers WHERE fold = ?",
+	}, hostID, t.Now)
+}
+
+// PeerKeys returns the peers' current host keys.
+func PeerKeys(t *Tx) ([]wire.PublicKey, error) {
+	return keyList(t, "SELECT key FROM peers")
+}
+
+// RefuseAd stores why a peer's encryption key advertisement was rejected.
+func RefuseAd(t *Tx, p *Peer, reason string) error {
+	return t.Exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", reason, p.HostID, p.Key[:])
+}
+
+// AcceptAd stores a peer's verified encryption key advertisement.
+func AcceptAd(t *Tx, p *Peer, ad wire.EncAd) error {
+	return t.Exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
+		ad.EncPub[:], ad.IAT.UnixMilli(), p.HostID, p.Key[:])
+}
+
+// RotatePeer pins the keys in a peer's verified rotation, and retires its former key.
+func RotatePeer(t *Tx, p *Peer, r wire.Rotation) (err error) {
+	// A peer's times always increase, because LookupKeys relies on their order.
+	err = t.Exec("INSERT INTO retired_keys (key, fold, retired_at) SELECT ?1, ?2, max(?3, coalesce(max(retired_at) + 1, 0)) FROM retired_keys WHERE fold = ?2",
+		p.Key[:], p.HostID, t.Now)
+	if err != nil {
+		return err
+	}
+	err = t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID)
+	if err != nil {
+		return err
+	}
+	// Retry the outgoing mail that waited for the new key, and the quarantined
+	// mail that arrived before this record.
+	if err := RetryPeer(t, p.HostID); err != nil {
+		return err
+	}
+	if err := t.Exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.HostID); err != nil {
+		return err
+	}
+	return nil
 }

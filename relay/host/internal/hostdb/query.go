@@ -5,8 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"time"
-
-	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Value returns the only column of a query's first row, or the zero value if there is no row.
@@ -94,14 +92,4 @@ func Fact(t *Tx, name string) (string, error) {
 // SetFact stores a value in the table facts.
 func SetFact(t *Tx, name string, value any) error {
 	return t.Exec("INSERT INTO facts (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2", name, value)
-}
-
-const maxAudit = 10_000
-
-// Audit appends an entry to the audit log and deletes the oldest entries beyond maxAudit.
-func Audit(t *Tx, event, detail string) error {
-	if err := t.Exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.Now, event, display.Line(detail[:min(len(detail), 500)])); err != nil {
-		return err
-	}
-	return t.Exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)
 }

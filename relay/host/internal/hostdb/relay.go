@@ -157,3 +157,92 @@ func PinRelay(t *Tx, r *Relay, key wire.PublicKey, byOwner bool) (source string,
 	}
 	return source, err
 }
+
+// EndRelayBackoff lets the next pass contact a relay that has refused this host.
+func EndRelayBackoff(t *Tx, url string) error {
+	return t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
+}
+
+// SetAdPublished records the publication of the encryption key. The sender list must follow it.
+func SetAdPublished(t *Tx, url, adFor string, at int64) error {
+	return t.Exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", at, adFor, url)
+}
+
+// SetSendersTime stores the time after which the next sender list is dated.
+func SetSendersTime(t *Tx, url string, iat int64) error {
+	return t.Exec("UPDATE relays SET senders_iat = ? WHERE url = ?", iat, url)
+}
+
+// SetSendersPublished records the publication of a sender list.
+func SetSendersPublished(t *Tx, url, sendersFor string, iat int64) error {
+	return t.Exec("UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", sendersFor, iat, url)
+}
+
+// AdvanceCursor moves the receive cursor. It returns 0 if the cursor or the epoch has changed.
+func AdvanceCursor(t *Tx, url, epoch string, from, to int64) (int64, error) {
+	return t.ExecCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", to, url, from, epoch)
+}
+
+// SetAcked records an ack, unless the cursor was reset meanwhile.
+func SetAcked(t *Tx, url, epoch string, seq int64) error {
+	return t.Exec("UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", seq, url, epoch, seq)
+}
+
+// SetServedKey stores the fingerprint of an unexpected key that a relay presented.
+func SetServedKey(t *Tx, url, fingerprint string) error {
+	return t.Exec("UPDATE relays SET served = ? WHERE url = ?", fingerprint, url)
+}
+
+// SetEnrolled records an enrolment that the relay had already.
+func SetEnrolled(t *Tx, url, enrolment string) error {
+	return t.Exec("UPDATE relays SET enrolled = ? WHERE url = ?", enrolment, url)
+}
+
+// SetNewlyEnrolled records a new enrolment, after which the host publishes its records again.
+func SetNewlyEnrolled(t *Tx, url, enrolment string) error {
+	return t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", enrolment, url)
+}
+
+// SetExpectedKey stores the fingerprint of the only key that may be pinned for a relay.
+func SetExpectedKey(t *Tx, url, fingerprint string) error {
+	return t.Exec("UPDATE relays SET expected = ? WHERE url = ?", fingerprint, url)
+}
+
+// SaveState stores the relay's state with its cause, times and backoff.
+func (r *Relay) SaveState(t *Tx) error {
+	if err := SetRelayCause(t, r.URL, r.State, r.Cause); err != nil {
+		return err
+	}
+	return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
+		r.State, r.Detail, r.StateAt, r.OKAt, r.HoldUntil, r.Holds, r.URL)
+}
+
+// SetEnrolledV1 records an enrolment at a v1 relay, and resets its cursor.
+func SetEnrolledV1(t *Tx, url, enrolment string) error {
+	return t.Exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", enrolment, url)
+}
+
+// SetV1Cursor stores the receive cursor of a v1 relay.
+func SetV1Cursor(t *Tx, url string, cursor int64) error {
+	return t.Exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, url)
+}
+
+// IsRelayInUse reports whether the last round used url, which is empty for no relay.
+func IsRelayInUse(t *Tx, url string) (bool, error) {
+	return t.Exists("SELECT 1 FROM facts WHERE name = 'relay' AND value = ?", url)
+}
+
+// HasRun reports whether a round has ever run in this home.
+func HasRun(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM facts WHERE name = 'relay'")
+}
+
+// ResetCursor makes the host read a relay's queue from its start.
+func ResetCursor(t *Tx, url string) error {
+	return t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", url)
+}
+
+// SetEpoch stores a relay's epoch.
+func SetEpoch(t *Tx, url, epoch string) error {
+	return t.Exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, url)
+}

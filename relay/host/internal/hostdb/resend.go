@@ -24,10 +24,10 @@ const (
 	MaxReplayed = 1000
 )
 
-// Requeue puts the relay-accepted mail that matches where back into the outbox,
+// requeue puts the relay-accepted mail that matches where back into the outbox,
 // due now, and sets its resend count to the SQL expression resends. ?1 is the
 // current time, and args start at ?2.
-func Requeue(t *Tx, where, resends string, args ...any) (int64, error) {
+func requeue(t *Tx, where, resends string, args ...any) (int64, error) {
 	where = " WHERE state = 'relay-accepted' AND " + where
 	args = append([]any{t.Now}, args...)
 	err := t.ExecAll([]string{
@@ -50,7 +50,7 @@ func RequeueReceipts(t *Tx, where string, args ...any) error {
 
 // ResendDue queues the mail and receipts whose resend time has come.
 func ResendDue(t *Tx, fetchedUntil int64) error {
-	_, err := Requeue(t, "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)",
+	_, err := requeue(t, "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)",
 		"resends + 1", fetchedUntil, RedeliverFor.Milliseconds())
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ const unnoticedRestore = 10 * time.Minute
 // outage may have been a restore, so it also resends the items that the relay accepted just
 // before it.
 func RetryAfterOutage(t *Tx, url string) error {
-	if err := RetryNow(t, "fault = ?2", string(FaultSession)); err != nil {
+	if err := RetrySessionFaults(t); err != nil {
 		return err
 	}
 	l, err := LoadLink(t, url)
@@ -108,7 +108,7 @@ func StartOver(t *Tx, url string) error {
 	}
 	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
 		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
-	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryNow(t, "fault <> ?2", string(NoFault)))
+	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t))
 }
 
 // MarkHandedOver records that a host accepted a message over the LAN. Its receipt can still
@@ -152,4 +152,19 @@ func KeepHandedOver(t *Tx, msg, hostID string) (bool, error) {
 		return false, err
 	}
 	return true, MarkHandedOver(t, msg, hostID)
+}
+
+// RequeueOtherRelays requeues the unconfirmed mail that any relay but url accepted.
+func RequeueOtherRelays(t *Tx, url string) (int64, error) {
+	return requeue(t, "relay <> ?2", "0", url)
+}
+
+// RequeueRelay requeues the unconfirmed mail that a relay accepted.
+func RequeueRelay(t *Tx, url string) (int64, error) {
+	return requeue(t, "relay = ?2", "0", url)
+}
+
+// RequeueOtherEpochs requeues the unconfirmed mail of other epochs, or with all of every epoch.
+func RequeueOtherEpochs(t *Tx, epoch string, all bool) (int64, error) {
+	return requeue(t, "(?2 OR epoch <> ?3)", "0", all, epoch)
 }

@@ -17,10 +17,10 @@ const maxFormerKeys = 16
 // thief who rotates only over the LAN leaves the revoked key among the retired ones. A peer's
 // oldest are returned, because further rotations cannot displace those.
 func LookupKeys(t *Tx, limit, offset int) (keys, former []wire.PublicKey, err error) {
-	if keys, err = KeyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", limit, offset); err != nil {
+	if keys, err = keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", limit, offset); err != nil {
 		return nil, nil, err
 	}
-	former, err = KeyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
+	former, err = keyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
 		WHERE n <= ? ORDER BY fold, n LIMIT ? OFFSET ?`, maxFormerKeys, limit, offset)
 	return keys, former, err
 }

@@ -56,3 +56,8 @@ func SessionInputs(t *Tx, url string) (string, error) {
 		(SELECT value FROM facts WHERE name = ?2),
 		(SELECT group_concat(hex(key)) FROM peers))`, url, pairingsFact)
 }
+
+// RenewSessionNow makes the next pass fetch a new token.
+func RenewSessionNow(t *Tx, url string) error {
+	return t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", url)
+}

@@ -1,0 +1,85 @@
+package hostdb
+
+import (
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// ReceiptID identifies a queued receipt.
+type ReceiptID struct {
+	Msg, Recipient string
+	Seq            int64
+}
+
+// NextReceiptSeq returns the next sequence number for a receipt. The numbers increase even
+// if the clock goes back. They are at least the current time, so they also stay ahead of
+// numbers that were lost when host.db was restored from a backup.
+func NextReceiptSeq(t *Tx) (int64, error) {
+	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'")
+	if err != nil {
+		return 0, err
+	}
+	seq := max(last+1, t.Now)
+	return seq, SetFact(t, "receipt_seq", seq)
+}
+
+// ExpireReceipts deletes queued receipts that could not be delivered in time, and the
+// copies of relayed receipts whose retention at the relay has ended.
+func ExpireReceipts(t *Tx, started int64) error {
+	if err := t.Exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.Now); err != nil {
+		return err
+	}
+	n, err := t.ExecCount("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE "+exhausted+" LIMIT 1000)", started)
+	if err != nil || n == 0 {
+		return err
+	}
+	return Audit(t, "receipt.expired", display.Plural(n, "receipt")+" dropped after 72 hours of failed delivery")
+}
+
+// Delete removes the receipt from the queue.
+func (r ReceiptID) Delete(t *Tx) error {
+	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", r.Msg, r.Recipient, r.Seq)
+}
+
+// IsQueued reports whether the receipt has yet to be sent.
+func (r ReceiptID) IsQueued(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", r.Msg, r.Recipient, r.Seq)
+}
+
+// SetError stores why the receipt was refused.
+func (r ReceiptID) SetError(t *Tx, reason string) error {
+	return t.Exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", reason, r.Msg, r.Recipient, r.Seq)
+}
+
+// Postpone records a failed attempt, and schedules the next one after wait.
+func (r ReceiptID) Postpone(t *Tx, wait time.Duration, f Fault, reason string) error {
+	return t.Exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
+		t.Now+wait.Milliseconds(), display.Line(reason), string(f), r.Msg, r.Recipient, r.Seq)
+}
+
+// QueueReceipt queues a signed receipt for a host. With overRelay, it does not try the LAN first.
+func QueueReceipt(t *Tx, hostID string, r wire.Receipt, signed []byte, overRelay bool) error {
+	return t.Exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
+		r.Msg, r.Recipient, r.Seq, hostID, signed, t.Now, overRelay)
+}
+
+// MarkRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose
+// it unnoticed. A lost "delivered" receipt is replaced when the sender resends the message,
+// but nothing triggers that for later states, so those receipts are scheduled to be sent a
+// second time.
+func (r ReceiptID) MarkRelayed(t *Tx, hostID string, signed []byte, keep time.Duration) error {
+	receipt, err := wire.CheckReceipt(signed)
+	err = t.Exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
+		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
+		r.Msg, r.Recipient, hostID, r.Seq, signed, t.Now+keep.Milliseconds(), err == nil && receipt.State != "delivered", t.Now+FirstResend.Milliseconds())
+	return errors.Join(err, r.Delete(t))
+}
+
+// RetryReceipts makes the queued receipts for r's message and recipient due, and returns their
+// number.
+func RetryReceipts(t *Tx, hostID string, r wire.Receipt, overRelay bool) (int64, error) {
+	return t.ExecCount("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.Now, overRelay, r.Msg, r.Recipient, hostID)
+}

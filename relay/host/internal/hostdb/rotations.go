@@ -1,0 +1,151 @@
+package hostdb
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// IsRotationDue reports whether a rotation should be announced to a peer now.
+func IsRotationDue(t *Tx, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM rotation_peers WHERE fold = ?2 AND "+rotationDue, t.Now, hostID)
+}
+
+// AnnounceAgainTo queues all of this host's rotations for a peer.
+func AnnounceAgainTo(t *Tx, hostID string) error {
+	return announceAgain(t, "fold = ?2", hostID)
+}
+
+// HasRotation reports whether this host's rotation to key is queued in the database.
+func HasRotation(t *Tx, key wire.PublicKey) (bool, error) {
+	return t.Exists("SELECT 1 FROM rotations WHERE new_key = ?", key[:])
+}
+
+// announceAgain queues all of this host's rotations for the peers that match
+// where. ?1 is the current time, and args start at ?2.
+func announceAgain(t *Tx, where string, args ...any) error {
+	return t.Exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
+		append([]any{t.Now}, args...)...)
+}
+
+// AnnounceToRecentPeers queues all of this host's rotations for the peers seen in the last minute.
+func AnnounceToRecentPeers(t *Tx) error {
+	return announceAgain(t, "seen_at >= ?1 - 60000")
+}
+
+// CountUnawarePeers returns how many peers have yet to learn of the rotation to key.
+func CountUnawarePeers(t *Tx, key wire.PublicKey) (int, error) {
+	return Value[int](t, "SELECT count(*) FROM rotation_peers WHERE new_key = ?", key[:])
+}
+
+// RotationRefusals returns, for each rotation that a relay has not accepted, its reason or "".
+func RotationRefusals(t *Tx, url string) ([]string, error) {
+	return Column[string](t, "SELECT refused FROM rotations WHERE relay <> ? ORDER BY at", url)
+}
+
+// CountRecentRotations returns the number of this host's rotations in the last 24 hours.
+func CountRecentRotations(t *Tx) (int64, error) {
+	return Value[int64](t, "SELECT count(*) FROM rotations WHERE at > ?", t.Now-(24*time.Hour).Milliseconds())
+}
+
+// QueueRotation stores a rotation of this host, and queues it for every peer. chain holds all
+// records in keys.json.
+func QueueRotation(t *Tx, r wire.Rotation, record []byte, chain [][]byte) error {
+	// Keep the rotations in order even if the clock went back between them.
+	n, err := t.ExecCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
+				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
+	if err != nil || n == 0 {
+		return err
+	}
+	if err := dropAbandonedRotations(t, chain); err != nil {
+		return err
+	}
+	if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
+		return err
+	}
+	return Audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
+}
+
+// dropAbandonedRotations deletes the rotations to keys that the home no longer has, because
+// keys.json was replaced with that of another copy. No peer or relay may follow them.
+func dropAbandonedRotations(t *Tx, chain [][]byte) error {
+	queued, err := Column[[]byte](t, "SELECT record FROM rotations")
+	if err != nil {
+		return err
+	}
+	for _, record := range queued {
+		if slices.ContainsFunc(chain, func(own []byte) bool { return bytes.Equal(own, record) }) {
+			continue
+		}
+		err := t.ExecAll([]string{
+			"DELETE FROM rotation_peers WHERE new_key IN (SELECT new_key FROM rotations WHERE record = ?)",
+			"DELETE FROM rotations WHERE record = ?",
+		}, record)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// UnsentRotations returns the records that a relay has not accepted, oldest first.
+func UnsentRotations(t *Tx, url string) ([][]byte, error) {
+	return Column[[]byte](t, "SELECT record FROM rotations WHERE relay <> ? ORDER BY at, new_key", url)
+}
+
+// MarkRotationSent records that a relay has the rotation to key. It returns 0 if that was known.
+func MarkRotationSent(t *Tx, url string, key wire.PublicKey) (int64, error) {
+	return t.ExecCount("UPDATE rotations SET relay = ?1, refused = '' WHERE new_key = ?2 AND relay <> ?1", url, key[:])
+}
+
+// MarkRotationRefused stores why a relay refused the rotation to key. It returns 0 if that was
+// known.
+func MarkRotationRefused(t *Tx, key wire.PublicKey, reason string) (int64, error) {
+	return t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", reason, key[:])
+}
+
+// rotationDue is the SQL condition for a due row of rotation_peers. ?1 is the current time.
+var rotationDue = fmt.Sprintf("(next_at <= ?1 OR next_at > ?1 + %d)", MaxBackoff.Milliseconds())
+
+// PeersWithRotationsDue returns the IDs of the peers for which IsRotationDue is true.
+func PeersWithRotationsDue(t *Tx) ([]string, error) {
+	return Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
+}
+
+// RotationsFor returns the new keys and the records that a peer lacks, oldest first, and the
+// number of attempts for the newest.
+func RotationsFor(t *Tx, hostID string) (keys, records [][]byte, attempts int, err error) {
+	err = t.Each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
+			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{hostID}, func(scan func(...any) error) error {
+		var k, r []byte
+		err := scan(&k, &r, &attempts)
+		keys, records = append(keys, k), append(records, r)
+		return err
+	})
+	return keys, records, attempts, err
+}
+
+// RecordAnnouncement stores a peer's result for the rotation to key. A peer that refuses
+// it may have been paired with other keys. It is asked again later, and doctor reports it.
+func RecordAnnouncement(t *Tx, p *Peer, key []byte, result string, attempts int) error {
+	const where = " WHERE fold = ?1 AND new_key = ?2"
+	if result == "rotated" {
+		return t.Exec("DELETE FROM rotation_peers"+where, p.HostID, key)
+	}
+	reason, refused := strings.CutPrefix(result, "rejected:")
+	if !refused {
+		return t.Exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.HostID, key, t.Now+RetryDelay(attempts).Milliseconds())
+	}
+	if err := t.Exec("UPDATE rotation_peers SET next_at = ?3"+where, p.HostID, key, t.Now+MaxBackoff.Milliseconds()); err != nil {
+		return err
+	}
+	n, err := t.ExecCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.HostID, key, reason[:min(len(reason), 200)])
+	if err != nil || n == 0 {
+		return err
+	}
+	return Audit(t, "rotation.refused", p.Name+": "+reason)
+}

@@ -1,0 +1,107 @@
+package hostdb
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// WaitingRoute is a route that can still be cancelled.
+type WaitingRoute struct {
+	ID, HostID, Host, Subject, Stage string
+	To                               []string
+}
+
+// AllWaiting returns the waiting routes, oldest first.
+func AllWaiting(t *Tx) ([]WaitingRoute, error) { return waitingRoutes(t, "true") }
+
+// FindWaiting returns a message's route to a host, if that is waiting.
+func FindWaiting(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
+	return waitingRoutes(t, "r.msg = ? AND r.fold = ?", msg, hostID)
+}
+
+// waitingRoutes returns the waiting routes that match where. A v2 push always stores its bytes
+// first. An attempt over the LAN or v1 leaves no record while it runs, so one is assumed
+// wherever it is possible.
+func waitingRoutes(t *Tx, where string, args ...any) (list []WaitingRoute, err error) {
+	err = t.Each(`SELECT r.msg, r.fold, p.name, r.recipients, m.subject, CASE
+			WHEN s.msg IS NOT NULL THEN 'relay-accepted'
+			WHEN w.msg IS NOT NULL OR p.addr <> '' AND p.enc_key IS NOT NULL OR EXISTS (SELECT 1 FROM relays WHERE key IS NULL AND enrolled <> '') THEN 'attempted'
+			ELSE 'unsent' END
+		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) LEFT JOIN wires w USING (msg, fold) JOIN messages m ON m.id = r.msg
+		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args, func(scan func(...any) error) error {
+		var w WaitingRoute
+		var to []byte
+		if err := scan(&w.ID, &w.HostID, &w.Host, &to, &w.Subject, &w.Stage); err != nil {
+			return err
+		}
+		list = append(list, w)
+		return json.Unmarshal(to, &list[len(list)-1].To)
+	})
+	return list, err
+}
+
+// HandedOverTo returns the unconfirmed messages that a peer has accepted over the LAN.
+func HandedOverTo(t *Tx, hostID string) ([]string, error) {
+	return Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", hostID)
+}
+
+// SenderCount is the number of messages from one address.
+type SenderCount struct {
+	Sender   string
+	Messages int
+}
+
+func (s *SenderCount) columns() []any { return []any{&s.Sender, &s.Messages} }
+
+// QueuedBySender counts a peer's mail in the outbox.
+func QueuedBySender(t *Tx, hostID string) ([]SenderCount, error) {
+	return Collect(t, (*SenderCount).columns, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", hostID)
+}
+
+// RelayedBySender counts a peer's unconfirmed mail at the relay.
+func RelayedBySender(t *Tx, hostID string) ([]SenderCount, error) {
+	return Collect(t, (*SenderCount).columns, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
+		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, hostID)
+}
+
+// Recipients returns the JSON array of the addresses that resolved to a host.
+func Recipients(t *Tx, msg, hostID string) ([]byte, error) {
+	return Value[[]byte](t, "SELECT recipients FROM routes WHERE msg = ? AND fold = ?", msg, hostID)
+}
+
+// HasRoute reports whether a stored message was sent to a host.
+func HasRoute(t *Tx, msg, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ?", msg, hostID)
+}
+
+// Route is the progress of a message to one host. host.Route describes the fields.
+type Route struct {
+	Host           string
+	To             []string
+	State          string
+	At             time.Time
+	Relay          string
+	Attempts       int
+	Error, Stopped string
+}
+
+// RoutesOf returns a message's routes, ordered by host.
+func RoutesOf(t *Tx, id string) (routes []Route, err error) {
+	routes = []Route{}
+	err = t.Each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
+		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown)), `+Stopped+`
+		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
+		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
+		var r Route
+		var to []byte
+		if err := scan(&r.Host, &to, &r.State, ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped); err != nil {
+			return err
+		}
+		if r.Stopped == Discarded {
+			r.Relay = r.Stopped
+		}
+		routes = append(routes, r)
+		return json.Unmarshal(to, &routes[len(routes)-1].To)
+	})
+	return routes, err
+}
