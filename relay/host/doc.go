@@ -19,15 +19,15 @@
 // # Sending
 //
 // Send stores the message with one outbox row for each destination host.
-// [Host.Tick] takes the rows that are due and makes one pass over each transport,
-// first the relay and then the LAN. A route tracks one message's delivery to one host.
+// The dispatcher gives each row that is due to the relay or the LAN, in the order that
+// mail_order.go describes. A route tracks one message's delivery to one host.
 // A message is sealed once and stored before its first push, so a retry is a
 // duplicate and never a second ciphertext under the same ID. The sealed bytes are
 // kept until the receipt arrives, because a restored relay may have lost its copy.
 // The sender enforces the deadline, since a relay cannot report mail that it lost.
 //
-// docs/delivery.md lists when mail is sent again, and resend.go, here and in
-// internal/hostdb, implements those rules. TestSimulation checks them against random
+// docs/delivery.md lists when mail is sent again, and relay_restore.go and
+// internal/hostdb/resend.go implement those rules. TestSimulation checks them against random
 // faults; set MBX_SIM_SEED to repeat a failing run.
 //
 // # Receiving
@@ -40,16 +40,17 @@
 // Each change to a delivery queues a receipt in the same transaction. A duplicate
 // message gets new receipts, because the relay would deduplicate the earlier ones.
 //
-// # The daemon
+// # Scheduling
 //
-// The daemon does the work of a tick without waiting for any peer or for the relay: its
-// dispatcher runs one job for the relay and one for each peer, and claims each row for one
-// of them. A row that the relay does not accept passes to its peer's job.
+// The dispatcher runs one job for the relay and one for each peer, and claims each row for one
+// of them. A row that the relay does not accept passes to its peer's job. A daemon starts each
+// job as soon as its budget (internal/pace) allows, and waits for none. [Host.Tick] runs the
+// same jobs in a fixed order, and [Host.Once] repeats that until nothing is left.
 //
-// The daemon holds an operating-system lock on the home. It checks SQLite's data
-// version ten times a second to notice writes by commands. Between ticks it waits in
-// a long poll. While that poll is open and there is nothing to send, it contacts the
-// relay every ten seconds instead of every two.
+// The daemon holds an operating-system lock on the home. A commit in another process wakes it
+// (internal/wake), and it checks every two seconds in any case. It receives through a long
+// poll. While that poll is open, it checks the relay's info every ten seconds instead of every
+// two, and pushes new mail without doing so first.
 //
 // On a hosted relay, the host enrols with a new token before its session ends,
 // without interrupting the long poll. Tokens are fetched in a separate goroutine and

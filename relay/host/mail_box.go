@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -274,4 +275,82 @@ func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, er
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
 		return hostdb.MailboxesWith(t, id)
 	})
+}
+
+// Errors returned by RemoveMailbox.
+var (
+	ErrNoMailbox    = errors.New("no such mailbox")
+	ErrMailboxInUse = errors.New("the mailbox was not removed")
+)
+
+// RemoveMailbox removes a mailbox and returns the number of messages that it had. If moveTo
+// names another mailbox, the messages move to its end and keep their states. Otherwise they
+// must all be acked, and the next Prune deletes them.
+//
+// It returns ErrNoMailbox if either mailbox is missing, and ErrMailboxInUse for "owner" or
+// if a message that is not acked would be lost.
+func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages int64, err error) {
+	switch name {
+	case "owner":
+		return 0, fmt.Errorf("%w: owner receives this host's alerts", ErrMailboxInUse)
+	case moveTo:
+		return 0, fmt.Errorf("%w: move its mail to a different mailbox", ErrMailboxInUse)
+	}
+	err = h.db.Write(ctx, func(t *tx) error {
+		for _, box := range []string{name, cmp.Or(moveTo, name)} {
+			found, err := hostdb.MailboxExists(t, box)
+			if err != nil {
+				return err
+			}
+			if !found {
+				return fmt.Errorf("%s: %w", display.Line(box), ErrNoMailbox)
+			}
+		}
+		var open int64
+		var err error
+		messages, open, err = hostdb.CountDeliveries(t, name)
+		switch {
+		case err != nil:
+			return err
+		case moveTo != "":
+			err = hostdb.MoveDeliveries(t, name, moveTo, messages)
+		case open > 0:
+			return fmt.Errorf("%w: %s has %s that nobody has acked", ErrMailboxInUse, name, display.Plural(open, "message"))
+		}
+		if err != nil {
+			return err
+		}
+		if err := hostdb.DeleteMailbox(t, name); err != nil {
+			return err
+		}
+		return hostdb.MarkMailboxUsed(t, name)
+	})
+	return messages, err
+}
+
+// Pruned is the result of Prune.
+type Pruned struct {
+	Removed int64 `json:"removed"`
+	Kept    struct {
+		Outbox int64 `json:"outbox"` // still queued, or accepted by a relay and not confirmed
+		Open   int64 `json:"open"`   // not acked in every local mailbox
+	} `json:"kept"`
+}
+
+// Prune removes messages older than age that are acked in every local mailbox and are not
+// awaiting delivery, and returns their space to the file system. It keeps their IDs
+// permanently to detect duplicates, because a sender or relay can be restored from a backup
+// of any age.
+func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err error) {
+	counts, err := h.db.Prune(ctx, h.now().Add(-age).UnixMilli())
+	out.Removed, out.Kept.Outbox, out.Kept.Open = counts.Removed, counts.Waiting, counts.Open
+	return out, err
+}
+
+func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {
+	boxes, known, err := hostdb.PrunedMailboxes(t, e.ID, origin)
+	if err != nil || known {
+		return boxes, err
+	}
+	return h.localRecipients(t, e)
 }
