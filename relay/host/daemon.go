@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
@@ -156,11 +157,13 @@ type DaemonStatus struct {
 // DaemonStatus checks the home's daemon, which may be in another process.
 func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
-	if err != nil || !runs {
+	if !runs {
 		return DaemonStatus{}, err
 	}
 	s := DaemonStatus{Runs: true}
-	if problem := doctor.DescribeVersion(d, h.opts.Version); problem != "" {
+	if err != nil {
+		s.Version = "the daemon's version is unknown: " + display.Line(err.Error())
+	} else if problem := doctor.DescribeVersion(d, h.opts.Version); problem != "" {
 		s.Version = problem + ": " + doctor.RestartDaemon
 	}
 	if problem, fix := doctor.DescribeLANProblem(d); problem != "" {

@@ -3,6 +3,7 @@ package host
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io/fs"
@@ -42,6 +43,9 @@ func TestDaemonOfAnotherVersionIsReported(t *testing.T) {
 	newer := alpha.opts
 	newer.Version = "0.10.0"
 	hasCheck(t, Doctor(t.Context(), newer), LevelWarn, "daemon", "0.9.0", "0.10.0")
+
+	testkit.NoError(t, os.WriteFile(filepath.Join(alpha.opts.Home, hostdir.DaemonFile), []byte("{"), 0o600))
+	testkit.Contains(t, "with a damaged description", alpha.daemonStatus().Version, "unknown")
 }
 
 // untrusting fails every request as a missing certificate authority does, until trusts is set.
@@ -53,7 +57,7 @@ type untrusting struct {
 func (u *untrusting) RoundTrip(in *http.Request) (*http.Response, error) {
 	if !u.trusts.Load() {
 		u.refused.Add(1)
-		return nil, x509.UnknownAuthorityError{}
+		return nil, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
 	}
 	return http.DefaultTransport.RoundTrip(in)
 }

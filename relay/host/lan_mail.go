@@ -172,6 +172,9 @@ func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messag
 				}
 				continue
 			}
+			if l.early {
+				continue // the relay may have a copy, so its own attempts decide
+			}
 			report.Rejected++
 			reason := "the host's response has no result for this message"
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {

@@ -2,6 +2,8 @@ package host
 
 import (
 	"context"
+	"encoding/json"
+	"net/http"
 	"slices"
 	"testing"
 
@@ -99,12 +101,45 @@ func TestMessageLargerThanTheQuotaBlocksNothing(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxSenderBytes = 20_000 })
 	alpha, beta := w.enrolledPair()
 	alpha.SwitchLANOff()
+	small := alpha.sendMany(beta, 1)
 	alpha.sendBytes(30_000, "reviewer@beta")
 	alpha.syncAll()
-	small := alpha.sendMany(beta, 2)
+	small = append(small, alpha.send(beta, "after it"))
 	alpha.syncAll()
 	beta.syncAll()
 	beta.wantArrivals(small)
+}
+
+func TestPassingFailureKeepsTheOrder(t *testing.T) {
+	queueFull := func(out http.ResponseWriter, in *http.Request, _ http.Handler) {
+		var push struct{ Items []pushResult }
+		testkit.NoError(t, json.NewDecoder(in.Body).Decode(&push))
+		writeJSON(out, pushResponse{[]pushResult{{ItemID: push.Items[0].ItemID, Status: "rejected:quota:queue depth exceeded for beta", Targets: []byte("[]")}}})
+	}
+	for _, c := range []struct {
+		name string
+		size int
+		fail middleware
+	}{
+		{"502", 10, refusing(502, "")},
+		{"unreachable", 10, requestLost},
+		{"queue depth", 10_000, queueFull},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := w.enrolledPair()
+			alpha.SwitchLANOff()
+			w.relay.on("POST", itemsPath, c.fail)
+			deploy := alpha.sendBytes(c.size, "reviewer@beta").ID
+			alpha.syncAll()
+			testkit.Contains(t, "cause", alpha.rowError(deploy), c.name)
+			w.relay.intercept(nil)
+			stop := alpha.send(beta, "stop")
+			alpha.syncAll()
+			beta.syncAll()
+			beta.wantArrivals([]string{deploy, stop})
+		})
+	}
 }
 
 func TestQuarantinedMailIsNotOvertaken(t *testing.T) {

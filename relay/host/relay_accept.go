@@ -138,17 +138,31 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 	if refusal == "conflict" {
 		return recordConflict(t, ps.session, it)
 	}
-	if it.fault == hostdb.FaultQuota && it.jsonSize() > smallRequest {
-		willDrain, err := hostdb.FirstIsAtRelay(t, it.peer.HostID)
+	if it.fault == hostdb.FaultQuota {
+		willFit, err := ps.willFitQuota(t, it, refusal)
 		if err != nil {
 			return err
 		}
-		if !willDrain {
+		if !willFit {
 			it.fault = hostdb.FaultQuotaSize
 		}
 	}
 	ps.blocked.record(it.mail)
 	return recordRelayError(t, it.mail, it.fault, it.relayError)
+}
+
+// willFitQuota reports whether a message that a quota refused should fit once the peer has
+// fetched its mail. An operator may have set a lower quota than the published one, so a large
+// message is expected to fit only if this host's earlier mail is taking up space.
+func (ps *pusher) willFitQuota(t *tx, it outgoingItem, refusal string) (bool, error) {
+	countsItems := strings.HasPrefix(refusal, "quota:queue depth") || strings.HasPrefix(refusal, "quota:owner queue depth")
+	switch {
+	case int64(len(it.item.Wire)) > ps.quotaBytes:
+		return false, nil
+	case countsItems, it.jsonSize() <= smallRequest:
+		return true, nil
+	}
+	return hostdb.FirstIsAtRelay(t, it.peer.HostID)
 }
 
 // recordConflict handles a relay that accepted this message earlier with other bytes:

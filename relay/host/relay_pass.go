@@ -84,7 +84,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	case failed:
 		rt.setSession(nil)
 		report.State, report.Detail = failure.state, failure.detail
-		if kind == hostdb.FaultSession || s.v1 {
+		if s == nil || s.v1 { // otherwise receiveMail has recorded any failure to read the queue
 			if err := rt.recordBehind(ctx, url, true, ""); err != nil {
 				return report, false, err
 			}

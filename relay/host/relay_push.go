@@ -18,6 +18,10 @@ import (
 // maxItemFailures is how many single items may fail in transit in one pass.
 const maxItemFailures = 4
 
+// attemptsInLine is how often a small message may get a server error before that counts as its own
+// fault, and later mail passes it.
+const attemptsInLine = 4
+
 // outgoingItem is a message or a receipt to push to a relay.
 type outgoingItem struct {
 	*attempt // points into mail or receipt
@@ -52,12 +56,15 @@ type pusher struct {
 	limit   int64 // maximum bytes in one request
 }
 
-// maxBudgetWait is the longest that a pass waits for the budget before a request.
+// maxBudgetWait is the longest that a daemon's pass waits for the budget before a request.
 const maxBudgetWait = 3 * time.Second
 
 // hasTime reports whether the pass may make another request.
 func (ps *pusher) hasTime() bool {
-	return ps.now().Before(ps.until) && ps.transport.budget.UntilMail(time.Now()) <= maxBudgetWait
+	if ps.isDaemon.Load() && ps.transport.budget.UntilMail(time.Now()) > maxBudgetWait {
+		return false
+	}
+	return ps.now().Before(ps.until)
 }
 
 // pushMail pushes a pass's messages and receipts. If
@@ -138,6 +145,11 @@ func (s *session) translatePushError(cause error) error {
 func (ps *pusher) recordSingleFailure(ctx context.Context, it outgoingItem, rest []outgoingItem, cause error) error {
 	ps.report.Failed++
 	it.setRelayError(hostdb.FaultItem, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", it.jsonSize(), cause))
+	maybeOutage := statusOf(cause) >= http.StatusInternalServerError && it.jsonSize() <= smallRequest
+	if it.mail != nil && maybeOutage && it.attempts < attemptsInLine {
+		it.fault = hostdb.FaultPush
+		ps.blocked.record(it.mail)
+	}
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
 		it.setRelayError(hostdb.FaultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", it.jsonSize()))

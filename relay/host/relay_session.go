@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"time"
 
@@ -20,19 +21,20 @@ type session struct {
 	*env
 	transport *relayTransport
 
-	url      string
-	client   *relayclient.Client
-	relayKey wire.PublicKey
-	hostKey  wire.PublicKey // this host's key when the session was opened
-	epoch    string
-	version  string
-	limits   relayclient.Limits
-	features relayclient.Features
-	v1       bool
-	opened   time.Time
-	enrolled bool      // the host enrolled during this pass
-	pairing  bool      // a recent link awaits a request or a reply
-	renewAt  time.Time // when to renew the token; zero without a token
+	url        string
+	client     *relayclient.Client
+	relayKey   wire.PublicKey
+	hostKey    wire.PublicKey // this host's key when the session was opened
+	epoch      string
+	version    string
+	limits     relayclient.Limits
+	quotaBytes int64 // the most that may wait for one peer, by the published limits
+	features   relayclient.Features
+	v1         bool
+	opened     time.Time
+	enrolled   bool      // the host enrolled during this pass
+	pairing    bool      // a recent link awaits a request or a reply
+	renewAt    time.Time // when to renew the token; zero without a token
 }
 
 // Timeouts for the relay's info request, normally and after the relay was unreachable.
@@ -86,6 +88,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
 	s.version = info.Version
+	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.followMove(ctx, info.Move); err != nil {
 		return nil, err

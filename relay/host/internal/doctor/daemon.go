@@ -127,10 +127,10 @@ func (c *checker) reportDaemonCutOff(ctx context.Context, r *hostdb.Relay, text 
 		c.warn("relay", text+differences, "if other commands reach the relay, "+fix)
 	case c.opts.Client == nil, !c.reachesRelay(ctx, r):
 		return false
-	case hasSetUpCause || differences != "":
+	case hasSetUpCause, c.proxyDiffers(r.URL):
 		c.fail("relay", "this command reaches the relay, but the daemon does not: "+text+differences, fix)
 	default: // the relay may have just come back, or only large requests may fail
-		c.warn("relay", "this command reaches the relay, but the daemon's last attempt failed: "+text, "if this lasts, check the daemon's log, "+fix)
+		c.warn("relay", "this command reaches the relay, but the daemon's last attempt failed: "+text+differences, "if this lasts, check the daemon's log, "+fix)
 	}
 	return true
 }
@@ -153,6 +153,13 @@ func (c *checker) environmentDifferences() (text string) {
 		}
 	}
 	return text
+}
+
+// proxyDiffers reports whether only one of this process and the daemon has a proxy for url.
+func (c *checker) proxyDiffers(url string) bool {
+	scheme, _, _ := strings.Cut(url, ":")
+	name := strings.ToUpper(scheme) + "_PROXY"
+	return c.daemon != nil && slices.Contains(c.daemon.Variables, name) != slices.Contains(hostdir.NetworkVariables(), name)
 }
 
 func (c *checker) reachesRelay(ctx context.Context, r *hostdb.Relay) bool {

@@ -113,5 +113,5 @@ func (b *Budget) UntilReceipts(now, since time.Time, full bool) time.Duration {
 		return wait
 	}
 	gap := min(window, slowdown*window/time.Duration(b.limit))
-	return max(wait, b.sent[len(b.sent)-1].Add(gap).Sub(now))
+	return max(wait, since.Add(gap).Sub(now))
 }

@@ -65,3 +65,12 @@ func TestSteadyReceiptsDoNotDelayMail(t *testing.T) {
 		testkit.Equal(t, "wait of mail", b.UntilMail(now), 0)
 	}
 }
+
+func TestSteadyMailDoesNotStarveReceipts(t *testing.T) {
+	b, now := New(PeerLimit), t0
+	for range 300 {
+		now = now.Add(100 * time.Millisecond)
+		b.Spend(now)
+	}
+	testkit.Equal(t, "wait after a second", b.UntilReceipts(now, now.Add(-time.Second), false), 0)
+}
