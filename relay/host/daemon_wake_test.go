@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -60,6 +61,28 @@ func TestDaemonFindsMailWithoutAWakeUp(t *testing.T) {
 		msg := older.send(beta, "hello")
 		testkit.WaitUntil(t, "the message arrives", func() bool { return beta.copiesOf(msg) == 1 })
 	}
+}
+
+func TestDaemonIsIdleOnlyWithoutWork(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.enrolledPair()
+	afterRound := func() *dispatcher {
+		d := newDispatcher(alpha.Host)
+		testkit.Equal(t, "before the first round", d.isIdle(), false)
+		alpha.pacedRound(d)
+		if !d.idleUntil.IsZero() {
+			d.idleUntil = time.Now().Add(time.Hour) // however slowly the test runs
+		}
+		return d
+	}
+	d := afterRound()
+	testkit.Equal(t, "with nothing to do", d.isIdle(), true)
+	w.clock.Advance(hostdb.SessionCheckInterval)
+	testkit.Equal(t, "with an old session", d.isIdle(), false)
+	d = afterRound()
+	alpha.openCommand().send(beta, "fails on the LAN")
+	testkit.Equal(t, "after another process's commit", d.isIdle(), false)
+	testkit.Equal(t, "with a retry ahead", afterRound().isIdle(), false)
 }
 
 func TestReadsTakeNoWriteLock(t *testing.T) {

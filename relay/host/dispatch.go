@@ -45,6 +45,8 @@ type dispatcher struct {
 	nextPass      time.Time // when a pass starts even without rows
 	nextUpkeep    time.Time
 	nextCheck     time.Time                  // when startJobs runs again, unless something happens earlier
+	idleUntil     time.Time                  // set by an upkeep that leaves nothing to do
+	dataVersion   int64                      // of host.db, at the last call of isIdle
 	receiptsSince map[*pace.Budget]time.Time // since when receipts have waited for each budget
 }
 
@@ -68,12 +70,17 @@ func (d *dispatcher) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
+			if d.isIdle() {
+				timer.Reset(d.idleInterval)
+				continue
+			}
+			d.idleUntil = time.Time{}
 		case apply := <-d.finished:
 			apply()
 		case <-d.tickRequests:
-			d.woken = true
+			d.woken, d.idleUntil = true, time.Time{}
 		case <-watcher.C:
-			d.woken = true
+			d.woken, d.idleUntil = true, time.Time{}
 		}
 		for len(d.finished) > 0 {
 			(<-d.finished)()
@@ -82,6 +89,19 @@ func (d *dispatcher) run(ctx context.Context) error {
 		d.logFailure(ctx, d.startJobs(ctx))
 		timer.Reset(time.Until(d.nextCheck))
 	}
+}
+
+// isIdle reports whether a timed check for work can be left out. It costs far less than one.
+func (d *dispatcher) isIdle() bool {
+	last := d.dataVersion
+	var err error
+	d.dataVersion, err = d.db.DataVersion()
+	if err != nil || d.dataVersion != last || time.Now().After(d.idleUntil) { // startJobs reports a database error
+		return false
+	}
+	s := d.relay.currentSession()
+	polled := s.usesLongPoll() && d.relay.isFresh(s)
+	return polled || d.lastURL == ""
 }
 
 // startJobs starts every job that can run now.
@@ -199,6 +219,7 @@ func (d *dispatcher) startJob(ctx context.Context, b batch, job func() (Report, 
 		d.claimed[key] = true
 	}
 	d.running++
+	d.idleUntil = time.Time{}
 	go func() {
 		report, err := d.runJob(ctx, job)
 		if b.leavesRows() && report.sentAny() {

@@ -196,7 +196,15 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 		}
 		err = errors.Join(err, d.enforceDeadlines(ctx, started, &report))
 		return report, err
-	}, func(Report) { d.cancelPass = nil })
+	}, func(report Report) {
+		d.cancelPass = nil
+		if !d.daemon || report != (Report{}) {
+			return
+		}
+		if queued, err := hostdb.ReadValue(ctx, d.db, hostdb.AnyQueued); !d.logFailure(ctx, err) && !queued {
+			d.idleUntil = time.Now().Add(hostdb.SessionCheckInterval)
+		}
+	})
 }
 
 // peersWithWork returns the peers that have mail, receipts or rotations due. The order differs

@@ -144,11 +144,11 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	alpha := w.host("alpha")
 	leaveAtRelay(w, alpha, "hello")
 	alpha.send(alpha, "to itself")
-	before, commits := dumpDatabase(alpha), queryValue[int](alpha, "PRAGMA data_version")
+	before, commits := dumpDatabase(alpha), testkit.Must(alpha.db.DataVersion())
 	names := listFiles(t, alpha.opts.Home, false)
 	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message accepted by the relay")
 	testkit.Equal(t, "database", dumpDatabase(alpha), before)
-	testkit.Equal(t, "commits", queryValue[int](alpha, "PRAGMA data_version"), commits)
+	testkit.Equal(t, "commits", testkit.Must(alpha.db.DataVersion()), commits)
 	testkit.Equal(t, "files", listFiles(t, alpha.opts.Home, false), names)
 }
 

@@ -193,6 +193,21 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	}
 }
 
+// DataVersion returns a number that changes when another process commits. The call takes
+// microseconds.
+func (d *DB) DataVersion() (n int64, err error) {
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	if err := d.writer.open(); err != nil {
+		return 0, translateError(err)
+	}
+	st, err := d.writer.prepare("PRAGMA data_version")
+	if err == nil {
+		err = st.QueryRow().Scan(&n)
+	}
+	return n, translateError(err)
+}
+
 // WriteIf runs fn as Write does, but only if needed returns true in a read transaction
 // first. An idle host therefore takes no write lock.
 func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn func(t *Tx) error) error {

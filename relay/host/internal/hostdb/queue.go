@@ -94,3 +94,8 @@ func (q Queue) DueHosts(t *Tx) (hostIDs []string, err error) {
 		}
 	}
 }
+
+// AnyQueued reports whether either queue has a row, due or not.
+func AnyQueued(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM outbox UNION ALL SELECT 1 FROM receipts_out")
+}
