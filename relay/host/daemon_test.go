@@ -69,7 +69,7 @@ func TestDaemonThatAloneCannotReachTheRelay(t *testing.T) {
 	var log bytes.Buffer
 	alpha.opts.Transport, alpha.opts.Log = network, slog.New(slog.NewTextHandler(&log, nil))
 	alpha.reopen()
-	alpha.idleInterval = 10 * time.Millisecond
+	alpha.checkInterval = 10 * time.Millisecond
 	t.Cleanup(func() { // after the daemon has stopped
 		testkit.Equal(t, "failures logged", strings.Count(log.String(), "state=unreachable"), 1)
 		testkit.Equal(t, "recoveries logged", strings.Count(log.String(), "state=ok"), 1)

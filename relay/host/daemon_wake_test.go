@@ -25,7 +25,7 @@ func TestCommitsWakeTheDaemonAndWaitingCommands(t *testing.T) {
 			alpha, beta := w.pairedHosts(overLAN)
 			for _, h := range []*testHost{alpha, beta} {
 				h.tick()
-				h.idleInterval = time.Hour
+				h.checkInterval = time.Hour
 				h.runDaemon()
 			}
 			alpha.sql("UPDATE peers SET addr = '' WHERE addr = ?", deadAddr)

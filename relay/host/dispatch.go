@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 )
 
-// tickInterval is how often a daemon checks for work without being woken. That finds rows whose
-// backoff has ended, and the writes of commands whose wake-up was lost or never sent.
+// tickInterval is how often a daemon that is not idle checks for work without being woken. That
+// finds rows whose backoff has ended, and the writes of commands whose wake-up was lost or never sent.
 const tickInterval = 2 * time.Second
 
 // dispatcher schedules all of a host's work. It runs at most one job for the relay and one for
@@ -71,10 +71,9 @@ func (d *dispatcher) run(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 			if d.isIdle() {
-				timer.Reset(d.idleInterval)
+				timer.Reset(d.idleWait())
 				continue
 			}
-			d.idleUntil = time.Time{}
 		case apply := <-d.finished:
 			apply()
 		case <-d.tickRequests:
@@ -85,8 +84,13 @@ func (d *dispatcher) run(ctx context.Context) error {
 		for len(d.finished) > 0 {
 			(<-d.finished)()
 		}
-		d.nextCheck = time.Now().Add(d.idleInterval)
-		d.logFailure(ctx, d.startJobs(ctx))
+		d.nextCheck = time.Now().Add(d.checkInterval)
+		if d.logFailure(ctx, d.startJobs(ctx)) {
+			d.idleUntil = time.Time{}
+		}
+		if !d.idleUntil.IsZero() && d.isIdle() {
+			d.nextCheck = time.Now().Add(d.idleWait())
+		}
 		timer.Reset(time.Until(d.nextCheck))
 	}
 }
@@ -97,11 +101,21 @@ func (d *dispatcher) isIdle() bool {
 	var err error
 	d.dataVersion, err = d.db.DataVersion()
 	if err != nil || d.dataVersion != last || time.Now().After(d.idleUntil) { // startJobs reports a database error
+		d.idleUntil = time.Time{}
 		return false
 	}
 	s := d.relay.currentSession()
 	polled := s.usesLongPoll() && d.relay.isFresh(s)
 	return polled || d.lastURL == ""
+}
+
+// idleWait returns how long an idle daemon sleeps. It wakes in time to renew a token.
+func (d *dispatcher) idleWait() time.Duration {
+	wait := hostdb.SessionCheckInterval / 2
+	if s := d.relay.currentSession(); s != nil && !s.renewAt.IsZero() {
+		wait = min(wait, s.renewAt.Sub(d.now()))
+	}
+	return max(wait, d.checkInterval)
 }
 
 // startJobs starts every job that can run now.

@@ -43,7 +43,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 	s := d.relay.currentSession()
 	polled := d.longPoll && s.usesLongPoll()
 	if polled && b.isEmpty() && d.relay.isFresh(s) {
-		d.nextPass = time.Now().Add(d.idleInterval)
+		d.nextPass = time.Now().Add(d.checkInterval)
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -52,7 +52,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 		report.Relay, report.More, err = d.relay.runPass(ctx, b.rows, b.receipts, !polled)
 		return report, err
 	}, func(report Report) {
-		d.nextPass = time.Now().Add(d.idleInterval)
+		d.nextPass = time.Now().Add(d.checkInterval)
 		if ctx.Err() != nil || report.leavesWork() {
 			d.nextPass = time.Now()
 		}

@@ -48,9 +48,9 @@
 // same jobs in a fixed order, and [Host.Once] repeats that until nothing is left.
 //
 // The daemon holds an operating-system lock on the home. A commit in another process wakes it
-// (internal/wake), and it checks every two seconds in any case. It receives through a long
-// poll. While that poll is open, it checks the relay's info every ten seconds instead of every
-// two, and pushes new mail without doing so first.
+// (internal/wake), and it checks every two seconds in any case, or five when idle.
+// It receives through a long poll. While that is open, it checks the relay's info every ten
+// seconds instead of every two, and pushes new mail without doing so first.
 //
 // On a hosted relay, the host enrols with a new token before its session ends,
 // without interrupting the long poll. Tokens are fetched in a separate goroutine and

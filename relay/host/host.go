@@ -90,9 +90,9 @@ type Host struct {
 	closing  sync.WaitGroup // the watchers of WaitForMail that have yet to stop
 	shuffles atomic.Uint64  // seeds the order of the peers, so that a simulation can be replayed
 
-	itemsPerTx   int                         // items received in one transaction; tests lower it
-	idleInterval time.Duration               // tickInterval; tests raise it
-	pairingKey   func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
+	itemsPerTx    int                         // items received in one transaction; tests lower it
+	checkInterval time.Duration               // tickInterval; tests raise it
+	pairingKey    func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
 }
 
 // env holds what a Host shares with its transports.
@@ -177,7 +177,7 @@ func openHome(ctx context.Context, o Options) (*Host, error) {
 		return nil, err
 	}
 	e.db.AfterCommit = e.announceCommit
-	h := &Host{env: e, itemsPerTx: 100, idleInterval: tickInterval, pairingKey: wire.PairingKey}
+	h := &Host{env: e, itemsPerTx: 100, checkInterval: tickInterval, pairingKey: wire.PairingKey}
 	if err := h.queueRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.Close())
 	}

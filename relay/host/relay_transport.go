@@ -161,8 +161,8 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		var report RelayReport
 		started := rt.now()
 		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
-		if report.Received+report.Duplicates+report.Receipts > 0 {
-			rt.requestTick() // send the new receipts
+		if report.Received+report.Duplicates+report.Receipts+report.Quarantined > 0 {
+			rt.requestTick() // send the new receipts, or look up a new key
 		}
 		var failure *relayError
 		switch {
@@ -170,12 +170,10 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			return nil
 		case errors.As(err, &failure):
 			rt.dropSession(s)
-			if failure.state == hostdb.RelaySessionExpired {
-				rt.requestTick() // the next tick enrols again
-			}
 			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
 				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
 			}
+			rt.requestTick() // open a new session
 			_ = backoff.Sleep(ctx, pollPause)
 		case err != nil:
 			rt.log.Error("receiving mail failed; will retry", "err", err)
@@ -242,7 +240,7 @@ func (rt *relayTransport) logState(url, state, detail string) {
 }
 
 // successInterval is how often a relay's unchanged working state is stored again.
-const successInterval = 30 * time.Second
+const successInterval = time.Minute
 
 // isStateStored reports whether r already has the outcome of a pass.
 func isStateStored(r *hostdb.Relay, state string, failure *relayError, now time.Time) bool {
