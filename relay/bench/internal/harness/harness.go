@@ -79,7 +79,7 @@ type options struct {
 	peerCLI              string
 	rounds               int
 	window, idle         time.Duration
-	overload             time.Duration
+	overload, syncDelay  time.Duration
 	only, dir            string
 	binary, other        string
 	body                 int
@@ -112,6 +112,7 @@ func parseOptions(args []string) (options, error) {
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
 	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
 	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls, or an idle daemon")
+	f.DurationVar(&o.syncDelay, "sync-delay", 0, "time to add to each sync of a relay, a daemon or NATS, as on a network volume (requires strace)")
 	f.DurationVar(&o.overload, "overload", time.Minute, "how long the memory row loads each relay")
 	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+" (default all)")
 	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
@@ -222,7 +223,7 @@ func (b *bench) prepareRun(ctx context.Context) error {
 		return err
 	}
 	b.report = Report{
-		Machine: machine(disk), Senders: b.senders, ItemBytes: b.mail.Size(), Rounds: b.rounds,
+		Machine: machine(disk) + b.describeSyncDelay(), Senders: b.senders, ItemBytes: b.mail.Size(), Rounds: b.rounds,
 		WindowS: b.window.Seconds(), Presigned: b.presign, Quick: b.quick, Replicas: b.replicas,
 	}
 	if b.replicas {

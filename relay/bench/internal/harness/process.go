@@ -112,9 +112,29 @@ func (b *bench) startChild(ctx context.Context, name, dir string, env ...string)
 	return b.startProcess(ctx, name, dir, append(env, childEnv+"="+name, dirEnv+"="+dir, profileEnv+"="+b.profile), self)
 }
 
+// serverCommand applies -sync-delay. strace runs beside the server, so that signals and the
+// figures for CPU and memory still concern the server itself.
+func (b *bench) serverCommand(program string, args []string) *exec.Cmd {
+	if b.syncDelay <= 0 {
+		return exec.Command(program, args...)
+	}
+	const syncs = "fsync,fdatasync"
+	return exec.Command("strace", append([]string{
+		"--daemonize", "--follow-forks", "--seccomp-bpf", "--output=" + os.DevNull, "--trace=" + syncs,
+		fmt.Sprintf("--inject=%s:delay_exit=%dus", syncs, b.syncDelay.Microseconds()), program,
+	}, args...)...)
+}
+
+func (b *bench) describeSyncDelay() string {
+	if b.syncDelay <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(", with %s added to each sync", b.syncDelay)
+}
+
 // startProcess runs a server or a host's daemon, and waits until it prints its address.
 func (b *bench) startProcess(ctx context.Context, name, dir string, env []string, program string, args ...string) (*process, error) {
-	p := &process{name: name, dir: dir, cmd: exec.Command(program, args...)}
+	p := &process{name: name, dir: dir, cmd: b.serverCommand(program, args)}
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
