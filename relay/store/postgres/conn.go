@@ -144,6 +144,9 @@ func (c *conn) runPipeline(ctx context.Context, queue []request) (atCommit bool,
 
 // send writes the messages for queue, and returns the statement of each request.
 func (c *conn) send(ctx context.Context, queue []request) ([]*statement, error) {
+	if c.IsClosed() { // the driver may still be writing its last message, from the same buffer
+		return nil, pgconn.ErrConnClosed
+	}
 	out, sent, parsing := c.PgConn().Frontend(), make([]*statement, len(queue)), map[*statement]bool{}
 	for i, r := range queue {
 		if r.readsState {
