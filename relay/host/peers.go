@@ -25,10 +25,11 @@ type Peer struct {
 	PairedAt    time.Time      `json:"paired_at"`
 	SeenAt      *time.Time     `json:"seen_at"` // its last LAN contact, message or receipt; nil if there was none
 	Reachable   bool           `json:"lan_reachable"`
-	EncKey      bool           `json:"enc_key"` // whether its encryption key is known, from the LAN or the relay
+	EncKey      bool           `json:"enc_key"` // whether its encryption key is pinned
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
 	Revoked     bool           `json:"revoked,omitempty"` // a relay has reported its revocation; it is still paired
 	Pending     bool           `json:"pending,omitempty"` // this host has used its link, and it has not confirmed the pairing yet
+	EncAd       bool           `json:"enc_ad,omitempty"`  // the relay has supplied a valid encryption key for it, which is not pinned
 }
 
 // ErrTaken is returned when pairing if another host already has the same name or key.
@@ -81,7 +82,8 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 		for _, p := range rows {
 			out := Peer{
 				Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
-				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: p.HasEncKey(), AdRefused: p.AdRefused, Revoked: p.Revoked,
+				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused, Revoked: p.Revoked,
+				EncAd:   !p.AdKey.IsZero() && p.AdRefused == "",
 				Pending: slices.ContainsFunc(pairings.Joins, func(j hostdb.PairJoin) bool { return j.PairedAt == p.PairedAt && wire.FoldName(j.Host) == p.HostID }),
 			}
 			if p.SeenAt > 0 {

@@ -43,7 +43,7 @@ func TestPeersShowsPeersOnTheRelay(t *testing.T) {
 	testkit.Equal(t, "pending", peerOf(beta).Pending, true)
 	alpha.tick()
 	alpha.sendByRelay(beta, "hello")
-	testkit.Equal(t, "encryption key", peerOf(alpha).EncKey, true)
+	testkit.Equal(t, "encryption key", peerOf(alpha).EncAd, true)
 	testkit.Equal(t, "seen before any contact", peerOf(alpha).SeenAt, nil)
 
 	w.clock.Advance(time.Minute)

@@ -33,12 +33,6 @@ func AnyOnLAN(peers []*Peer) bool {
 	return slices.ContainsFunc(peers, func(p *Peer) bool { return p.Addr != "" })
 }
 
-// HasEncKey reports whether mail can be sealed for the peer, with a pinned or an advertised key.
-func (p *Peer) HasEncKey() bool {
-	advertised := !p.AdKey.IsZero() && p.AdRefused == ""
-	return advertised || !p.EncKey.IsZero()
-}
-
 // MarkSeen records that a peer was active at a time that it has signed. Mail may wait at a
 // relay for days, so its arrival says nothing about the peer.
 func MarkSeen(t *Tx, p *Peer, signed time.Time) error {
