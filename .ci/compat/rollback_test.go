@@ -116,3 +116,24 @@ func TestBackupToAFileAcrossVersions(t *testing.T) {
 		s.run("relay drill", textAt(s.json("relay backup"), "file"))
 	}
 }
+
+// Leases and the indexes for threads are not a schema version, so both programs can use one home.
+func TestReleasesShareAHomeWithWorkers(t *testing.T) {
+	eachRelease(t, releases[v070:], func(t *testing.T, release build) {
+		old := newHost(t, release, "alpha")
+		worker := *old.sandbox
+		worker.binary = current.binary
+		task := textAt(old.json("send alpha-agent --subject s --body task"), "id")
+		worker.run("next --mailbox alpha-agent --thread", task)
+		worker.run("reply --ack --body done", task)
+		followUp := textAt(old.json("send alpha-agent --subject s --body more --reply-to", task), "id")
+		if got := textAt(worker.json("next --mailbox alpha-agent --thread", task), "id"); got != followUp {
+			t.Errorf("got the message %s; want %s", got, followUp)
+		}
+		old.run("ack", followUp)
+		old.run("prune --older-than 0s")
+		if got := listAt(worker.json("thread", task), "messages"); len(got) != 1 {
+			t.Errorf("after pruning, got the thread %v; want only the open reply", got)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -82,8 +83,8 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 
 // addIndexes completes a host.db that an older version created.
 func (h *Host) addIndexes(ctx context.Context) {
-	if err := h.db.AddOrderIndexes(ctx); err != nil && ctx.Err() == nil {
-		h.log.Warn("cannot add indexes to host.db: sending is slower until the next start", "err", err)
+	if err := h.db.AddIndexes(ctx); err != nil && ctx.Err() == nil {
+		h.log.Warn("cannot add indexes to host.db: mail commands are slower until the next start", "err", err)
 	}
 }
 
@@ -149,16 +150,26 @@ func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err erro
 // empty if there is no such problem or no daemon is running.
 type DaemonStatus struct {
 	Runs    bool
+	Missing bool   // none runs, although the host has peers
 	Version string // it is another version than Options.Version
 	Relay   string // it cannot use its relay
 	LAN     string // it could not listen on the LAN
+}
+
+// MailProblems returns the problems that delay mail from other hosts.
+func (s DaemonStatus) MailProblems() []string {
+	if !s.Runs {
+		return []string{"the daemon is not running, so no mail arrives from other hosts: run agentmbx daemon"}
+	}
+	return slices.DeleteFunc([]string{s.Version, s.Relay}, func(problem string) bool { return problem == "" })
 }
 
 // DaemonStatus checks the home's daemon, which may be in another process.
 func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
 	if !runs {
-		return DaemonStatus{}, err
+		hasPeers, readErr := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
+		return DaemonStatus{Missing: hasPeers}, errors.Join(err, readErr)
 	}
 	s := DaemonStatus{Runs: true}
 	if err != nil {

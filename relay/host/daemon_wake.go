@@ -32,13 +32,13 @@ func (e *env) sendSignal(s wake.Signal) {
 	}
 }
 
-// mailPollInterval is how often WaitForMail checks without a wake-up, which can be lost and
+// mailPollInterval is how often waitForMail checks without a wake-up, which can be lost and
 // which older programs do not send.
 const mailPollInterval = time.Second
 
-// WaitForMail calls check at once, whenever any process has put mail in a mailbox, and
+// waitForMail calls check at once, whenever any process has put mail in a mailbox, and
 // otherwise once a second. It returns when check reports true or fails, or when ctx ends.
-func (h *Host) WaitForMail(ctx context.Context, check func() (done bool, err error)) error {
+func (h *Host) waitForMail(ctx context.Context, check func() (done bool, err error)) error {
 	watcher := wake.Mail.Watch(h.opts.Home, h.log)
 	defer h.closing.Go(watcher.Close) // Linux takes several milliseconds to end a watch
 	poll := time.NewTicker(timeouts.Of(mailPollInterval))

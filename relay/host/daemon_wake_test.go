@@ -34,7 +34,7 @@ func TestCommitsWakeTheDaemonAndWaitingCommands(t *testing.T) {
 			defer cancel()
 			for range 3 {
 				msg := ""
-				testkit.NoError(t, receiver.WaitForMail(ctx, func() (bool, error) {
+				testkit.NoError(t, receiver.waitForMail(ctx, func() (bool, error) {
 					if msg == "" {
 						msg = sender.send(beta, "hello")
 					}

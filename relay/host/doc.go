@@ -11,6 +11,9 @@
 // once however often it arrives. Relayed items that fail verification are kept in
 // quarantine. Message bodies leave the host only in sealed form.
 //
+// An [Agent] is the interface of one mailbox, for commands and the MCP server alike. Its workers
+// take mail with [Agent.Next] and finish it with [Agent.Reply] or [Agent.Ack].
+//
 // Host runs the transactions on mail, peers and receipts. relayTransport and
 // lanTransport move that mail, and a session holds the protocol state of one contact
 // with the relay. Package internal/hostdb stores the data, internal/hostdir holds the

@@ -70,6 +70,10 @@ type Options struct {
 	// TokenCommand and TokenFile supply account tokens for the relay. The command takes
 	// precedence. If neither is set, a saved sign-in supplies tokens for its own relay.
 	TokenCommand, TokenFile string
+
+	// OnLockWait, if not nil, is called from another goroutine when a write has waited a few
+	// seconds for another process.
+	OnLockWait func()
 }
 
 func (o Options) nowFunc() func() time.Time {
@@ -87,7 +91,7 @@ type Host struct {
 	lan   *lanTransport
 
 	tickMu   sync.RWMutex   // Tick and RotateKey lock it, and the daemon's jobs share it
-	closing  sync.WaitGroup // the watchers of WaitForMail that have yet to stop
+	closing  sync.WaitGroup // the watchers of waitForMail that have yet to stop
 	shuffles atomic.Uint64  // seeds the order of the peers, so that a simulation can be replayed
 
 	itemsPerTx    int                         // items received in one transaction; tests lower it
@@ -149,7 +153,7 @@ func Init(ctx context.Context, o Options, name string) error {
 		return err
 	}
 	err = d.Write(ctx, func(t *tx) error { return hostdb.EnsureMailbox(t, "owner") })
-	if err := errors.Join(err, d.AddOrderIndexes(ctx), d.Close()); err != nil {
+	if err := errors.Join(err, d.AddIndexes(ctx), d.Close()); err != nil {
 		return err
 	}
 	return hostdir.WriteConfig(o.Home, hostdir.Config{V: 1, Host: name})
@@ -176,7 +180,7 @@ func openHome(ctx context.Context, o Options) (*Host, error) {
 	if e.db, err = hostdb.Open(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
-	e.db.AfterCommit = e.announceCommit
+	e.db.AfterCommit, e.db.OnLockWait = e.announceCommit, o.OnLockWait
 	h := &Host{env: e, itemsPerTx: 100, checkInterval: tickInterval, pairingKey: wire.PairingKey}
 	if err := h.queueRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.Close())

@@ -37,26 +37,6 @@ type Mailbox struct {
 	Open  int64    `json:"open"` // messages not acked
 }
 
-// Message is a sent message, or a received one with its delivery state in one mailbox.
-type Message struct {
-	ID         string    `json:"id"`
-	From       string    `json:"from"`
-	To         []string  `json:"to"`
-	Thread     string    `json:"thread,omitempty"`
-	ReplyTo    string    `json:"reply_to,omitempty"`
-	Kind       string    `json:"kind"`
-	Subject    string    `json:"subject"`
-	Body       string    `json:"body,omitempty"`
-	NeedsReply bool      `json:"needs_reply"`
-	Refs       []string  `json:"refs,omitempty"`
-	SentAt     string    `json:"sent_at"`
-	StoredAt   time.Time `json:"stored_at"`
-	Mailbox    string    `json:"mailbox,omitempty"`
-	State      string    `json:"state,omitempty"` // the delivery state, such as StateRead
-	Note       string    `json:"note,omitempty"`
-	Did        string    `json:"did,omitempty"`
-}
-
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
 // the roles.
 func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) error {
@@ -91,90 +71,75 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 	}
 	msgs = []Message{}
 	err = h.db.Read(ctx, func(t *tx) error {
-		from, found, err := hostdb.PositionOf(t, mailbox, after)
+		from, err := positionAfter(t, mailbox, after)
 		if err != nil {
 			return err
 		}
-		if after != "" && !found {
-			return fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
-		}
-		return hostdb.EachDelivery(t, mailbox, from, all, limit, func(d hostdb.Delivery) {
-			m := messageIn(d)
+		return hostdb.EachDelivery(t, mailbox, from, all, limit, func(d hostdb.Delivery) error {
+			m, err := messageIn(t, d)
 			m.fillSummary(d.Msg, d.Envelope)
 			msgs = append(msgs, m)
+			return err
 		})
 	})
 	return msgs, err
 }
 
-func (m *Message) fillFromEnvelope(env []byte) error {
-	e, err := storedEnvelope(env)
-	if err != nil {
-		return err
+// positionAfter returns the position of the message id in a mailbox, or 0 if id is empty.
+func positionAfter(t *tx, mailbox, id string) (int64, error) {
+	if id == "" {
+		return 0, nil
 	}
-	m.ID, m.From, m.To, m.Thread, m.Kind, m.Subject, m.Body = e.ID, e.From, e.To, e.Thread, e.Kind, e.Subject, e.Body
-	m.NeedsReply, m.Refs, m.SentAt = e.NeedsReply, e.Refs, e.TS
-	if e.ReplyTo != nil {
-		m.ReplyTo = *e.ReplyTo
+	n, found, err := hostdb.PositionOf(t, mailbox, id)
+	if err == nil && !found {
+		err = fmt.Errorf("%s: %w", display.Line(id), ErrNoMessage)
 	}
-	return nil
-}
-
-// fillSummary is like fillFromEnvelope, but leaves out the body. If the envelope is
-// unreadable, it reports that in the subject, so that the rest of a list can still be
-// shown.
-func (m *Message) fillSummary(id string, env []byte) {
-	if m.fillFromEnvelope(env) != nil {
-		m.Subject, m.To = "("+errUnreadable.Error()+")", []string{}
-	}
-	m.ID, m.Body = id, ""
-}
-
-// storedEnvelope decodes an envelope that this host validated and stored earlier. It does
-// not validate it again, because a stored envelope may hold both the sealed and the
-// decrypted body, which is invalid in transit.
-func storedEnvelope(env []byte) (e wire.Envelope, err error) {
-	if err = wire.Decode(env, &e); err != nil {
-		err = fmt.Errorf("stored message: %w", err)
-	}
-	return e, err
+	return n, err
 }
 
 // Read returns a message from a mailbox, including its body, and marks it as read.
 func (h *Host) Read(ctx context.Context, mailbox, id string) (m Message, err error) {
-	return h.markDelivery(ctx, mailbox, id, StateRead, "", "")
+	m, _, err = h.markDelivery(ctx, mailbox, id, StateRead, "", "")
+	return m, err
 }
 
 // Notify marks a message as shown to its mailbox's owner.
 func (h *Host) Notify(ctx context.Context, mailbox, id string) error {
-	_, err := h.markDelivery(ctx, mailbox, id, StateNotified, "", "")
+	_, _, err := h.markDelivery(ctx, mailbox, id, StateNotified, "", "")
 	return err
 }
 
 // Ack marks a message as done. note is a remark and did describes the action taken; both
 // may be empty.
 func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Message, err error) {
-	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
-		return Message{}, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
-	}
-	return h.markDelivery(ctx, mailbox, id, StateAcked, note, did)
+	m, _, err = h.markDelivery(ctx, mailbox, id, StateAcked, note, did)
+	return m, err
 }
 
 // markDelivery commits a delivery's new state and wakes the daemon to send the receipt. It
 // takes no write lock if the delivery has that state already.
-func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
-	m, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (Message, error) {
-		m, _, err := loadDelivery(t, mailbox, id)
-		return m, err
-	})
-	if err != nil || stateRank[state] <= stateRank[m.State] {
-		return m, err
+func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (m Message, changed bool, err error) {
+	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
+		return Message{}, false, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
-	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
+	err = h.db.WriteIf(ctx, func(t *tx) (needed bool, err error) {
+		m, _, err = loadDelivery(t, mailbox, id)
+		if err == nil && state == StateRead { // an unreadable message can still be acked
+			err = m.checkReadable()
+		}
+		return stateRank[state] > stateRank[m.State], err
+	}, func(t *tx) (err error) {
+		m, changed, err = h.advanceDelivery(t, mailbox, id, state, note, did)
+		return err
+	})
+	if changed {
+		h.requestTick()
+	}
+	return m, changed, err
 }
 
-// loadDelivery returns a message in a mailbox, and the ID of the host that sent it.
+// loadDelivery returns a message in a mailbox, and the ID of the host that sent it. The message
+// may be unreadable.
 func loadDelivery(t *tx, mailbox, id string) (m Message, origin string, err error) {
 	d, found, err := hostdb.FindDelivery(t, id, mailbox)
 	if err != nil {
@@ -183,44 +148,36 @@ func loadDelivery(t *tx, mailbox, id string) (m Message, origin string, err erro
 	if !found {
 		return Message{}, "", fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
 	}
-	m = messageIn(d)
-	if err := m.fillFromEnvelope(d.Envelope); err != nil {
+	if m, err = messageIn(t, d); err != nil {
 		return Message{}, "", err
 	}
-	m.ID = id
+	m.fillListed(id, d.Envelope)
 	return m, d.Origin, nil
-}
-
-// messageIn returns the fields of a Message that do not come from its envelope.
-func messageIn(d hostdb.Delivery) Message {
-	return Message{Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
 }
 
 // advanceDelivery raises a delivery to state and, in the same transaction, queues a receipt
 // for the sending host. It changes nothing if the delivery is already in that state or a
 // later one.
-func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Message, error) {
+func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m Message, changed bool, err error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
 	if err != nil || stateRank[state] <= stateRank[m.State] {
-		return m, err
+		return m, false, err
 	}
 	m.State, m.Note, m.Did = state, note, did
 	err = hostdb.SetDeliveryState(t, id, mailbox, state, note, did)
 	if err == nil {
 		err = hostdb.MarkMailboxUsed(t, mailbox)
 	}
+	if err == nil && state == StateAcked {
+		m.LeasedUntil, m.Claims = time.Time{}, 0
+		err = hostdb.LeaseOn(id, mailbox).Delete(t)
+	}
 	if err == nil && origin != "" {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
 		}, mailbox, false)
 	}
-	return m, err
-}
-
-// wireID returns the ID in a message's envelope, given its local ID. See hostdb.LocalMessageID.
-func wireID(id string) string {
-	id, _, _ = strings.Cut(id, "@")
-	return id
+	return m, err == nil, err
 }
 
 // storeMessage stores an envelope with its plaintext body under id, and delivers it to the
@@ -275,6 +232,11 @@ func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, er
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
 		return hostdb.MailboxesWith(t, id)
 	})
+}
+
+// MailboxesWithOpenMail returns the names of the mailboxes that hold a message that is not acked.
+func (h *Host) MailboxesWithOpenMail(ctx context.Context) ([]string, error) {
+	return hostdb.ReadValue(ctx, h.db, hostdb.MailboxesWithOpenMail)
 }
 
 // Errors returned by RemoveMailbox.

@@ -54,6 +54,7 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 		if _, err := beta.Reply(ctx, c.mailbox, c.id, Draft{Body: c.body}); !errors.Is(err, c.want) {
 			t.Errorf("got %v; want %v", err, c.want)
 		}
+		testkit.ErrorIs(t, "with an ack", errorOf(beta.Agent(c.mailbox).Reply(ctx, c.id, Draft{Body: c.body}, true)), c.want)
 	}
 	testkit.Equal(t, "host.db", dumpDatabase(beta), before)
 }

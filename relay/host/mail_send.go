@@ -30,6 +30,16 @@ type Draft struct {
 	NeedsReply bool
 	Refs       []string
 	Tags       []string
+
+	// AwaitReply asks for a reply, and keeps it from the mailbox's workers for [Agent.WaitForReply].
+	AwaitReply bool
+}
+
+func (d Draft) checkBodySize() error {
+	if len(d.Body) > wire.MaxPlainBody {
+		return fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
+	}
+	return nil
 }
 
 // Sent is the result of Send.
@@ -40,6 +50,9 @@ type Sent struct {
 
 	// Warnings lists known problems, such as a delay or a revoked peer. The message is queued regardless.
 	Warnings []string `json:"warnings,omitempty"`
+
+	// Repeated means that [Agent.Reply] sent nothing. The other fields describe the earlier reply.
+	Repeated bool `json:"repeated,omitempty"`
 }
 
 // Send stores a message and queues it for each destination host. If it returns nil, the
@@ -53,8 +66,8 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if len(d.To) == 0 {
 		return Sent{}, fmt.Errorf("%w: no recipients", ErrBadMail)
 	}
-	if len(d.Body) > wire.MaxPlainBody {
-		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
+	if err := d.checkBodySize(); err != nil {
+		return Sent{}, err
 	}
 	s, err = hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
 	if err == nil {
@@ -72,8 +85,14 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	if e.ID, err = newMessageID(t, plan.hosts); err != nil {
 		return Sent{}, err
 	}
-	if e.Thread == "" {
-		if e.Thread, err = threadOf(t, d.ReplyTo, e.ID); err != nil {
+	if e.Thread == "" && d.ReplyTo != "" {
+		if e.Thread, err = hostdb.ThreadOf(t, d.ReplyTo); err != nil {
+			return Sent{}, err
+		}
+	}
+	e.Thread = cmp.Or(e.Thread, e.ID)
+	if d.AwaitReply {
+		if err := h.Agent(d.From).leaseReplies(t, e.ID); err != nil {
 			return Sent{}, err
 		}
 	}
@@ -134,8 +153,8 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	now := time.UnixMilli(t.Now)
 	e := wire.Envelope{
 		V: 3, TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: plan.to,
-		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
-		Refs: d.Refs, Meta: emptyMeta(),
+		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body,
+		NeedsReply: d.NeedsReply || d.AwaitReply, Refs: d.Refs, Meta: emptyMeta(),
 	}
 	if e.Refs == nil {
 		e.Refs = []string{}
@@ -152,19 +171,6 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	}
 	e.Meta.LocalNames, e.Meta.ReportUnknown = plan.localNames, plan.toEveryPeer
 	return e
-}
-
-// threadOf returns the thread of the message replyTo, or id to start a new thread.
-func threadOf(t *tx, replyTo, id string) (string, error) {
-	env, found, err := hostdb.Envelope(t, replyTo)
-	if err != nil || !found {
-		return id, err
-	}
-	e, err := storedEnvelope(env)
-	if err != nil || e.Thread == "" {
-		return id, err
-	}
-	return e.Thread, nil
 }
 
 // routePlan lists a message's destinations: local mailboxes, and peers with the addresses
@@ -290,36 +296,4 @@ func (p *routePlan) addMailbox(name string) {
 	if !slices.Contains(p.local, name) {
 		p.local = append(p.local, name)
 	}
-}
-
-// Reply sends d from mailbox to the sender of the message id, in the same thread, and marks
-// that message as read. It ignores the From, To, Thread and ReplyTo of d. The subject
-// defaults to the message's with "Re: " before it, and the kind to "reply".
-//
-// The errors are those of Send, and ErrNoMessage if the mailbox lacks the message. After an
-// error, nothing has changed.
-func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, error) {
-	if len(d.Body) > wire.MaxPlainBody {
-		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
-	}
-	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) {
-		m, err := h.advanceDelivery(t, mailbox, id, StateRead, "", "")
-		if err != nil {
-			return Sent{}, err
-		}
-		if m.Kind == "alert" && m.From == h.alertAddress() {
-			return Sent{}, fmt.Errorf("%w: %s is an alert from this host, which takes no replies", ErrBadMail, id)
-		}
-		d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
-		d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
-		return h.queueMessage(t, d)
-	})
-}
-
-func replySubject(subject string) string {
-	if !strings.HasPrefix(strings.ToLower(subject), "re:") {
-		subject = "Re: " + subject
-	}
-	return wire.TruncateUTF16(display.Line(subject), 200)
 }

@@ -17,6 +17,7 @@ type SentMessage struct {
 	Message
 	Routes        []Route        `json:"routes"`
 	Confirmations []Confirmation `json:"confirmations"`
+	Local         []Confirmation `json:"local,omitempty"` // its state in the mailboxes of this host
 }
 
 // Route is the delivery state of a message to one host. State is queued, handed-over (the
@@ -62,39 +63,47 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 		if err := m.fillFromEnvelope(env); err != nil {
 			return err
 		}
-		m.StoredAt = at
-		return m.loadProgress(t, id)
+		m.ID, m.StoredAt = id, at
+		return h.loadProgress(t, &m)
 	})
 	return m, err
 }
 
 // SentMails returns the newest mail that went to other hosts, newest first, without bodies.
 func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err error) {
-	ms = []SentMessage{}
-	err = h.db.Read(ctx, func(t *tx) error {
-		ids, err := hostdb.NewestSent(t, limit)
-		if err != nil {
-			return err
-		}
-		for _, id := range ids {
-			env, at, _, err := hostdb.OwnMessage(t, id)
-			if err != nil {
-				return err
-			}
-			m := SentMessage{Message: Message{StoredAt: at}}
-			m.fillSummary(id, env)
-			if err := m.loadProgress(t, id); err != nil {
-				return err
-			}
-			ms = append(ms, m)
-		}
-		return nil
-	})
-	return ms, err
+	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]SentMessage, error) { return h.View().newestSent(t, "", limit) })
 }
 
-func (m *SentMessage) loadProgress(t *tx, id string) error {
-	routes, err := hostdb.RoutesOf(t, id)
+func (v View) newestSent(t *tx, before string, limit int) ([]SentMessage, error) {
+	ids, err := v.scope.NewestSent(t, before, limit)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]SentMessage, len(ids))
+	for i, id := range ids {
+		env, at, _, err := hostdb.OwnMessage(t, id)
+		if err != nil {
+			return nil, err
+		}
+		list[i].StoredAt = at
+		list[i].fillSummary(id, env)
+		if err := v.host.loadProgress(t, &list[i]); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// loadProgress loads the state of the message m.ID at each of its destinations.
+func (h *Host) loadProgress(t *tx, m *SentMessage) error {
+	boxes, states, err := hostdb.DeliveryStates(t, m.ID)
+	if err != nil {
+		return err
+	}
+	for i, r := range states {
+		m.Local = append(m.Local, Confirmation{Recipient: boxes[i] + "@" + h.Name(), State: r.State, At: r.At, Note: r.Note, Did: r.Did})
+	}
+	routes, err := hostdb.RoutesOf(t, m.ID)
 	if err != nil {
 		return err
 	}
@@ -102,7 +111,7 @@ func (m *SentMessage) loadProgress(t *tx, id string) error {
 	for i, r := range routes {
 		m.Routes[i] = Route(r)
 	}
-	receipts, err := hostdb.Confirmations(t, id)
+	receipts, err := hostdb.Confirmations(t, m.ID)
 	m.Confirmations = make([]Confirmation, len(receipts))
 	for i, r := range receipts {
 		m.Confirmations[i] = Confirmation{
@@ -165,8 +174,7 @@ func waitingMail(routes []hostdb.WaitingRoute) (list []Waiting) {
 
 // WaitingMail returns the mail that [Host.Cancel] can stop, oldest first.
 func (h *Host) WaitingMail(ctx context.Context) ([]Waiting, error) {
-	routes, err := hostdb.ReadValue(ctx, h.db, hostdb.AllWaiting)
-	return waitingMail(routes), err
+	return h.View().WaitingMail(ctx)
 }
 
 // Cancel stops all attempts to send mail that [Host.WaitingMail] returned. It cannot recall a

@@ -273,8 +273,11 @@ func (s *sim) send(from *simHost) {
 
 func (s *sim) ackAndPrune(h *simHost) {
 	ctx := s.t.Context()
+	worker := h.Agent("reviewer")
 	for _, m := range testkit.Must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
-		testkit.Must(h.Ack(ctx, "reviewer", m.ID, "", ""))
+		claimed := testkit.Must(worker.Inbox(ctx, InboxQuery{Limit: 1, Lease: time.Hour}))
+		testkit.EqualSlices(s.t, "claimed", messageIDs(claimed), []string{m.ID})
+		testkit.Equal(s.t, "the ack changed it", testkit.Must(worker.Ack(ctx, m.ID, "", "")).Changed, true)
 	}
 	s.clock.Advance(time.Second)
 	s.checkVerdicts(h)

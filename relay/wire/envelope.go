@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -261,13 +262,12 @@ func (c *envelopeCheck) checkRecipients() error {
 	return err
 }
 
-func isKind(s []byte) bool {
-	switch string(s) {
-	case "message", "request", "reply", "status", "decision", "alert", "task":
-		return true
-	}
-	return false
-}
+var mailKinds = []string{"message", "request", "reply", "status", "decision", "alert", "task"}
+
+// MailKinds returns the values that an envelope's kind may have.
+func MailKinds() []string { return slices.Clone(mailKinds) }
+
+func isKind(s []byte) bool { return slices.Contains(mailKinds, string(s)) }
 
 // hasControl reports whether s holds a control character: C0, DEL, U+0085,
 // U+2028 or U+2029.

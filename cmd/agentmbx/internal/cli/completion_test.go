@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/clidoc"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Each result ends with cobra's directive: :4 for only the listed words, :0 for files and
@@ -41,7 +41,7 @@ func TestComplete(t *testing.T) {
 		{"relay verify x.db ", ":4"},
 		{"accounts dev --alg ", "EdDSA ES256 :4"},
 		{"send ", "--subject :4"}, // a required flag
-		{"send --kind ", strings.Join(hostcmd.MailKinds, " ") + " :4"},
+		{"send --kind ", strings.Join(wire.MailKinds(), " ") + " :4"},
 		{"send --body-file ", ":0"},
 		{"read ", ":4"},
 		{"help relay quarantine ", "discard list retry show :4"},

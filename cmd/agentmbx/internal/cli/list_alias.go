@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // listNouns are the commands that print a list and define no list subcommand.
@@ -26,11 +28,12 @@ func addListAlias(cmd *cobra.Command) {
 		Short:   cmd.Short,
 		Example: "  " + cmd.CommandPath() + " list --json",
 		Hidden:  true, // it is only another spelling of cmd
-		PreRunE: cmd.PreRunE,
-		RunE: func(list *cobra.Command, args []string) error {
-			cmd.SetContext(list.Context()) // RunE may have captured cmd
-			return cmd.RunE(list, args)
+		Args: func(list *cobra.Command, args []string) error {
+			cmd.SetContext(list.Context()) // the hooks, which run later, may have captured cmd
+			return cmdutil.NoArgs(list, args)
 		},
+		PreRunE: cmd.PreRunE,
+		RunE:    func(list *cobra.Command, args []string) error { return cmd.RunE(list, args) },
 	}
 	if cmd.Name() == "maintenance" {
 		list.Use, list.Example = "status", "  "+cmd.CommandPath()+" status --json"

@@ -42,10 +42,14 @@ and "man agentmbx", also lists the tools for testing and integration.
 		Example: `  agentmbx relay init
   agentmbx join LINK
   agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
-  agentmbx inbox --wait`,
+  agentmbx next --wait`,
 	})
-	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
-	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
+	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:",
+		hostcmd.NewSend(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
+		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
+	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:",
+		hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewStatus(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e),
+		hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
 	root.AddCommand(newVersion(e))
 	isRequested := func(c *cobra.Command) bool { return len(args) > 0 && c.Name() == args[0] }
 	if !slices.ContainsFunc(root.Commands(), isRequested) {

@@ -36,7 +36,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	// out of the output.
 	log.SetOutput(io.Discard)
 
-	root := newRootFor(cmdutil.Streams{In: cmdutil.Interruptible(ctx, in), Out: out, Err: errw}, args)
+	root := newRootFor(cmdutil.Streams{In: cmdutil.Interruptible(ctx, in, errw), Out: out, Err: errw}, args)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // only when completing, as cobra never frees registrations
 		addCompletions(root)
 	} else {

@@ -19,7 +19,7 @@ var (
 	documentedInline = regexp.MustCompile("`(?:bin/)?agentmbx ([a-z][^`]*)`")
 	documentedBlock  = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 	quotedText       = regexp.MustCompile(`"[^"]*"|'[^']*'|\$\([^)]*\)`)
-	shellEnd         = regexp.MustCompile(`(^|\s)(\|\|?|&&?|#|[<>]|>>|;|2>)(\s.*)?$|\s#.*$|[;)].*$`)
+	shellEnd         = regexp.MustCompile(`(^|\s)(\|\|?|&&?|#|[<>]|>>|;|2>)(\s.*)?$|\s(#|<<<|>).*$|[;)].*$`)
 )
 
 // Every command in README.md and docs must exist and accept the flags shown. Commands in

@@ -114,7 +114,7 @@ func TestPermanentActionsAreNeverSuggested(t *testing.T) {
 		"relay admin hosts remove": "see", "relay admin hosts revok": "see", "relay admin hosts forgot": "see", "relay rekeys": "see",
 		"relay restart": "see", "restore": "see", "purge": "see", "relay admin accounts purg": "see", "relay admin discard": "see",
 		"relay admin hosts blok": "did you mean block?", "serve": "did you mean relay serve?", "ask": "see",
-		"status": "did you mean relay status?", "relay join": "did you mean agentmbx join?", "invite": "did you mean agentmbx relay admin invites?",
+		"keygen": "did you mean relay keygen?", "relay join": "did you mean agentmbx join?", "invite": "did you mean agentmbx relay admin invites?",
 	} {
 		var errw bytes.Buffer
 		if Main(strings.Fields(line), nil, io.Discard, &errw); !strings.Contains(errw.String(), `": `+want) {

@@ -22,7 +22,7 @@ const (
 
 // ExitCodes describes the exit codes in help text.
 const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
-3 refused for safety, 4 not found, 5 a check found a problem, 6 no mail within --timeout.`
+3 refused for safety, 4 not found, 5 a check found a problem, 6 no mail, or none within --timeout.`
 
 // ExitCode returns the exit code for the kind of err, or 0 for nil.
 func ExitCode(err error) int {

@@ -13,6 +13,7 @@ var otherVariables = []variable{
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
 	{"MBX_CONTEXT", "relay admin", "name of the context that selects the relay; same as --context"},
 	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
+	{EnvAgent, "host", "the mailbox that mail commands and the MCP server act as; same as --mailbox, or --from for send"},
 	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
 	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},
 	{EnvTokenFile, "host", "file with an account token, read each time one is needed"},
@@ -30,3 +31,6 @@ const (
 	EnvTokenCommand = "MBX_ACCOUNT_TOKEN_CMD"
 	EnvTokenFile    = "MBX_ACCOUNT_TOKEN_FILE"
 )
+
+// EnvAgent names the default mailbox of the mail commands.
+const EnvAgent = "MBX_AGENT"

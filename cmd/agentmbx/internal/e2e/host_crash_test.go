@@ -27,12 +27,7 @@ func TestCrashOfHostsAndRelay(t *testing.T) {
 
 	relayDir, relayAt := t.TempDir(), net.JoinHostPort("127.0.0.1", quietPort(t))
 	relay := serveAt(t, relayDir, relayAt)
-	home, work := newHome(t, "home"), newHome(t, "work")
-	pairHomes(t, home, work)
-	for _, h := range []*homeDir{home, work} {
-		h.run("relay", "set", relay.url)
-		h.start("--no-lan")
-	}
+	home, work := homesOnRelay(t, relay)
 
 	stop := make(chan struct{})
 	var sent atomic.Int64

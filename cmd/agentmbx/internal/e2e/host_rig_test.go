@@ -250,3 +250,15 @@ func joinHomes(t *testing.T, printed, joins *homeDir, addr, own string) {
 		t.Fatalf("join: %v\n%s", err, out)
 	}
 }
+
+// homesOnRelay returns two paired hosts whose running daemons use only the relay.
+func homesOnRelay(t *testing.T, relay *process) (home, work *homeDir) {
+	t.Helper()
+	home, work = newHome(t, "home"), newHome(t, "work")
+	pairHomes(t, home, work)
+	for _, h := range []*homeDir{home, work} {
+		h.run("relay", "set", relay.url)
+		h.start("--no-lan")
+	}
+	return home, work
+}

@@ -63,8 +63,8 @@ func TestHostUsage(t *testing.T) {
 		{args: "send|owner@beta|--subject|x|--body|y", want: "beta: not paired", code: 4},
 
 		{args: "inbox|one|two", want: `unexpected argument "two"`},
-		{args: "inbox|ghost", want: "no mailbox ghost here: see agentmbx mailbox", code: 4},
-		{args: "inbox|ghost|--json", want: "no mailbox ghost here", code: 4},
+		{args: "inbox|ghost", want: "ghost: no such mailbox: check the name, or run agentmbx mailbox add ghost", code: 4},
+		{args: "inbox|ghost|--json", want: "ghost: no such mailbox", code: 4},
 		{args: "inbox|Not A Name", want: "invalid name"},
 		{args: "inbox|--limit|0", want: "--limit is 0: must be from 1 to 1000"},
 		{args: "sent|--limit|1001", want: "--limit is 1001: must be from 1 to 1000"},

@@ -17,18 +17,18 @@ import (
 // startOIDCProvider runs npm oidc-provider, with new keys, as the issuer of h.
 func startOIDCProvider(h *hosted, path, alg string) {
 	h.t.Helper()
-	cmd := exec.Command("node", oidcScript(h.t, "provider.js"), h.basePort, path, h.relayURL, alg)
+	cmd := exec.Command("node", suiteScript(h.t, "provider.js"), h.basePort, path, h.relayURL, alg)
 	if _, err := cmd.StdinPipe(); err != nil { // the provider exits when this process does
 		h.t.Fatal(err)
 	}
 	h.issuer, _ = spawn(h.t, cmd, issuerReadyLine)
 }
 
-func oidcScript(t *testing.T, name string) string {
+func suiteScript(t *testing.T, name string) string {
 	t.Helper()
 	dir := os.Getenv("MBX_TEST_SERVICE_DIR")
 	if dir == "" {
-		t.Fatal("MBX_TEST_SERVICE_DIR is not set: run .ci/integration oidc")
+		t.Fatal("MBX_TEST_SERVICE_DIR is not set: run .ci/integration")
 	}
 	return filepath.Join(dir, name)
 }
@@ -37,7 +37,7 @@ func oidcScript(t *testing.T, name string) string {
 // provider. Without a key file the tokens are not bound to a key.
 func oidcTokenCommand(h *hosted, client, keyFile string) string {
 	return fmt.Sprintf("MBX_ACCOUNT_TOKEN_CMD=node '%s' %s/token %s %s '%s'",
-		oidcScript(h.t, "token.js"), strings.TrimSuffix(h.base, "/"), client, h.relayURL, keyFile)
+		suiteScript(h.t, "token.js"), strings.TrimSuffix(h.base, "/"), client, h.relayURL, keyFile)
 }
 
 func TestOIDCProvider(t *testing.T) {

@@ -43,6 +43,8 @@ var (
 	hostRules = []rule{
 		{KindRefused, hasType[*host.KeyMismatchError]},
 		{KindNotFound, isAnyOf(host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined)},
+		{KindNotFound, isAnyOf(host.ErrNoMailbox)},
+		{KindUsage, isAnyOf(host.ErrAmbiguousID, host.ErrBadLease)},
 		{KindUsage, isAnyOf(host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, host.ErrBadLinkLife, wire.ErrBadToken)},
 		{KindRefused, isAnyOf(host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrOtherMachine, host.ErrForeignDB, host.ErrNewerDB)},
 		{KindRefused, isAnyOf(host.ErrTaken, host.ErrPairRefused, host.ErrUnproven, host.ErrTooManyOpen)},

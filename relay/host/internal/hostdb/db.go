@@ -52,13 +52,19 @@ type DB struct {
 	// AfterCommit, if set before the first write, is called after each commit.
 	AfterCommit func(t *Tx)
 
+	// OnLockWait, if set before the first write, is called when a write has waited lockWaitNotice for another process.
+	OnLockWait func()
+
 	writer  *conn
 	writing sync.Mutex
 	readers *sqlitefile.Pool[*conn]
 	now     func() time.Time
 }
 
-const readerConns = 2
+const (
+	readerConns    = 2
+	lockWaitNotice = 3 * time.Second
+)
 
 // Open opens host.db in home. If the file is missing, it creates it if create is set, and
 // otherwise returns ErrNoDB.
@@ -174,11 +180,24 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
 	t := d.writer.newTx(d.now())
-	err := t.run("BEGIN IMMEDIATE", fn)
+	endWait := d.beginLockWait()
+	defer endWait()
+	err := t.run("BEGIN IMMEDIATE", func(t *Tx) error {
+		endWait()
+		return fn(t)
+	})
 	if err == nil && d.AfterCommit != nil {
 		d.AfterCommit(t)
 	}
 	return translateError(d.File.Guard.Explain(err))
+}
+
+func (d *DB) beginLockWait() (end func()) {
+	if d.OnLockWait == nil {
+		return func() {}
+	}
+	timer := time.AfterFunc(lockWaitNotice, d.OnLockWait)
+	return func() { timer.Stop() }
 }
 
 // Read runs fn in a read transaction, which sees a single snapshot.

@@ -35,7 +35,7 @@ func PositionOf(t *Tx, mailbox, msg string) (n int64, found bool, err error) {
 
 // EachDelivery calls fn for up to limit of a mailbox's messages after a position. It includes
 // acked messages only if all is set.
-func EachDelivery(t *Tx, mailbox string, after int64, all bool, limit int, fn func(Delivery)) error {
+func EachDelivery(t *Tx, mailbox string, after int64, all bool, limit int, fn func(Delivery) error) error {
 	where := "WHERE d.mailbox = ? AND d.n > ?"
 	if !all {
 		where += " AND d.state <> 'acked'"
@@ -45,8 +45,7 @@ func EachDelivery(t *Tx, mailbox string, after int64, all bool, limit int, fn fu
 		if err := scan(d.columns()...); err != nil {
 			return err
 		}
-		fn(d)
-		return nil
+		return fn(d)
 	})
 }
 

@@ -80,3 +80,8 @@ func MailboxExists(t *Tx, name string) (bool, error) {
 func DeleteMailbox(t *Tx, name string) error {
 	return t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
 }
+
+// MailboxesWithOpenMail returns the mailboxes that have a message that is not acked.
+func MailboxesWithOpenMail(t *Tx) ([]string, error) {
+	return Column[string](t, "SELECT name FROM mailboxes WHERE EXISTS (SELECT 1 FROM deliveries WHERE mailbox = name AND state <> 'acked') ORDER BY name")
+}

@@ -30,11 +30,6 @@ func OwnMessage(t *Tx, msg string) (env []byte, at time.Time, found bool, err er
 	return env, at, found, err
 }
 
-// NewestSent returns the IDs of up to limit messages for other hosts, newest first.
-func NewestSent(t *Tx, limit int) ([]string, error) {
-	return Column[string](t, "SELECT id FROM messages m WHERE origin = '' AND EXISTS (SELECT 1 FROM routes WHERE msg = m.id) ORDER BY n DESC LIMIT ?", limit)
-}
-
 // LocalMessageID returns the local ID of a message from origin, and whether it was received
 // before. If another host's message already has the ID, the local ID is id@origin.
 // Otherwise one recipient of a message could block it at another by sending its own message

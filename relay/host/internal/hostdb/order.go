@@ -1,7 +1,5 @@
 package hostdb
 
-import "context"
-
 // A host sends its mail to a peer in the order of the messages' IDs. The queries in this file
 // find the mail that must go before a given message.
 
@@ -13,19 +11,6 @@ const (
 	// the faults for which DelaysLaterMail is false, and conflicts, which the relay already has.
 	inLine = "fault NOT IN ('item', 'item-size', 'proxy-size', 'quota-size', 'message') AND (state = 'queued' OR attempts = 0 OR fault <> '')"
 )
-
-// AddOrderIndexes creates the indexes for this file's queries if they are missing. They affect
-// only speed and are not a schema version, so that older programs can still open host.db.
-func (d *DB) AddOrderIndexes(ctx context.Context) error {
-	return d.WriteIf(ctx, func(t *Tx) (bool, error) {
-		return Value[bool](t, "SELECT count(*) < 2 FROM sqlite_schema WHERE name IN ('routes_on_their_way', 'outbox_in_line')")
-	}, func(t *Tx) error {
-		return t.ExecAll([]string{
-			"CREATE INDEX IF NOT EXISTS routes_on_their_way ON routes (fold, msg) WHERE " + onItsWay,
-			"CREATE INDEX IF NOT EXISTS outbox_in_line ON outbox (fold, msg) WHERE " + inLine,
-		})
-	})
-}
 
 // LastOnItsWay returns the highest ID of the mail that is on its way to a host, or "".
 func LastOnItsWay(t *Tx, hostID string) (string, error) {

@@ -206,3 +206,6 @@ func RotatePeer(t *Tx, p *Peer, r wire.Rotation) (err error) {
 	}
 	return nil
 }
+
+// AnyPeers reports whether a host is paired.
+func AnyPeers(t *Tx) (bool, error) { return t.Exists("SELECT 1 FROM peers") }

@@ -56,7 +56,7 @@ func pruneMessage(t *Tx, id, origin string) error {
 	if err != nil {
 		return err
 	}
-	return t.ExecAll([]string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
+	return t.ExecAll([]string{deleteMailFacts, "DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
 }
 
 // shrink returns free pages to the file system. The first call rewrites the file

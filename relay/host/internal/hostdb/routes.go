@@ -7,8 +7,8 @@ import (
 
 // WaitingRoute is a route that can still be cancelled.
 type WaitingRoute struct {
-	ID, HostID, Host, Subject, Stage string
-	To                               []string
+	ID, HostID, Host, Sender, Subject, Stage string
+	To                                       []string
 }
 
 // AllWaiting returns the waiting routes, oldest first.
@@ -23,7 +23,7 @@ func FindWaiting(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 // first. An attempt over the LAN or v1 leaves no record while it runs, so one is assumed
 // wherever it is possible.
 func waitingRoutes(t *Tx, where string, args ...any) (list []WaitingRoute, err error) {
-	err = t.Each(`SELECT r.msg, r.fold, p.name, r.recipients, m.subject, CASE
+	err = t.Each(`SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, CASE
 			WHEN s.msg IS NOT NULL THEN 'relay-accepted'
 			WHEN w.msg IS NOT NULL OR p.addr <> '' AND p.enc_key IS NOT NULL OR EXISTS (SELECT 1 FROM relays WHERE key IS NULL AND enrolled <> '') THEN 'attempted'
 			ELSE 'unsent' END
@@ -31,7 +31,7 @@ func waitingRoutes(t *Tx, where string, args ...any) (list []WaitingRoute, err e
 		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args, func(scan func(...any) error) error {
 		var w WaitingRoute
 		var to []byte
-		if err := scan(&w.ID, &w.HostID, &w.Host, &to, &w.Subject, &w.Stage); err != nil {
+		if err := scan(&w.ID, &w.HostID, &w.Host, &to, &w.Sender, &w.Subject, &w.Stage); err != nil {
 			return err
 		}
 		list = append(list, w)
@@ -104,4 +104,10 @@ func RoutesOf(t *Tx, id string) (routes []Route, err error) {
 		return json.Unmarshal(to, &routes[len(routes)-1].To)
 	})
 	return routes, err
+}
+
+// CountOnItsWay counts the routes that are queued here, and those that are unconfirmed at the relay.
+func CountOnItsWay(t *Tx) (queued, atRelay int64, err error) {
+	_, err = t.Get("SELECT count(*) FILTER (WHERE state = 'queued'), count(*) FILTER (WHERE state <> 'queued') FROM routes WHERE "+onItsWay, nil, &queued, &atRelay)
+	return queued, atRelay, err
 }

@@ -81,7 +81,7 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 type Tx struct {
 	conn      *conn
 	Now       int64 // the transaction's time, in Unix milliseconds
-	Delivered bool  // the transaction has put mail in a mailbox
+	Delivered bool  // the transaction has put mail in a mailbox, or released it to other workers
 	failed    error
 }
 

@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,8 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 	cmdutil.Takes(cmd, cmdutil.ID)
 	f := &cmdutil.ActionFlags{}
 	to := cmdutil.Word.Flag(cmd, "to", "", "only mail for this host, or for this `address` as given to send")
-	all := cmd.Flags().Bool("all", false, "all waiting mail of every mailbox")
+	all := cmd.Flags().Bool("all", false, "all waiting mail")
+	mailbox := bindMailbox(e, cmd, elseAll)
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
@@ -56,7 +58,11 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 		return nil
 	})
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, ids []string) (*cmdutil.Result, error) {
-		mail, err := selectWaiting(ctx, h, ids, *to)
+		view, err := mailbox.orAll(h)
+		if err != nil {
+			return nil, err
+		}
+		mail, err := selectWaiting(ctx, view, ids, *to)
 		if err != nil {
 			return nil, err
 		}
@@ -80,8 +86,15 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 }
 
 // selectWaiting returns the waiting mail that has one of ids and is for to. Either may be empty.
-func selectWaiting(ctx context.Context, h *host.Host, ids []string, to string) ([]host.Waiting, error) {
-	mail, err := h.WaitingMail(ctx)
+func selectWaiting(ctx context.Context, view host.View, ids []string, to string) ([]host.Waiting, error) {
+	for i, prefix := range ids {
+		id, err := view.SentID(ctx, prefix)
+		if err != nil && !errors.Is(err, host.ErrNoMessage) {
+			return nil, err
+		}
+		ids[i] = cmp.Or(id, prefix)
+	}
+	mail, err := view.WaitingMail(ctx)
 	if err != nil {
 		return nil, err
 	}

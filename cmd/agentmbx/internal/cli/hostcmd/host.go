@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,8 +30,19 @@ type homeFlag struct {
 func bindHome(cmd *cobra.Command) *homeFlag {
 	f := &homeFlag{cmd: cmd}
 	cmdutil.Folder.FlagVar(cmd, &f.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
+	cmdutil.Check(cmd, func([]string) error {
+		if f.reportsWaits() {
+			cmd.SetContext(cmdutil.NoticeSlowRequests(cmd.Context(), cmd.ErrOrStderr(), slowResponse))
+		}
+		return nil
+	})
 	return f
 }
+
+const slowResponse = 3 * time.Second
+
+// reportsWaits reports whether the command says what it is waiting for. The daemon has a log instead.
+func (f *homeFlag) reportsWaits() bool { return f.cmd.Name() != "daemon" }
 
 // hostOptions builds the host's options from --home and the environment. A bad value is a
 // usage error that names its flag or variable.
@@ -89,6 +101,9 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 		return err
 	}
 	o.Log = log
+	if f.reportsWaits() {
+		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
+	}
 	h, err := host.Open(ctx, o)
 	if err != nil {
 		return hostError(fmt.Errorf("%s: %w", o.Home, err))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,8 @@ func NewSent(e cmdutil.Streams) *cobra.Command {
 		Use:   "sent [ID]",
 		Short: "Show the delivery status of sent mail",
 		Long: `List the newest mail sent to other hosts, or show one message in full. Mail that
-is waiting or has failed is shown with the cause.
+is waiting or has failed is shown with the cause. With MBX_AGENT or --mailbox, the
+list has only that mailbox's mail, including mail within this host.
 
 A message starts as queued. It becomes handed-over when the host accepts it over
 the LAN, or relay-accepted when the relay stores it, and confirmed when the host's
@@ -40,13 +42,19 @@ nobody has read the message yet. Check the name for a typing mistake.`,
 	}
 	cmdutil.Takes(cmd, cmdutil.ID)
 	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of messages to list, newest first")
+	mailbox := bindMailbox(e, cmd, elseAll)
+	after := bindAfter(cmd)
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		view, err := mailbox.orAll(h)
+		if err != nil {
+			return nil, err
+		}
 		if len(args) == 1 {
-			m, err := h.SentMail(ctx, args[0])
+			m, err := view.SentMail(ctx, args[0])
 			return cmdutil.Render(m, printSentMail), err
 		}
-		ms, err := h.SentMails(ctx, *limit+1)
-		return cmdutil.Render(sentList{ms[:min(len(ms), *limit)], len(ms) > *limit}, printSentList), err
+		page, err := view.Sent(ctx, *after, *limit)
+		return cmdutil.Render(sentList(page), printSentList), err
 	})
 }
 
@@ -55,20 +63,34 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 		return cmdutil.PrintLines(e.Err, "nothing was sent to other hosts")
 	}
 	err := cmdutil.PrintTable(e.Out, "ID\tWHERE\tSUBJECT", l.Messages, func(m host.SentMessage) []string {
-		var where []string
-		cause := ""
-		for _, r := range m.Routes {
-			where = append(where, routeStates(r, m.Confirmations)...)
-			if r.Error != "" {
-				cause += " (" + r.Host + ": " + r.Error + ")"
-			}
-		}
-		return []string{m.ID, strings.Join(where, ", "), m.Subject + cause}
+		return []string{m.ID, describeProgress(m), m.Subject + describeCauses(m)}
 	})
 	if err != nil || !l.More {
 		return err
 	}
 	return cmdutil.NoteOlder(e, "messages")
+}
+
+// describeProgress lists a message's state at each of its destinations.
+func describeProgress(m host.SentMessage) string {
+	var where []string
+	for _, r := range m.Routes {
+		where = append(where, routeStates(r, m.Confirmations)...)
+	}
+	for _, c := range m.Local {
+		where = append(where, c.Recipient+" "+c.State)
+	}
+	return strings.Join(where, ", ")
+}
+
+// describeCauses returns why a message is waiting or has failed, after a space, or "".
+func describeCauses(m host.SentMessage) (causes string) {
+	for _, r := range m.Routes {
+		if r.Error != "" {
+			causes += " (" + r.Host + ": " + r.Error + ")"
+		}
+	}
+	return causes
 }
 
 // routeStates returns the message's state for each recipient on r's host. If none has
@@ -89,7 +111,7 @@ func routeStates(r host.Route, cs []host.Confirmation) (where []string) {
 }
 
 func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
-	if err := printMessage(e, m.Message); err != nil {
+	if err := printMessage(e, m.Message, "use --json"); err != nil {
 		return err
 	}
 	if _, err := fmt.Fprintln(e.Out); err != nil {
@@ -105,7 +127,7 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), cmp.Or(r.Stopped, r.State), wire.FormatTime(r.At), more)
 	}
-	for _, c := range m.Confirmations {
+	for _, c := range slices.Concat(m.Confirmations, m.Local) {
 		var details []string
 		if c.Did != "" {
 			details = append(details, "did: "+cmdutil.Printable(c.Did))

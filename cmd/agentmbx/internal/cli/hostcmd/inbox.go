@@ -1,0 +1,126 @@
+package hostcmd
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+// inboxPage is what `inbox --json` prints.
+type inboxPage struct {
+	Mailbox string `json:"mailbox"`
+	host.Page[host.Message]
+}
+
+func NewInbox(e cmdutil.Streams) *cobra.Command {
+	var all, notify, claim bool
+	cmd := &cobra.Command{
+		Use:   "inbox [MAILBOX]",
+		Short: "List a mailbox's messages that are not acked yet",
+		Long: `List the messages in a mailbox that are not acked yet, oldest first, without bodies.
+--notify marks them as notified, which their senders can see. --claim leases them, as
+"agentmbx next" does, and skips those that another worker has.
+
+With --wait, if there is nothing to list, the command waits until a message arrives. To
+wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
+must exist, and mail from other hosts arrives only while the daemon runs. The command
+warns if the daemon is stopped or cannot use its relay.
+The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
+		Example: `  agentmbx inbox
+  agentmbx inbox reviewer --notify --json
+  agentmbx inbox reviewer --wait --timeout 10m`,
+		Args: cmdutil.NArgs(0, 1, ""),
+	}
+	cmdutil.Takes(cmd, cmdutil.Mailbox)
+	f := cmd.Flags()
+	f.BoolVar(&all, "all", false, "include acked messages")
+	mailbox := bindMailbox(e, cmd, elseOwner)
+	after := bindAfter(cmd)
+	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list; with --claim, 1 unless given")
+	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
+	f.BoolVar(&claim, "claim", false, "lease the listed messages, so that other workers skip them")
+	lease := bindLease(cmd, host.DefaultLease, "with --claim, keep the messages from other workers for this `duration`")
+	requireWith(cmd, "lease", "claim", &claim)
+	cmd.MarkFlagsMutuallyExclusive("claim", "all")
+	wait := bindWait(cmd, "wait", "wait until there is a message to list")
+	asJSON := cmdutil.JSONFlag(cmd)
+	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) error {
+		a, err := chooseInbox(ctx, h, mailbox, args)
+		if err != nil {
+			return err
+		}
+		describe := func() (string, error) { return describeWanted(ctx, a, a.Mailbox()) }
+		q := host.InboxQuery{After: *after, All: all, Limit: *limit, Wait: wait.start(e, describe)}
+		if claim {
+			q.Lease = *lease
+		}
+		if claim && !f.Changed("limit") {
+			q.Limit = 1 // a worker that takes 50 leaves the others idle
+		}
+		page, err := a.Inbox(ctx, q)
+		if err != nil {
+			return wait.explain(err, "no mail arrived for "+a.Mailbox())
+		}
+		err = cmdutil.Render(inboxPage{a.Mailbox(), page}, printInbox).Write(e, *asJSON)
+		if claim {
+			err = releaseIfFailed(ctx, a, err, page.Messages...)
+		}
+		for _, m := range page.Messages {
+			if err == nil && notify && m.State == host.StateDelivered { // the message has now been shown
+				err = h.Notify(ctx, a.Mailbox(), m.ID)
+			}
+		}
+		return err
+	})
+}
+
+// chooseInbox also accepts the mailbox as an argument.
+func chooseInbox(ctx context.Context, h *host.Host, mailbox *mailboxChoice, args []string) (host.Agent, error) {
+	if len(args) == 0 {
+		return mailbox.orOwner(ctx, h)
+	}
+	a := h.Agent(args[0])
+	isListAlias := args[0] == "list" || args[0] == "ls"
+	if isListAlias && errors.Is(a.CheckMailbox(ctx), host.ErrNoMailbox) {
+		return mailbox.orOwner(ctx, h) // "inbox list", unless a mailbox has that name
+	}
+	if mailbox.given != "" && mailbox.given != args[0] {
+		return host.Agent{}, errkind.Usage(errors.New("name the mailbox either as an argument or with --mailbox"))
+	}
+	return a, nil
+}
+
+func printInbox(e cmdutil.Streams, page inboxPage) error {
+	if len(page.Messages) == 0 {
+		return cmdutil.PrintLines(e.Err, "no messages for "+page.Mailbox)
+	}
+	err := cmdutil.PrintTable(e.Out, "ID\tSTATE\tKIND\tFROM\tSUBJECT", page.Messages, func(m host.Message) []string {
+		if m.NeedsReply {
+			m.Kind += " (reply)"
+		}
+		if !m.LeasedUntil.IsZero() {
+			m.State += " (leased)"
+		}
+		return []string{m.ID, m.State, m.Kind, m.From, m.Subject}
+	})
+	if err != nil {
+		return err
+	}
+	return noteMore(e, page.Page)
+}
+
+func bindAfter(cmd *cobra.Command) *string {
+	return cmdutil.ID.Flag(cmd, "after", "", "start after the message with this `id`")
+}
+
+func noteMore(e cmdutil.Streams, page host.Page[host.Message]) error {
+	if !page.More {
+		return nil
+	}
+	return cmdutil.PrintLines(e.Err, "more messages: continue with --after "+page.Messages[len(page.Messages)-1].ID)
+}

@@ -1,0 +1,111 @@
+package hostcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+func NewStatus(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show this host's daemon, relay, peers and open mail",
+		Long: `Show this host's daemon, relay, peers and open mail. The command reads only the host's
+folder, and exits with 0 even if it shows a warning. To test the host, run
+"agentmbx doctor". For a relay that you operate, run "agentmbx relay status".`,
+		Example: `  agentmbx status
+  agentmbx status --json`,
+	}
+	builder := onHost(e, cmd)
+	open := builder.Open
+	builder.Open = func(ctx context.Context, fn func(*host.Host) error) error {
+		err := open(ctx, fn)
+		if errors.Is(err, host.ErrNoHome) {
+			return fmt.Errorf("%w; for a relay, run agentmbx relay status", err)
+		}
+		return err
+	}
+	return builder.Report(func(ctx context.Context, h *host.Host, _ []string) (_ *cmdutil.Result, err error) {
+		var out statusOutput
+		if out.Agent, err = new(mailboxChoice).name(); err != nil {
+			return nil, err
+		}
+		out.Status, err = h.View().Status(ctx)
+		return cmdutil.Render(out, printStatus), err
+	})
+}
+
+// statusOutput is what `status --json` prints.
+type statusOutput struct {
+	host.Status
+	Agent string `json:"agent,omitempty"` // MBX_AGENT
+}
+
+func printStatus(e cmdutil.Streams, s statusOutput) error {
+	w := cmdutil.NewTable(e.Out)
+	line := func(what, text string) { fmt.Fprintln(w, cmdutil.TableRow(what, text)) }
+	line("host", s.Host+" ("+s.Fingerprint+")")
+	if s.Agent != "" {
+		line("agent", s.Agent+"@"+s.Host)
+	}
+	if s.DaemonRuns {
+		line("daemon", "running")
+	} else {
+		line("daemon", "not running")
+	}
+	line("relay", describeRelay(s.Status))
+	line("peers", describePeers(s.Peers))
+	var open []string
+	for _, box := range s.Mailboxes {
+		open = append(open, fmt.Sprintf("%s %d", box.Name, box.Open))
+	}
+	line("open mail", strings.Join(open, ", "))
+	line("outgoing", fmt.Sprintf("%d queued, %d at the relay", s.Queued, s.AtRelay))
+	if s.Quarantined > 0 {
+		line("quarantine", display.Plural(s.Quarantined, "item")+": see agentmbx relay quarantine")
+	}
+	for _, warning := range s.Warnings {
+		line("warning", warning)
+	}
+	return w.Flush()
+}
+
+func describeRelay(s host.Status) string {
+	if s.Relay == nil {
+		return "none"
+	}
+	text := s.Relay.URL
+	if s.Relay.State != "" {
+		text += ", " + s.Relay.State
+	}
+	if s.Relay.SyncedAt.IsZero() {
+		return text + ", never synced"
+	}
+	return text + ", synced " + display.Ago(time.Since(s.Relay.SyncedAt))
+}
+
+func describePeers(peers []host.Peer) string {
+	var list []string
+	for _, p := range peers {
+		state := "never seen"
+		switch {
+		case p.Revoked:
+			state = "revoked"
+		case p.Pending:
+			state = "pairing not confirmed"
+		case p.SeenAt != nil:
+			state = "seen " + display.Ago(time.Since(*p.SeenAt))
+		}
+		list = append(list, p.Name+" ("+state+")")
+	}
+	return cmp.Or(strings.Join(list, ", "), "none")
+}

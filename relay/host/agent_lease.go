@@ -1,0 +1,159 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// A lease keeps a message from a mailbox's other workers until it is acked or the lease ends. It
+// belongs to no process, because the command that takes it exits before the work begins.
+const (
+	DefaultLease = 10 * time.Minute
+	MaxLease     = 24 * time.Hour
+)
+
+// ErrBadLease is returned for a lease that is negative or longer than MaxLease.
+var ErrBadLease = errors.New("a lease can last up to 24 hours")
+
+func checkLease(d time.Duration) error {
+	if d < 0 || d > MaxLease {
+		return ErrBadLease
+	}
+	return nil
+}
+
+// newLease returns a lease for d from now. It does not use the transaction's time, which precedes
+// the wait for the write lock. It starts early to cover others' waits and small corrections of the clock.
+func (h *Host) newLease(d time.Duration, claims int) hostdb.Lease {
+	now := h.now()
+	return hostdb.Lease{From: now.Add(-5 * time.Minute).UnixMilli(), Until: now.Add(d).UnixMilli(), Claims: claims}
+}
+
+// NextQuery selects a message for [Agent.Next].
+type NextQuery struct {
+	Thread string        // if not empty, the ID of a thread or of a message in it
+	Lease  time.Duration // zero means DefaultLease
+	Wait   *Wait         // if not nil, wait until there is a message
+}
+
+// Next leases the oldest message that is neither acked nor leased, marks it as read and returns it
+// with its body. It returns ErrNoMail if there is none.
+func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
+	if q.Thread != "" {
+		a.host.addIndexes(ctx)
+	}
+	var page Page[Message]
+	err := a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
+		page, err = a.claim(ctx, claimQuery{thread: q.Thread, limit: 1, lease: cmp.Or(q.Lease, DefaultLease), read: true})
+		return len(page.Messages) > 0, err
+	})
+	switch {
+	case err != nil:
+		return Message{}, err
+	case len(page.Messages) == 0:
+		return Message{}, ErrNoMail
+	}
+	// An unreadable message keeps its lease, so that it does not block the mail behind it.
+	return page.Messages[0], page.Messages[0].checkReadable()
+}
+
+type claimQuery struct {
+	thread, after string
+	limit         int
+	lease         time.Duration
+	read          bool // mark the messages as read, and include their bodies
+}
+
+// claim leases the messages that q selects. It takes no write lock if there are none.
+func (a Agent) claim(ctx context.Context, q claimQuery) (Page[Message], error) {
+	page := Page[Message]{Messages: []Message{}}
+	if err := checkLease(q.lease); err != nil {
+		return page, err
+	}
+	err := a.host.db.WriteIf(ctx, func(t *tx) (bool, error) {
+		ids, err := a.findClaimable(t, q, 1)
+		return len(ids) > 0, err
+	}, func(t *tx) error {
+		ids, err := a.findClaimable(t, q, q.limit+1)
+		if err != nil {
+			return err
+		}
+		page.More = len(ids) > q.limit
+		for _, id := range ids[:min(len(ids), q.limit)] {
+			m, err := a.claimMessage(t, id, q)
+			if err != nil {
+				return err
+			}
+			page.Messages = append(page.Messages, m)
+		}
+		return ctx.Err() // nobody would get the messages
+	})
+	if err != nil {
+		return Page[Message]{}, err
+	}
+	if len(page.Messages) > 0 {
+		a.host.requestTick()
+	}
+	return page, nil
+}
+
+func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
+	after, err := positionAfter(t, a.Mailbox(), q.after)
+	if err != nil {
+		return nil, err
+	}
+	if q.thread != "" {
+		q.thread, err = a.findThread(t, q.thread)
+		if errors.Is(err, ErrNoMessage) { // its first message may be on its way
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return hostdb.Claimable(t, a.Mailbox(), q.thread, after, limit)
+}
+
+func (a Agent) claimMessage(t *tx, id string, q claimQuery) (Message, error) {
+	fact := hostdb.LeaseOn(id, a.Mailbox())
+	earlier, err := fact.Load(t)
+	if err != nil {
+		return Message{}, err
+	}
+	if err := fact.Save(t, a.host.newLease(q.lease, earlier.Claims+1)); err != nil {
+		return Message{}, err
+	}
+	m, _, err := loadDelivery(t, a.Mailbox(), id)
+	m.Body = ""
+	if err == nil && q.read && m.checkReadable() == nil {
+		m, _, err = a.host.advanceDelivery(t, a.Mailbox(), id, StateRead, "", "")
+	}
+	return m, err
+}
+
+// SetLease makes the lease on a message end after d, whichever worker took it. Zero returns the
+// message to the workers at once. It does nothing if the message is acked.
+func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
+	if err := checkLease(d); err != nil {
+		return err
+	}
+	return a.host.db.Write(ctx, func(t *tx) error {
+		id, err := a.findID(t, hostdb.Received, id)
+		if err != nil {
+			return err
+		}
+		m, _, err := loadDelivery(t, a.Mailbox(), id)
+		if err != nil || m.State == StateAcked {
+			return err
+		}
+		lease := a.host.newLease(d, m.Claims)
+		if d == 0 {
+			lease, t.Delivered = hostdb.Lease{Claims: m.Claims}, true
+		}
+		return hostdb.LeaseOn(id, a.Mailbox()).Save(t, lease)
+	})
+}

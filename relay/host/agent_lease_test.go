@@ -1,0 +1,103 @@
+package host
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// modelTask is what a model of the mailbox knows about a message.
+type modelTask struct {
+	id, answer  string
+	leasedUntil time.Time
+	claims      int
+}
+
+// TestLeasesFollowTheModel has workers take, extend, abandon and answer tasks at random. Each
+// must get the oldest free task, and only the first answer to a task may be sent.
+func TestLeasesFollowTheModel(t *testing.T) {
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			h, r, ctx := newWorld(t).host("alpha"), rand.New(rand.NewPCG(seed, 0)), t.Context()
+			clock := h.w.clock
+			isFree := func(task *modelTask) bool { return task.answer == "" && !clock.Now().Before(task.leasedUntil) }
+			tasks := []*modelTask{{id: h.sendLocal("lead", "worker", Draft{})}}
+			var answers []string
+			for range 150 {
+				worker, task := h.Agent("worker"), tasks[r.IntN(len(tasks))]
+				lease := time.Duration(r.IntN(4)) * time.Minute
+				switch r.IntN(10) {
+				case 0, 1:
+					tasks = append(tasks, &modelTask{id: h.sendLocal("lead", "worker", Draft{})})
+				case 2:
+					clock.Advance(lease)
+					h.reopen()
+				case 3:
+					testkit.NoError(t, worker.SetLease(ctx, task.id, lease))
+					task.leasedUntil = clock.Now().Add(lease)
+				case 4:
+					answers = append(answers, testkit.Must(worker.Reply(ctx, task.id, Draft{Kind: "status"}, false)).ID)
+					if task.answer != "" {
+						task.answer = answers[len(answers)-1]
+					}
+				case 5, 6:
+					s := testkit.Must(worker.Reply(ctx, task.id, Draft{}, true))
+					testkit.Equal(t, "repeated", s.Repeated, task.answer != "")
+					if task.answer == "" {
+						task.answer, answers = s.ID, append(answers, s.ID)
+					}
+					testkit.Equal(t, "answer", s.ID, task.answer)
+				default:
+					m, err := worker.Next(ctx, NextQuery{Lease: lease})
+					i := slices.IndexFunc(tasks, isFree)
+					if i < 0 {
+						testkit.ErrorIs(t, "next without a free task", err, ErrNoMail)
+						continue
+					}
+					testkit.NoError(t, err)
+					tasks[i].claims++
+					tasks[i].leasedUntil = clock.Now().Add(cmp.Or(lease, DefaultLease)).UTC()
+					testkit.Equal(t, "next", modelTask{id: m.ID, leasedUntil: m.LeasedUntil, claims: m.Claims}, *tasks[i])
+				}
+			}
+			testkit.EqualSlices(t, "answers", messageIDs(testkit.Must(h.Agent("lead").Inbox(ctx, InboxQuery{Limit: 999}))), answers)
+		})
+	}
+}
+
+func TestConcurrentWorkersSucceedOnceEach(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	const tasks = 10
+	var ids []string
+	for range tasks {
+		ids = append(ids, h.sendLocal("lead", "worker", Draft{To: []string{"owner"}}))
+	}
+	var claims, replies, acks atomic.Int32
+	atOnce := func(count *atomic.Int32, try func(h *testHost, id string) bool) {
+		var wg sync.WaitGroup
+		for range 4 {
+			command := h.openCommand()
+			wg.Go(func() {
+				for _, id := range ids {
+					if try(command, id) {
+						count.Add(1)
+					}
+				}
+			})
+		}
+		wg.Wait()
+	}
+	atOnce(&claims, func(h *testHost, _ string) bool { return nextID(t, h.Agent("worker"), NextQuery{}) != "" })
+	atOnce(&replies, func(h *testHost, id string) bool {
+		return !testkit.Must(h.Agent("worker").Reply(ctx, id, Draft{}, true)).Repeated
+	})
+	atOnce(&acks, func(h *testHost, id string) bool { return testkit.Must(h.Agent("owner").Ack(ctx, id, "", "")).Changed })
+	testkit.EqualSlices(t, "claims, replies and acks", []int32{claims.Load(), replies.Load(), acks.Load()}, []int32{tasks, tasks, tasks})
+}

@@ -1,0 +1,119 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// Errors that end a wait.
+var (
+	ErrNoMail      = errors.New("no mail")
+	ErrUndelivered = errors.New("the message was not delivered")
+)
+
+// Wait configures a wait for mail.
+type Wait struct {
+	// Timeout ends the wait with ErrNoMail. Zero means no limit.
+	Timeout time.Duration
+
+	// Idle, if not nil, is called after each check that found nothing, which is at least once a
+	// second. An error ends the wait.
+	Idle func(DaemonStatus) error
+}
+
+// repeatUntilMail calls find until it finds mail, or only once if w is nil. It fails if the
+// mailbox does not exist.
+func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found bool, err error)) error {
+	if found, err := find(); found || err != nil {
+		return err
+	}
+	if err := a.CheckMailbox(ctx); err != nil || w == nil {
+		return err
+	}
+	waitCtx := ctx
+	if w.Timeout > 0 {
+		var cancel func()
+		waitCtx, cancel = context.WithTimeout(ctx, w.Timeout)
+		defer cancel()
+	}
+	check := func() (done bool, err error) {
+		if err := a.host.reloadFiles(ctx); err != nil { // after a rotation, receipts need the new key
+			return false, err
+		}
+		if found, err := find(); found || err != nil || w.Idle == nil {
+			return found, err
+		}
+		s, err := a.host.DaemonStatus(ctx)
+		if err != nil {
+			return false, err
+		}
+		return false, w.Idle(s)
+	}
+	err := a.host.waitForMail(waitCtx, check)
+	if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		return err
+	}
+	if found, err := check(); found || err != nil { // mail may have arrived without a wake-up
+		return err
+	}
+	return ErrNoMail
+}
+
+// replyLease is how long a reply is kept for a waiting sender that no longer renews the lease.
+const replyLease = time.Minute
+
+func (a Agent) leaseReplies(t *tx, id string) error {
+	return hostdb.LeaseOnReplies(id, a.Mailbox()).Save(t, a.host.newLease(replyLease, 0))
+}
+
+// WaitForReply waits for the first reply to the message id, which the agent sent with
+// Draft.AwaitReply, and returns it as Next would. The error matches ErrUndelivered once the
+// message has failed for every recipient. Later replies go to the mailbox's workers.
+func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Message, err error) {
+	a.host.addIndexes(ctx)
+	var replyID string
+	waitErr := a.repeatUntilMail(ctx, &w, func() (found bool, err error) {
+		err = a.host.db.WriteIf(ctx, func(t *tx) (mustRenew bool, err error) {
+			if replyID, err = hostdb.FirstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
+				return false, err
+			}
+			if err := a.host.checkDeliverable(t, id); err != nil {
+				return false, err
+			}
+			lease, err := hostdb.LeaseOnReplies(id, a.Mailbox()).Load(t)
+			return !lease.Holds(t.Now + replyLease.Milliseconds()/2), err
+		}, func(t *tx) error { return a.leaseReplies(t, id) })
+		return replyID != "", err
+	})
+	defer a.host.requestTick()
+	err = a.host.db.Write(context.WithoutCancel(ctx), func(t *tx) (err error) {
+		t.Delivered = true
+		if err := hostdb.LeaseOnReplies(id, a.Mailbox()).Delete(t); err != nil || waitErr != nil {
+			return err
+		}
+		reply, err = a.claimMessage(t, replyID, claimQuery{lease: DefaultLease, read: true})
+		return err
+	})
+	return reply, errors.Join(waitErr, err)
+}
+
+// checkDeliverable returns ErrUndelivered if a sent message can no longer reach anyone.
+func (h *Host) checkDeliverable(t *tx, id string) error {
+	m := SentMessage{Message: Message{ID: id}}
+	if err := h.loadProgress(t, &m); err != nil {
+		return err
+	}
+	mayArrive := func(r Route) bool { return r.State != "undelivered" }
+	if len(m.Local) > 0 || len(m.Routes) == 0 || slices.ContainsFunc(m.Routes, mayArrive) {
+		return nil
+	}
+	r := m.Routes[0]
+	return fmt.Errorf("%w to %s: %s", ErrUndelivered, r.Host, cmp.Or(display.Line(r.Error), "see agentmbx sent"))
+}

@@ -1,0 +1,71 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// afterEachCheck returns a wait that runs one step after each check that finds nothing.
+func afterEachCheck(h *testHost, steps ...func()) Wait {
+	return Wait{Idle: func(DaemonStatus) error {
+		if len(steps) == 0 {
+			return ErrNoMail
+		}
+		steps[0]()
+		steps = steps[1:]
+		h.sendSignal(wake.Mail)
+		return nil
+	}}
+}
+
+func TestWaitForReplyKeepsTheReplyFromWorkers(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	lead := h.Agent("lead")
+	question := h.sendLocal("lead", "worker", Draft{AwaitReply: true})
+	pause := func() { h.w.clock.Advance(replyLease - time.Second) }
+	var first, second string
+	got := testkit.Must(lead.WaitForReply(ctx, question, afterEachCheck(h, pause, pause, func() {
+		first, second = h.sendLocal("worker", "lead", Draft{ReplyTo: question}), h.sendLocal("worker", "lead", Draft{ReplyTo: question})
+		testkit.Equal(t, "next during the wait", nextID(t, lead, NextQuery{}), "")
+	})))
+	testkit.Equal(t, "reply", got.ID, first)
+	testkit.Equal(t, "next after the wait", nextID(t, lead, NextQuery{}), second)
+
+	abandoned := h.sendLocal("lead", "worker", Draft{AwaitReply: true})
+	late := h.sendLocal("worker", "lead", Draft{ReplyTo: abandoned})
+	h.w.clock.Advance(replyLease)
+	testkit.Equal(t, "next after the sender died", nextID(t, lead, NextQuery{}), late)
+}
+
+func TestWaitForReplyIgnoresOtherHostsAndEndsOnFailure(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	alpha, beta := w.pairedHosts(false)
+	gamma := w.host("gamma")
+	pair(alpha, gamma, true)
+	question := alpha.send(beta, "question")
+	testkit.Must(gamma.Send(ctx, Draft{To: []string{"builder@alpha"}, Subject: "forged", ReplyTo: question}))
+	gamma.tick()
+	alpha.sendLocal("owner", "builder", Draft{ReplyTo: question})
+	testkit.Equal(t, "false replies", len(testkit.Must(alpha.Inbox(ctx, "builder", "", false, 9))), 2)
+	_, err := alpha.Agent("builder").WaitForReply(ctx, question, afterEachCheck(alpha, func() { testkit.Must(alpha.RemovePeer(ctx, "beta")) }))
+	testkit.ErrorIs(t, "the wait", err, ErrUndelivered)
+}
+
+func TestWaitingWorkerFollowsARotation(t *testing.T) {
+	alpha, beta := newWorld(t).pairedHosts(true)
+	command := beta.openCommand()
+	testkit.NoError(t, beta.AddMailbox(t.Context(), "reviewer", nil))
+	wait := afterEachCheck(beta, func() {
+		alpha.send(beta, "task")
+		alpha.tick()
+		testkit.Must(beta.RotateKey(t.Context()))
+	})
+	testkit.Must(command.Agent("reviewer").Next(t.Context(), NextQuery{Wait: &wait}))
+	receipt := testkit.Must(wire.CheckReceipt(queryValue[[]byte](beta, "SELECT wire FROM receipts_out ORDER BY seq DESC")))
+	testkit.Equal(t, "state", receipt.State, StateRead)
+	testkit.Equal(t, "signed with the new key", receipt.SignedBy(beta.Key()), true)
+}

@@ -1,0 +1,98 @@
+package hostdb
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// A mailbox's work on a message is stored in the table facts, which older programs leave alone.
+// The rows are named "mail MESSAGE KIND MAILBOX", and hold JSON.
+const (
+	factLease   = "lease"   // a Lease on the message
+	factAwaited = "awaited" // a Lease on the replies to it
+	factAnswer  = "answer"  // the newest Answer to it
+)
+
+// MailFact names one such row, whose value is a T.
+type MailFact[T any] string
+
+func mailFact[T any](msg, kind, mailbox string) MailFact[T] {
+	return MailFact[T]("mail " + msg + " " + kind + " " + mailbox)
+}
+
+// LeaseOn names the lease on a message in a mailbox.
+func LeaseOn(msg, mailbox string) MailFact[Lease] { return mailFact[Lease](msg, factLease, mailbox) }
+
+// LeaseOnReplies names the lease on the replies to a message that a mailbox sent.
+func LeaseOnReplies(msg, mailbox string) MailFact[Lease] {
+	return mailFact[Lease](msg, factAwaited, mailbox)
+}
+
+// AnswerTo names a mailbox's newest reply to a message.
+func AnswerTo(msg, mailbox string) MailFact[Answer] {
+	return mailFact[Answer](msg, factAnswer, mailbox)
+}
+
+// Load returns the value, which is zero if the row does not exist.
+func (f MailFact[T]) Load(t *Tx) (v T, err error) {
+	text, err := Fact(t, string(f))
+	if err != nil || text == "" {
+		return v, err
+	}
+	if err := json.Unmarshal([]byte(text), &v); err != nil {
+		return v, fmt.Errorf("%w: %s: %w", ErrDamagedDB, string(f), err)
+	}
+	return v, nil
+}
+
+// Save stores the value.
+func (f MailFact[T]) Save(t *Tx, v T) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return SetFact(t, string(f), string(text))
+}
+
+// Delete deletes the row.
+func (f MailFact[T]) Delete(t *Tx) error {
+	return t.Exec("DELETE FROM facts WHERE name = ?", string(f))
+}
+
+const deleteMailFacts = "DELETE FROM facts WHERE name > 'mail ' || ?1 || ' ' AND name < 'mail ' || ?1 || '!'"
+
+// Answer is a reply and its destinations. It outlasts the reply, which may be pruned first.
+type Answer struct {
+	ID    string   `json:"id"`
+	Local []string `json:"local"`
+	Hosts []string `json:"hosts"`
+}
+
+// Lease keeps mail from a mailbox's other workers between two times. Without the first, a lease
+// that was taken while the clock was far ahead would hide the mail for that long.
+type Lease struct {
+	From   int64 `json:"from"`
+	Until  int64 `json:"until"`
+	Claims int   `json:"claims"` // how often the message has been claimed
+}
+
+// Holds reports whether the lease applies at the time now.
+func (l Lease) Holds(now int64) bool { return l.From <= now && now < l.Until }
+
+// isLeased is Lease.Holds in SQL, for the mailbox ?1 and the time ?2.
+func isLeased(msg, kind string) string {
+	return "EXISTS (SELECT 1 FROM facts WHERE name = 'mail ' || " + msg + " || ' " + kind + " ' || ?1 AND value ->> 'from' <= ?2 AND ?2 < value ->> 'until')"
+}
+
+// Claimable returns the IDs of a mailbox's oldest messages after a position that are neither acked
+// nor leased. If thread is not empty, they belong to it.
+func Claimable(t *Tx, mailbox, thread string, after int64, limit int) ([]string, error) {
+	// CASE fixes the order of the tests, because the last one parses the envelope.
+	free := " ON d.msg = m.id WHERE d.mailbox = ?1 AND d.n > ?3 AND d.state <> 'acked' AND CASE WHEN " +
+		isLeased("d.msg", factLease) + " THEN false ELSE NOT " + isLeased(parentID, factAwaited) + " END"
+	if thread != "" {
+		return Column[string](t, "SELECT m.id FROM messages m CROSS JOIN deliveries d"+free+" AND "+threadID+" = ?5 ORDER BY m.n LIMIT ?4",
+			mailbox, t.Now, after, limit, thread)
+	}
+	return Column[string](t, "SELECT m.id FROM deliveries d CROSS JOIN messages m"+free+" ORDER BY d.n LIMIT ?4", mailbox, t.Now, after, limit)
+}

@@ -1,0 +1,37 @@
+package hostdb
+
+// Expressions for a row of messages, each of which has an index. They accept a damaged envelope.
+const (
+	envelopeJSON = "iif(json_valid(CAST(envelope AS TEXT)), CAST(envelope AS TEXT), NULL)"
+
+	// threadID is the message's thread. A message without one starts its own.
+	threadID = "coalesce(nullif(json_extract(" + envelopeJSON + ", '$.thread'), ''), substr(id, 1, 26))"
+
+	// parentID is the message that it replies to, or NULL.
+	parentID = "json_extract(" + envelopeJSON + ", '$.reply_to')"
+)
+
+// ThreadOf returns the thread of a message, or "" if the message is unknown.
+func ThreadOf(t *Tx, msg string) (string, error) {
+	return Value[string](t, "SELECT "+threadID+" FROM messages WHERE id = ?", msg)
+}
+
+// Thread returns up to limit messages of a thread in order of arrival, starting after the
+// message after unless that is empty. Only those that s.Mailbox received have a mailbox and a state.
+func (s Scope) Thread(t *Tx, thread, after string, limit int) ([]Delivery, error) {
+	return Collect(t, (*Delivery).columns, `SELECT m.id, m.origin, coalesce(d.mailbox, ''), m.envelope, m.at,
+		coalesce(d.state, ''), coalesce(d.note, ''), coalesce(d.did, '')
+		FROM messages m LEFT JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?1
+		WHERE `+threadID+" = ?3 AND m.n > coalesce((SELECT n FROM messages WHERE id = ?4), 0) AND "+s.condition()+" ORDER BY m.n LIMIT ?5",
+		s.args(thread, after, limit)...)
+}
+
+// FirstReply returns the ID of a mailbox's first reply to its message msg, or "". It ignores
+// replies from hosts to which the message did not go.
+func FirstReply(t *Tx, msg, mailbox string) (string, error) {
+	return Value[string](t, `SELECT m.id FROM messages m CROSS JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?2
+		WHERE `+parentID+` = ?1 AND iif(m.origin = '',
+			EXISTS (SELECT 1 FROM deliveries WHERE msg = ?1),
+			EXISTS (SELECT 1 FROM routes WHERE msg = ?1 AND fold = m.origin))
+		ORDER BY m.n LIMIT 1`, msg, mailbox)
+}

@@ -1,0 +1,61 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Reply sends d from mailbox to the sender of the message id, in the same thread, and marks
+// that message as read. It ignores the From, To, Thread and ReplyTo of d. The subject
+// defaults to the message's with "Re: " before it, and the kind to "reply".
+//
+// The errors are those of Send, and ErrNoMessage if the mailbox lacks the message. After an
+// error, nothing has changed.
+func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, error) {
+	return h.reply(ctx, mailbox, id, StateRead, d)
+}
+
+// reply sends a reply and raises the message to state, in one transaction. For StateAcked, it
+// sends nothing if the mailbox has already both answered and acked the message.
+func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
+	if err := d.checkBodySize(); err != nil {
+		return Sent{}, err
+	}
+	defer h.requestTick()
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) {
+		m, changed, err := h.advanceDelivery(t, mailbox, id, state, "", "")
+		if err := cmp.Or(err, m.checkReadable()); err != nil {
+			return Sent{}, err
+		}
+		if m.Kind == "alert" && m.From == h.alertAddress() {
+			return Sent{}, fmt.Errorf("%w: %s is an alert from this host, which takes no replies: ack it instead", ErrBadMail, id)
+		}
+		answer := hostdb.AnswerTo(id, mailbox)
+		if state == StateAcked && !changed {
+			earlier, err := answer.Load(t)
+			if err != nil || earlier.ID != "" {
+				return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
+			}
+		}
+		d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
+		d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
+		s, err := h.queueMessage(t, d)
+		if err != nil {
+			return Sent{}, err
+		}
+		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts})
+	})
+}
+
+func replySubject(subject string) string {
+	if !strings.HasPrefix(strings.ToLower(subject), "re:") {
+		subject = "Re: " + subject
+	}
+	return wire.TruncateUTF16(display.Line(subject), 200)
+}

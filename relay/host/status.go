@@ -1,0 +1,91 @@
+package host
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// Status summarises a host from its files alone. Unlike Doctor, it tests nothing.
+type Status struct {
+	Host        string       `json:"host"`
+	Fingerprint string       `json:"fingerprint"`
+	DaemonRuns  bool         `json:"daemon_runs"`
+	Relay       *RelayStatus `json:"relay"` // nil if none is set
+	Peers       []Peer       `json:"peers"`
+	Mailboxes   []Mailbox    `json:"mailboxes"`
+	Queued      int64        `json:"queued"`      // sent mail that is still here, counted for each destination host
+	AtRelay     int64        `json:"at_relay"`    // sent mail that the relay has accepted and nobody has confirmed
+	Quarantined int64        `json:"quarantined"` // items from the relay that could not be accepted
+	Warnings    []string     `json:"warnings"`    // known problems, each with the next step
+}
+
+// RelayStatus is the result of a daemon's last contact with its relay.
+type RelayStatus struct {
+	URL      string    `json:"url"`
+	State    string    `json:"state,omitempty"`    // empty before the first contact, and while no daemon runs
+	SyncedAt time.Time `json:"synced_at,omitzero"` // the last successful contact
+}
+
+// Status returns the host's status, with only the view's mailboxes.
+func (v View) Status(ctx context.Context) (Status, error) {
+	h := v.host
+	daemon, err := h.DaemonStatus(ctx)
+	if err != nil {
+		return Status{}, err
+	}
+	s := Status{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), DaemonRuns: daemon.Runs, Warnings: daemon.MailProblems()}
+	if s.Peers, err = h.Peers(ctx); err != nil {
+		return Status{}, err
+	}
+	for _, p := range s.Peers {
+		if p.Revoked {
+			problem, fix := doctor.DescribeRevoked(p.Name)
+			s.Warnings = append(s.Warnings, problem+"; "+fix)
+		}
+	}
+	if s.Mailboxes, err = h.Mailboxes(ctx); err != nil {
+		return Status{}, err
+	}
+	s.Mailboxes = slices.DeleteFunc(s.Mailboxes, func(b Mailbox) bool { return !v.includes(b.Name) })
+	err = h.db.Read(ctx, func(t *tx) (err error) {
+		if s.Queued, s.AtRelay, err = hostdb.CountOnItsWay(t); err != nil {
+			return err
+		}
+		if s.Quarantined, _, err = hostdb.QuarantineSize(t); err != nil {
+			return err
+		}
+		s.Relay, err = h.relayStatus(t, daemon.Runs)
+		return err
+	})
+	return s, err
+}
+
+func (h *Host) relayStatus(t *tx, daemonRuns bool) (*RelayStatus, error) {
+	r, err := hostdb.RelayInUse(t) // a daemon may have its own MBX_RELAY_URL
+	if err != nil {
+		return nil, err
+	}
+	if !daemonRuns || r.URL == "" {
+		r, err = hostdb.LoadRelay(t, h.relayURL())
+	}
+	if err != nil || r.URL == "" {
+		return nil, err
+	}
+	s := &RelayStatus{URL: r.URL}
+	if daemonRuns {
+		s.State = r.State
+	}
+	if r.OKAt != 0 {
+		s.SyncedAt = time.UnixMilli(r.OKAt).UTC()
+	}
+	return s, nil
+}
+
+// DaemonStatus is [Host.DaemonStatus].
+func (v View) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
+	return v.host.DaemonStatus(ctx)
+}
