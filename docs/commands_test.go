@@ -19,12 +19,14 @@ var replaced = []struct{ what, by, why string }{
 	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback", "half a minute; tests run beside each other"},
 	{"sudo", "the command, run as the test's user", "a test cannot change user"},
 	{"systemctl", "start, stop, restart and enable of the relay's unit: a background process with the unit's environment file", "a test has no service manager"},
+	{"claude", "a client that starts the MCP server and lists its tools", "make test needs only Go"},
+	{"codex", "the same client", "make test needs only Go"},
 	{"railway", "a folder for the volume, a file for each service variable, a process for the service: SIGTERM, SIGKILL at once, start", "a test has no platform"},
 }
 
 // run lists the pages whose every command is run.
 var run = []string{"README.md", "docs/access.md", "docs/admin.md", "docs/backups.md", "docs/offsite.md", "docs/queues.md",
-	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/storage.md", "docs/tutorial.md", "docs/upgrade.md"}
+	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/start/agents.md", "docs/storage.md", "docs/tutorial.md", "docs/upgrade.md"}
 
 // languages lists the code block languages allowed on those pages, and how each is tested.
 // Any other language fails, so that no command goes untested.

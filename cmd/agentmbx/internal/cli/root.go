@@ -46,7 +46,7 @@ and "man agentmbx", also lists the tools for testing and integration.
 	})
 	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:",
 		hostcmd.NewSend(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
-		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
+		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e), hostcmd.NewMCP(e))
 	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:",
 		hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewStatus(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e),
 		hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))

@@ -1,0 +1,72 @@
+package mcpserver
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"path/filepath"
+	"testing"
+
+	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// A wait that outlived its caller would lease a message that nobody gets.
+func TestWaitEndsWithItsCaller(t *testing.T) {
+	for _, how := range []string{"cancelled", "disconnected", "interrupted"} {
+		t.Run(how, func(t *testing.T) {
+			options := host.Options{Home: filepath.Join(t.TempDir(), "home")}
+			testkit.NoError(t, host.Init(t.Context(), options, "alpha"))
+			h := testkit.Must(host.Open(t.Context(), options))
+			defer h.Close()
+			began, ended, served := make(chan struct{}), make(chan error, 1), make(chan error, 1)
+			open := func(_ context.Context, fn func(host.Agent) error) error {
+				close(began)
+				err := fn(h.Agent("owner"))
+				ended <- err
+				return err
+			}
+			client, server := net.Pipe()
+			serveCtx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			go func() {
+				served <- Serve(serveCtx, open, "1", cmdutil.Interruptible(serveCtx, server, io.Discard), server)
+			}()
+			session := testkit.Must(mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), &mcp.IOTransport{Reader: client, Writer: client}, nil))
+			callCtx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go session.CallTool(callCtx, &mcp.CallToolParams{Name: "mbx_wait"})
+			testkit.Receive(t, "the start of the wait", began)
+			disconnect := func() { testkit.NoError(t, client.Close()) }
+			map[string]func(){"cancelled": cancel, "disconnected": disconnect, "interrupted": interrupt}[how]()
+			testkit.ErrorIs(t, "the wait", testkit.Receive(t, "the end of the wait", ended), context.Canceled)
+			if how == "cancelled" {
+				interrupt()
+			}
+			testkit.NoError(t, testkit.Receive(t, "the end of the server", served))
+			disconnect()
+		})
+	}
+}
+
+func FuzzCutPart(f *testing.F) {
+	f.Add("plain é😀 <b>\r\n\x00\x7f\u2028\"\\", uint8(0))
+	f.Fuzz(func(t *testing.T, text string, extra uint8) {
+		limit, joined := 6+int(extra), ""
+		for offset := 0; ; {
+			part, next := cutPart(text, offset, limit)
+			if n := len(testkit.Must(json.Marshal(part))) - len(`""`); n > limit {
+				t.Fatalf("got %d bytes; want at most %d", n, limit)
+			}
+			joined += part
+			if offset = next; next == 0 {
+				break
+			}
+		}
+		testkit.Equal(t, "the parts", joined, text)
+	})
+}
