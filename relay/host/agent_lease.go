@@ -157,3 +157,22 @@ func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
 		return hostdb.LeaseOn(id, a.Mailbox()).Save(t, lease)
 	})
 }
+
+// Unclaim undoes the claims on messages that never reached their worker. It leaves a message alone
+// if another worker has taken it since.
+func (a Agent) Unclaim(ctx context.Context, claimed ...Message) error {
+	return a.host.db.Write(ctx, func(t *tx) error {
+		t.Delivered = true
+		for _, m := range claimed {
+			fact := hostdb.LeaseOn(m.ID, a.Mailbox())
+			lease, err := fact.Load(t)
+			if err == nil && lease.Claims > 0 && lease.Claims == m.Claims {
+				err = fact.Save(t, hostdb.Lease{Claims: m.Claims - 1})
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -44,9 +44,6 @@ func TestLeasesFollowTheModel(t *testing.T) {
 					task.leasedUntil = clock.Now().Add(lease)
 				case 4:
 					answers = append(answers, testkit.Must(worker.Reply(ctx, task.id, Draft{Kind: "status"}, false)).ID)
-					if task.answer != "" {
-						task.answer = answers[len(answers)-1]
-					}
 				case 5, 6:
 					s := testkit.Must(worker.Reply(ctx, task.id, Draft{}, true))
 					testkit.Equal(t, "repeated", s.Repeated, task.answer != "")

@@ -69,6 +69,7 @@ func TestPrefixesAndThreads(t *testing.T) {
 	third := h.sendLocal("lead", "worker", Draft{ReplyTo: answer[:25]})
 	h.sendLocal("lead", "worker", Draft{Thread: third}) // must not capture that ID
 	for _, id := range []string{"0", first, answer, third, third[:10]} {
+		testkit.Equal(t, "the thread of "+id, testkit.Must(worker.ThreadID(ctx, id)), "0")
 		page := testkit.Must(worker.Thread(ctx, id, "", 2))
 		rest := testkit.Must(worker.Thread(ctx, id, answer, 2))
 		testkit.EqualSlices(t, "thread "+id, append(messageIDs(page.Page), messageIDs(rest.Page)...), []string{first, answer, third})
@@ -83,14 +84,18 @@ func TestRepeatedReplyOutlastsThePrunedReply(t *testing.T) {
 	h, ctx := newWorld(t).host("alpha"), t.Context()
 	worker := h.Agent("worker")
 	task := h.sendLocal("lead", "worker", Draft{To: []string{"owner"}})
+	note := testkit.Must(worker.Reply(ctx, task, Draft{Kind: "status"}, false))
+	testkit.Must(h.Ack(ctx, "lead", note.ID, "", ""))
 	testkit.Must(worker.Ack(ctx, task, "", ""))
 	first := testkit.Must(worker.Reply(ctx, task, Draft{}, true))
 	testkit.Equal(t, "a first reply after an ack is repeated", first.Repeated, false)
 	testkit.Must(h.Ack(ctx, "lead", first.ID, "", ""))
 	h.w.clock.Advance(time.Second)
-	testkit.Equal(t, "pruned", testkit.Must(h.Prune(ctx, 0)).Removed, 1)
+	testkit.Equal(t, "pruned", testkit.Must(h.Prune(ctx, 0)).Removed, 2)
 	first.Repeated = true
 	testkit.EqualPrinted(t, "second reply", testkit.Must(worker.Reply(ctx, task, Draft{}, true)), first)
+	testkit.Must(h.RemoveMailbox(ctx, "worker", "lead"))
+	testkit.EqualPrinted(t, "after a move", testkit.Must(h.Agent("lead").Reply(ctx, task, Draft{}, true)), first)
 
 	testkit.Must(h.Ack(ctx, "owner", task, "", ""))
 	testkit.Must(h.Prune(ctx, 0))

@@ -105,6 +105,18 @@ func (v View) findThread(t *tx, id string) (string, error) {
 	return hostdb.ThreadOf(t, msg)
 }
 
+// ThreadID returns the thread of the message id. It returns any other text unchanged.
+func (v View) ThreadID(ctx context.Context, id string) (string, error) {
+	if len(id) < minDraftPrefix {
+		return id, nil
+	}
+	thread, err := hostdb.Load(ctx, v.host.db, v.findThread, id)
+	if errors.Is(err, ErrNoMessage) {
+		return id, nil
+	}
+	return thread, err
+}
+
 // Thread is a page of a conversation.
 type Thread struct {
 	ID string `json:"thread"`
@@ -114,7 +126,6 @@ type Thread struct {
 // Thread returns a page of a conversation in order of arrival, with bodies. id is the thread's ID or
 // that of any message in it. The page starts after the message after, unless that is empty.
 func (v View) Thread(ctx context.Context, id, after string, limit int) (Thread, error) {
-	v.host.addIndexes(ctx)
 	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (Thread, error) {
 		thread, err := v.findThread(t, id)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Errors that end a wait.
@@ -66,6 +67,31 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 	return ErrNoMail
 }
 
+// ExplainNoMail returns what a worker should know when Next finds nothing in a thread, or in
+// the whole mailbox if thread is empty. It returns "" if mail has simply not arrived yet.
+func (a Agent) ExplainNoMail(ctx context.Context, thread string) (string, error) {
+	if thread == "" {
+		open, err := a.host.Inbox(ctx, a.Mailbox(), "", false, 1)
+		if err != nil || len(open) == 0 || open[0].LeasedUntil.IsZero() {
+			return "", err
+		}
+		return open[0].ID + " is leased until " + wire.FormatTime(open[0].LeasedUntil), nil
+	}
+	m, err := a.SentMail(ctx, thread)
+	if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrAmbiguousID) {
+		_, err = hostdb.Load(ctx, a.host.db, a.findThread, thread)
+	}
+	switch {
+	case errors.Is(err, ErrNoMessage):
+		return "this mailbox has no message in that thread: check the ID", nil
+	case m.reachesNobody():
+		return m.ID + " was not delivered", err
+	case slices.ContainsFunc(m.Confirmations, func(c Confirmation) bool { return c.NewMailbox }):
+		return m.ID + " went to a " + newMailboxNote, err
+	}
+	return "", err
+}
+
 // replyLease is how long a reply is kept for a waiting sender that no longer renews the lease.
 const replyLease = time.Minute
 
@@ -75,7 +101,8 @@ func (a Agent) leaseReplies(t *tx, id string) error {
 
 // WaitForReply waits for the first reply to the message id, which the agent sent with
 // Draft.AwaitReply, and returns it as Next would. The error matches ErrUndelivered once the
-// message has failed for every recipient. Later replies go to the mailbox's workers.
+// message has failed for every recipient. Later replies go to the mailbox's workers, and so do
+// progress notes, which have the kind "status" and ask for no reply.
 func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Message, err error) {
 	a.host.addIndexes(ctx)
 	var replyID string
@@ -107,13 +134,14 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 // checkDeliverable returns ErrUndelivered if a sent message can no longer reach anyone.
 func (h *Host) checkDeliverable(t *tx, id string) error {
 	m := SentMessage{Message: Message{ID: id}}
-	if err := h.loadProgress(t, &m); err != nil {
+	if err := h.loadProgress(t, &m); err != nil || !m.reachesNobody() {
 		return err
-	}
-	mayArrive := func(r Route) bool { return r.State != "undelivered" }
-	if len(m.Local) > 0 || len(m.Routes) == 0 || slices.ContainsFunc(m.Routes, mayArrive) {
-		return nil
 	}
 	r := m.Routes[0]
 	return fmt.Errorf("%w to %s: %s", ErrUndelivered, r.Host, cmp.Or(display.Line(r.Error), "see agentmbx sent"))
+}
+
+func (m *SentMessage) reachesNobody() bool {
+	mayArrive := func(r Route) bool { return r.State != "undelivered" }
+	return len(m.Local) == 0 && len(m.Routes) > 0 && !slices.ContainsFunc(m.Routes, mayArrive)
 }

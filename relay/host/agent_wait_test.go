@@ -2,7 +2,6 @@ package host
 
 import (
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -26,14 +25,18 @@ func TestWaitForReplyKeepsTheReplyFromWorkers(t *testing.T) {
 	h, ctx := newWorld(t).host("alpha"), t.Context()
 	lead := h.Agent("lead")
 	question := h.sendLocal("lead", "worker", Draft{AwaitReply: true})
-	pause := func() { h.w.clock.Advance(replyLease - time.Second) }
+	pause := func() { h.w.clock.Advance(replyLease * 3 / 4) }
+	note := h.sendLocal("worker", "lead", Draft{ReplyTo: question, Kind: "status"})
+	bystander := h.sendLocal("owner", "lead", Draft{ReplyTo: question})
 	var first, second string
 	got := testkit.Must(lead.WaitForReply(ctx, question, afterEachCheck(h, pause, pause, func() {
 		first, second = h.sendLocal("worker", "lead", Draft{ReplyTo: question}), h.sendLocal("worker", "lead", Draft{ReplyTo: question})
 		testkit.Equal(t, "next during the wait", nextID(t, lead, NextQuery{}), "")
 	})))
 	testkit.Equal(t, "reply", got.ID, first)
-	testkit.Equal(t, "next after the wait", nextID(t, lead, NextQuery{}), second)
+	for _, want := range []string{note, bystander, second} {
+		testkit.Equal(t, "next after the wait", nextID(t, lead, NextQuery{}), want)
+	}
 
 	abandoned := h.sendLocal("lead", "worker", Draft{AwaitReply: true})
 	late := h.sendLocal("worker", "lead", Draft{ReplyTo: abandoned})
@@ -68,4 +71,18 @@ func TestWaitingWorkerFollowsARotation(t *testing.T) {
 	receipt := testkit.Must(wire.CheckReceipt(queryValue[[]byte](beta, "SELECT wire FROM receipts_out ORDER BY seq DESC")))
 	testkit.Equal(t, "state", receipt.State, StateRead)
 	testkit.Equal(t, "signed with the new key", receipt.SignedBy(beta.Key()), true)
+}
+
+func TestWorkerLearnsWhyAThreadIsQuiet(t *testing.T) {
+	alpha, beta := relayOnlyPair(newWorld(t))
+	builder, ctx := alpha.Agent("builder"), t.Context()
+	send := func(to string) string {
+		return testkit.Must(builder.Send(ctx, Draft{To: []string{to}, Subject: "s"})).ID
+	}
+	unknown, mistyped := send("nobody"), send("reviwer@beta")
+	runRounds(alpha, beta)
+	testkit.HasPrefix(t, "mail in the thread", testkit.Must(builder.Next(ctx, NextQuery{Thread: unknown})).Subject, "Undelivered to nobody")
+	for thread, want := range map[string]string{unknown: "not delivered", mistyped: "new mailbox", "other": "check the ID", "": "leased until"} {
+		testkit.Contains(t, "thread "+thread, testkit.Must(builder.ExplainNoMail(ctx, thread)), want)
+	}
 }

@@ -150,7 +150,7 @@ func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err erro
 // empty if there is no such problem or no daemon is running.
 type DaemonStatus struct {
 	Runs    bool
-	Missing bool   // none runs, although the host has peers
+	Missing bool   // no daemon is running, and the host has peers
 	Version string // it is another version than Options.Version
 	Relay   string // it cannot use its relay
 	LAN     string // it could not listen on the LAN

@@ -211,10 +211,14 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 func (h *Host) alertAddress() string { return "agentmbx@" + h.Name() }
 
 func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
+	return h.storeAlertInThread(t, mailbox, "", subject, body)
+}
+
+func (h *Host) storeAlertInThread(t *tx, mailbox, thread, subject, body string) error {
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: h.alertAddress(),
 		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: wire.TruncateUTF16(display.Line(subject), 200), Body: body,
-		Refs: []string{}, Meta: emptyMeta(),
+		Thread: thread, Refs: []string{}, Meta: emptyMeta(),
 	}
 	env, err := wire.Marshal(e)
 	if err != nil {

@@ -61,7 +61,12 @@ func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
 	if err != nil {
 		return err
 	}
-	return h.storeAlert(t, senderMailbox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
+	thread, err := hostdb.ThreadOf(t, msg) // where its sender may be waiting for a reply
+	if err != nil {
+		return err
+	}
+	return h.storeAlertInThread(t, senderMailbox(sender), thread,
+		fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
 }
 
 // senderMailbox returns the local mailbox in a sender's address, or "owner" if the name is

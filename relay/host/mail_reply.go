@@ -46,8 +46,9 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
 		d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
 		s, err := h.queueMessage(t, d)
-		if err != nil {
-			return Sent{}, err
+		isProgressNote := d.Kind == "status" && state != StateAcked
+		if err != nil || isProgressNote {
+			return s, err
 		}
 		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts})
 	})

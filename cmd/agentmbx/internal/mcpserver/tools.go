@@ -29,7 +29,7 @@ func (s *server) addTools() error {
 			"Send a new message. To get the answer, call mbx_wait with the returned id as thread."),
 		addTool(s, "mbx_reply", changesMail, reply,
 			"Answer the sender of a message, and ack the message. Repeating the call sends nothing and returns repeated: true. "+
-				"For a progress note or a further reply, pass ack: false."),
+				"For a further reply, pass ack: false. For a progress note, pass ack: false and kind: status."),
 		addTool(s, "mbx_ack", changesMail, ack,
 			"Mark a message as done without answering it. The result has changed: false if it was acked before."),
 	)
@@ -67,6 +67,7 @@ type waitArgs struct {
 type waitResult struct {
 	Message  *message `json:"message,omitempty"`
 	TimedOut bool     `json:"timed_out"`
+	Note     string   `json:"note,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -87,7 +88,8 @@ func wait(ctx context.Context, a host.Agent, in waitArgs) (waitResult, error) {
 	case errors.Is(err, host.ErrNoMail) && !daemon.Runs:
 		return waitResult{}, fmt.Errorf("no mail has arrived, and %w", errDaemonStopped)
 	case errors.Is(err, host.ErrNoMail):
-		return waitResult{TimedOut: true, Warnings: daemon.MailProblems()}, nil
+		note, err := a.ExplainNoMail(ctx, in.Thread)
+		return waitResult{TimedOut: true, Note: note, Warnings: daemon.MailProblems()}, err
 	case err != nil:
 		return waitResult{}, err
 	}
@@ -196,12 +198,16 @@ type sendArgs struct {
 	To      textList `json:"to" jsonschema:"the recipients: name@host, a bare name, role:NAME, or * for everyone"`
 	Subject string   `json:"subject" jsonschema:"one line of up to 200 characters; unlike the body, a relay can read it"`
 	contentArgs
-	Thread string `json:"thread,omitempty" jsonschema:"the ID of a thread to continue"`
+	Thread string `json:"thread,omitempty" jsonschema:"the ID of a thread to continue, or of any message in it"`
 }
 
 func send(ctx context.Context, a host.Agent, in sendArgs) (host.Sent, error) {
+	thread, err := a.ThreadID(ctx, in.Thread)
+	if err != nil {
+		return host.Sent{}, err
+	}
 	d := in.draft(in.Subject)
-	d.To, d.Thread = in.To, in.Thread
+	d.To, d.Thread = in.To, thread
 	s, err := a.Send(ctx, d)
 	if err != nil {
 		return s, err

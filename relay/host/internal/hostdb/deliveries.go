@@ -76,6 +76,9 @@ func MailboxesWith(t *Tx, msg string) ([]string, error) {
 // A message that both mailboxes have is not moved.
 func MoveDeliveries(t *Tx, from, to string, count int64) error {
 	t.Delivered = true
+	if err := moveAnswers(t, from, to); err != nil {
+		return err
+	}
 	err := t.Exec(`UPDATE OR IGNORE deliveries SET mailbox = ?2, n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
 		FROM (SELECT msg, row_number() OVER (ORDER BY n) AS position FROM deliveries WHERE mailbox = ?1) AS moved
 		WHERE deliveries.msg = moved.msg AND mailbox = ?1`, from, to)

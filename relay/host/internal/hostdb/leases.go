@@ -61,6 +61,13 @@ func (f MailFact[T]) Delete(t *Tx) error {
 
 const deleteMailFacts = "DELETE FROM facts WHERE name > 'mail ' || ?1 || ' ' AND name < 'mail ' || ?1 || '!'"
 
+// moveAnswers gives one mailbox's answers to another, for the messages that the other lacks.
+func moveAnswers(t *Tx, from, to string) error {
+	return t.Exec(`UPDATE OR REPLACE facts SET name = substr(name, 1, length(name) - length(?1)) || ?2 WHERE name IN
+		(SELECT 'mail ' || msg || ' `+factAnswer+` ' || ?1 FROM deliveries d
+		WHERE mailbox = ?1 AND NOT EXISTS (SELECT 1 FROM deliveries WHERE msg = d.msg AND mailbox = ?2))`, from, to)
+}
+
 // Answer is a reply and its destinations. It outlasts the reply, which may be pruned first.
 type Answer struct {
 	ID    string   `json:"id"`

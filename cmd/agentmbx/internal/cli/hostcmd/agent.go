@@ -47,18 +47,22 @@ func (c *mailboxChoice) name() (string, error) {
 	}
 	name := wire.FoldName(input.Trim(value))
 	if !wire.ValidAgentName(name) {
-		return "", cmdutil.BadValue(config.EnvAgent, value, host.ErrBadName)
+		return "", errkind.Usage(fmt.Errorf("%s must be a mailbox without @host, such as reviewer: %w", config.EnvAgent, host.ErrBadName))
 	}
 	return name, nil
 }
 
 // orAll defaults to every mailbox.
-func (c *mailboxChoice) orAll(h *host.Host) (host.View, error) {
+func (c *mailboxChoice) orAll(ctx context.Context, h *host.Host) (host.View, error) {
 	name, err := c.name()
-	if name == "" && err == nil {
+	if err != nil {
+		return host.View{}, err
+	}
+	if name == "" {
 		return h.View(), nil
 	}
-	return h.Agent(name).View, err
+	a := h.Agent(name)
+	return a.View, a.CheckMailbox(ctx)
 }
 
 // orOwner defaults to owner, with a warning if other mailboxes have open mail.

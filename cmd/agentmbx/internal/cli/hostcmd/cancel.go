@@ -58,7 +58,7 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 		return nil
 	})
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, ids []string) (*cmdutil.Result, error) {
-		view, err := mailbox.orAll(h)
+		view, err := mailbox.orAll(ctx, h)
 		if err != nil {
 			return nil, err
 		}

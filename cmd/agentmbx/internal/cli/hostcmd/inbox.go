@@ -54,7 +54,7 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		if err != nil {
 			return err
 		}
-		describe := func() (string, error) { return describeWanted(ctx, a, a.Mailbox()) }
+		describe := func() (string, error) { return describeWait(ctx, a, "") }
 		q := host.InboxQuery{After: *after, All: all, Limit: *limit, Wait: wait.start(e, describe)}
 		if claim {
 			q.Lease = *lease
@@ -66,9 +66,11 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		if err != nil {
 			return wait.explain(err, "no mail arrived for "+a.Mailbox())
 		}
-		err = cmdutil.Render(inboxPage{a.Mailbox(), page}, printInbox).Write(e, *asJSON)
+		print := func() error { return cmdutil.Render(inboxPage{a.Mailbox(), page}, printInbox).Write(e, *asJSON) }
 		if claim {
-			err = releaseIfFailed(ctx, a, err, page.Messages...)
+			err = printClaimed(ctx, a, page.Messages, print)
+		} else {
+			err = print()
 		}
 		for _, m := range page.Messages {
 			if err == nil && notify && m.State == host.StateDelivered { // the message has now been shown

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewNext(e cmdutil.Streams) *cobra.Command {
@@ -47,48 +48,49 @@ The exit code is 6 if there is no message, or none arrives within --timeout.`,
 		if err != nil {
 			return err
 		}
-		where := a.Mailbox()
-		if *thread != "" {
-			where += " in the thread " + *thread
-		}
-		describe := func() (string, error) { return describeWanted(ctx, a, where) }
+		describe := func() (string, error) { return describeWait(ctx, a, *thread) }
 		m, err := a.Next(ctx, host.NextQuery{Thread: *thread, Lease: *lease, Wait: wait.start(e, describe)})
 		if errors.Is(err, host.ErrNoMail) && !wait.on {
-			wanted, err := describe()
-			return cmp.Or(err, errkind.With(errkind.KindTimeout, errors.New("no "+wanted)))
+			what, err := describe()
+			return cmp.Or(err, errkind.With(errkind.KindTimeout, errors.New("no "+what)))
 		}
 		if err != nil {
-			return wait.explain(err, "no mail arrived for "+where)
+			return wait.explain(err, "no mail arrived for "+a.Mailbox())
 		}
-		if *format.raw {
-			err = printHeader(e.Err, m)
-		}
-		return releaseIfFailed(ctx, a, cmp.Or(err, format.print(e, m)), m)
+		return printClaimed(ctx, a, []host.Message{m}, func() error {
+			if *format.raw {
+				if err := printHeader(e.Err, m); err != nil {
+					return err
+				}
+			}
+			return format.print(e, m)
+		})
 	})
 }
 
-// describeWanted describes the mail that a worker lacks. It mentions a lease on the oldest open
-// message, which would otherwise seem to be lost after a crash.
-func describeWanted(ctx context.Context, a host.Agent, where string) (string, error) {
-	page, err := a.Inbox(ctx, host.InboxQuery{Limit: 1})
-	if err != nil || len(page.Messages) == 0 || page.Messages[0].LeasedUntil.IsZero() {
-		return "mail for " + where, err
+// describeWait names the mail that a command is waiting for, with any known reason for its absence.
+func describeWait(ctx context.Context, a host.Agent, thread string) (string, error) {
+	text := "mail for " + a.Mailbox()
+	if thread != "" {
+		text += " in the thread " + thread
 	}
-	m := page.Messages[0]
-	return fmt.Sprintf("mail for %s (%s is leased until %s)", where, m.ID, wire.FormatTime(m.LeasedUntil)), nil
+	reason, err := a.ExplainNoMail(ctx, thread)
+	if reason != "" {
+		text += " (" + reason + ")"
+	}
+	return text, err
 }
 
-// releaseIfFailed ends the leases on messages that could not be printed, and returns printErr.
-func releaseIfFailed(ctx context.Context, a host.Agent, printErr error, leased ...host.Message) error {
-	if printErr == nil {
-		return nil
+// printClaimed calls print, and gives the messages back if it fails. That happens when a worker is
+// killed and its waiting command is not.
+func printClaimed(ctx context.Context, a host.Agent, claimed []host.Message, print func() error) error {
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE) // the write then fails instead of ending the process
+	defer signal.Stop(brokenPipe)
+	if err := print(); err != nil {
+		return errors.Join(err, a.Unclaim(context.WithoutCancel(ctx), claimed...))
 	}
-	for _, m := range leased {
-		if err := a.SetLease(ctx, m.ID, 0); err != nil {
-			return errors.Join(printErr, err)
-		}
-	}
-	return printErr
+	return nil
 }
 
 // bindLease adds --lease to cmd. It accepts zero only if that is the default.

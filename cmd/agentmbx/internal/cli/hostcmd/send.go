@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -30,9 +32,10 @@ Exit code 0 means that the mail is stored. The daemon then delivers it over the
 LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
 has the name, the sending mailbox gets an alert.
 
-With --wait-reply, the command prints the first reply. It then acks the reply, unless
-that asks for an answer itself. It exits with 1 if delivery fails, and with 6 after
---timeout. The message is not withdrawn: "agentmbx next --thread" gets a late reply.`,
+With --wait-reply, the command prints the first reply that is not a progress note
+(--kind status). It then acks the reply, unless that asks for an answer itself. It
+exits with 1 if delivery fails, and with 6 after --timeout. The message is not
+withdrawn: "agentmbx next --thread" gets a late reply.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply`,
 		Args: cmdutil.NArgs(1, -1, "a recipient"),
@@ -112,6 +115,9 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
 			return errkind.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
 		}
+		if !utf8.ValidString(strings.Join(slices.Concat(d.Refs, d.Tags, []string{d.Thread, d.ReplyTo}), " ")) {
+			return errkind.Usage(errors.New("--ref, --tag, --thread and --reply-to must be UTF-8 text"))
+		}
 		d.AwaitReply = wait.on
 		a, s, err := send(ctx, h, args)
 		if err != nil {
@@ -121,7 +127,7 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
 		}
 		if s.Repeated {
-			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent")
+			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
 		}
 		if !wait.on {
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s)).Write(e, *format.json)
@@ -145,10 +151,14 @@ func printReply(ctx context.Context, e cmdutil.Streams, a host.Agent, id string,
 		return fmt.Errorf("%s: %w", id, err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: the message was sent; to get its reply, run agentmbx next --wait --thread %s --mailbox %s",
+		return fmt.Errorf("%w: do not send it again; to get a late reply, run agentmbx next --wait --thread %s --mailbox %s",
 			wait.explain(err, "no reply arrived"), id, a.Mailbox())
 	}
-	if err := releaseIfFailed(ctx, a, format.print(e, reply), reply); err != nil || reply.NeedsReply {
+	if !reply.NeedsReply {
+		reply.LeasedUntil = time.Time{} // the ack below ends the lease
+	}
+	err = printClaimed(ctx, a, []host.Message{reply}, func() error { return format.print(e, reply) })
+	if err != nil || reply.NeedsReply {
 		return err
 	}
 	_, err = a.Ack(ctx, reply.ID, "", "")

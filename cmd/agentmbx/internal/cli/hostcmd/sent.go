@@ -45,7 +45,7 @@ nobody has read the message yet. Check the name for a typing mistake.`,
 	mailbox := bindMailbox(e, cmd, elseAll)
 	after := bindAfter(cmd)
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
-		view, err := mailbox.orAll(h)
+		view, err := mailbox.orAll(ctx, h)
 		if err != nil {
 			return nil, err
 		}

@@ -39,8 +39,13 @@ folder, and exits with 0 even if it shows a warning. To test the host, run
 		if out.Agent, err = new(mailboxChoice).name(); err != nil {
 			return nil, err
 		}
-		out.Status, err = h.View().Status(ctx)
-		return cmdutil.Render(out, printStatus), err
+		if out.Status, err = h.View().Status(ctx); err != nil {
+			return nil, err
+		}
+		if err := h.Agent(cmp.Or(out.Agent, "owner")).CheckMailbox(ctx); err != nil {
+			out.Warnings = append(out.Warnings, "MBX_AGENT: "+err.Error())
+		}
+		return cmdutil.Render(out, printStatus), nil
 	})
 }
 
@@ -90,7 +95,7 @@ func describeRelay(s host.Status) string {
 	if s.Relay.SyncedAt.IsZero() {
 		return text + ", never synced"
 	}
-	return text + ", synced " + display.Ago(time.Since(s.Relay.SyncedAt))
+	return text + ", synced " + timeAgo(s.Relay.SyncedAt)
 }
 
 func describePeers(peers []host.Peer) string {
@@ -103,9 +108,11 @@ func describePeers(peers []host.Peer) string {
 		case p.Pending:
 			state = "pairing not confirmed"
 		case p.SeenAt != nil:
-			state = "seen " + display.Ago(time.Since(*p.SeenAt))
+			state = "seen " + timeAgo(*p.SeenAt)
 		}
 		list = append(list, p.Name+" ("+state+")")
 	}
 	return cmp.Or(strings.Join(list, ", "), "none")
 }
+
+func timeAgo(t time.Time) string { return display.Ago(time.Since(t).Round(time.Second)) }

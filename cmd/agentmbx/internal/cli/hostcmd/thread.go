@@ -26,7 +26,7 @@ that of the thread or of any message in it. No message is marked read.`,
 	after := bindAfter(cmd)
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to show")
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
-		view, err := mailbox.orAll(h)
+		view, err := mailbox.orAll(ctx, h)
 		if err != nil {
 			return nil, err
 		}
