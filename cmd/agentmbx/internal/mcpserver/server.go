@@ -58,7 +58,7 @@ type server struct {
 	mcp  *mcp.Server
 }
 
-// effect tells a client which tools need its user's consent.
+// effect says whether a tool changes mail. Clients use that to decide when to ask for consent.
 type effect int
 
 const (
