@@ -267,7 +267,9 @@ var mailKinds = []string{"message", "request", "reply", "status", "decision", "a
 // MailKinds returns the values that an envelope's kind may have.
 func MailKinds() []string { return slices.Clone(mailKinds) }
 
-func isKind(s []byte) bool { return slices.Contains(mailKinds, string(s)) }
+func isKind(s []byte) bool {
+	return slices.ContainsFunc(mailKinds, func(kind string) bool { return kind == string(s) }) // a comparison does not copy s
+}
 
 // hasControl reports whether s holds a control character: C0, DEL, U+0085,
 // U+2028 or U+2029.
