@@ -42,6 +42,9 @@ warning. Use --raw to pass the exact body to a file or another program.`,
 	})
 }
 
+// ackOutput is what `ack --json` prints.
+type ackOutput struct{ host.Acked }
+
 func NewAck(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ack ID",
@@ -65,6 +68,6 @@ A message can be acked only once: a second ack reports that it changed nothing.`
 		if err == nil && !m.Changed {
 			fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
 		}
-		return cmdutil.Textf(m, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err
+		return cmdutil.Textf(ackOutput{m}, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err
 	})
 }
