@@ -90,7 +90,7 @@ func (a Agent) claim(ctx context.Context, q claimQuery) (Page[Message], error) {
 			}
 			page.Messages = append(page.Messages, m)
 		}
-		return ctx.Err() // nobody would get the messages
+		return ctx.Err() // a cancelled caller must not keep the leases
 	})
 	if err != nil {
 		return Page[Message]{}, err

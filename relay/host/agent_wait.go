@@ -128,14 +128,21 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 		reply, err = a.claimMessage(t, replyID, claimQuery{lease: DefaultLease, read: true})
 		return err
 	})
-	return reply, errors.Join(waitErr, err)
+	return reply, cmp.Or(err, waitErr)
 }
 
-// checkDeliverable returns ErrUndelivered if a sent message can no longer reach anyone.
+// checkDeliverable returns ErrUndelivered if a sent message can no longer reach anyone. It returns
+// ErrNoMessage if its destinations are no longer stored, because no reply can then be verified.
 func (h *Host) checkDeliverable(t *tx, id string) error {
 	m := SentMessage{Message: Message{ID: id}}
-	if err := h.loadProgress(t, &m); err != nil || !m.reachesNobody() {
+	if err := h.loadProgress(t, &m); err != nil {
 		return err
+	}
+	if len(m.Local)+len(m.Routes) == 0 {
+		return fmt.Errorf("%s: %w: it was pruned, or its mailbox was removed", id, ErrNoMessage)
+	}
+	if !m.reachesNobody() {
+		return nil
 	}
 	r := m.Routes[0]
 	return fmt.Errorf("%w to %s: %s", ErrUndelivered, r.Host, cmp.Or(display.Line(r.Error), "see agentmbx sent"))

@@ -1,8 +1,11 @@
 package host
 
 import (
+	"errors"
 	"testing"
+	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -84,5 +87,32 @@ func TestWorkerLearnsWhyAThreadIsQuiet(t *testing.T) {
 	testkit.HasPrefix(t, "mail in the thread", testkit.Must(builder.Next(ctx, NextQuery{Thread: unknown})).Subject, "Undelivered to nobody")
 	for thread, want := range map[string]string{unknown: "not delivered", mistyped: "new mailbox", "other": "check the ID", "": "leased until"} {
 		testkit.Contains(t, "thread "+thread, testkit.Must(builder.ExplainNoMail(ctx, thread)), want)
+	}
+}
+
+// Without the message, the wait cannot recognise a reply, and must not keep it from the workers.
+func TestWaitForReplyEndsWhenItsMessageIsPruned(t *testing.T) {
+	alpha, beta := relayOnlyPair(newWorld(t))
+	builder, ctx := alpha.Agent("builder"), t.Context()
+	question := testkit.Must(builder.Send(ctx, Draft{To: []string{"reviewer@beta"}, Subject: "s", AwaitReply: true})).ID
+	runRounds(alpha, beta)
+	var reply string
+	_, err := builder.WaitForReply(ctx, question, afterEachCheck(alpha, func() {
+		alpha.w.clock.Advance(time.Second)
+		testkit.Must(alpha.Prune(ctx, 0))
+		reply = testkit.Must(beta.Reply(ctx, "reviewer", question, Draft{})).ID
+		runRounds(beta, alpha)
+	}))
+	testkit.ErrorIs(t, "the wait", err, ErrNoMessage)
+	testkit.Equal(t, "next in the thread", nextID(t, builder, NextQuery{Thread: question}), reply)
+}
+
+func TestWaitForReplyReportsAFailedWriteInsteadOfATimeout(t *testing.T) {
+	h := newWorld(t).host("alpha")
+	question := h.sendLocal("lead", "worker", Draft{AwaitReply: true})
+	h.sql("CREATE TRIGGER failing BEFORE DELETE ON facts BEGIN SELECT raise(ABORT, 'failed'); END")
+	_, err := h.Agent("lead").WaitForReply(t.Context(), question, afterEachCheck(h))
+	if !hostdb.IsConstraint(err) || errors.Is(err, ErrNoMail) {
+		t.Errorf("got %v; want only the error of the write", err)
 	}
 }

@@ -18,7 +18,7 @@ type Status struct {
 	Peers       []Peer       `json:"peers"`
 	Mailboxes   []Mailbox    `json:"mailboxes"`
 	Queued      int64        `json:"queued"`      // sent mail that is still here, counted for each destination host
-	AtRelay     int64        `json:"at_relay"`    // sent mail that the relay has accepted and nobody has confirmed
+	AtRelay     int64        `json:"at_relay"`    // sent mail that is at the relay and not confirmed yet
 	Quarantined int64        `json:"quarantined"` // items from the relay that could not be accepted
 	Warnings    []string     `json:"warnings"`    // known problems, each with the next step
 }

@@ -141,9 +141,6 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 func printReply(ctx context.Context, e cmdutil.Streams, a host.Agent, id string, wait *waitFlags, format messageFormat) error {
 	describe := func() (string, error) {
 		m, err := a.SentMail(ctx, id)
-		if errors.Is(err, host.ErrNoMessage) { // pruned
-			return "a reply to " + id, nil
-		}
 		return "a reply to " + id + ": " + describeProgress(m) + describeCauses(m), err
 	}
 	reply, err := a.WaitForReply(ctx, id, *wait.start(e, describe))
