@@ -121,7 +121,8 @@ func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 	if s.Issuer != nil && s.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way
 		s.found = slices.DeleteFunc(s.found, func(c health.Condition) bool { return c.Kind == health.IssuerUnusable })
 	}
-	result := health.Survey{Found: s.found, Unsettled: s.unsettled, Peers: s.listPeerConditions(), Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines}
+	result := health.Survey{Found: s.found, Unsettled: s.unsettled, Peers: s.listPeerConditions(),
+		Self: m.replicas.id, Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines}
 	for _, p := range s.live {
 		result.Replicas = append(result.Replicas, p.ID)
 	}

@@ -85,7 +85,7 @@ func (p *plan) isDue(at time.Time) bool {
 }
 
 func (a *alerter) makePlan(s situation) *plan {
-	p := &plan{stored: Update{now: s.now}, direct: Update{now: s.now}}
+	p := &plan{stored: Update{now: s.now, replica: s.Self}, direct: Update{now: s.now}}
 	blocked := s.blocksAlerts()
 	a.trackEpisodes(s)
 	for _, o := range s.own {
@@ -199,12 +199,23 @@ func (a *alerter) trackAbsence(s situation) {
 	a.absentSince = next
 }
 
-// forgetAbsence makes the stored alerts wait as after a restart, because a replica that has left
-// may return with its conditions.
-func (a *alerter) forgetAbsence() {
-	for key := range a.stored.Alerted {
-		delete(a.absentSince, key)
+// adoptLedger takes the stored alerts from s, the survey after last, and decides which of them
+// wait as after a restart. They do if a replica may return with its conditions.
+func (a *alerter) adoptLedger(last, s Survey) {
+	isGone := func(replica string) bool { return !slices.Contains(s.Replicas, replica) }
+	justStarted := last.Self == ""
+	allStayed := !justStarted && !slices.ContainsFunc(last.Replicas, isGone)
+	for key := range s.Ledger.Alerted {
+		_, wasOpen := a.stored.Alerted[key]
+		switch {
+		case !wasOpen && allStayed && !isGone(s.Ledger.Episodes[key].RaisedBy):
+			// The condition was present since the last survey, even if it has already ended.
+			a.absentSince[key] = time.Time{}
+		case !slices.Equal(last.Replicas, s.Replicas):
+			delete(a.absentSince, key)
+		}
 	}
+	a.stored = s.Ledger
 }
 
 // endOf returns the time from which the absent condition of an open alert counts as ended.

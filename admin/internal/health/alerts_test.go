@@ -140,6 +140,55 @@ func TestRestartOfAFollowerResolvesNothing(t *testing.T) {
 	})
 }
 
+// A follower's condition may begin, alert and end between two checks of the leader.
+func TestAlertOfAFollowerIsResolvedPromptly(t *testing.T) {
+	for _, kind := range []*Kind{RequestFailing, JobFailing} {
+		for start := time.Duration(0); start < 2*CheckEvery; start += 3 * time.Second {
+			withRelay(t, func(leader *fakeRelay) {
+				follower := leader.startRelay(true)
+				leader.wait(start)
+				alert := follower.failUntilAlerted(kind)
+				follower.Report(kind, "", nil)
+				leader.wait(minPause + CheckEvery + AlertedEpisode{}.holdTime())
+				leader.wantMessages(fmt.Sprint("a fault that began after ", start), alert, "resolved "+alert)
+			})
+		}
+	}
+}
+
+// A replica that restarts may still have the fault, even if the leader has never seen it.
+func TestRestartSoonAfterAnAlertResolvesNothing(t *testing.T) {
+	for start := time.Duration(0); start < 2*CheckEvery; start += 3 * time.Second {
+		withRelay(t, func(leader *fakeRelay) {
+			follower := leader.startRelay(true)
+			leader.wait(start)
+			alert := follower.failUntilAlerted(RequestFailing)
+			follower.stop()
+			leader.startRelay(true).wait(reportedSettleTime)
+			leader.wantMessages(fmt.Sprint("a fault that began after ", start), alert)
+		})
+	}
+}
+
+func TestRestartResolvesNoAlertThatAnotherReplicaRaised(t *testing.T) {
+	for _, restarted := range []string{"leader", "follower"} {
+		withRelay(t, func(leader *fakeRelay) {
+			first, second := leader.startRelay(true), leader.startRelay(true)
+			if restarted == "leader" {
+				second = leader
+			}
+			leader.wait(CheckEvery)
+			alert := first.failUntilAlerted(RequestFailing)
+			second.Report(RequestFailing, "", errUnknown)
+			first.Report(RequestFailing, "", nil)
+			first.wait(2 * minPause)
+			second.stop()
+			first.startRelay(second.follower).wait(reportedSettleTime)
+			first.wantMessages("after a restart of the "+restarted, alert)
+		})
+	}
+}
+
 func TestConsequenceAlertsIfAChannelDoesNotGetItsCause(t *testing.T) {
 	withRelay(t, func(r *fakeRelay) {
 		r.channels = func(a store.Alert) []string { return []string{a.Kind} }

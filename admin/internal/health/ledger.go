@@ -37,8 +37,9 @@ type AlertedEpisode struct {
 	ID         string    `json:"id"`
 	Subject    string    `json:"subject,omitempty"`
 	Since      time.Time `json:"since"`
-	Reported   bool      `json:"reported,omitempty"` // by an operation, not found by a check
-	Returns    int       `json:"returns,omitempty"`  // earlier episodes, each within flapMemory of the next
+	Reported   bool      `json:"reported,omitempty"`  // by an operation, not found by a check
+	RaisedBy   string    `json:"raised_by,omitempty"` // a replica's ID, which changes at each start
+	Returns    int       `json:"returns,omitempty"`   // earlier episodes, each within flapMemory of the next
 	ResolvedAt time.Time `json:"resolved_at,omitzero"`
 }
 
@@ -73,6 +74,7 @@ func (l Ledger) IsOpen(c Condition) bool {
 // see the same condition raise one alert.
 type Update struct {
 	now       time.Time
+	replica   string // the ID of the one that makes the change
 	raise     []observation
 	resolve   []endedAlert
 	baselines *Baselines // nil leaves them unchanged
@@ -107,7 +109,7 @@ func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed b
 		return !open && u.now.Sub(e.ResolvedAt).Abs() > flapMemory
 	})
 	for _, o := range u.raise {
-		if next.raise(o, u.now) {
+		if next.raise(o, u.replica, u.now) {
 			alerts = append(alerts, o.alert(u.now))
 		}
 	}
@@ -124,7 +126,7 @@ func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed b
 }
 
 // raise records a condition as alerted, and reports whether an alert must be sent for it.
-func (l *Ledger) raise(o observation, now time.Time) (send bool) {
+func (l *Ledger) raise(o observation, replica string, now time.Time) (send bool) {
 	key := o.alertKey()
 	last, open := l.Alerted[key]
 	e, known := l.Episodes[key]
@@ -137,7 +139,7 @@ func (l *Ledger) raise(o observation, now time.Time) (send bool) {
 		e.Returns++
 	}
 	if !open || !known || worsened {
-		l.Episodes[key] = AlertedEpisode{ID: o.ID, Subject: o.Subject, Since: o.Since, Reported: o.reported, Returns: e.Returns}
+		l.Episodes[key] = AlertedEpisode{ID: o.ID, Subject: o.Subject, Since: o.Since, Reported: o.reported, RaisedBy: replica, Returns: e.Returns}
 	}
 	return send
 }

@@ -39,8 +39,9 @@ type Survey struct {
 	Unsettled []Condition
 	// Peers lists the conditions that other replicas report of themselves.
 	Peers []Condition
-	// Replicas has the IDs of the live replicas.
+	// Replicas has the IDs of the live replicas, and Self that of this process.
 	Replicas []string
+	Self     string
 
 	Leader bool // this process records shared conditions and resolves stored alerts
 
@@ -160,10 +161,8 @@ func (m *Monitor) adoptSurvey(s Survey) {
 	if s.Leader && !m.survey.Leader {
 		m.relistShared()
 	}
-	if !slices.Equal(s.Replicas, m.survey.Replicas) {
-		m.alerter.forgetAbsence()
-	}
-	m.survey, m.alerter.stored = s, s.Ledger
+	m.alerter.adoptLedger(m.survey, s)
+	m.survey = s
 }
 
 func (m *Monitor) readSituation() situation {

@@ -3,9 +3,9 @@ package health
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -39,6 +39,7 @@ type fakeStore struct {
 type fakeRelay struct {
 	*Monitor
 	*fakeStore
+	id   string
 	log  bytes.Buffer
 	stop context.CancelFunc
 
@@ -58,7 +59,7 @@ func withRelay(t *testing.T, test func(r *fakeRelay)) {
 }
 
 func (s *fakeStore) startRelay(follower bool) *fakeRelay {
-	r := &fakeRelay{fakeStore: s, follower: follower}
+	r := &fakeRelay{fakeStore: s, id: rand.Text(), follower: follower}
 	r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r}
 	r.Ping = func(context.Context) error {
 		s.mu.Lock()
@@ -117,12 +118,12 @@ func (r *fakeRelay) Survey(context.Context) (Survey, error) {
 	if err := r.useStore(false); err != nil {
 		return Survey{}, err
 	}
-	s := Survey{Found: r.found, Ledger: r.readLedger(), Leader: !r.follower && !r.readOnly}
+	s := Survey{Found: r.found, Self: r.id, Ledger: r.readLedger(), Leader: !r.follower && !r.readOnly}
 	if r.readOnly {
 		s.Found = slices.Concat(s.Found, []Condition{NoLeader.If(true), Lookup("database-unavailable").If(true)})
 	}
 	for peer, active := range r.reports {
-		s.Replicas = append(s.Replicas, fmt.Sprintf("%p", peer))
+		s.Replicas = append(s.Replicas, peer.id)
 		if peer != r {
 			s.Peers = append(s.Peers, slices.DeleteFunc(slices.Clone(active), func(c Condition) bool { return c.Shared })...)
 		}
@@ -171,6 +172,20 @@ func (r *fakeRelay) find(d time.Duration, list ...*Kind) {
 	}
 	r.Wake()
 	r.wait(d)
+}
+
+// failUntilAlerted reports failures until an alert is stored, and returns its kind and subject.
+func (r *fakeRelay) failUntilAlerted(kind *Kind) string {
+	r.t.Helper()
+	for range 60 {
+		r.Report(kind, "", errUnknown)
+		r.wait(time.Second)
+		if len(r.stored) > 0 {
+			return r.stored[0].Kind + " " + r.stored[0].Subject
+		}
+	}
+	r.t.Fatalf("%s did not alert within a minute", kind.ID)
+	return ""
 }
 
 func (r *fakeRelay) wantActive(when string, want ...*Kind) {
