@@ -33,6 +33,7 @@ type DaemonOptions struct {
 // Daemon serves the LAN, and sends and receives mail until ctx ends, when it returns nil.
 // It returns ErrDaemonRuns if another daemon is using this home. If a sync of host.db
 // fails, it returns an error at once; close the Host, and the next Open recovers the file.
+// It also returns an error if host.db is moved, deleted or replaced.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {

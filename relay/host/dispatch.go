@@ -58,14 +58,19 @@ func newDispatcher(h *Host) *dispatcher {
 }
 
 // run dispatches until ctx ends. It checks for work when a job ends, when this process or
-// another wakes it, and otherwise at intervals.
+// another wakes it, and otherwise at intervals. It fails only if host.db is replaced.
 func (d *dispatcher) run(ctx context.Context) error {
 	d.daemon, d.longPoll = true, true
 	watcher := wake.Daemon.Watch(d.opts.Home, d.log)
 	defer watcher.Close()
 	defer d.waitForJobs()
+	ctx, cancelJobs := context.WithCancel(ctx)
+	defer cancelJobs()
 	timer := time.NewTimer(0)
 	for {
+		if err := d.db.CheckFiles(); errors.Is(err, hostdb.ErrReplaced) { // startJobs reports other errors
+			return err
+		}
 		select {
 		case <-ctx.Done():
 			return nil

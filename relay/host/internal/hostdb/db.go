@@ -55,6 +55,7 @@ type DB struct {
 	// OnLockWait, if set before the first write, is called when a write has waited lockWaitNotice for another process.
 	OnLockWait func()
 
+	files   []openFile
 	writer  *conn
 	writing sync.Mutex
 	readers *sqlitefile.Pool[*conn]
@@ -84,7 +85,7 @@ func Open(ctx context.Context, home string, create bool, now func() time.Time) (
 		return nil, err
 	}
 	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
-	if err := d.migrate(ctx, create); err != nil {
+	if err := d.attach(ctx, path, create); err != nil {
 		return nil, errors.Join(translateError(err), d.Close())
 	}
 	d.writer = d.newConn()
@@ -113,14 +114,29 @@ func (d *DB) newConn() *conn { return &conn{file: d.File, stmts: map[string]*sql
 
 var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 
+// attach opens the first connection, migrates the file if necessary, and records which files are open.
+func (d *DB) attach(ctx context.Context, path string, create bool) error {
+	// A migration takes the write lock, which a command that only reads must not wait for.
+	current, err := d.isCurrent(ctx)
+	if err == nil && !current {
+		if err := d.migrate(ctx, create); err != nil {
+			return err
+		}
+		current, err = d.isCurrent(ctx) // this read opens the WAL, which then exists until Close
+	}
+	if err != nil {
+		return err
+	}
+	if !current { // another process kept the file from entering WAL mode
+		return d.recordFiles(path)
+	}
+	return d.recordFiles(path, path+"-wal")
+}
+
 // migrate checks the application ID and updates the schema, in one transaction. It
 // initialises an empty database only if create is set, because for an existing host an
 // empty file means that its mail was lost.
 func (d *DB) migrate(ctx context.Context, create bool) error {
-	// Migrate takes the write lock, which a command that only reads must not wait for.
-	if current, err := d.isCurrent(ctx); current || err != nil {
-		return err
-	}
 	return hostSchema.Migrate(ctx, d.File, func(version int) (string, error) {
 		switch {
 		case version == schemaVersion:
@@ -179,6 +195,9 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	}
 	d.writing.Lock()
 	defer d.writing.Unlock()
+	if err := d.CheckFiles(); err != nil {
+		return err
+	}
 	t := d.writer.newTx(d.now())
 	endWait := d.beginLockWait()
 	defer endWait()
@@ -206,6 +225,9 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	case <-d.readers.Ready():
 		c := d.readers.Take()
 		defer d.readers.Put(c)
+		if err := d.CheckFiles(); err != nil {
+			return err
+		}
 		return translateError(c.newTx(d.now()).run("BEGIN", fn))
 	case <-ctx.Done():
 		return ctx.Err()
