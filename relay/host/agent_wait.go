@@ -30,7 +30,7 @@ type Wait struct {
 }
 
 // repeatUntilMail calls find until it finds mail, or only once if w is nil. It fails if the
-// mailbox does not exist.
+// mailbox does not exist, or is removed during the wait.
 func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found bool, err error)) error {
 	if found, err := find(); found || err != nil {
 		return err
@@ -48,8 +48,11 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 		if err := a.host.reloadFiles(ctx); err != nil { // after a rotation, receipts need the new key
 			return false, err
 		}
-		if found, err := find(); found || err != nil || w.Idle == nil {
+		if found, err := find(); found || err != nil {
 			return found, err
+		}
+		if err := a.CheckMailbox(ctx); err != nil || w.Idle == nil {
+			return false, err
 		}
 		s, err := a.host.DaemonStatus(ctx)
 		if err != nil {

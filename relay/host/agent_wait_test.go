@@ -76,6 +76,13 @@ func TestWaitingWorkerFollowsARotation(t *testing.T) {
 	testkit.Equal(t, "signed with the new key", receipt.SignedBy(beta.Key()), true)
 }
 
+func TestWaitEndsWhenItsMailboxIsRemoved(t *testing.T) {
+	h := newWorld(t).host("alpha")
+	testkit.NoError(t, h.AddMailbox(t.Context(), "worker", nil))
+	wait := afterEachCheck(h, func() { testkit.Must(h.RemoveMailbox(t.Context(), "worker", "")) })
+	testkit.ErrorIs(t, "the wait", errorOf(h.Agent("worker").Next(t.Context(), NextQuery{Wait: &wait})), ErrNoMailbox)
+}
+
 func TestWorkerLearnsWhyAThreadIsQuiet(t *testing.T) {
 	alpha, beta := relayOnlyPair(newWorld(t))
 	builder, ctx := alpha.Agent("builder"), t.Context()
