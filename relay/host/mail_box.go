@@ -20,6 +20,9 @@ var (
 	ErrBadMail   = errors.New("invalid message")
 )
 
+// ErrBadSubject is the cause of ErrBadMail for a subject that an envelope cannot have.
+var ErrBadSubject = errors.New("subject is over 200 characters or has a control character: put the rest in the body")
+
 // States of a delivery, in ascending order.
 const (
 	StateDelivered = "delivered"

@@ -99,7 +99,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	// Signing also validates the envelope. The stored copy has a plaintext body.
 	opened, err := wire.SignEnvelope(e, h.self.Keyring().Key, h.Name())
 	if shape, ok := errors.AsType[*wire.ShapeError](err); ok {
-		return Sent{}, fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
+		return Sent{}, explainShapeError(shape)
 	}
 	if err != nil {
 		return Sent{}, err
@@ -147,6 +147,13 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.MaxItemBytes))
 	}
 	return s, err
+}
+
+func explainShapeError(shape *wire.ShapeError) error {
+	if shape.What == "subject" {
+		return fmt.Errorf("%w: its %w", ErrBadMail, ErrBadSubject)
+	}
+	return fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
 }
 
 func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
@@ -246,8 +253,11 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 }
 
 func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error {
-	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
+	if name == "" || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
+	}
+	if !wire.ValidAgentName(name) {
+		return fmt.Errorf("%w: the mailbox in %q has an %w", ErrBadMail, display.Line(to), ErrBadName)
 	}
 	if wire.FoldName(host) == h.self.HostID() {
 		p.addMailbox(name)

@@ -92,11 +92,16 @@ func TestMCPActsOnlyAsItsMailbox(t *testing.T) {
 	for _, bad := range []struct{ tool, args, want string }{
 		{"mbx_reply", `{"id":"` + secret + `","body":"x"}`, "no such message"},
 		{"mbx_inbox", `{"mailbox":"owner"}`, "mailbox"},
+		{"mbx_inbox", `{"after":"` + secret + `"}`, "no such message"},
 		{"mbx_inbox", `{"limit":0}`, "limit"},
+		{"mbx_inbox", `[]`, "correct the arguments"},
 		{"mbx_read", `{}`, "id"},
+		{"mbx_read", `{"id":null}`, "correct the arguments"},
 		{"mbx_read", `{"id":"0","offset":-1}`, "offset"},
 		{"mbx_read", `{"id":"0","lease_seconds":4000000000}`, "24 hours"},
 		{"mbx_send", `{"to":["owner"],"subject":"s","body":"b","from":"owner"}`, "from"},
+		{"mbx_send", `{"to":["x@home"],"subject":"s","body":"b"}`, "2 to 40"},
+		{"mbx_send", `{"to":["owner"],"subject":"two\nlines","body":"b"}`, "put the rest in the body"},
 		{"mbx_send", `{"to":["owner@nowhere"],"subject":"s","body":"b"}`, "mbx_whoami"},
 		{"mbx_send", `{"to":["owner"],"subject":"s","body":"b","kind":"order"}`, "request"},
 		{"mbx_send", `{"to":["owner"],"subject":"s","body":"` + strings.Repeat("x", 300_000) + `"}`, "256 KiB"},
@@ -104,9 +109,16 @@ func TestMCPActsOnlyAsItsMailbox(t *testing.T) {
 		c.wantError(bad.tool, bad.args, bad.want)
 	}
 	for _, tool := range []string{"mbx_inbox", "mbx_sent"} {
-		testkit.Equal(t, tool, len(c.call(tool, "null").Messages), 0)
+		for _, args := range []string{`null`, `{"after":null}`, `{"after": null, "limit": 1}`} {
+			testkit.Equal(t, tool, len(c.call(tool, "%s", args).Messages), 0)
+		}
 	}
 	testkit.EqualSlices(t, "deliveries", column[string](h, "SELECT state FROM deliveries"), []string{"delivered"})
+
+	h.run("mailbox", "remove", "worker")
+	for _, tool := range []string{"mbx_whoami", "mbx_inbox", "mbx_wait"} {
+		c.wantError(tool, "{}", "mailbox add worker")
+	}
 }
 
 func TestMCPPagesLongMail(t *testing.T) {

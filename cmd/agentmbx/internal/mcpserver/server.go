@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"reflect"
-	"time"
 
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
@@ -28,7 +26,7 @@ const instructions = `These tools exchange mail with other agents. To work throu
 // Serve serves one client until in ends or ctx is cancelled. A read from in must end with ctx.
 func Serve(ctx context.Context, open Opener, version string, in io.Reader, out io.Writer) error {
 	s := &server{open: open, mcp: mcp.NewServer(&mcp.Implementation{Name: "agentmbx", Version: version}, &mcp.ServerOptions{Instructions: instructions})}
-	s.mcp.AddReceivingMiddleware(dropNullArguments)
+	s.mcp.AddReceivingMiddleware(dropNullArguments, explainBadArguments)
 	if err := s.addTools(); err != nil {
 		return err
 	}
@@ -37,16 +35,6 @@ func Serve(ctx context.Context, open Opener, version string, in io.Reader, out i
 		return nil
 	}
 	return fmt.Errorf("MCP connection: %w", err)
-}
-
-// dropNullArguments treats "arguments": null as no arguments. The SDK panics when it adds defaults to null.
-func dropNullArguments(next mcp.MethodHandler) mcp.MethodHandler {
-	return func(ctx context.Context, method string, req mcp.Request) (mcp.Result, error) {
-		if call, ok := req.(*mcp.CallToolRequest); ok && call.Params != nil && string(call.Params.Arguments) == "null" {
-			call.Params.Arguments = nil
-		}
-		return next(ctx, method, req)
-	}
 }
 
 type keepOpen struct{ io.Writer }
@@ -80,10 +68,24 @@ func addTool[In, Out any](s *server, name string, e effect, call func(context.Co
 			out, err = call(ctx, a, in)
 			return err
 		})
-		return nil, out, addAdvice(err)
+		if r, ok := any(out).(waitResult); ok && r.Message != nil && ctx.Err() != nil {
+			err = errors.Join(err, ctx.Err(), s.unclaim(context.WithoutCancel(ctx), *r.Message))
+		}
+		if err != nil {
+			err = callError{addAdvice(err)}
+		}
+		return nil, out, err
 	})
 	return nil
 }
+
+// unclaim gives back a message that a cancelled call took, because the client ignores its result.
+func (s *server) unclaim(ctx context.Context, m message) error {
+	return s.open(ctx, func(a host.Agent) error { return a.Unclaim(ctx, host.Message{ID: m.ID, Claims: m.Claims}) })
+}
+
+// callError is the error of a call whose arguments matched the tool's schema.
+type callError struct{ error }
 
 // addAdvice adds the next step to the errors that a model can correct.
 func addAdvice(err error) error {
@@ -96,37 +98,4 @@ func addAdvice(err error) error {
 		return fmt.Errorf("%w: split it, or share it another way and mention it in refs", err)
 	}
 	return err
-}
-
-// Types of arguments that have limits or defaults. The SDK applies both.
-type (
-	pageSize     int
-	byteOffset   int
-	waitSeconds  int
-	leaseSeconds int
-	mailKind     string
-	textList     []string
-	defaultTrue  bool
-)
-
-// maxWait leaves a result time to arrive within 50 seconds. Many clients give up at 60.
-const maxWait = 45 * time.Second
-
-func argumentSchemas() map[reflect.Type]*jsonschema.Schema {
-	integer := func(least, most, def float64) *jsonschema.Schema {
-		return &jsonschema.Schema{Type: "integer", Minimum: &least, Maximum: &most, Default: fmt.Append(nil, def)}
-	}
-	kinds := &jsonschema.Schema{Type: "string"}
-	for _, kind := range wire.MailKinds() {
-		kinds.Enum = append(kinds.Enum, kind)
-	}
-	return map[reflect.Type]*jsonschema.Schema{
-		reflect.TypeFor[pageSize]():     integer(1, 100, 20),
-		reflect.TypeFor[byteOffset]():   {Type: "integer", Minimum: new(0.0)},
-		reflect.TypeFor[waitSeconds]():  {Type: "integer", Minimum: new(0.0), Default: fmt.Append(nil, maxWait.Seconds())},
-		reflect.TypeFor[leaseSeconds](): integer(1, host.MaxLease.Seconds(), host.DefaultLease.Seconds()),
-		reflect.TypeFor[mailKind]():     kinds,
-		reflect.TypeFor[textList]():     {Type: "array", Items: &jsonschema.Schema{Type: "string"}}, // not nullable, which some clients reject
-		reflect.TypeFor[defaultTrue]():  {Type: "boolean", Default: []byte("true")},
-	}
 }

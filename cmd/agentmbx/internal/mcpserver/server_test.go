@@ -15,40 +15,77 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
+func newHost(t *testing.T) *host.Host {
+	options := host.Options{Home: filepath.Join(t.TempDir(), "home")}
+	testkit.NoError(t, host.Init(t.Context(), options, "alpha"))
+	h := testkit.Must(host.Open(t.Context(), options))
+	t.Cleanup(func() { testkit.NoError(t, h.Close()) })
+	return h
+}
+
+var waysToAbandon = []string{"cancelled", "disconnected", "interrupted"}
+
+// abandonWait calls mbx_wait, and abandons the call once ready is closed. It then runs check, and stops the server.
+func abandonWait(t *testing.T, open Opener, ready chan struct{}, how string, check func()) {
+	client, server := net.Pipe()
+	serveCtx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	served := make(chan error, 1)
+	go func() {
+		served <- Serve(serveCtx, open, "1", cmdutil.Interruptible(serveCtx, server, io.Discard), server)
+	}()
+	session := testkit.Must(mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), &mcp.IOTransport{Reader: client, Writer: client}, nil))
+	callCtx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go session.CallTool(callCtx, &mcp.CallToolParams{Name: "mbx_wait"})
+	testkit.Receive(t, "the call", ready)
+	disconnect := func() { testkit.NoError(t, client.Close()) }
+	map[string]func(){"cancelled": cancel, "disconnected": disconnect, "interrupted": interrupt}[how]()
+	check()
+	if how == "cancelled" {
+		interrupt()
+	}
+	testkit.NoError(t, testkit.Receive(t, "the end of the server", served))
+	disconnect()
+}
+
 // A wait that outlived its caller would lease a message that nobody gets.
 func TestWaitEndsWithItsCaller(t *testing.T) {
-	for _, how := range []string{"cancelled", "disconnected", "interrupted"} {
+	for _, how := range waysToAbandon {
 		t.Run(how, func(t *testing.T) {
-			options := host.Options{Home: filepath.Join(t.TempDir(), "home")}
-			testkit.NoError(t, host.Init(t.Context(), options, "alpha"))
-			h := testkit.Must(host.Open(t.Context(), options))
-			defer h.Close()
-			began, ended, served := make(chan struct{}), make(chan error, 1), make(chan error, 1)
+			h := newHost(t)
+			began, ended := make(chan struct{}), make(chan error, 1)
 			open := func(_ context.Context, fn func(host.Agent) error) error {
 				close(began)
 				err := fn(h.Agent("owner"))
 				ended <- err
 				return err
 			}
-			client, server := net.Pipe()
-			serveCtx, interrupt := context.WithCancel(t.Context())
-			defer interrupt()
-			go func() {
-				served <- Serve(serveCtx, open, "1", cmdutil.Interruptible(serveCtx, server, io.Discard), server)
-			}()
-			session := testkit.Must(mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), &mcp.IOTransport{Reader: client, Writer: client}, nil))
-			callCtx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			go session.CallTool(callCtx, &mcp.CallToolParams{Name: "mbx_wait"})
-			testkit.Receive(t, "the start of the wait", began)
-			disconnect := func() { testkit.NoError(t, client.Close()) }
-			map[string]func(){"cancelled": cancel, "disconnected": disconnect, "interrupted": interrupt}[how]()
-			testkit.ErrorIs(t, "the wait", testkit.Receive(t, "the end of the wait", ended), context.Canceled)
-			if how == "cancelled" {
-				interrupt()
+			abandonWait(t, open, began, how, func() {
+				testkit.ErrorIs(t, "the wait", testkit.Receive(t, "the end of the wait", ended), context.Canceled)
+			})
+		})
+	}
+}
+
+func TestAbandonedWaitGivesItsMessageBack(t *testing.T) {
+	for _, how := range waysToAbandon {
+		t.Run(how, func(t *testing.T) {
+			a := newHost(t).Agent("owner")
+			testkit.Must(a.Send(t.Context(), host.Draft{To: []string{"owner"}, Subject: "task"}))
+			claimed, released := make(chan struct{}), make(chan struct{})
+			open := func(ctx context.Context, fn func(host.Agent) error) error {
+				err := fn(a)
+				if ctx.Done() == nil { // only the release cannot be cancelled
+					close(released)
+					return err
+				}
+				close(claimed)
+				<-ctx.Done()
+				return err
 			}
-			testkit.NoError(t, testkit.Receive(t, "the end of the server", served))
-			disconnect()
+			abandonWait(t, open, claimed, how, func() { testkit.Receive(t, "the release", released) })
+			testkit.Equal(t, "claims", testkit.Must(a.Next(t.Context(), host.NextQuery{})).Claims, 1)
 		})
 	}
 }

@@ -47,6 +47,9 @@ type identity struct {
 }
 
 func whoami(ctx context.Context, a host.Agent, _ struct{}) (identity, error) {
+	if err := a.CheckMailbox(ctx); err != nil {
+		return identity{}, err
+	}
 	s, err := a.Status(ctx)
 	id := identity{Address: a.Mailbox() + "@" + s.Host, Mailbox: a.Mailbox(), Host: s.Host, Peers: []string{}, DaemonRuns: s.DaemonRuns, Warnings: s.Warnings}
 	if len(s.Mailboxes) > 0 {
@@ -108,6 +111,11 @@ type inboxArgs struct {
 }
 
 func inbox(ctx context.Context, a host.Agent, in inboxArgs) (page, error) {
+	if in.After != "" { // Inbox also accepts another mailbox's message, as the command must
+		if _, err := a.ReceivedID(ctx, in.After); err != nil {
+			return page{}, err
+		}
+	}
 	p, err := a.Inbox(ctx, host.InboxQuery{After: in.After, All: in.All, Limit: int(in.Limit)})
 	if err != nil {
 		return page{}, err

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -120,8 +119,11 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		}
 		d.AwaitReply = wait.on
 		a, s, err := send(ctx, h, args)
+		if errors.Is(err, host.ErrBadSubject) {
+			return errkind.Usage(fmt.Errorf("--%w", host.ErrBadSubject)) // names the flag
+		}
 		if err != nil {
-			return sendError(*d, err)
+			return err
 		}
 		for _, w := range s.Warnings {
 			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
@@ -161,19 +163,6 @@ func printReply(ctx context.Context, e cmdutil.Streams, a host.Agent, id string,
 	_, err = a.Ack(ctx, reply.ID, "", "")
 	return err
 }
-
-// sendError names --subject if that is why the host rejected the message.
-func sendError(d host.Draft, err error) error {
-	if !errors.Is(err, host.ErrBadMail) {
-		return err
-	}
-	if wire.UTF16Len(d.Subject) > maxSubject || strings.ContainsFunc(d.Subject, unicode.IsControl) {
-		return errkind.Usage(fmt.Errorf("--subject is over %d characters or has a control character: put the rest in the body", maxSubject))
-	}
-	return err
-}
-
-const maxSubject = 200
 
 // destinationText lists the hosts and local mailboxes that a message was sent to.
 func destinationText(s host.Sent) string {
