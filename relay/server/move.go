@@ -8,11 +8,15 @@ import (
 
 // handleProveMove requires no signature, because a host sends none to a URL before this proof.
 func (c *call) handleProveMove() error {
-	q, err := c.queryParams("nonce")
+	q, err := c.queryParams("nonce", "public")
 	if nonce := q["nonce"]; err != nil || len(nonce) > 64 || !wire.ValidItemID(nonce) {
 		return errQuery
 	}
-	proof, err := c.relay.ProveMove(c.ctx, q["nonce"])
+	publicURL := ""
+	if q["public"] == "1" {
+		publicURL = c.publicURL
+	}
+	proof, err := c.relay.ProveURL(c.ctx, q["nonce"], publicURL)
 	if err == nil {
 		c.sendResponse(http.StatusOK, proof)
 	}

@@ -29,6 +29,8 @@ type Options struct {
 	// PathPrefix is the escaped path of the relay's public URL, such as "/mbx".
 	// Every route is served both with and without it.
 	PathPrefix string
+	// PublicURL, if set, is the URL that the relay signs for a host that has missed a move.
+	PublicURL string
 }
 
 // Timeouts holds the server's timeouts. Each field's comment ends with its default. They use
@@ -71,6 +73,7 @@ type Server struct {
 	relay      *relay.Relay
 	trust      TrustMode
 	prefix     string
+	publicURL  string
 	log        *slog.Logger
 	problems   func(ctx context.Context) []string
 	metrics    http.Handler
@@ -99,10 +102,11 @@ func New(o Options) *Server {
 	times := o.Times.withDefaults(o.Trust)
 	return &Server{
 		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, onResponse: o.Answered, now: o.Now, times: times,
-		prefix:  o.PathPrefix,
-		ids:     newRequestIDs(),
-		pages:   &pageLimiter{held: map[wire.PublicKey]int{}},
-		uploads: &uploadSet{interrupted: map[*call]bool{}},
+		publicURL: o.PublicURL,
+		prefix:    o.PathPrefix,
+		ids:       newRequestIDs(),
+		pages:     &pageLimiter{held: map[wire.PublicKey]int{}},
+		uploads:   &uploadSet{interrupted: map[*call]bool{}},
 	}
 }
 

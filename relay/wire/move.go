@@ -18,6 +18,9 @@ type Move struct {
 	Nonce string
 }
 
+// IsAnnounced is false for a proof of the relay's public URL, whose time is the Unix epoch.
+func (m Move) IsAnnounced() bool { return m.At.UnixMilli() != 0 }
+
 func moveType(nonce string) string {
 	if nonce != "" {
 		return "relay-move-proof"

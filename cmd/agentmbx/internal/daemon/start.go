@@ -343,8 +343,8 @@ func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	default:
 	}
 	lr.front.Open(server.New(server.Options{Relay: lr.relay, Trust: server.TrustMode(lr.settings.TrustProxy), Log: lr.log, Problems: lr.admin.Problems,
-		PathPrefix: pathPrefix(lr.settings.PublicURL),
-		Metrics:    lr.hooks.publicHandler(), Answered: lr.hooks.responseHook()}))
+		PublicURL: lr.settings.PublicURL, PathPrefix: pathPrefix(lr.settings.PublicURL),
+		Metrics: lr.hooks.publicHandler(), Answered: lr.hooks.responseHook()}))
 	lr.hooks.attachRelay(lr.admin, lr.relay)
 	lr.acceptConnections()
 	lr.printStartup(l.Addr())
