@@ -15,19 +15,44 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 	if err != nil {
 		return fmt.Errorf("the link's address is %w", err)
 	}
-	if current := h.relayURL(); current != "" && current != url {
-		r, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, current)
-		switch {
-		case err != nil:
-			return err
-		case !r.Key.IsZero() && r.Key.Fingerprint() == link.Fingerprint: // the same relay at another address
-			url = current
-		case h.opts.RelayURL != "":
-			return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s", ErrOtherRelay, url, current)
-		case !r.Key.IsZero() || r.Enrolled != "": // a v1 relay has no key
-			return fmt.Errorf("%w, %s, and this host uses %s: to leave that relay, run agentmbx relay unset first", ErrOtherRelay, url, current)
-		}
+	if _, err := h.tryFinishMove(ctx); err != nil {
+		return err
 	}
+	current, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, h.relayURL())
+	if err != nil {
+		return err
+	}
+	const useOtherHome = "to use both, create a second host with agentmbx join --home DIR"
+	switch {
+	case current.URL == "" || current.URL == url:
+	case !current.Key.IsZero() && current.Key.Fingerprint() == link.Fingerprint: // the same relay at another address
+		if err := h.checkLinkKey(ctx, current.URL, link.Fingerprint); err != nil {
+			return err
+		}
+		if err := h.saveLinkInvite(ctx, current.URL, link); err != nil { // followLink may have to enrol
+			return err
+		}
+		if err := h.followLink(ctx, current, url); err != nil {
+			return err
+		}
+		return h.pinLinkRelay(ctx, h.relayURL(), link.Fingerprint)
+	case h.opts.RelayURL != "":
+		return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s: %s, without that variable", ErrOtherRelay, url, current.URL, useOtherHome)
+	case !current.Key.IsZero() || current.Enrolled != "": // a v1 relay has no key
+		return fmt.Errorf("%w, %s, and this host uses %s: %s; leaving its relay with agentmbx relay unset would cut this host off from its peers there, and from mail that is waiting there",
+			ErrOtherRelay, url, current.URL, useOtherHome)
+	}
+	if err := h.checkLinkKey(ctx, url, link.Fingerprint); err != nil {
+		return err
+	}
+	if err := h.pinLinkRelay(ctx, url, link.Fingerprint); err != nil {
+		return err
+	}
+	return h.saveLinkInvite(ctx, url, link)
+}
+
+// checkLinkKey returns ErrOtherRelay if this host trusts another key at url.
+func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error {
 	r, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
@@ -36,15 +61,26 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 	if trusted == "" && !r.Key.IsZero() {
 		trusted = r.Key.Fingerprint()
 	}
-	if trusted != "" && trusted != link.Fingerprint {
+	if trusted != "" && trusted != fingerprint {
 		return fmt.Errorf("%w: it has the key %s, and this host trusts only %s at %s; if the relay's operator confirms the new key, run agentmbx relay set %[4]s --key %[2]s",
-			ErrOtherRelay, link.Fingerprint, trusted, url)
+			ErrOtherRelay, fingerprint, trusted, url)
+	}
+	return nil
+}
+
+// pinLinkRelay calls SetRelay unless that would change nothing.
+func (h *Host) pinLinkRelay(ctx context.Context, url, fingerprint string) error {
+	r, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, url)
+	if err != nil {
+		return err
 	}
 	if url != h.relayURL() || r.PinSource != "owner" {
-		if _, err := h.SetRelay(ctx, url, link.Fingerprint); err != nil {
-			return err
-		}
+		_, err = h.SetRelay(ctx, url, fingerprint)
 	}
+	return err
+}
+
+func (h *Host) saveLinkInvite(ctx context.Context, url string, link wire.Link) error {
 	if link.Invite == nil {
 		return nil
 	}

@@ -1,15 +1,12 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -18,14 +15,14 @@ import (
 // the key for that URL, then changes config.json, and in its next tick moves the rest of its
 // state. After a crash, the next tick repeats the step that is missing.
 
-const (
-	moveRetry    = time.Minute
-	proofTimeout = 5 * time.Second // the pass waits for it
-)
+const moveRetry = time.Minute
 
-// followMove acts on the announcement in the relay's info, which may be nil. The session
-// continues at the old URL. An error means a local failure.
-func (s *session) followMove(ctx context.Context, signed []byte) error {
+var errOldAnnouncement = errors.New("the announcement is older than one that this host has followed")
+
+// followMove acts on the announcement in the relay's info, which may be nil. admitted is false
+// if a rotation or the enrolment has failed at the old URL. The session continues there. An
+// error means a local failure.
+func (s *session) followMove(ctx context.Context, signed []byte, admitted bool) error {
 	stored, ticked, err := s.loadMove(ctx)
 	if err != nil || s.url != ticked || s.url != s.relayURL() {
 		return err
@@ -44,38 +41,25 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 	if sameMove && triedRecently && couldNotFollow {
 		return nil
 	}
-	newestFact := "move_at " + s.relayKey.String()
-	newest, err := hostdb.Load(ctx, s.db, hostdb.Fact, newestFact)
+	newest, err := hostdb.Load(ctx, s.db, hostdb.Fact, s.newestMoveFact())
 	switch url, _ := relayclient.ParseURL(m.To); {
 	case err != nil:
 		return err
 	case invalid != nil || url == "" || url != m.To:
 		m.Problem = "the announcement is malformed, or not signed by the pinned key"
 	case wire.FormatTime(announced.At) < newest:
-		m.Problem = "the announcement is older than one that this host has followed"
-	case strings.HasPrefix(m.From, "https:") && !strings.HasPrefix(m.To, "https:"):
-		m.Problem = "a host never moves from HTTPS to HTTP"
+		m.Problem = errOldAnnouncement.Error()
 	default:
-		signInErr := s.checkSignIn()
-		proofErr := s.checkProof(ctx, m.To)
-		if err := cmp.Or(signInErr, proofErr); err != nil {
+		if _, err := s.checkNewURL(ctx, newURL{url: m.To, prove: s.proveAnnouncement, mayEnrol: !admitted}); err != nil {
 			m.Problem = err.Error()
 		}
 	}
-	err = s.db.Write(ctx, func(t *tx) error {
-		if m.Problem != "" {
-			return m.Save(t)
-		}
-		if err := m.Save(t); err != nil {
-			return err
-		}
-		if err := m.Pin(t); err != nil {
-			return err
-		}
-		return hostdb.SetFact(t, newestFact, wire.FormatTime(announced.At))
-	})
+	if m.Problem != "" {
+		return s.db.Write(ctx, m.Save)
+	}
+	err = s.saveProvedMove(ctx, m, announced)
 	// Leave config.json alone if it is overridden, or if a command has just changed it.
-	if err != nil || m.Problem != "" || s.opts.RelayURL != "" || s.self.Changed() || s.url != s.relayURL() {
+	if err != nil || s.opts.RelayURL != "" || s.self.Changed() || s.url != s.relayURL() {
 		return err
 	}
 	s.crashPoint("move:proved")
@@ -85,6 +69,26 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 	}
 	s.requestTick()
 	return nil
+}
+
+func (s *session) proveAnnouncement(ctx context.Context, c *relayclient.Client) (wire.Move, error) {
+	return c.ProveMove(ctx, s.relayKey)
+}
+
+// newestMoveFact names the fact that holds the time of the newest announcement followed.
+func (s *session) newestMoveFact() string { return "move_at " + s.relayKey.String() }
+
+// saveProvedMove is the first step of a move. signed is the relay's statement of m.To.
+func (s *session) saveProvedMove(ctx context.Context, m hostdb.Move, signed wire.Move) error {
+	return s.db.Write(ctx, func(t *tx) error {
+		if err := m.Save(t); err != nil {
+			return err
+		}
+		if err := m.Pin(t); err != nil || !signed.IsAnnounced() {
+			return err
+		}
+		return hostdb.SetFact(t, s.newestMoveFact(), wire.FormatTime(signed.At))
+	})
 }
 
 // loadMove returns the stored move, and the URL that the last tick used.
@@ -98,34 +102,16 @@ func (e *env) loadMove(ctx context.Context) (m hostdb.Move, ticked string, err e
 	return m, ticked, err
 }
 
-// checkProof returns nil if the pinned key responds at url, and announces that URL there.
-func (s *session) checkProof(ctx context.Context, url string) error {
-	c, err := relayclient.New(url, relayclient.Options{Transport: s.opts.Transport})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(proofTimeout))
-	defer cancel()
-	proof, err := c.ProveMove(ctx, s.relayKey)
-	if err == nil && proof.URL != url {
-		return errors.New("the relay there announces another URL")
-	}
-	return err
-}
-
-// checkSignIn returns an error if there is a sign-in that finishMove could not read.
-func (s *session) checkSignIn() error {
-	if _, err := account.ReadRecord(s.opts.Home); !errors.Is(err, account.ErrNoRecord) && !errors.Is(err, account.ErrBadRecord) {
-		return err
-	}
-	return nil
+// unfinishedMove returns the stored move, and whether only its last step is missing.
+func (e *env) unfinishedMove(ctx context.Context) (hostdb.Move, bool, error) {
+	m, ticked, err := e.loadMove(ctx)
+	return m, err == nil && m.To != "" && m.From == ticked && m.To == e.relayURL() && m.Problem == "", err
 }
 
 // finishMove completes a move to the URL that is now in use, if the relay has proved its key there.
 func (rt *relayTransport) finishMove(ctx context.Context) error {
-	m, ticked, err := rt.loadMove(ctx)
-	if err != nil || m.To == "" || m.From != ticked || m.To != rt.relayURL() || m.Problem != "" {
+	m, unfinished, err := rt.unfinishedMove(ctx)
+	if !unfinished {
 		return err
 	}
 	token, _ := rt.readInvite(m.From) // inviteProof logs an unusable file

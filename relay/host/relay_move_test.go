@@ -313,6 +313,10 @@ func TestInviteAndSignInFollowAMove(t *testing.T) {
 	testkit.Equal(t, "the invite is kept", alpha.hasInvite(), false)
 
 	beta.tick()
+	testkit.Equal(t, "URL before approval", beta.RelayURL(), w.relay.url)
+	testkit.NoError(t, beta.saveInvite(t.Context(), w.relay.url, w.relay.invite()))
+	w.clock.Advance(moveRetry)
+	beta.tick()
 	signIn := account.Record{V: 1, Base: "http://" + deadAddr, HostID: "h", ClientID: "c", TokenEndpoint: "http://" + deadAddr + "/token"}
 	signIn.Resources.Relay = w.relay.url
 	testkit.NoError(t, homefile.Write(filepath.Join(beta.opts.Home, account.File), testkit.Must(json.Marshal(signIn))))

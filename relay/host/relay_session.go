@@ -90,16 +90,13 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	s.version = info.Version
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
-	if err := s.followMove(ctx, info.Move); err != nil {
-		return nil, err
-	}
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
 	}
-	if info.You, err = s.ensureRotated(ctx, r.State, info.You); err != nil {
-		return nil, err
+	if info.You, err = s.ensureRotated(ctx, r.State, info.You); err == nil {
+		err = s.ensureEnrolled(ctx, info.You)
 	}
-	if err := s.ensureEnrolled(ctx, info.You); err != nil {
+	if err := cmp.Or(s.followMove(ctx, info.Move, err == nil), err); err != nil {
 		return nil, err
 	}
 	if err := s.detectClone(ctx, info.You); err != nil {

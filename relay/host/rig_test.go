@@ -68,6 +68,8 @@ type testRelay struct {
 	w   *world
 	url string
 
+	publicURL string // applies from the next start
+
 	// authority, if set, creates the enrolment authority at each start. By default any host
 	// key may enrol.
 	authority func() relay.EnrolmentAuthority
@@ -114,7 +116,7 @@ func (r *testRelay) Start() {
 		r.Authority = r.authority()
 	}
 	r.StartRelay()
-	s := server.New(server.Options{Relay: r.Relay})
+	s := server.New(server.Options{Relay: r.Relay, PublicURL: r.publicURL})
 	r.mu.Lock()
 	r.handler = s.Handler()
 	r.mu.Unlock()

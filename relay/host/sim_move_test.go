@@ -2,6 +2,8 @@ package host
 
 import (
 	"errors"
+	"maps"
+	"net/http"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -13,6 +15,7 @@ func (s *sim) serves(url string) bool { return url != "" && (url == s.url || url
 
 // setURL points the host at the relay's current URL, as its owner would.
 func (h *simHost) setURL() {
+	h.wantNoFaultyURL()
 	if h.overrides {
 		h.opts.RelayURL = h.s.url
 		h.reopen()
@@ -50,5 +53,34 @@ func (s *sim) announceMove(h *simHost) {
 		default:
 			s.event(h)
 		}
+	}
+}
+
+// simFaultyHost is a proxy that reaches the relay, but damages requests.
+const simFaultyHost = "faulty.test"
+
+func (s *sim) resolves(host string) bool { return host == simFaultyHost || s.serves("http://"+host) }
+
+func (s *sim) proxyRequest(host string, in *http.Request) *http.Request {
+	if host != simFaultyHost {
+		return in
+	}
+	return s.fault.apply(in)
+}
+
+// announceFaultyMove announces a URL to which no host may switch.
+func (s *sim) announceFaultyMove(h *simHost) {
+	name := pick(s, slices.Sorted(maps.Keys(proxyFaults))...)
+	s.logf("  it %s", name)
+	s.fault, s.announced = proxyFaults[name], false
+	m := s.relay.announce("http://" + simFaultyHost)
+	s.tick(h)
+	h.wantNoFaultyURL()
+	testkit.Equal(s.t, h.Name()+" is listed as moved", s.relay.hasMoved(m, h.testHost), false)
+}
+
+func (h *simHost) wantNoFaultyURL() {
+	if h.RelayURL() == "http://"+simFaultyHost {
+		h.s.t.Errorf("%s has switched to the faulty proxy", h.Name())
 	}
 }

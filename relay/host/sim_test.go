@@ -82,9 +82,10 @@ type sim struct {
 	ordered   int // the arrivals whose order was checked
 	lanWeight int // how often hosts join the LAN
 
-	url       string // where the relay is now
-	former    string // its URL before a move, while that still works
-	announced bool   // its store has the announcement of that move
+	url       string     // where the relay is now
+	former    string     // its URL before a move, while that still works
+	announced bool       // its store has the announcement of that move
+	fault     proxyFault // of simFaultyHost
 	backups   []simBackup
 }
 
@@ -149,14 +150,14 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 	lost := func() bool { return s.steps < h.lossy && h.losses.IntN(6) == 0 }
 	over := func(n int) bool { return s.steps < h.capped && n > h.maxBody }
 	switch {
-	case s.steps < h.offline, !s.serves("http://" + in.URL.Host), lost():
+	case s.steps < h.offline, !s.resolves(in.URL.Host), lost():
 		return nil, errors.New("no route to host")
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
 	default:
 		served := httptest.NewRequest(in.Method, in.URL.RequestURI(), in.Body)
 		served.Header, served.ContentLength = in.Header, in.ContentLength
-		s.relay.handler.ServeHTTP(out, served)
+		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, served))
 		if lost() || over(out.Body.Len()) {
 			return nil, errors.New("connection reset")
 		}
@@ -236,6 +237,7 @@ func (s *sim) event(h *simHost) {
 		{3, "backs the relay up", s.saveRelay},
 		{3, "replaces the relay's store", s.replaceRelay},
 		{4, "announces a move", func() { s.announceMove(h) }},
+		{2, "announces a move to a faulty proxy", func() { s.announceFaultyMove(h) }},
 		{1, "closes the relay's former URL", func() { s.former = "" }},
 		{1, "is given the relay's URL", h.setURL},
 		{1, "has its mail discarded", func() { s.discardMail(h) }},

@@ -58,7 +58,13 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		if s.Quarantined, _, err = hostdb.QuarantineSize(t); err != nil {
 			return err
 		}
-		s.Relay, err = h.relayStatus(t, daemon.Runs)
+		if s.Relay, err = h.relayStatus(t, daemon.Runs); s.Relay == nil {
+			return err
+		}
+		move, err := hostdb.LoadMove(t)
+		if problem, fix := doctor.DescribeMove(move, s.Relay.URL, daemon.Runs); problem != "" {
+			s.Warnings = append(s.Warnings, problem+"; "+fix)
+		}
 		return err
 	})
 	return s, err

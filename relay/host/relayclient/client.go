@@ -2,6 +2,7 @@ package relayclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -94,6 +95,7 @@ type request struct {
 	target    string // path and query
 	body      []byte
 	caller    *Caller       // signs the request; nil for an unsigned one
+	usedURL   string        // the URL that the caller says it uses; "" means the client's
 	noKey     bool          // omit the key header, because v1 identifies the caller by name
 	maxBytes  int64         // size limit of a successful response
 	wait      time.Duration // how long the relay may hold a long poll
@@ -190,7 +192,7 @@ func (c *Client) signRequest(r *http.Request, call request) error {
 	}
 	ts, sig := wire.SignHop(call.caller.Key, call.method, path, call.body, c.now())
 	r.Header.Set(wire.HeaderHost, call.caller.Host)
-	r.Header.Set(wire.HeaderURL, c.base)
+	r.Header.Set(wire.HeaderURL, cmp.Or(call.usedURL, c.base))
 	r.Header.Set(wire.HeaderTS, ts)
 	r.Header.Set(wire.HeaderSig, sig)
 	if !call.noKey {

@@ -14,7 +14,11 @@ import (
 // Info returns the relay's identity and limits. If caller is not nil and the relay knows
 // it, the result includes You. Info returns ErrBadResponse if You has another host's key.
 func (c *Client) Info(ctx context.Context, caller *Caller) (Info, error) {
-	q := request{operation: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, maxBytes: maxSmallResponse}
+	return c.fetchInfo(ctx, caller, "")
+}
+
+func (c *Client) fetchInfo(ctx context.Context, caller *Caller, usedURL string) (Info, error) {
+	q := request{operation: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, usedURL: usedURL, maxBytes: maxSmallResponse}
 	return fetch(ctx, c, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
 }
 

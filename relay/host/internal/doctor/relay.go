@@ -78,8 +78,10 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 }
 
 // nextSyncFix returns the advice for a problem that the next sync will resolve.
-func (c *checker) nextSyncFix() string {
-	if c.daemonRunning {
+func (c *checker) nextSyncFix() string { return nextSyncFix(c.daemonRunning) }
+
+func nextSyncFix(daemonRunning bool) string {
+	if daemonRunning {
 		return "wait a minute for the daemon's next sync; if nothing changes, check its log"
 	}
 	return runDaemon
@@ -183,7 +185,7 @@ func (c *checker) reportOutage(ctx context.Context, r *hostdb.Relay) {
 		c.fail("relay", "no mail received from the relay "+c.forDuration(r.StateAt)+": "+r.Detail,
 			"list the items with agentmbx relay quarantine, then delete them with agentmbx relay quarantine discard ID...")
 	case hostdb.RelayDown:
-		c.warn("relay", text, "check the network and the relay's URL; until then mail stays queued or is sent over the LAN")
+		c.warn("relay", text, "check the network and the relay's URL, or run agentmbx join with a new link if the relay has moved; until then mail stays queued or is sent over the LAN")
 	case hostdb.RelayBadResponse:
 		c.warn("relay", text, "if the URL is wrong, run agentmbx relay set URL; otherwise report this to the relay's operator")
 	case hostdb.RelayRotationLimit:
