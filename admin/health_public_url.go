@@ -16,13 +16,17 @@ func (l *Local) followPublicURL(ctx context.Context) {
 	if !l.o.CheckPublicURL || l.o.PublicURL == "" {
 		return
 	}
-	target := publicurl.Target{URL: l.o.PublicURL, Key: l.o.Backups.Key, Epoch: l.readEpoch}
+	target := l.targetAt(l.o.PublicURL)
 	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
 	w.Report = func(reached bool, problem error) {
 		l.reachesURL.Store(reached)
 		l.monitor.Report(health.PublicURLFailing, "", problem)
 	}
 	w.Run(ctx)
+}
+
+func (l *Local) targetAt(url string) publicurl.Target {
+	return publicurl.Target{URL: url, Key: l.o.Backups.Key, Epoch: l.readEpoch}
 }
 
 func (l *Local) readEpoch(ctx context.Context) (string, error) {

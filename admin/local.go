@@ -68,6 +68,7 @@ type Options struct {
 	// PublicURL is where hosts reach the relay, without a trailing slash, or "" if unknown.
 	PublicURL string
 	// CheckPublicURL makes RunJobs request PublicURL regularly, and report if it stops working.
+	// It also makes SetMove request the new URL.
 	CheckPublicURL bool
 	// InviteLinks makes the CLI print an invite as a link even when its output is not a terminal.
 	InviteLinks bool

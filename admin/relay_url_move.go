@@ -22,6 +22,7 @@ type MoveResult struct {
 	Move    *relay.Move `json:"move"` // nil if none is announced
 	Changed bool        `json:"changed"`
 	DryRun  bool        `json:"dry_run,omitempty"`
+	Warning string      `json:"warning,omitempty"` // set if the relay could not reach itself at the URL
 }
 
 // SetMove implements MoveSetter.
@@ -42,6 +43,19 @@ func (l *Local) SetMove(ctx context.Context, a MoveAction) (MoveResult, error) {
 	case l.o.Hosted && url != l.o.PublicURL:
 		return MoveResult{}, fmt.Errorf("%w: account tokens are valid only at the public URL: add the new URL at the issuer and set MBX_RELAY_PUBLIC_URL to it first", ErrRefused)
 	}
-	m, changed, err := l.o.Relay.SetMove(ctx, url, a.toRelayAction(a.DryRun))
-	return MoveResult{m, changed, a.DryRun}, translateError(err)
+	r := MoveResult{DryRun: a.DryRun, Warning: l.checkNewURL(ctx, url)}
+	r.Move, r.Changed, err = l.o.Relay.SetMove(ctx, url, a.toRelayAction(a.DryRun))
+	return r, translateError(err)
+}
+
+// checkNewURL returns a warning unless url reaches this relay. That is no reason to refuse it:
+// its DNS record may not be ready, and some networks cannot reach their own public address.
+func (l *Local) checkNewURL(ctx context.Context, url string) string {
+	if url == "" || !l.o.CheckPublicURL {
+		return ""
+	}
+	if err := l.targetAt(url).Probe(ctx); err != nil {
+		return fmt.Sprintf("the relay could not reach itself at %s: %v; new invite links use an announced URL at once, so check that hosts can reach it", url, err)
+	}
+	return ""
 }

@@ -36,3 +36,14 @@ func TestHostedRelayAnnouncesOnlyItsPublicURL(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreachableURLIsAnnouncedWithAWarning(t *testing.T) {
+	for _, check := range []bool{true, false} {
+		r := newRig(t, withoutSchedules, func(o *admin.Options) { o.CheckPublicURL = check })
+		got := testkit.Must(r.SetMove(t.Context(), admin.MoveAction{Action: byAnn, URL: "http://" + testkit.RefusingAddr(t)}))
+		testkit.Equal(t, "announced", got.Changed, true)
+		testkit.Equal(t, "warns", got.Warning != "", check)
+		got = testkit.Must(r.SetMove(t.Context(), admin.MoveAction{Action: byAnn, Withdraw: true}))
+		testkit.Equal(t, "warning of a withdrawal", got.Warning, "")
+	}
+}

@@ -128,7 +128,7 @@ func TestAccessCommandOutput(t *testing.T) {
 			"relay admin tokens revoke extra --reason test --yes",
 			"relay admin move",
 			"relay admin move withdraw --reason test --yes",
-			"relay admin move announce http://other.invalid --reason test --dry-run",
+			"relay admin move announce http://127.0.0.1:1 --reason test --dry-run",
 			"relay admin hosts revoke alpha --stolen --reason test --dry-run",
 			"relay admin invites create --link",
 			"relay context add here --store-dir relay",

@@ -38,7 +38,7 @@ func newMove(filter string) kit.Screen {
 
 func announceDialog(e kit.Env, _ []admin.Enrolment) kit.Dialog {
 	return kit.Dialog{Title: "Announce a new URL?", Reason: kit.RequiredReason,
-		Lines:  []string{"Hosts switch to it once this relay proves its key there. Hosts before 0.8.0 need agentmbx relay set URL."},
+		Lines:  []string{"Hosts switch to it once their requests work there. Hosts before 0.8.0 need agentmbx relay set URL."},
 		Fields: []kit.Field{{Label: "URL", Hint: "such as https://relay.example.org", Required: true}},
 		Apply: func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
 			return setMove(ctx, e, admin.MoveAction{Action: a, URL: input.Trim(f.Value("URL"))})
@@ -59,5 +59,9 @@ func setMove(ctx context.Context, e kit.Env, a admin.MoveAction) (kit.Result, er
 	if !r.Changed {
 		return kit.Result{Text: "nothing to change"}, err
 	}
-	return kit.Result{Text: describe.Move(r.Move)}, err
+	result := kit.Result{Text: describe.Move(r.Move)}
+	if r.Warning != "" {
+		result.Lines = []string{"warning: " + r.Warning}
+	}
+	return result, err
 }

@@ -59,7 +59,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, urlFormat, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
 		{Key: "check_public_url", Env: []string{"MBX_RELAY_CHECK_PUBLIC_URL"}, value: boolean(&s.CheckPublicURL), def: "true",
-			doc: "request the public URL every 30 seconds, and report when it stops reaching this relay"},
+			doc: "request the public URL every 30 seconds, and report when it stops reaching this relay; also check a URL before it is announced"},
 		{Key: "invite_links", Env: []string{"MBX_RELAY_INVITE_LINKS"}, value: boolean(&s.InviteLinks), def: "false",
 			doc: "print a new invite as a link even if the output is not a terminal; needs the public URL"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",

@@ -204,6 +204,7 @@ func TestFrontEndsAgree(t *testing.T) {
 		{"announce a move", changingJob{
 			command: "admin move announce " + newURL + " --reason domain --yes",
 			keys:    keystrokes{{"", ":move\r"}, {"[Move]", "n"}, {"Announce a new URL?", newURL + "\rdomain\ry"}},
+			says:    "warning: the relay could not reach itself",
 			prints:  "announced " + newURL, shows: "announcing " + newURL,
 			stores: []string{`\+move .*` + newURL, `\+log .*"op":"move"`},
 		}},

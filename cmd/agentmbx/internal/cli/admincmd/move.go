@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -16,13 +17,15 @@ func newAdminMove(e cmdutil.Streams) *cobra.Command {
 		Use:   "move",
 		Short: "Show, announce or withdraw a new URL for this relay",
 		Long: `Show the URL that this relay announces. Hosts switch to it once the relay proves its key
-there, so keep the old URL working until "hosts --not-moved" lists nobody. Hosts
-before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
+there and their requests work, so keep the old URL working until "hosts --not-moved" lists
+nobody. Hosts before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
 		Example: `  agentmbx relay admin move announce https://relay.example.org --reason "new domain"
   agentmbx relay admin move --json`,
 	}, newSetMove(e, false, &cobra.Command{
-		Use:     "announce URL",
-		Short:   "Tell hosts to switch to a new URL",
+		Use:   "announce URL",
+		Short: "Tell hosts to switch to a new URL",
+		Long: `Tell hosts to switch to a new URL. The relay first requests that URL, also with --dry-run,
+and warns if it does not reach itself there. You can still announce it.`,
 		Example: `  agentmbx relay admin move announce https://relay.example.org --reason "new domain" --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the new URL"),
 	}), newSetMove(e, true, &cobra.Command{
@@ -50,13 +53,26 @@ func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Com
 		}
 		past, verb, what := "withdrew", "withdraw", " the announcement; hosts that have switched keep the new URL"
 		if !withdraw {
-			past, verb, what = "announced", "announce", " "+r.Move.URL+"; hosts switch to it once this relay responds there"
+			past, verb, what = "announced", "announce", " "+r.Move.URL+"; hosts switch to it once their requests work there"
 		}
+		planned := r.Warning
+		printMoveWarning(e, planned)
 		if err := f.Confirm(e, verb+what); err != nil {
 			return nil, err
 		}
-		a.DryRun = f.DryRun
-		r, err = svc.SetMove(ctx, a)
+		if !f.DryRun {
+			a.DryRun = false
+			r, err = svc.SetMove(ctx, a)
+		}
+		if planned == "" {
+			printMoveWarning(e, r.Warning)
+		}
 		return cmdutil.Lines(r, f.Would(past, verb)+what), err
 	})
+}
+
+func printMoveWarning(e cmdutil.Streams, warning string) {
+	if warning != "" {
+		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
+	}
 }
