@@ -51,7 +51,7 @@ func newTwinRelay(t *testing.T) *twinRelay {
 	}), st.Close())
 	addr := "127.0.0.1:" + quietPort(t)
 	p := serveAt(t, dir, addr, "MBX_RELAY_AUTHORITY=approval", "MBX_RELAY_PUBLIC_URL=http://"+addr, "MBX_ADMIN_LISTEN=127.0.0.1:0",
-		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off")
+		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", checkPublicURL+"=true")
 	awaitSweep(t, dir, time.Time{})
 	return &twinRelay{p, dir, key, api.At(dir)}
 }
