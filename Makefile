@@ -266,7 +266,7 @@ torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
 torture: powercut ## make powercut; kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000); run MBX_MODEL_SEEDS access scenarios (default 500) and 200 of routine work
 	$(TEST) -run '$(KILL_RUNS)' -timeout $(TORTURE_TIMEOUT) ./...
-	$(TEST) --in-memory -run '^TestSimulation$$' -timeout 90m ./relay/host
+	$(TEST) --in-memory -run '^TestSimulation' -timeout 150m ./relay/host
 	MBX_ROUTINE_SEEDS=200 $(TEST) --in-memory -run '^TestRoutineWork' -timeout 90m ./cmd/agentmbx/internal/e2e
 	MBX_MODEL_SEEDS=$(MBX_MODEL_SEEDS) $(TEST) --in-memory -run '^TestAccessModel$$' -timeout 90m ./cmd/agentmbx/internal/e2e
 

@@ -34,7 +34,8 @@ func (r StolenResult) Advice() []string {
 	for _, p := range r.Peers {
 		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
 	}
-	return append(lines, "run agentmbx peers remove NAME on every host that is paired with it, listed here or not")
+	return append(lines, "run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
+		"in a group, running it on the introducer covers the members that did not pair with it directly")
 }
 
 // Revoke implements [Service].

@@ -51,6 +51,43 @@ func checkInterop(t *testing.T, release build) {
 	}
 }
 
+// TestGroupThroughAnOldRelay forms a group beside a released host, which must get nothing but the
+// ordinary mail of a peer that leaves.
+func TestGroupThroughAnOldRelay(t *testing.T) {
+	eachRelease(t, releases[v080:], func(t *testing.T, release build) {
+		relay := newSandbox(t, release).startRelay()
+		home, ann, bob, old := newHost(t, current, "home"), newHost(t, current, "ann"), newHost(t, current, "bob"), newHost(t, release, "old")
+		sync := func() {
+			for _, h := range []host{home, ann, bob, old} {
+				h.run("daemon --once --no-lan")
+			}
+		}
+		old.run("relay set", relay.url())
+		plain := textAt(old.json("pair --relay"), "link")
+		home.run("join", plain)
+		link := textAt(home.json("pair --group --uses 2"), "link")
+		ann.run("join", link)
+		bob.run("join", link)
+		sync()
+		exchange(t, ann, bob, sync)
+		home.run("join", plain)
+		home.run("peers remove bob")
+		sync()
+		if got := listAt(ann.json("peers"), "peers"); len(got) != 1 {
+			t.Errorf("ann's peers after bob's removal: got %v; want only home", got)
+		}
+		home.run("leave --yes")
+		sync()
+		inbox := old.json("inbox --all owner")
+		if len(listAt(inbox, "messages")) != 1 || textAt(inbox, "messages.0.subject") != "home has left" {
+			t.Errorf("the old host's inbox: got %v; want only the notice", inbox)
+		}
+		if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
+			t.Errorf("the old host's quarantine: got %v; want none", got)
+		}
+	})
+}
+
 // A host has one mailbox whose name no other host uses.
 type host struct {
 	*sandbox

@@ -179,4 +179,13 @@ func (v View) WaitingMail(ctx context.Context) ([]Waiting, error) {
 	return waitingMail(routes), err
 }
 
+// FailedMail returns the view's mail that [Host.Resend] can send again, oldest first.
+func (v View) FailedMail(ctx context.Context) ([]Waiting, error) {
+	routes, err := hostdb.ReadValue(ctx, v.host.db, hostdb.AllFailed)
+	routes = slices.DeleteFunc(routes, func(r hostdb.WaitingRoute) bool {
+		return !v.includes(senderMailbox(r.Sender)) || !v.host.isLocalAddress(r.Sender) // the host may have been renamed
+	})
+	return waitingMail(routes), err
+}
+
 func (v View) includes(mailbox string) bool { return v.scope.AnyMailbox || mailbox == v.scope.Mailbox }

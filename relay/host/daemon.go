@@ -52,6 +52,9 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		return err
 	}
 	h.addIndexes(ctx)
+	if err := h.askIntroducers(ctx); err != nil {
+		h.log.Warn("cannot ask for the member lists: they are checked within a day", "err", err)
+	}
 	h.isDaemon.Store(true)
 	defer h.isDaemon.Store(false)
 	g, ctx := errgroup.WithContext(ctx)

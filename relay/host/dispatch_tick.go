@@ -70,7 +70,9 @@ func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
 				return err
 			}
 		}
-		return nil
+		g, err := hostdb.LoadGroups(t)
+		due = len(g.Due(t.Now)) > 0
+		return err
 	})
 	return due, err
 }

@@ -59,6 +59,12 @@
 // without interrupting the long poll. Tokens are fetched in a separate goroutine and
 // kept only in memory. A token source that hangs delays one relay pass by five seconds.
 //
+// # Groups
+//
+// An introducer and each of its members exchange the signed member list (internal/group) until
+// both have the same one. changeGroups is the only place where a list changes the peers, or the
+// peers change a list. TestSimulationOfGroups checks both against random faults.
+//
 // # Key rotation
 //
 // keys.json holds the current keys, the former encryption keys and the signed

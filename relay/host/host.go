@@ -117,8 +117,8 @@ type env struct {
 // Init creates a host with the given name in o.Home. It returns ErrExists if the folder
 // already has one.
 func Init(ctx context.Context, o Options, name string) error {
-	if !wire.ValidHostName(name) {
-		return fmt.Errorf("invalid host name %q: use 1 to 63 letters, digits, dots, dashes or underscores", name)
+	if err := checkHostName(name); err != nil {
+		return err
 	}
 	if err := owner.MkdirAll(o.Home, 0o700); err != nil {
 		return err
@@ -157,6 +157,13 @@ func Init(ctx context.Context, o Options, name string) error {
 		return err
 	}
 	return hostdir.WriteConfig(o.Home, hostdir.Config{V: 1, Host: name})
+}
+
+func checkHostName(name string) error {
+	if !wire.ValidHostName(name) {
+		return fmt.Errorf("invalid host name %q: use 1 to 63 letters, digits, dots, dashes or underscores", name)
+	}
+	return nil
 }
 
 // Open opens a home. It returns ErrNoHome when there is none.

@@ -63,6 +63,9 @@ func (s *session) checkAck(ctx context.Context, acked int64) error {
 				}
 			}
 			f.GapAt, f.Cloned = t.Now, cloned
+			if err := hostdb.RecheckGroups(t); err != nil {
+				return err
+			}
 			return hostdb.Audit(t, "host.missed_mail", fmt.Sprintf("%s: this host's key acked item %d, but this home has stored items only up to %d", s.url, acked, stored))
 		})
 	})

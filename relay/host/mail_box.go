@@ -175,7 +175,11 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 		m.LeasedUntil, m.Claims = time.Time{}, 0
 		err = hostdb.LeaseOn(id, mailbox).Delete(t)
 	}
-	if err == nil && origin != "" {
+	needsReceipt := origin != ""
+	if err == nil && needsReceipt {
+		needsReceipt, err = isSenderPaired(t, m, origin)
+	}
+	if err == nil && needsReceipt {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
 		}, mailbox, false)
@@ -211,7 +215,7 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 }
 
 // alertAddress returns the sender of this host's own alerts.
-func (h *Host) alertAddress() string { return "agentmbx@" + h.Name() }
+func (e *env) alertAddress() string { return "agentmbx@" + e.self.Name() }
 
 func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 	return h.storeAlertInThread(t, mailbox, "", subject, body)

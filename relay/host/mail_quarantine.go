@@ -137,6 +137,8 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 		return "", err
 	}
 	switch result {
+	case resultControl:
+		return resultAccepted, removeQuarantined(t, q, "quarantine.released", result)
 	case resultAccepted, resultDuplicate, resultStale:
 		return result, removeQuarantined(t, q, "quarantine.released", result)
 	}

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -40,6 +41,25 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 		return err
 	}
 	return hostdb.QueueReceipt(t, origin, r, signed, overRelay)
+}
+
+// isSenderPaired reports whether the peer with the ID origin is the host that sent m. A machine
+// that has taken over its name must not get receipts and notes for mail that it never sent.
+func isSenderPaired(t *tx, m Message, origin string) (bool, error) {
+	p, err := hostdb.FindPeer(t, origin)
+	if err != nil || p == nil {
+		return false, err
+	}
+	if p.PairedAt < m.StoredAt.UnixMilli() || m.checkReadable() != nil {
+		return true, nil
+	}
+	raw, _, errEnvelope := hostdb.Envelope(t, m.ID)
+	keys, errKeys := hostdb.KeysOf(t, p)
+	if err := errors.Join(errEnvelope, errKeys); err != nil {
+		return false, err
+	}
+	e, err := storedEnvelope(raw)
+	return e.Sig != nil && slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return k.Fingerprint() == e.Sig.Key }), err
 }
 
 // signedByAnother is the relay's reason for rejecting a receipt that the pushing host did

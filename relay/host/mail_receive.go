@@ -16,6 +16,7 @@ const (
 	resultAccepted     = "accepted"
 	resultDuplicate    = "duplicate"
 	resultStale        = "stale"
+	resultControl      = "control" // control mail for no mailbox
 	resultNotPaired    = hostdb.NotPaired
 	resultUnreadable   = "rejected:unreadable item"
 	resultBadSignature = hostdb.BadSignature
@@ -68,6 +69,8 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	switch {
 	case err != nil:
 		return e.ID, "", err
+	case p == nil && e.Meta.Control != "": // its sender repeats it if it matters, so it needs no quarantine
+		return e.ID, resultStale, nil
 	case p == nil:
 		return e.ID, resultNotPaired, nil
 	case wire.FoldName(host) != p.HostID || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.HostID:
@@ -80,6 +83,10 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 		return e.ID, "", err
 	}
 	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return k.Fingerprint() == e.Sig.Key && wire.VerifyEnvelope(raw, k) == nil }) {
+		if e.Meta.Control == controlReport || e.Meta.Control == controlProbe { // as from a replaced member
+			h.relay.requestRotationLookup()
+			return e.ID, resultStale, nil
+		}
 		return e.ID, resultBadSignature, nil
 	}
 	body, err := h.decryptBody(raw)
@@ -94,7 +101,13 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 			return e.ID, "", err
 		}
 	}
+	if e.Meta.Control != "" && slices.Equal(e.To, []string{controlRecipient}) {
+		return e.ID, resultControl, h.applyControl(t, p, e.Meta.Control, body)
+	}
 	result, err = h.storeEnvelope(t, e, raw, body, p, overRelay)
+	if err == nil && result == resultAccepted && e.Meta.Control == controlLeave {
+		err = h.applyLeave(t, p, e)
+	}
 	return e.ID, result, err
 }
 

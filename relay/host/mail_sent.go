@@ -140,7 +140,7 @@ func hasHost(addr string) bool {
 	return at
 }
 
-// Waiting is a message that this host is still trying to deliver to one host.
+// Waiting is a message that one host has not confirmed.
 type Waiting struct {
 	ID      string   `json:"id"`
 	Host    string   `json:"host"`
@@ -181,15 +181,37 @@ func (h *Host) WaitingMail(ctx context.Context) ([]Waiting, error) {
 // copy that has left this host. It returns the mail that was still waiting, with its stage at
 // that moment, even after an error. progress receives the running count.
 func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done int)) (cancelled []Waiting, err error) {
+	return h.changeMail(ctx, mail, progress, cancelBatch)
+}
+
+// Resend queues mail that [View.FailedMail] returned, to be sealed for the key that its peer has
+// now. Its results are like those of [Host.Cancel].
+func (h *Host) Resend(ctx context.Context, mail []Waiting, progress func(done int)) (queued []Waiting, err error) {
+	defer h.requestTick()
+	return h.changeMail(ctx, mail, progress, resendBatch)
+}
+
+func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int), change func(*tx, []Waiting) ([]Waiting, error)) (changed []Waiting, err error) {
 	for batch := range slices.Chunk(mail, hostdb.MaxDue) { // lets a daemon write in between
-		done, err := hostdb.WriteValue(ctx, h.db, func(t *tx) ([]Waiting, error) { return cancelBatch(t, batch) })
+		done, err := hostdb.WriteValue(ctx, h.db, func(t *tx) ([]Waiting, error) { return change(t, batch) })
 		if err != nil {
-			return cancelled, err
+			return changed, err
 		}
-		cancelled = append(cancelled, done...)
-		progress(len(cancelled))
+		changed = append(changed, done...)
+		progress(len(changed))
 	}
-	return cancelled, nil
+	return changed, nil
+}
+
+func resendBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
+	for _, planned := range batch {
+		queued, err := hostdb.QueueAgain(t, planned.ID, planned.hostID)
+		if err != nil {
+			return nil, err
+		}
+		done = append(done, waitingMail(queued)...)
+	}
+	return done, hostdb.Audit(t, "mail.resent", display.Plural(len(done), "message"))
 }
 
 func cancelBatch(t *tx, batch []Waiting) (done []Waiting, err error) {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -151,10 +152,12 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			return err
 		}
 		return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
-			if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.TokenKey == key }); i >= 0 {
-				p.Offers[i].Cancel(t.Now)
+			for i, o := range p.Offers {
+				if o.TokenKey == key {
+					p.Offers[i].Cancel(t.Now)
+				}
 			}
-			p.RemoveJoin(j.Host)
+			p.KeepPairing(j.Host)
 			return nil
 		})
 	})
@@ -191,8 +194,7 @@ func (h *Host) Unpair(ctx context.Context, from lan.Peer) error {
 		if err != nil || p == nil {
 			return err
 		}
-		_, err = h.dropPeer(t, p, "peer.unpaired")
-		return err
+		return h.forgetPeer(t, p, "peer.unpaired")
 	})
 }
 
@@ -237,7 +239,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		return "", ErrPairRefused
 	}
 	if lanStatus(err) == http.StatusConflict {
-		return "", fmt.Errorf("%w at the other host: run agentmbx peers remove %s there first", ErrTaken, me.Host)
+		return "", fmt.Errorf("%w at the other host: create a host with another name; only if this machine replaces a lost %s, run agentmbx peers remove %[2]s there first", ErrTaken, me.Host)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", addr, err)
@@ -245,8 +247,8 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if wire.FoldName(host) != wire.FoldName(hello.Host) || !wire.CheckPairingMAC(key, wire.PairAccept, transcript, mac) {
 		return "", ErrUnproven
 	}
-	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
-		p.RemoveJoin(hello.Host)
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, _ *group.State) error {
+		p.KeepPairing(hello.Host)
 		return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr)
 	})
 	if err != nil {

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,71 +9,216 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// eagerPairing is how long a daemon asks about a new link at every tick. Afterwards it asks
-// once per hostdb.SessionCheckInterval.
-const eagerPairing = 10 * time.Minute
+// LinkLife is the default lifetime of a pairing link.
+const LinkLife = 24 * time.Hour
 
-var errForgedPairing = errors.New("the relay passed on a pairing message that was not made with the link")
+// Errors of NewPairLink.
+var (
+	ErrBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
+	ErrBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
+	ErrTooManyLinks  = errors.New("too many unused pairing links: use one, or run agentmbx pair --cancel")
+	ErrNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
+	ErrGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
+	ErrNotIntroducer = errors.New("only a group's introducer can replace a member")
+)
 
-// syncPairings exchanges the messages of unfinished pairings with the relay. A failure must not
-// hold up mail, so it is only logged and stored for doctor.
-func (s *session) syncPairings(ctx context.Context) error {
-	p, err := hostdb.ReadValue(ctx, s.db, hostdb.LoadPairings)
-	if err != nil || len(p.Offers)+len(p.Joins) == 0 {
-		return err
+var errOldRelay = errors.New("the relay does not support pairing: ask its operator to upgrade it to 0.8.0, or pair over the LAN")
+
+// LinkOptions describes a pairing link.
+type LinkOptions struct {
+	Life   time.Duration
+	Token  string    // a result of NewPairToken, or ""; using either it or the link ends both
+	Invite wire.Link // the new link includes its Invite, if it has one
+
+	// GroupUses, if not 0, lets that many hosts join the group whose introducer is this host.
+	GroupUses int
+
+	// Replace names a current or removed peer. The one host that uses the link takes over its name,
+	// and its membership of this host's group. GroupUses is then ignored.
+	Replace string
+}
+
+// NewPairLink creates a link with which a host can pair with this one through the relay.
+func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
+	if o.Life < time.Second || o.Life > wire.MaxLinkLife {
+		return wire.Link{}, ErrBadLinkLife
 	}
-	now := s.now().UnixMilli()
-	for _, o := range p.Offers {
-		if o.IsOpen(now) && now-o.Saved < eagerPairing.Milliseconds() {
-			s.pairing = true
+	if o.GroupUses < 0 || o.GroupUses > wire.MaxLinkUses {
+		return wire.Link{}, ErrBadLinkUses
+	}
+	s, err := h.relay.connectNow(ctx)
+	if err != nil {
+		return wire.Link{}, err
+	}
+	if s.v1 {
+		return wire.Link{}, errOldRelay
+	}
+	if named := o.Invite.Fingerprint; named != "" && named != s.relayKey.Fingerprint() {
+		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", ErrOtherRelay, s.url)
+	}
+	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
+	var first hostdb.PairOffer
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) (err error) {
+		self.Uses = o.GroupUses
+		if o.Replace != "" {
+			if first.ReplacedKey, err = prepareReplacement(t, g, self, o.Replace); err != nil {
+				return err
+			}
 		}
-	}
-	failure := s.syncOffers(ctx, p)
-	for _, join := range p.Joins {
-		s.pairing = s.pairing || now-join.Saved < eagerPairing.Milliseconds()
-		if !errors.Is(failure, relayclient.ErrUnreachable) {
-			failure = cmp.Or(s.syncJoin(ctx, join), failure)
+		if self.Uses > 0 {
+			self.Serial = g.Reserve(self.Uses, t.Now)
 		}
+		return checkSpace(t, p, g, self)
+	})
+	if err != nil {
+		return wire.Link{}, err
 	}
-	problem := ""
-	if failure != nil {
-		problem = display.Line(failure.Error())
+	first.PairLink = h.pairLinkOf(self)
+	if o.Token != "" {
+		plain, err := wire.NormalizeToken(o.Token)
+		if err != nil {
+			return wire.Link{}, err
+		}
+		first.TokenKey = h.pairingKey(plain)
 	}
-	if problem == p.Problem || ctx.Err() != nil {
-		return ctx.Err()
+	// A slot whose link is never stored or printed is harmless, so the relay comes first.
+	offers := offersFor(first, self)
+	if _, err := s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offers)); statusOf(err) == http.StatusNotFound {
+		return wire.Link{}, errOldRelay
+	} else if err != nil {
+		return wire.Link{}, err
 	}
-	if failure != nil {
-		s.log.Warn("pairing through the relay is delayed; will retry", "relay", s.url, "err", failure)
-	}
-	return s.changePairings(ctx, func(_ *tx, p *hostdb.Pairings) error {
-		p.Problem = problem
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+		if err := checkSpace(t, p, g, self); err != nil { // another process may have made a link
+			return err
+		}
+		p.AddOffers(t.Now, offers...)
 		return nil
 	})
-}
-
-// admitNewPeers follows any rotation that a new peer has made since it wrote its key into a
-// link or a request, and lets it send mail through the relay.
-func (s *session) admitNewPeers(ctx context.Context) error {
-	if err := s.lookUpRotations(ctx, true); err != nil {
-		return err
+	if err != nil {
+		return wire.Link{}, err
 	}
-	return s.publishSenderList(ctx)
+	return wire.Link{RelayURL: s.url, Fingerprint: s.relayKey.Fingerprint(), Invite: o.Invite.Invite, Host: self}, nil
 }
 
-func (e *env) changePairings(ctx context.Context, change func(*tx, *hostdb.Pairings) error) error {
-	return e.db.Write(ctx, func(t *tx) error {
-		return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error { return change(t, p) })
-	})
+// prepareReplacement makes link one that replaces a peer. It returns that peer's key, or zero if
+// it was removed earlier.
+func prepareReplacement(t *tx, g *group.State, link *wire.LinkHost, name string) (key wire.PublicKey, err error) {
+	p, errPeer := hostdb.FindPeer(t, wire.FoldName(name))
+	former, errFormer := hostdb.LoadFormerPeer(t, wire.FoldName(name))
+	if err := errors.Join(errPeer, errFormer); err != nil {
+		return key, err
+	}
+	if p != nil {
+		origin, err := hostdb.OriginOf(t, p)
+		if err != nil {
+			return key, err
+		}
+		if g.JoinedVia(origin.Introducer) != nil {
+			return key, fmt.Errorf("%w: run agentmbx pair --replace %s on %s", ErrNotIntroducer, p.Name, origin.Introducer)
+		}
+		key, former.Name = p.Key, p.Name
+		_, former.WasMember = g.Own.Named(p.HostID)
+	}
+	if former.Name == "" {
+		return key, fmt.Errorf("%s: %w", display.Line(name), ErrNoPeer)
+	}
+	link.Replaces, link.Uses = former.Name, 0
+	if former.WasMember {
+		link.Uses = 1
+	}
+	return key, nil
+}
+
+// checkSpace returns an error if the relay's slots or the group could not hold a new link's hosts.
+func checkSpace(t *tx, p *hostdb.Pairings, g *group.State, link *wire.LinkHost) error {
+	links, space := p.OpenLinks(t.Now), g.Own.Space()
+	for _, o := range p.Offers {
+		if o.IsOpen(t.Now) && o.IsForNewMember() {
+			space--
+		}
+	}
+	if _, replacesMember := g.Own.Named(wire.FoldName(link.Replaces)); !replacesMember && link.Uses > max(space, 0) {
+		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or run agentmbx pair --cancel", ErrGroupFull, max(space, 0))
+	}
+	const keptForReplies = 5
+	if links >= maxTokens || p.OpenOffers(t.Now)+max(link.Uses, 1) > wire.MaxPairSlots-keptForReplies {
+		return ErrTooManyLinks
+	}
+	return nil
+}
+
+// offersFor returns an offer for each use of a link, and for a group link one more, which only
+// reports an attempt to use the link too often.
+func offersFor(first hostdb.PairOffer, link *wire.LinkHost) []hostdb.PairOffer {
+	offers := []hostdb.PairOffer{first}
+	for use := 1; first.IsForNewMember() && use <= link.Uses; use++ {
+		o := first
+		o.LinkKey, o.Use, o.Excess = first.ForUse(use), use, use == link.Uses
+		offers = append(offers, o)
+	}
+	return offers
 }
 
 func (h *Host) pairLinkOf(l *wire.LinkHost) hostdb.PairLink {
 	key := wire.LinkKey{Key: h.pairingKey(l.Token()), Host: l.Name, HostKey: l.Key}
-	return hostdb.PairLink{LinkKey: key, Saved: h.now().UnixMilli(), Expires: l.Expires.UnixMilli()}
+	return hostdb.PairLink{LinkKey: key, Saved: h.now().UnixMilli(), Expires: l.Expires.UnixMilli(), Serial: l.Serial, Replaces: l.Replaces}
+}
+
+func slotsOf(offers []hostdb.PairOffer) (slots []wire.PairSlot) {
+	for _, o := range offers {
+		slots = append(slots, wire.PairSlot{ID: o.SlotID(), Expires: o.Expires, Reply: o.Reply})
+	}
+	return slots
+}
+
+// CancelPairing makes every unused link and token invalid, and returns how many there were.
+func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error) {
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+		links = cancelLinks(t, p, g, func(hostdb.PairLink) bool { return true })
+		if err := hostdb.DeleteExpiredTokens(t); err != nil {
+			return err
+		}
+		n, err := hostdb.DeleteAllTokens(t)
+		tokens = int(n)
+		return err
+	})
+	return links, tokens, err
+}
+
+// cancelLinks closes the links that match, and returns how many were open. It removes their unused
+// serials from the group, so that restoring this home cannot make the members accept them.
+func cancelLinks(t *tx, p *hostdb.Pairings, g *group.State, match func(hostdb.PairLink) bool) int {
+	before := p.OpenLinks(t.Now)
+	for i, o := range p.Offers {
+		if !o.Reply.IsZero() || o.Excess || !match(o.PairLink) {
+			continue
+		}
+		if o.Serial != 0 && o.IsOpen(t.Now) && g.Own.IsUnused(o.MemberSerial()) {
+			g.Own.Remove(o.MemberSerial())
+		}
+		p.Offers[i].Cancel(t.Now)
+	}
+	return before - p.OpenLinks(t.Now)
+}
+
+// changeTrust applies change to the stored links and groups, which decide who becomes a peer.
+func (h *Host) changeTrust(t *tx, change func(*hostdb.Pairings, *group.State) error) error {
+	return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
+		return h.changeGroups(t, func(g *group.State) error { return change(p, g) })
+	})
+}
+
+// commitTrust is changeTrust in a transaction of its own.
+func (h *Host) commitTrust(ctx context.Context, change func(*tx, *hostdb.Pairings, *group.State) error) error {
+	return h.db.Write(ctx, func(t *tx) error {
+		return h.changeTrust(t, func(p *hostdb.Pairings, g *group.State) error { return change(t, p, g) })
+	})
 }
 
 // checkLinkedPeer reports whether a host is already paired, possibly under a later key. It
@@ -91,175 +235,10 @@ func (h *Host) checkLinkedPeer(t *tx, name string, key wire.PublicKey) (paired b
 	return false, err
 }
 
-// LinkLife is the default lifetime of a pairing link.
-const LinkLife = 24 * time.Hour
-
-// Errors of NewPairLink.
-var (
-	ErrBadLinkLife  = errors.New("a pairing link's lifetime must be between 1s and 7d")
-	ErrTooManyLinks = errors.New("too many unused pairing links: use one, or run agentmbx pair --cancel")
-	ErrNoRelay      = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
-)
-
-var errOldRelay = errors.New("the relay does not support pairing: ask its operator to upgrade it to 0.8.0, or pair over the LAN")
-
-// LinkOptions describes a pairing link.
-type LinkOptions struct {
-	Life   time.Duration
-	Token  string    // a result of NewPairToken, or ""; using either it or the link ends both
-	Invite wire.Link // the new link includes its Invite, if it has one
-}
-
-// NewPairLink creates a link that lets one host pair with this one through the relay.
-func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
-	if o.Life < time.Second || o.Life > wire.MaxLinkLife {
-		return wire.Link{}, ErrBadLinkLife
-	}
-	s, err := h.relay.connectNow(ctx)
-	if err != nil {
-		return wire.Link{}, err
-	}
-	if s.v1 {
-		return wire.Link{}, errOldRelay
-	}
-	if named := o.Invite.Fingerprint; named != "" && named != s.relayKey.Fingerprint() {
-		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", ErrOtherRelay, s.url)
-	}
-	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
-	offer := hostdb.PairOffer{PairLink: h.pairLinkOf(self)}
-	if o.Token != "" {
-		plain, err := wire.NormalizeToken(o.Token)
-		if err != nil {
-			return wire.Link{}, err
-		}
-		offer.TokenKey = h.pairingKey(plain)
-	}
-	// A slot whose link is never stored or printed is harmless, so the relay comes first.
-	if _, err := s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offer)); statusOf(err) == http.StatusNotFound {
-		return wire.Link{}, errOldRelay
-	} else if err != nil {
-		return wire.Link{}, err
-	}
-	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
-		if p.OpenOffers(t.Now) >= maxTokens {
-			return ErrTooManyLinks
-		}
-		if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return !o.IsOpen(t.Now) }); i >= 0 && len(p.Offers) >= wire.MaxPairSlots {
-			p.Offers = slices.Delete(p.Offers, i, i+1)
-		}
-		p.Offers = append(p.Offers, offer)
-		return nil
+// isOwnKey reports whether this host has or had key.
+func (e *env) isOwnKey(key wire.PublicKey) bool {
+	return key == e.self.PublicKey() || slices.ContainsFunc(e.self.Keyring().Rotations, func(record []byte) bool {
+		r, err := wire.ParseRotation(record)
+		return err == nil && r.OldPub == key
 	})
-	if err != nil {
-		return wire.Link{}, err
-	}
-	return wire.Link{RelayURL: s.url, Fingerprint: s.relayKey.Fingerprint(), Invite: o.Invite.Invite, Host: self}, nil
-}
-
-// CancelPairing makes every unused link and token invalid, and returns how many there were.
-func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error) {
-	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
-		links = p.OpenOffers(t.Now)
-		for i := range p.Offers {
-			if p.Offers[i].Reply.IsZero() {
-				p.Offers[i].Cancel(t.Now)
-			}
-		}
-		if err := hostdb.DeleteExpiredTokens(t); err != nil {
-			return err
-		}
-		n, err := hostdb.DeleteAllTokens(t)
-		tokens = int(n)
-		return err
-	})
-	return links, tokens, err
-}
-
-func slotsOf(offers ...hostdb.PairOffer) (slots []wire.PairSlot) {
-	for _, o := range offers {
-		slots = append(slots, wire.PairSlot{ID: o.SlotID(), Expires: o.Expires, Reply: o.Reply})
-	}
-	return slots
-}
-
-// syncOffers publishes this host's links and replies to the requests that they have received.
-// Once no link is open, it publishes again only if the relay may have lost the replies.
-func (s *session) syncOffers(ctx context.Context, p *hostdb.Pairings) error {
-	open := p.OpenOffers(s.now().UnixMilli())
-	offers := slotsOf(p.Offers...)
-	state := fmt.Sprint(s.enrolmentID(), open, offers)
-	last := s.transport.offered.Load()
-	upToDate := open == 0 && !s.enrolled && last != nil && *last == state
-	if len(offers) == 0 || upToDate {
-		return nil
-	}
-	slots, err := s.client.OfferPairings(ctx, s.relayCaller(), offers)
-	if err != nil {
-		return err
-	}
-	var replied []hostdb.PairOffer
-	var forged error
-	for _, slot := range slots {
-		i := slices.IndexFunc(offers, func(o wire.PairSlot) bool { return o.ID == slot.ID })
-		if i < 0 || slot.Request.IsZero() || !offers[i].Reply.IsZero() {
-			continue
-		}
-		if !p.Offers[i].VerifyRequest(slot.Request) {
-			forged = errForgedPairing
-			continue
-		}
-		offer, err := s.transport.host.decideRequest(ctx, p.Offers[i], slot.Request)
-		if err != nil {
-			return err
-		}
-		replied = append(replied, offer)
-	}
-	if len(replied) > 0 {
-		// The joining host sends its mail when it gets the reply, so the relay must admit it first.
-		if err := s.admitNewPeers(ctx); err != nil {
-			return err
-		}
-		_, err = s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(replied...))
-	}
-	if err == nil {
-		s.transport.offered.Store(&state)
-	}
-	return cmp.Or(err, forged)
-}
-
-// decideRequest pairs with the host in a verified request, if it is the first for its link.
-// It returns the offer with the reply.
-func (h *Host) decideRequest(ctx context.Context, offer hostdb.PairOffer, q wire.PairRequest) (hostdb.PairOffer, error) {
-	err := h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
-		i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.LinkKey == offer.LinkKey })
-		if i < 0 {
-			return nil
-		}
-		o := &p.Offers[i]
-		defer func() { offer = *o }()
-		if !o.Reply.IsZero() { // another process was faster
-			return nil
-		}
-		result := wire.PairAccepted
-		switch paired, err := h.checkLinkedPeer(t, q.Host, q.HostKey); {
-		case errors.Is(err, ErrTaken):
-			result = wire.PairTaken
-		case err != nil:
-			return err
-		case paired: // a refusal would make the other host end the pairing
-			p.RemoveJoin(q.Host)
-		case !o.IsOpen(t.Now):
-			result = wire.PairExpired
-		default:
-			if err := h.addPeer(t, q.Host, q.HostKey, "", ""); err != nil {
-				return err
-			}
-		}
-		o.Reply = o.LinkKey.Reply(q, result)
-		if result != wire.PairAccepted {
-			return hostdb.Audit(t, "peer.refused", fmt.Sprintf("%s %s: %s", q.Host, q.HostKey.Fingerprint(), refusalTexts[result]))
-		}
-		return hostdb.DeleteToken(t, o.TokenKey)
-	})
-	return offer, err
 }

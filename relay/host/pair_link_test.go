@@ -25,10 +25,13 @@ const (
 	callRequests = "POST /v2/relay/pairing/requests"
 )
 
-// link creates a link and passes it through its text form.
-func (h *testHost) link() wire.Link {
+func (h *testHost) link() wire.Link { return h.linkWith(LinkOptions{}) }
+
+// linkWith creates a link and passes it through its text form.
+func (h *testHost) linkWith(o LinkOptions) wire.Link {
 	h.w.t.Helper()
-	l, err := h.NewPairLink(h.w.t.Context(), LinkOptions{Life: LinkLife})
+	o.Life = LinkLife
+	l, err := h.NewPairLink(h.w.t.Context(), o)
 	testkit.NoError(h.w.t, err)
 	return testkit.Must(wire.ParseLink(testkit.Must(l.Text())))
 }

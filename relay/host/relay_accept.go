@@ -15,17 +15,9 @@ import (
 // pushBatch pushes items and stores the results. cause is the error of the push request,
 // and err is any other error.
 func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, err error) {
-	items := make([]relayclient.Item, len(batch))
-	for i := range batch {
-		items[i] = batch[i].item
-	}
 	own := ps.self.PublicKey()
 	ps.crashPoint("push:stored")
-	var results []relayclient.PushResult
-	err = ps.transport.budget.Do(ctx, func() (err error) {
-		results, err = ps.client.Push(ctx, ps.relayCaller(), items)
-		return err
-	})
+	results, err := ps.sendItems(ctx, batch)
 	if err != nil {
 		return err, nil
 	}
@@ -65,6 +57,19 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 		return nil, ps.recoverFromRestore(ctx, newEpoch, "")
 	}
 	return nil, nil
+}
+
+// sendItems makes one push request.
+func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results []relayclient.PushResult, err error) {
+	items := make([]relayclient.Item, len(batch))
+	for i := range batch {
+		items[i] = batch[i].item
+	}
+	err = ps.transport.budget.Do(ctx, func() (err error) {
+		results, err = ps.client.Push(ctx, ps.relayCaller(), items)
+		return err
+	})
+	return results, err
 }
 
 // applyResult handles the relay's result for one item. The item counts as accepted only if
@@ -123,12 +128,16 @@ func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
 	return recordRelayError(t, it.mail, hostdb.FaultItem, reason)
 }
 
-// recordRefusal records a rejection. The item stays queued for both transports.
-func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
+func (ps *pusher) setRefusal(it outgoingItem, refusal string) {
 	it.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
 	if it.fault == hostdb.FaultTarget {
 		ps.transport.requestRotationLookup()
 	}
+}
+
+// recordRefusal records a rejection. The item stays queued for both transports.
+func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
+	ps.setRefusal(it, refusal)
 	if it.receipt != nil {
 		return ps.transport.host.handleRefusedReceipt(t, *it.receipt, refusal)
 	}

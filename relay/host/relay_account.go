@@ -89,17 +89,7 @@ var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
 // answerChallenge enrols by signing the relay's challenge. It presents the token in cred
 // or, if cred is nil, any saved invite.
 func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
-	caller := s.relayCaller()
-	challenge, err := s.client.Challenge(ctx, caller)
-	if err == nil {
-		var proof jsontext.Value
-		if cred != nil {
-			proof = cred.token.Proof(caller.Key, cred.cloud, challenge, s.url, s.now())
-		} else {
-			proof = s.transport.inviteProof(s.url)
-		}
-		err = s.client.Enrol(ctx, caller, "", challenge, proof)
-	}
+	err := s.sendEnrolment(ctx, cred)
 	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !slices.Contains(outageCodes, status.Code) {
 		failure := s.enrolmentError(status, cred)
 		if failure.cause == hostdb.CauseRevoked {
@@ -113,6 +103,37 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	s.transport.dropInvite(s.url)
 	return nil
 }
+
+// sendEnrolment makes the two requests of an enrolment. Both count against the rate limit, so it
+// keeps the challenge if only the second is limited.
+func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err error) {
+	caller := s.relayCaller()
+	c := enrolChallenge{url: s.url, enrolment: s.enrolmentID()}
+	kept := s.transport.challenge.Swap(nil)
+	reused := kept != nil && kept.url == c.url && kept.enrolment == c.enrolment
+	if reused {
+		c = *kept
+	} else if c.text, err = s.client.Challenge(ctx, caller); err != nil {
+		return err
+	}
+	var proof jsontext.Value
+	if cred != nil {
+		proof = cred.token.Proof(caller.Key, cred.cloud, c.text, s.url, s.now())
+	} else {
+		proof = s.transport.inviteProof(s.url)
+	}
+	err = s.client.Enrol(ctx, caller, "", c.text, proof)
+	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && reused && status.Code == "BAD_CHALLENGE" {
+		return s.sendEnrolment(ctx, cred)
+	}
+	if statusOf(err) == http.StatusTooManyRequests {
+		s.transport.challenge.Store(&c)
+	}
+	return err
+}
+
+// enrolChallenge is a challenge, with the relay and the enrolment that it is for.
+type enrolChallenge struct{ url, enrolment, text string }
 
 func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}

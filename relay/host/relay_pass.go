@@ -28,7 +28,7 @@ type RelayReport struct {
 	Received     int    `json:"received"` // new mail
 	Duplicates   int    `json:"duplicates"`
 	Receipts     int    `json:"receipts"` // receipts applied
-	Notices      int    `json:"notices"`  // expiry and discard notices
+	Notices      int    `json:"notices"`  // expiry and discard notices, and member lists
 	Quarantined  int    `json:"quarantined"`
 }
 
@@ -154,10 +154,12 @@ type relayError struct {
 	reason        string        // the relay's code for a refused token
 	backingOff    bool          // the backoff from an earlier failure has not ended
 	pushOnly      bool          // the relay responds, and only pushes fail
-	rateLimited   bool          // an enrolment got 429
+	rateLimited   bool          // a request got 429
 }
 
 func (e *relayError) Error() string { return e.state + ": " + e.detail }
+
+func (e *relayError) Is(target error) bool { return e.rateLimited && target == ErrRateLimited }
 
 // translateError converts a request's error to a *relayError. If the relay no longer knows
 // this host, the host enrols again in the next pass. If the relay rejects it right after an
@@ -185,7 +187,7 @@ func (s *session) translateError(err error) error {
 		}
 		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
-		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err)}
+		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err), rateLimited: status.Status == http.StatusTooManyRequests}
 	case errors.Is(err, relayclient.ErrUnreachable):
 		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrBadResponse):

@@ -264,7 +264,7 @@ func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report 
 		report.Received++
 	case result == resultAccepted && it.Kind == wire.KindReceipt:
 		report.Receipts++
-	case result == resultAccepted:
+	case result == resultAccepted, result == resultControl:
 		report.Notices++
 	case result == resultDuplicate || result == resultStale:
 		report.Duplicates++

@@ -76,7 +76,7 @@ func (h *testHost) snapshot() (restore func()) {
 		port, off := h.lan.port.Load(), h.lan.off.Load()
 		testkit.NoError(h.w.t, h.Close())
 		fn()
-		h.Host = testkit.Must(Open(h.w.t.Context(), h.opts))
+		h.open()
 		h.lan.port.Store(port)
 		h.lan.off.Store(off)
 	}

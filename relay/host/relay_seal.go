@@ -41,28 +41,33 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 		return nil, nil
 	}
 	it.sealedAt = 0
+	return stored.Wire, ps.sealEnvelope(ctx, it, env)
+}
+
+// sealEnvelope seals env for an item's peer, or marks the item as failed.
+func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.Envelope) (err error) {
 	enc := it.peer.EncKey
 	if enc.IsZero() {
 		lookup, cached := ps.encKeys[it.peer.HostID]
 		if !cached {
 			if lookup, err = ps.fetchEncKey(ctx, it.peer); err != nil {
-				return nil, err
+				return err
 			}
 			ps.encKeys[it.peer.HostID] = lookup
 		}
 		if lookup.refused != "" {
 			ps.transport.requestRotationLookup()
 			it.setRelayError(hostdb.FaultTarget, "no encryption key for the peer: "+lookup.refused)
-			return nil, nil
+			return nil
 		}
 		enc = lookup.enc
 	}
 	if it.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
 		it.setRelayError(hostdb.FaultMessage, sealError(err).Error())
-		return nil, nil
+		return nil
 	}
 	it.hash = wire.HashHex(it.item.Wire)
-	return stored.Wire, nil
+	return nil
 }
 
 type encKeyLookup struct {

@@ -44,8 +44,8 @@ const (
 )
 
 // openSession fetches the relay's info and verifies its key. It then updates the epoch,
-// rotations, enrolment, encryption key, pairings and sender list as needed. It returns a *relayError
-// if the relay cannot be used.
+// rotations, enrolment, encryption key, pairings, sender list and groups as needed. It returns a
+// *relayError if the relay cannot be used.
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
 	c, err := rt.clientFor(url)
 	if err != nil { // config.json was edited to hold an invalid URL
@@ -112,6 +112,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		return nil, err
 	}
 	if err := s.publishSenderList(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.syncGroups(ctx); err != nil {
 		return nil, err
 	}
 	if !hostdb.IsWorking(r.State) && r.State != "" {

@@ -151,6 +151,7 @@ var (
 	ErrNotEnrolled      = errors.New("this host is not enrolled")
 	ErrRelayUnusable    = errors.New("cannot use the relay")
 	ErrAwaitingApproval = errors.New("the relay's operator has not approved this host yet") // comes with ErrNotEnrolled
+	ErrRateLimited      = errors.New("the relay is limiting requests")                      // may come with any of the above
 )
 
 type savedInvite struct {
@@ -205,15 +206,21 @@ func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
 	if !ok {
 		return nil, err
 	}
-	switch err := rt.recordState(ctx, url, failure.state, failure); {
-	case err != nil:
+	if err := rt.recordState(ctx, url, failure.state, failure); err != nil {
 		return nil, err
-	case failure.state == hostdb.RelayPending && failure.reason != wire.ReasonBadInvite:
-		return nil, fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)
-	case hostdb.IsRefusal(failure.state):
-		return nil, fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
 	}
-	return nil, fmt.Errorf("%w at %s: %s", ErrRelayUnusable, url, failure.detail)
+	switch {
+	case failure.state == hostdb.RelayPending && failure.reason != wire.ReasonBadInvite:
+		err = fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)
+	case hostdb.IsRefusal(failure.state):
+		err = fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
+	default:
+		err = fmt.Errorf("%w at %s: %s", ErrRelayUnusable, url, failure.detail)
+	}
+	if failure.rateLimited {
+		err = fmt.Errorf("%w: %w", ErrRateLimited, err)
+	}
+	return nil, err
 }
 
 // readInvite returns the token that is saved for the relay at url, or "".

@@ -31,7 +31,8 @@ type relayTransport struct {
 	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
 	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
 
-	offered atomic.Pointer[string] // what syncOffers last published
+	offered   atomic.Pointer[string]         // what syncOffers last published
+	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited
 
 	mu          sync.Mutex // guards the fields below
 	client      *relayclient.Client
@@ -161,8 +162,8 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		var report RelayReport
 		started := rt.now()
 		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
-		if report.Received+report.Duplicates+report.Receipts+report.Quarantined > 0 {
-			rt.requestTick() // send the new receipts, or look up a new key
+		if report.Received+report.Duplicates+report.Receipts+report.Notices+report.Quarantined > 0 {
+			rt.requestTick() // send the new receipts or lists, or look up a new key
 		}
 		var failure *relayError
 		switch {

@@ -28,6 +28,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // The tests in this package run real hosts, each with its own home and loopback server,
@@ -44,6 +45,8 @@ type world struct {
 	t     testing.TB
 	clock *testkit.Clock
 	relay *testRelay
+
+	skipScrypt bool // for tests that use many links
 }
 
 // newWorld creates a world with a running relay, and marks the test as parallel.
@@ -217,12 +220,18 @@ func (w *world) host(name string) *testHost {
 	return h
 }
 
-// open opens the home. With -short, pairing tokens are hashed without scrypt.
+// open opens the home.
 func (h *testHost) open() {
 	h.Host = testkit.Must(Open(context.Background(), h.opts))
-	if testing.Short() {
-		h.pairingKey = func(token string) [32]byte { return sha256.Sum256([]byte(token)) }
+	h.pairingKey = h.w.pairingKey
+}
+
+// pairingKey is wire.PairingKey, or with -short or skipScrypt a cheap hash.
+func (w *world) pairingKey(token string) [32]byte {
+	if w.skipScrypt || testing.Short() {
+		return sha256.Sum256([]byte(token))
 	}
+	return wire.PairingKey(token)
 }
 
 // reopen closes the home and opens it again, as a restart does.

@@ -25,9 +25,35 @@ import (
 // TestSimulation runs a real relay and three real hosts through random weeks of
 // faults, then heals the network. Every message must have arrived exactly once,
 // in order, and be confirmed, apart from the exceptions in sim_check_test.go.
-//
-// MBX_SIM_SEEDS sets the number of seeds, and MBX_SIM_SEED runs a single one.
 func TestSimulation(t *testing.T) {
+	var mu sync.Mutex
+	sent, ordered, outcomes := 0, 0, map[string]int{}
+	t.Cleanup(func() {
+		t.Logf("%d messages, %d checked for their order: %v", sent, ordered, outcomes)
+		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2; sent > 500 && tooFew {
+			t.Error("too many messages fall under an exception for the simulation to show anything")
+		}
+	})
+	forEachSeed(t, func(s *sim) {
+		s.addPairedHosts()
+		for range 40 {
+			s.step()
+		}
+		s.heal()
+		s.checkHosts()
+		mu.Lock()
+		defer mu.Unlock()
+		ordered += s.ordered
+		for _, m := range s.mail {
+			sent++
+			outcomes[s.outcome(m)]++
+		}
+	})
+}
+
+// forEachSeed runs a simulation for each seed. MBX_SIM_SEEDS sets their number, and MBX_SIM_SEED
+// runs a single one.
+func forEachSeed(t *testing.T, run func(*sim)) {
 	seeds := "8"
 	if testing.Short() {
 		seeds = "1"
@@ -37,14 +63,6 @@ func TestSimulation(t *testing.T) {
 		first = testkit.Must(strconv.Atoi(one))
 		last = first
 	}
-	var mu sync.Mutex
-	sent, ordered, outcomes := 0, 0, map[string]int{}
-	t.Cleanup(func() {
-		t.Logf("%d messages, %d checked for their order: %v", sent, ordered, outcomes)
-		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2; sent > 500 && tooFew {
-			t.Error("too many messages fall under an exception for the simulation to show anything")
-		}
-	})
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSim(t, uint64(seed))
@@ -53,18 +71,7 @@ func TestSimulation(t *testing.T) {
 					t.Logf("repeat with MBX_SIM_SEED=%d; events:\n%s", seed, strings.Join(s.events, "\n"))
 				}
 			}()
-			for range 40 {
-				s.step()
-			}
-			s.heal()
-			s.checkHosts()
-			mu.Lock()
-			defer mu.Unlock()
-			ordered += s.ordered
-			for _, m := range s.mail {
-				sent++
-				outcomes[s.outcome(m)]++
-			}
+			run(s)
 		})
 	}
 }
@@ -73,6 +80,7 @@ const simDay = 24 * time.Hour
 
 type sim struct {
 	*world
+	seed   uint64
 	rand   *rand.Rand
 	hosts  []*simHost
 	mail   []*simMail
@@ -119,23 +127,31 @@ type simCopy struct {
 }
 
 func newSim(t *testing.T, seed uint64) *sim {
-	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
+	s := &sim{seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
 	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
 	s.lanWeight = pick(s, 1, 8)
 	s.relay.Stop()
 	s.relay.SeqNow = nil // number items as in production, not 1, 2, 3
 	s.relay.Start()
+	return s
+}
+
+func (s *sim) addHost(name string) *simHost {
+	h := &simHost{testHost: s.host(name), s: s, losses: rand.New(rand.NewPCG(s.seed, uint64(len(s.hosts)+1))), received: map[string]int64{}}
+	h.opts.RelayURL, h.opts.Transport, h.overrides = "", h, len(s.hosts) == 0
+	h.reopen()
+	h.lanUp.Store(false)
+	s.hosts = append(s.hosts, h)
+	return h
+}
+
+func (s *sim) addPairedHosts() {
 	for i, name := range []string{"ann", "bob", "cat"} {
-		h := &simHost{testHost: s.host(name), s: s, losses: rand.New(rand.NewPCG(seed, uint64(i+1))), received: map[string]int64{}}
-		h.opts.RelayURL, h.opts.Transport, h.overrides = "", h, i == 0
-		h.reopen()
-		h.lanUp.Store(false)
-		for _, other := range s.hosts {
+		h := s.addHost(name)
+		for _, other := range s.hosts[:i] {
 			pair(h.testHost, other.testHost, true)
 		}
-		s.hosts = append(s.hosts, h)
 	}
-	return s
 }
 
 func pick[T any](s *sim, from ...T) T { return from[s.rand.IntN(len(from))] }
@@ -218,11 +234,7 @@ func (s *sim) tick(h *simHost) {
 func (s *sim) event(h *simHost) {
 	ctx := s.t.Context()
 	until := s.steps + 1 + s.rand.IntN(pick(s, 2, 4, 14))
-	events := []struct {
-		weight int
-		name   string
-		do     func()
-	}{
+	s.runOneOf(h.Name(), []simEvent{
 		{36, "sends", func() { s.send(h) }},
 		{8, "acks and prunes", func() { s.ackAndPrune(h) }},
 		{4, fmt.Sprint("sleeps until step ", until), func() { h.asleep = max(h.asleep, until); h.lanUp.Store(false) }},
@@ -242,13 +254,22 @@ func (s *sim) event(h *simHost) {
 		{1, "is given the relay's URL", h.setURL},
 		{1, "has its mail discarded", func() { s.discardMail(h) }},
 		{1, "cancels its outbox", func() { s.cancelMail(h) }},
-	}
+	})
+}
+
+type simEvent struct {
+	weight int
+	name   string
+	do     func()
+}
+
+func (s *sim) runOneOf(host string, events []simEvent) {
 	var lots []int
 	for i, e := range events {
 		lots = append(lots, slices.Repeat([]int{i}, e.weight)...)
 	}
 	e := events[pick(s, lots...)]
-	s.logf("%s %s", h.Name(), e.name)
+	s.logf("%s %s", host, e.name)
 	e.do()
 }
 
@@ -340,6 +361,16 @@ func (s *sim) replaceRelay() {
 
 // heal ends every fault and leaves the hosts only the relay, for three days.
 func (s *sim) heal() {
+	s.endFaults()
+	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
+		s.clock.Advance(d)
+		s.round()
+		s.round()
+		s.steps++
+	}
+}
+
+func (s *sim) endFaults() {
 	s.logf("the network heals")
 	s.steps++
 	for _, h := range s.hosts {
@@ -347,11 +378,5 @@ func (s *sim) heal() {
 			*until = min(*until, s.steps)
 		}
 		h.lanUp.Store(false)
-	}
-	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
-		s.clock.Advance(d)
-		s.round()
-		s.round()
-		s.steps++
 	}
 }

@@ -46,17 +46,56 @@ type LinkHost struct {
 	Key     PublicKey
 	Expires time.Time // in whole seconds
 	secret  *[16]byte
+
+	// The terms of the link. Hosts before 0.9.0 reject a link that has any.
+	Uses     int    // how many hosts may join the host's group; 0 if the link is not for a group
+	Serial   int64  // the serial number of the first use
+	Replaces string // the name that the joining host takes over, or ""
+}
+
+// MaxLinkUses is the most hosts that can use one link. Each needs one of the [MaxPairSlots].
+const MaxLinkUses = 40
+
+// encodeTerms returns the bytes that follow the host's name in a link.
+func (h *LinkHost) encodeTerms() []byte {
+	if h.Uses == 0 && h.Replaces == "" {
+		return nil
+	}
+	return append(binary.BigEndian.AppendUint64([]byte{0, byte(h.Uses)}, uint64(h.Serial)), h.Replaces...)
+}
+
+// decodeName sets the name and the terms, and reports whether they are valid.
+func (h *LinkHost) decodeName(text string) bool {
+	name, terms, hasTerms := strings.Cut(text, "\x00")
+	h.Name = name
+	if !hasTerms {
+		return ValidHostName(name)
+	}
+	if !ValidHostName(name) || len(terms) < 9 {
+		return false
+	}
+	h.Uses, h.Serial, h.Replaces = int(terms[0]), int64(binary.BigEndian.Uint64([]byte(terms[1:9]))), terms[9:]
+	if h.Serial < 0 || h.Serial > maxSafeInteger || (h.Uses == 0) != (h.Serial == 0) {
+		return false
+	}
+	if h.Replaces != "" {
+		return h.Uses <= 1 && ValidHostName(h.Replaces)
+	}
+	return 1 <= h.Uses && h.Uses <= MaxLinkUses
 }
 
 // NewLinkHost returns a LinkHost with a random secret.
 func NewLinkHost(name string, key PublicKey, expires time.Time) *LinkHost {
-	h := &LinkHost{name, key, time.Unix(expires.Unix(), 0).UTC(), new([16]byte)}
+	h := &LinkHost{Name: name, Key: key, Expires: time.Unix(expires.Unix(), 0).UTC(), secret: new([16]byte)}
 	rand.Read(h.secret[:]) // never fails
 	return h
 }
 
-// Token returns the secret in the form that PairingKey takes.
-func (h *LinkHost) Token() string { return hex.EncodeToString(h.secret[:]) }
+// Token returns the secret in the form that PairingKey takes. It includes the terms, so that a
+// link with other terms does not work.
+func (h *LinkHost) Token() string {
+	return hex.EncodeToString(h.secret[:]) + hex.EncodeToString(h.encodeTerms())
+}
 
 // Text encodes the link. It fails if the fingerprint is malformed or the URL is too long.
 func (l Link) Text() (string, error) {
@@ -70,7 +109,7 @@ func (l Link) Text() (string, error) {
 	}
 	if h := l.Host; h != nil {
 		b := binary.BigEndian.AppendUint32(append(h.Key[:], h.secret[:]...), uint32(h.Expires.Unix()))
-		fields[3] = append(b, h.Name...)
+		fields[3] = append(append(b, h.Name...), h.encodeTerms()...)
 	}
 	var b []byte
 	for _, f := range fields {
@@ -147,8 +186,8 @@ func linkOf(fields [4]string) (Link, error) {
 		return l, nil
 	}
 	key, err := ParsePublicKey(EncodeBase64(host[:32]))
-	l.Host = &LinkHost{string(host[nameAt:]), key, time.Unix(int64(binary.BigEndian.Uint32(host[48:])), 0).UTC(), (*[16]byte)(host[32:])}
-	if err != nil || !ValidHostName(l.Host.Name) {
+	l.Host = &LinkHost{Key: key, Expires: time.Unix(int64(binary.BigEndian.Uint32(host[48:])), 0).UTC(), secret: (*[16]byte)(host[32:])}
+	if err != nil || !l.Host.decodeName(string(host[nameAt:])) {
 		return Link{}, ErrDamagedLink
 	}
 	return l, nil

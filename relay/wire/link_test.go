@@ -108,8 +108,38 @@ func TestLinkMACsCoverBothHosts(t *testing.T) {
 	}
 }
 
+func TestLinkTerms(t *testing.T) {
+	for terms, valid := range map[LinkHost]bool{
+		{Uses: MaxLinkUses, Serial: 7}:           true,
+		{Replaces: "laptop"}:                     true,
+		{Uses: 1, Serial: 7, Replaces: "laptop"}: true,
+		{Uses: MaxLinkUses + 1, Serial: 7}:       false,
+		{Uses: 1}:                                false,
+		{Uses: 1, Serial: -1}:                    false,
+		{Uses: 2, Serial: 7, Replaces: "laptop"}: false,
+		{Replaces: "a b"}:                        false,
+	} {
+		link, _ := sampleLink(t)
+		plainToken := link.Host.Token()
+		link.Host.Uses, link.Host.Serial, link.Host.Replaces = terms.Uses, terms.Serial, terms.Replaces
+		text, err := link.Text()
+		if err != nil || link.Host.Token() == plainToken {
+			t.Fatalf("%+v: got %v; want a link whose token depends on its terms", terms, err)
+		}
+		if got, err := ParseLink(text); reflect.DeepEqual(got, link) != valid {
+			t.Errorf("%+v: got %+v, %v; want valid to be %t", terms, got.Host, err, valid)
+		}
+	}
+}
+
 func FuzzParseLink(f *testing.F) {
-	_, text := sampleLink(f)
+	link, text := sampleLink(f)
+	f.Add(text)
+	link.Host.Uses, link.Host.Serial, link.Host.Replaces = 1, 7, "laptop"
+	text, err := link.Text()
+	if err != nil {
+		f.Fatal(err)
+	}
 	f.Add(text)
 	f.Add(LinkPrefix + "zzzzzzzz")
 	f.Fuzz(func(t *testing.T, pasted string) {

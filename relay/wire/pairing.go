@@ -104,6 +104,11 @@ func (s PairSide) encodeMembers() []byte {
 // PairingMAC returns the MAC of a transcript in unpadded base64url. label is PairJoin or
 // PairAccept.
 func PairingMAC(key [32]byte, label string, transcript []byte) string {
+	mac := rawPairingMAC(key, label, transcript)
+	return base64.RawURLEncoding.EncodeToString(mac[:])
+}
+
+func rawPairingMAC(key [32]byte, label string, transcript []byte) [32]byte {
 	k, err := hkdf.Key(sha256.New, key[:], []byte(pairProto), "mac:"+label, 32)
 	if err != nil {
 		panic("wire: hkdf: " + err.Error()) // fails only for an invalid length
@@ -111,7 +116,7 @@ func PairingMAC(key [32]byte, label string, transcript []byte) string {
 	m := hmac.New(sha256.New, k)
 	m.Write([]byte(label + "\n"))
 	m.Write(transcript)
-	return base64.RawURLEncoding.EncodeToString(m.Sum(nil))
+	return [32]byte(m.Sum(nil))
 }
 
 // CheckPairingMAC compares a MAC in constant time.

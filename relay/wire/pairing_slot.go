@@ -89,8 +89,22 @@ type LinkKey struct {
 // SlotID returns the link's name at the relay, which reveals nothing about the key.
 func (k LinkKey) SlotID() string { return PairingMAC(k.Key, "relay-slot", nil) }
 
-// transcriptMAC returns a MAC of the pairing with the host in q. A link is used once, so its
-// slot ID serves as the nonce.
+// ForUse returns the key of the slot for one of a link's uses, which count from 0.
+func (k LinkKey) ForUse(n int) LinkKey {
+	if n > 0 {
+		k.Key = rawPairingMAC(k.Key, "relay-use", []byte{byte(n)})
+	}
+	return k
+}
+
+// ForRetry returns the key of the slot that replaces k's after the result [PairTaken].
+func (k LinkKey) ForRetry() LinkKey {
+	k.Key = rawPairingMAC(k.Key, "relay-retry", nil)
+	return k
+}
+
+// transcriptMAC returns a MAC of the pairing with the host in q. A slot is used once, so its
+// ID serves as the nonce.
 func (k LinkKey) transcriptMAC(label string, q PairRequest) string {
 	return PairingMAC(k.Key, "relay-"+label, Transcript(PairSide{Host: k.Host, HostKey: k.HostKey, Nonce: k.SlotID()}, PairSide{Host: q.Host, HostKey: q.HostKey}))
 }

@@ -60,6 +60,9 @@ type Meta struct {
 	// ReportUnknown asks the receiving host to report the bare names and roles
 	// in To that match none of its mailboxes.
 	ReportUnknown bool `json:"report_unknown,omitzero"`
+
+	// Control marks mail that a host itself has written to another host, and names its purpose.
+	Control string `json:"control,omitzero"`
 }
 
 // SealedBody is the enc member of an envelope.

@@ -46,9 +46,9 @@ and "man agentmbx", also lists the tools for testing and integration.
 	})
 	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:",
 		hostcmd.NewSend(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
-		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e), hostcmd.NewMCP(e))
+		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewResend(e), hostcmd.NewMailbox(e), hostcmd.NewMCP(e))
 	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:",
-		hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewStatus(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e),
+		hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewStatus(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLeave(e),
 		hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
 	root.AddCommand(newVersion(e))
 	isRequested := func(c *cobra.Command) bool { return len(args) > 0 && c.Name() == args[0] }

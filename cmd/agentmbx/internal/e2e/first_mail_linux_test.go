@@ -39,10 +39,8 @@ func (m machine) output(cmd *exec.Cmd) string {
 	return strings.TrimSpace(r.out)
 }
 
-// TestFromNothingToMail runs the five commands that set up a private relay and pair two hosts
-// which reach only that relay. All three machines have the same hostname.
-func TestFromNothingToMail(t *testing.T) {
-	t.Parallel()
+// onEachPrivateRelay runs test with a relay that relay init has made, on SQLite and as two replicas.
+func onEachPrivateRelay(t *testing.T, test func(t *testing.T, n *networks, server machine)) {
 	const address = relayAddr + ":" + relayPort
 	initArgs := []string{"relay", "init", "--public-url", "http://" + address}
 	for backend, startRelay := range map[string]func(t *testing.T, netns string) machine{
@@ -77,36 +75,45 @@ func TestFromNothingToMail(t *testing.T) {
 			t.Parallel()
 			n := newNetworks(t)
 			n.connect()
-			server, home, work := startRelay(t, n.relay), machine{t, n.home, t.TempDir()}, machine{t, n.work, t.TempDir()}
-
-			invite := server.run("relay", "admin", "invites", "create", "--uses", "2")
-			home.run("join", invite)
-			link := home.run("pair", "--invite", invite)
-			joined := work.run("join", link)
-
-			inviter := regexp.MustCompile(`pair(?:ed|ing) with (\S+)`).FindStringSubmatch(joined)
-			if inviter == nil {
-				t.Fatalf("join printed %q; want the peer's name", joined)
-			}
-			work.run("send", "owner@"+inviter[1], "--subject", "from work", "--body", "text")
-			for _, m := range []machine{home, work} {
-				spawn(t, m.command("daemon"), daemonReady)
-			}
-			id := regexp.MustCompile(`(?m)^(\w{26}) .*from work`).FindStringSubmatch(home.run("inbox", "--wait", "--timeout", "5m"))
-			if id == nil {
-				t.Fatal("the first message in the inbox is not the one from work")
-			}
-			home.run("reply", id[1], "--body", "text")
-			if got := work.run("inbox", "--wait", "--timeout", "5m"); !strings.Contains(got, "from work") {
-				t.Errorf("got the inbox %q; want the reply", got)
-			}
-
-			stranger := machine{t, n.work, t.TempDir()}.command("join", invite)
-			if out, _ := stranger.CombinedOutput(); stranger.ProcessState.ExitCode() != 3 || !bytes.Contains(out, []byte("spent")) {
-				t.Errorf("a third host joins: got %s, %s; want exit code 3 for a spent invite", stranger.ProcessState, out)
-			}
+			test(t, n, startRelay(t, n.relay))
 		})
 	}
+}
+
+// TestFromNothingToMail runs the five commands that set up a private relay and pair two hosts
+// which reach only that relay. All three machines have the same hostname.
+func TestFromNothingToMail(t *testing.T) {
+	t.Parallel()
+	onEachPrivateRelay(t, func(t *testing.T, n *networks, server machine) {
+		home, work := machine{t, n.home, t.TempDir()}, machine{t, n.work, t.TempDir()}
+
+		invite := server.run("relay", "admin", "invites", "create", "--uses", "2")
+		home.run("join", invite)
+		link := home.run("pair", "--invite", invite)
+		joined := work.run("join", link)
+
+		inviter := regexp.MustCompile(`pair(?:ed|ing) with (\S+)`).FindStringSubmatch(joined)
+		if inviter == nil {
+			t.Fatalf("join printed %q; want the peer's name", joined)
+		}
+		work.run("send", "owner@"+inviter[1], "--subject", "from work", "--body", "text")
+		for _, m := range []machine{home, work} {
+			spawn(t, m.command("daemon"), daemonReady)
+		}
+		id := regexp.MustCompile(`(?m)^(\w{26}) .*from work`).FindStringSubmatch(home.run("inbox", "--wait", "--timeout", "5m"))
+		if id == nil {
+			t.Fatal("the first message in the inbox is not the one from work")
+		}
+		home.run("reply", id[1], "--body", "text")
+		if got := work.run("inbox", "--wait", "--timeout", "5m"); !strings.Contains(got, "from work") {
+			t.Errorf("got the inbox %q; want the reply", got)
+		}
+
+		stranger := machine{t, n.work, t.TempDir()}.command("join", invite)
+		if out, _ := stranger.CombinedOutput(); stranger.ProcessState.ExitCode() != 3 || !bytes.Contains(out, []byte("spent")) {
+			t.Errorf("a third host joins: got %s, %s; want exit code 3 for a spent invite", stranger.ProcessState, out)
+		}
+	})
 }
 
 // alternateIn listens at address in a namespace, and sends each request to the next replica.

@@ -193,26 +193,32 @@ func newNetworks(t *testing.T) *networks {
 	run := fmt.Sprintf("mbx-%d-%06x-", os.Getpid(), rand.IntN(1<<24))
 	n := &networks{t: t, relay: run + "relay", home: run + "home", work: run + "work"}
 	for _, ns := range []string{n.relay, n.home, n.work} {
-		out, err := exec.Command("ip", "netns", "add", ns).CombinedOutput()
-		if err == nil {
-			t.Cleanup(func() { // runs after the clean-ups that kill its processes
-				if out, err := exec.Command("ip", "netns", "del", ns).CombinedOutput(); err != nil {
-					t.Errorf("ip netns del %s: %v: %s", ns, err, out)
-				}
-			})
-			out, err = exec.Command("ip", "-n", ns, "link", "set", "lo", "up").CombinedOutput()
-		}
-		if err == nil { // check that a process can start in it
-			out, err = exec.Command("ip", "netns", "exec", ns, "true").CombinedOutput()
-		}
-		if err != nil {
-			if os.Getenv("MBX_TEST_NETNS") == "required" {
-				t.Fatalf("network namespaces: %v: %s", err, out)
-			}
-			t.Skipf("no network namespaces here: %v: %s", err, strings.TrimSpace(string(out)))
-		}
+		n.addNamespace(ns)
 	}
 	return n
+}
+
+func (n *networks) addNamespace(ns string) {
+	t := n.t
+	t.Helper()
+	out, err := exec.Command("ip", "netns", "add", ns).CombinedOutput()
+	if err == nil {
+		t.Cleanup(func() { // runs after the clean-ups that kill its processes
+			if out, err := exec.Command("ip", "netns", "del", ns).CombinedOutput(); err != nil {
+				t.Errorf("ip netns del %s: %v: %s", ns, err, out)
+			}
+		})
+		out, err = exec.Command("ip", "-n", ns, "link", "set", "lo", "up").CombinedOutput()
+	}
+	if err == nil { // check that a process can start in it
+		out, err = exec.Command("ip", "netns", "exec", ns, "true").CombinedOutput()
+	}
+	if err != nil {
+		if os.Getenv("MBX_TEST_NETNS") == "required" {
+			t.Fatalf("network namespaces: %v: %s", err, out)
+		}
+		t.Skipf("no network namespaces here: %v: %s", err, strings.TrimSpace(string(out)))
+	}
 }
 
 func (n *networks) ip(args ...string) {
@@ -226,17 +232,27 @@ func (n *networks) ip(args ...string) {
 func (n *networks) connect() {
 	n.t.Helper()
 	n.ip("-n", n.relay, "address", "add", relayAddr+"/32", "dev", "lo")
-	for _, c := range []struct{ ns, name, addr, gateway string }{
-		{n.home, "home", homeAddr, "10.77.1.1"},
-		{n.work, "work", workAddr, "10.77.2.1"},
-	} {
-		n.ip("link", "add", c.name, "netns", n.relay, "type", "veth", "peer", "name", "relay", "netns", c.ns)
-		n.ip("-n", n.relay, "address", "add", c.gateway+"/30", "dev", c.name)
-		n.ip("-n", n.relay, "link", "set", c.name, "up")
-		n.ip("-n", c.ns, "address", "add", c.addr+"/30", "dev", "relay")
-		n.ip("-n", c.ns, "link", "set", "relay", "up")
-		n.ip("-n", c.ns, "route", "add", relayAddr+"/32", "via", c.gateway)
-	}
+	n.link(n.home, "home", homeAddr, "10.77.1.1")
+	n.link(n.work, "work", workAddr, "10.77.2.1")
+}
+
+func (n *networks) link(ns, name, addr, gateway string) {
+	n.t.Helper()
+	n.ip("link", "add", name, "netns", n.relay, "type", "veth", "peer", "name", "relay", "netns", ns)
+	n.ip("-n", n.relay, "address", "add", gateway+"/30", "dev", name)
+	n.ip("-n", n.relay, "link", "set", name, "up")
+	n.ip("-n", ns, "address", "add", addr+"/30", "dev", "relay")
+	n.ip("-n", ns, "link", "set", "relay", "up")
+	n.ip("-n", ns, "route", "add", relayAddr+"/32", "via", gateway)
+}
+
+// addHost makes one more namespace that reaches only the relay. subnet is 3 or higher.
+func (n *networks) addHost(subnet int) (ns string) {
+	n.t.Helper()
+	ns = fmt.Sprint(n.work, subnet)
+	n.addNamespace(ns)
+	n.link(ns, fmt.Sprint("host", subnet), fmt.Sprintf("10.77.%d.2", subnet), fmt.Sprintf("10.77.%d.1", subnet))
+	return ns
 }
 
 // inNamespace runs fn on a thread in a network namespace.

@@ -68,19 +68,23 @@ func (c *checker) checkDaemon(t *hostdb.Tx) error {
 	return nil
 }
 
-// checkVersion warns about a daemon of another version. It fails while a pairing depends on a
-// daemon that may not support links.
+// checkVersion warns about a daemon of another version. It fails while a pairing or a group depends on
+// a daemon that may not support it.
 func (c *checker) checkVersion(t *hostdb.Tx) error {
 	problem := DescribeVersion(c.daemon, c.opts.Version)
 	if problem == "" {
 		c.ok("daemon", "running")
 		return nil
 	}
-	p, err := hostdb.LoadPairings(t)
-	if err != nil {
+	p, errPairings := hostdb.LoadPairings(t)
+	g, errGroups := hostdb.LoadGroups(t)
+	if err := errors.Join(errPairings, errGroups); err != nil {
 		return err
 	}
 	level := LevelWarn
+	if c.daemon == nil && !g.IsEmpty() {
+		level, problem = LevelFail, problem+"; it ignores changes of a group's members"
+	}
 	if c.daemon == nil && p.OpenOffers(t.Now)+len(p.Joins) > 0 {
 		level = LevelFail
 	}

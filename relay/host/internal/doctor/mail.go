@@ -107,7 +107,7 @@ func (c *checker) checkTokens(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
-	if open := p.OpenOffers(t.Now); open > 0 {
+	if open := p.OpenLinks(t.Now); open > 0 {
 		c.info("pairing", display.Plural(open, "unused link"), "to make them invalid, run: agentmbx pair --cancel")
 	}
 	for _, join := range p.Joins {

@@ -109,3 +109,8 @@ func DeliveryStates(t *Tx, id string) (boxes []string, receipts []wire.Receipt, 
 	})
 	return boxes, receipts, err
 }
+
+// CountUnacked counts the messages from other hosts that a mailbox has not acked.
+func CountUnacked(t *Tx) (int64, error) {
+	return Value[int64](t, "SELECT count(DISTINCT d.msg) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked' AND m.origin <> ''")
+}

@@ -1,14 +1,18 @@
 package hostdb
 
 import (
-	"encoding/json"
-	"fmt"
+	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const pairingsFact = "pairings"
+// Links with terms are stored apart, because an older program would treat them as plain links.
+const (
+	pairingsFact          = "pairings"
+	pairingsWithTermsFact = "pairings with terms"
+)
 
 // Pairings holds the pairing links that this host has created (Offers) or used (Joins),
 // oldest first.
@@ -23,25 +27,47 @@ type PairLink struct {
 	wire.LinkKey
 	Saved   int64 `json:"saved"`
 	Expires int64 `json:"expires"`
+
+	Serial   int64  `json:"serial,omitzero"` // as in wire.LinkHost
+	Replaces string `json:"replaces,omitempty"`
+	Use      int    `json:"use,omitzero"` // which of the link's uses this is
 }
 
-// PairOffer is a link that this host created.
+// IsPlain reports whether the link neither is for a group nor replaces a peer.
+func (l PairLink) IsPlain() bool { return l.Serial == 0 && l.Replaces == "" }
+
+// IsForNewMember reports whether the link adds hosts to a group.
+func (l PairLink) IsForNewMember() bool { return l.Serial != 0 && l.Replaces == "" }
+
+// MemberSerial returns the serial of this use of a group link.
+func (l PairLink) MemberSerial() int64 { return l.Serial + int64(l.Use) }
+
+// PairOffer is one use of a link that this host created. Its key is that of its slot.
 type PairOffer struct {
 	PairLink
 	TokenKey  [32]byte       `json:"token_key,omitzero"` // of the LAN token that was printed with it
 	Reply     wire.PairReply `json:"reply,omitzero"`
 	Cancelled bool           `json:"cancelled,omitzero"`
+
+	ReplacedKey wire.PublicKey `json:"replaced_key,omitzero"` // zero if that peer was removed before the link was made
+	Retries     int            `json:"retries,omitzero"`      // earlier slots of this use
+	Excess      bool           `json:"excess,omitzero"`       // it follows the last use, and admits no host
 }
 
 // PairJoin is a link that this host used, and whose host has not replied yet.
 type PairJoin struct {
 	PairLink
-	PairedAt int64 `json:"paired_at"` // of the peer that it added; 0 if the two were already paired
+	PairedAt int64  `json:"paired_at"` // of the peer that it added; 0 if the two were already paired
+	Uses     int    `json:"uses,omitzero"`
+	Digest   string `json:"digest,omitempty"` // of the link's text
 }
 
-// IsOpen reports whether a host can still pair with the link. A link that was created in the
+// IsOpen reports whether a host can still pair with the offer.
+func (o PairOffer) IsOpen(now int64) bool { return !o.Excess && o.AwaitsRequest(now) }
+
+// AwaitsRequest reports whether the offer's slot is unused and valid. A link that was created in the
 // future is closed, so that setting the clock back does not extend it.
-func (o PairOffer) IsOpen(now int64) bool {
+func (o PairOffer) AwaitsRequest(now int64) bool {
 	return o.Reply.IsZero() && !o.Cancelled && o.Saved-wire.MaxAhead.Milliseconds() <= now && now < o.Expires
 }
 
@@ -53,7 +79,7 @@ func (l PairLink) HasEnded(now int64) bool {
 	return now >= l.Expires+wire.PairSlotRetention.Milliseconds()
 }
 
-// OpenOffers counts the links with which a host can still pair.
+// OpenOffers counts the hosts that can still pair with a link.
 func (p *Pairings) OpenOffers(now int64) (n int) {
 	for _, o := range p.Offers {
 		if o.IsOpen(now) {
@@ -63,27 +89,66 @@ func (p *Pairings) OpenOffers(now int64) (n int) {
 	return n
 }
 
-// RemoveJoin removes and returns the unanswered request to a host, or the zero value. Call it
-// when the two pair in another way, so that a late refusal does not end that pairing.
-func (p *Pairings) RemoveJoin(host string) (removed PairJoin) {
-	if i := slices.IndexFunc(p.Joins, func(j PairJoin) bool { return wire.FoldName(j.Host) == wire.FoldName(host) }); i >= 0 {
-		removed = p.Joins[i]
-		p.Joins = slices.Delete(p.Joins, i, i+1)
+// OpenLinks counts the links that have an open offer.
+func (p *Pairings) OpenLinks(now int64) (n int) {
+	seen := map[int64]bool{}
+	for _, o := range p.Offers {
+		if o.IsOpen(now) && !seen[o.Serial] {
+			seen[o.Serial] = o.Serial != 0
+			n++
+		}
 	}
+	return n
+}
+
+// AddOffers adds offers, and drops the oldest closed ones for which the relay has no slot.
+func (p *Pairings) AddOffers(now int64, offers ...PairOffer) {
+	p.Offers = append(p.Offers, offers...)
+	excess := len(p.Offers) - wire.MaxPairSlots
+	p.Offers = slices.DeleteFunc(p.Offers, func(o PairOffer) bool {
+		if excess <= 0 || o.IsOpen(now) {
+			return false
+		}
+		excess--
+		return true
+	})
+}
+
+// JoinWith returns the unanswered request to a host.
+func (p *Pairings) JoinWith(host string) (PairJoin, bool) {
+	i := slices.IndexFunc(p.Joins, func(j PairJoin) bool { return wire.FoldName(j.Host) == wire.FoldName(host) })
+	if i < 0 {
+		return PairJoin{}, false
+	}
+	return p.Joins[i], true
+}
+
+// RemoveJoin removes and returns the unanswered request to a host, or the zero value.
+func (p *Pairings) RemoveJoin(host string) PairJoin {
+	removed, _ := p.JoinWith(host)
+	p.Joins = slices.DeleteFunc(p.Joins, func(j PairJoin) bool { return j == removed })
 	return removed
+}
+
+// KeepPairing is called when a host pairs in another way, so that a late refusal of a request
+// to it does not end that pairing. A request to join its group stays pending.
+func (p *Pairings) KeepPairing(host string) {
+	if join := p.RemoveJoin(host); join.Serial != 0 {
+		join.PairedAt = 0
+		p.Joins = append(p.Joins, join)
+	}
 }
 
 // LoadPairings returns the stored pairings, without the offers that have ended.
 func LoadPairings(t *Tx) (*Pairings, error) {
-	p := &Pairings{}
-	text, err := Fact(t, pairingsFact)
-	if err != nil || text == "" {
-		return p, err
+	var plain, withTerms Pairings
+	if err := errors.Join(loadJSON(t, pairingsFact, &plain), loadJSON(t, pairingsWithTermsFact, &withTerms)); err != nil {
+		return nil, err
 	}
-	if err := json.Unmarshal([]byte(text), p); err != nil {
-		return nil, fmt.Errorf("read the pairing links in host.db: %w", err)
-	}
-	p.Offers = slices.DeleteFunc(p.Offers, func(o PairOffer) bool { return o.HasEnded(t.Now) })
+	p := &Pairings{Joins: append(plain.Joins, withTerms.Joins...), Problem: cmp.Or(plain.Problem, withTerms.Problem)}
+	offers := slices.DeleteFunc(append(plain.Offers, withTerms.Offers...), func(o PairOffer) bool { return o.HasEnded(t.Now) })
+	slices.SortStableFunc(offers, func(a, b PairOffer) int { return cmp.Compare(a.Saved, b.Saved) })
+	p.AddOffers(t.Now, offers...)
 	return p, nil
 }
 
@@ -96,12 +161,14 @@ func ChangePairings(t *Tx, change func(*Pairings) error) error {
 	if err := change(p); err != nil {
 		return err
 	}
+	return errors.Join(p.savePart(t, pairingsFact, true), p.savePart(t, pairingsWithTermsFact, false))
+}
+
+func (p Pairings) savePart(t *Tx, fact string, plain bool) error {
+	p.Offers = slices.DeleteFunc(slices.Clone(p.Offers), func(o PairOffer) bool { return o.IsPlain() != plain })
+	p.Joins = slices.DeleteFunc(slices.Clone(p.Joins), func(j PairJoin) bool { return j.IsPlain() != plain })
 	if len(p.Offers)+len(p.Joins) == 0 {
-		return t.Exec("DELETE FROM facts WHERE name = ?", pairingsFact)
+		return deleteFact(t, fact)
 	}
-	text, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	return SetFact(t, pairingsFact, string(text))
+	return saveJSON(t, fact, p)
 }

@@ -155,6 +155,7 @@ func DeletePeer(t *Tx, hostID string) error {
 	return t.ExecAll([]string{
 		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
 		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
+		"UPDATE routes SET resend_at = 0, at = ?2 WHERE fold = ?1 AND state = 'handed-over' AND resend_at > 0", // another machine may get the name
 		"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'",
 		"UPDATE relay_sent SET state = 'unconfirmed', state_at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'",
 		"DELETE FROM outbox WHERE fold = ?",
@@ -163,7 +164,7 @@ func DeletePeer(t *Tx, hostID string) error {
 		"DELETE FROM receipts_sent WHERE fold = ?",
 		"DELETE FROM rotation_peers WHERE fold = ?",
 		"DELETE FROM retired_keys WHERE fold = ?",
-		"DELETE FROM facts WHERE name = 'revoked ' || ?",
+		"DELETE FROM facts WHERE name IN ('revoked ' || ?1, 'origin ' || ?1)",
 		"DELETE FROM peers WHERE fold = ?",
 	}, hostID, t.Now)
 }

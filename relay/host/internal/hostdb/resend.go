@@ -108,7 +108,7 @@ func StartOver(t *Tx, url string) error {
 	}
 	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
 		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
-	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t))
+	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t), RecheckGroups(t))
 }
 
 // MarkHandedOver records that a host accepted a message over the LAN. Its receipt can still

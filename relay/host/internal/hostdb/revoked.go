@@ -25,9 +25,9 @@ func LookupKeys(t *Tx, limit, offset int) (keys, former []wire.PublicKey, err er
 	return keys, former, err
 }
 
-// PeerWithKey returns the peer that has or had key, or nil.
+// PeerWithKey returns the peer that has or had key, or nil. See also AddFormerKeys.
 func PeerWithKey(t *Tx, key wire.PublicKey) (*Peer, error) {
-	hostID, err := Value[string](t, "SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1", key[:])
+	hostID, err := Value[string](t, "SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1 AND retired_at >= 0", key[:])
 	if err != nil {
 		return nil, err
 	}

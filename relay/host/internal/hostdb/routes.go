@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// WaitingRoute is a route that can still be cancelled.
+// WaitingRoute is a route that can be cancelled or sent again.
 type WaitingRoute struct {
 	ID, HostID, Host, Sender, Subject, Stage string
 	To                                       []string
@@ -22,13 +22,45 @@ func FindWaiting(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 // waitingRoutes returns the waiting routes that match where. A v2 push always stores its bytes
 // first. An attempt over the LAN or v1 leaves no record while it runs, so one is assumed
 // wherever it is possible.
-func waitingRoutes(t *Tx, where string, args ...any) (list []WaitingRoute, err error) {
-	err = t.Each(`SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, CASE
+func waitingRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
+	return queryRoutes(t, `SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, CASE
 			WHEN s.msg IS NOT NULL THEN 'relay-accepted'
 			WHEN w.msg IS NOT NULL OR p.addr <> '' AND p.enc_key IS NOT NULL OR EXISTS (SELECT 1 FROM relays WHERE key IS NULL AND enrolled <> '') THEN 'attempted'
 			ELSE 'unsent' END
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) LEFT JOIN wires w USING (msg, fold) JOIN messages m ON m.id = r.msg
-		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args, func(scan func(...any) error) error {
+		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args...)
+}
+
+// AllFailed returns the routes that QueueAgain accepts, oldest first.
+func AllFailed(t *Tx) ([]WaitingRoute, error) { return failedRoutes(t, "true") }
+
+// failedRoutes returns the routes that match where and have ended without a receipt, unless they
+// were stopped on purpose. It leaves out those that reached the relay or the host during the
+// current pairing, because a second copy would be dropped as a duplicate.
+func failedRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
+	return queryRoutes(t, `SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, iif(s.msg IS NOT NULL, 'relay-accepted', 'attempted')
+		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) JOIN messages m ON m.id = r.msg
+		WHERE (r.state IN ('undelivered', 'unconfirmed') OR r.state = 'handed-over' AND r.resend_at = 0)
+		AND (r.at <= p.paired_at OR s.msg IS NULL AND r.resend_at IS NULL)
+		AND r.unknown = '' AND `+Stopped+" = '' AND "+where+" ORDER BY m.n, r.fold", args...)
+}
+
+// QueueAgain puts a failed route back in the outbox and returns it. If the route is not one of
+// AllFailed, it returns nothing.
+func QueueAgain(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
+	found, err := failedRoutes(t, "r.msg = ? AND r.fold = ?", msg, hostID)
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+	err = t.ExecAll([]string{"DELETE FROM relay_sent WHERE msg = ? AND fold = ?", "DELETE FROM routes WHERE msg = ? AND fold = ?"}, msg, hostID)
+	if err != nil {
+		return nil, err
+	}
+	return found, QueueMail(t, msg, hostID, found[0].To)
+}
+
+func queryRoutes(t *Tx, query string, args ...any) (list []WaitingRoute, err error) {
+	err = t.Each(query, args, func(scan func(...any) error) error {
 		var w WaitingRoute
 		var to []byte
 		if err := scan(&w.ID, &w.HostID, &w.Host, &to, &w.Sender, &w.Subject, &w.Stage); err != nil {

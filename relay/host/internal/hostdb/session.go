@@ -48,13 +48,13 @@ func (s Session) Save(t *Tx, url string) error {
 }
 
 // SessionInputs returns a string that changes with the stored state that opening a session acts
-// on: the relay's pin, enrolment and backoff, the token's renewal, the pairings and the peers' keys.
+// on: the relay's pin, enrolment and backoff, the token's renewal, the pairings, the groups and the peers' keys.
 func SessionInputs(t *Tx, url string) (string, error) {
 	return Value[string](t, `SELECT json_array(
 		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, state, hold_until) FROM relays WHERE url = ?1),
 		(SELECT renew_at FROM sessions WHERE url = ?1),
-		(SELECT value FROM facts WHERE name = ?2),
-		(SELECT group_concat(hex(key)) FROM peers))`, url, pairingsFact)
+		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3, ?4)),
+		(SELECT group_concat(hex(key)) FROM peers))`, url, pairingsFact, pairingsWithTermsFact, groupChangesFact)
 }
 
 // RenewSessionNow makes the next pass fetch a new token.

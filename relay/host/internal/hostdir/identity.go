@@ -107,13 +107,22 @@ func (id *Identity) Changed() bool {
 
 // SetRelay stores the relay's URL in config.json. An empty URL removes it.
 func (id *Identity) SetRelay(url string) error {
+	return id.changeConfig(func(c *Config) { c.Relay = url })
+}
+
+// SetName stores the host's name in config.json.
+func (id *Identity) SetName(name string) error {
+	return id.changeConfig(func(c *Config) { c.Host = name })
+}
+
+func (id *Identity) changeConfig(change func(*Config)) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	c, err := ReadConfig(id.home)
 	if err != nil {
 		return err
 	}
-	c.Relay = url
+	change(&c)
 	if err := WriteConfig(id.home, c); err != nil {
 		return err
 	}

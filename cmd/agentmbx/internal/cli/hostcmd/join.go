@@ -2,32 +2,21 @@ package hostcmd
 
 import (
 	"bufio"
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
-)
-
-const (
-	approvalPoll = 3 * time.Second
-	replyPoll    = 500 * time.Millisecond
-	replyWait    = 4 * time.Second // two ticks of the inviting host's daemon
 )
 
 // joinOutput is what `join --json` prints. The first fields describe the paired host, if any.
@@ -38,6 +27,7 @@ type joinOutput struct {
 	Pending     bool        `json:"pending,omitempty"` // that host has not confirmed yet
 	Enrolled    *initOutput `json:"enrolled,omitempty"`
 	Relay       string      `json:"relay,omitempty"`
+	Group       bool        `json:"group,omitempty"` // the link makes that host an introducer of this one
 }
 
 func NewJoin(e cmdutil.Streams) *cobra.Command {
@@ -48,7 +38,10 @@ func NewJoin(e cmdutil.Streams) *cobra.Command {
 create this host, pin the relay's key, enrol, and pair with the host that made the link.
 That host need not be online; it completes the pairing when its daemon next runs.
 If the relay requires approval and the link has no invite, the command shows this host's
-fingerprint and waits for the operator. It is safe to repeat.
+fingerprint and waits for the operator. It also waits if the relay limits requests.
+It is safe to repeat, even after the link has expired.
+
+A group link also lets the host that made it add peers to this one, and remove those again.
 
 With ADDR, pair over the LAN with the host there that printed TOKEN. Case and dashes in
 the token are ignored. The other host will reach this one at the local IP address of the
@@ -65,7 +58,7 @@ of the process list. Line breaks and text around a link are ignored.`,
 	home, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
 	own := cmdutil.Word.Flag(cmd, "addr", "", "`address` at which the other host can reach this one on the LAN")
 	name := cmdutil.Word.Flag(cmd, "name", "", "`name` of the host, if a link creates it (default this machine's hostname)")
-	timeout := cmd.Flags().Duration("timeout", 0, "stop waiting for approval after this long, with exit code 3 (default no limit)")
+	timeout := cmd.Flags().Duration("timeout", 0, "stop waiting for approval or a rate limit after this long, with exit code 3 (default no limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, text := cmd.Context(), strings.Join(args, " ")
 		_, notLink := wire.ParseLink(text)
@@ -143,78 +136,6 @@ func readSecret(e cmdutil.Streams, what string) (text string, err error) {
 		fmt.Fprint(e.Err, "rest of the link, or Enter to stop: ")
 	}
 	return input.Trim(text), lines.Err()
-}
-
-// createHostFor creates the host that a link needs, unless the home has one.
-func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link wire.Link, name string) error {
-	o, err := home.hostOptions()
-	if err != nil {
-		return err
-	}
-	h, err := host.Open(ctx, o)
-	if err == nil {
-		if name != "" && wire.FoldName(name) != wire.FoldName(h.Name()) {
-			err = fmt.Errorf("%s: %w, named %s: omit --name, or choose another folder with --home", o.Home, host.ErrExists, h.Name())
-		}
-		return errors.Join(err, h.Close())
-	}
-	if !errors.Is(err, host.ErrNoHome) {
-		return fmt.Errorf("%s: %w", o.Home, err)
-	}
-	machine, _ := os.Hostname() // createHost reports a failure
-	if chosen := cmp.Or(name, deriveHostName(machine)); link.Host != nil && wire.FoldName(chosen) == wire.FoldName(link.Host.Name) {
-		if name != "" {
-			return errkind.Usage(fmt.Errorf("--name is %s, which is the name of the other host: choose a different one", name))
-		}
-		name = chosen[:min(len(chosen), 35)] + "-" + strings.ToLower(rand.Text()[:4])
-	}
-	return createHost(ctx, e, o, name)
-}
-
-// joinLink uses a link. It waits for approval for up to timeout, or without limit if that is
-// nil, and then briefly for the inviting host's reply.
-func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, link wire.Link, timeout *time.Duration) (*cmdutil.Result, error) {
-	self, started := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}, time.Now()
-	confirmed, err := h.JoinLink(ctx, link)
-	if errors.Is(err, host.ErrAwaitingApproval) {
-		fmt.Fprintf(e.Err, "%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin hosts approve %[2]s\n", self.Host, self.Fingerprint)
-		// The relay may restart during a long wait.
-		for errors.Is(err, host.ErrAwaitingApproval) || errors.Is(err, host.ErrRelayUnusable) {
-			if timeout != nil && time.Since(started) >= *timeout {
-				break
-			}
-			if backoff.Sleep(ctx, approvalPoll) != nil {
-				break
-			}
-			confirmed, err = h.JoinLink(ctx, link)
-		}
-	}
-	if errors.Is(err, host.ErrNotEnrolled) {
-		err = fmt.Errorf("%w; run agentmbx join again once the relay admits it", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	out := joinOutput{Enrolled: &self, Relay: h.RelayURL()}
-	lines := []string{fmt.Sprintf("relay  %s (%s)", out.Relay, link.Fingerprint), fmt.Sprintf("host   enrolled as %s (%s)", self.Host, self.Fingerprint)}
-	if link.Host == nil {
-		return cmdutil.Lines(out, append(lines, "next   agentmbx pair, to pair another machine with this one; agentmbx daemon, to send and receive")...), nil
-	}
-	if _, err := checkDaemonVersion(ctx, e, h); err != nil {
-		return nil, err
-	}
-	for end := time.Now().Add(replyWait); !confirmed && err == nil && time.Now().Before(end) && backoff.Sleep(ctx, replyPoll) == nil; {
-		confirmed, err = h.JoinLink(ctx, link)
-	}
-	if errors.Is(err, host.ErrLinkRefused) { // after any other failure, the daemon fetches the reply
-		return nil, err
-	}
-	out.Host, out.Fingerprint, out.Pending = link.Host.Name, link.Host.Key.Fingerprint(), !confirmed
-	peer := fmt.Sprintf("peer   paired with %s (%s)", out.Host, out.Fingerprint)
-	if out.Pending {
-		peer = fmt.Sprintf("peer   pairing with %s (%s); its daemon must run before %s to confirm", out.Host, out.Fingerprint, link.Host.Expires.Local().Format(expiryLayout))
-	}
-	return cmdutil.Lines(out, append(lines, peer, "next   agentmbx daemon, to send and receive")...), nil
 }
 
 func checkLANArgs(cmd *cobra.Command, args []string, own string) error {

@@ -38,6 +38,8 @@ type pairOutput struct {
 	Daemon      bool      `json:"daemon_runs"`
 	Link        string    `json:"link,omitempty"`
 	LinkExpires time.Time `json:"link_expires_at,omitzero"`
+	Uses        int       `json:"uses,omitempty"` // how many hosts can join this host's group with the link
+	Replaces    string    `json:"replaces,omitempty"`
 }
 
 // pairCommand holds the flags and the result of pair.
@@ -46,6 +48,9 @@ type pairCommand struct {
 	ttl                        time.Duration
 	relayOnly, lanOnly, cancel bool
 	invite                     wire.Link // its Invite is nil without --invite
+	group                      bool
+	uses                       int
+	replace                    string
 	out                        pairOutput
 }
 
@@ -54,17 +59,23 @@ func NewPair(e cmdutil.Streams) *cobra.Command {
 		Use:   "pair",
 		Short: "Create a link or a token for pairing another host with this one",
 		Long: `Print what another machine needs for agentmbx join. Anyone who has it can pair with this
-host, once, so send it privately.
+host, so send it privately.
 
 A link works through this host's relay, and the two hosts need not be online together.
 On a private relay, the other host waits for the operator's approval unless you add an
 invite with --invite. A token works on the LAN, and with AgentMBX 0.5.x hosts; the daemon
 must be running on this host, because the other machine connects to it.
 
-By default a host that has a relay prints both, and using one ends the other. With --relay
-or --invite, standard output has only the link.`,
+By default a host that has a relay prints both, and using one ends the other. With --relay,
+--invite, --group or --replace, standard output has only the link.
+
+With --group, the hosts that use the link can also mail each other. This host becomes their
+introducer: it alone adds and removes members. With --replace, a new machine takes over the
+name of a lost peer, and in a group the members follow.`,
 		Example: `  agentmbx pair
   agentmbx pair --invite - < invite.txt
+  agentmbx pair --group --uses 4
+  agentmbx pair --replace laptop
   agentmbx pair --lan --ttl 1h --json`,
 	}
 	c := &pairCommand{Streams: e}
@@ -72,10 +83,16 @@ or --invite, standard output has only the link.`,
 	cmd.Flags().BoolVar(&c.relayOnly, "relay", false, "create only a link")
 	cmd.Flags().BoolVar(&c.lanOnly, "lan", false, "create only a token")
 	cmd.Flags().BoolVar(&c.cancel, "cancel", false, "make all unused links and tokens invalid")
+	cmd.Flags().BoolVar(&c.group, "group", false, "create a link to this host's group, whose members can all mail each other")
+	cmd.Flags().IntVar(&c.uses, "uses", 1, fmt.Sprintf("how many hosts can use a group link, up to %d", wire.MaxLinkUses))
+	cmdutil.Word.FlagVar(cmd, &c.replace, "replace", "", "create a link for a machine that replaces the peer with this `name`")
 	invite := cmdutil.Word.Flag(cmd, "invite", "", "add the operator's invite, a link or `token`, to the link; - reads it from standard input")
 	cmdutil.Check(cmd, func([]string) (err error) {
 		hasInvite := cmd.Flags().Changed("invite")
-		c.relayOnly = c.relayOnly || hasInvite
+		if err := c.checkTerms(cmd); err != nil {
+			return errkind.Usage(err)
+		}
+		c.relayOnly = c.relayOnly || hasInvite || c.group || c.replace != ""
 		switch {
 		case c.relayOnly && c.lanOnly, c.cancel && c.relayOnly, c.cancel && c.lanOnly:
 			return errkind.Usage(errors.New("use only one of --lan, --cancel, and --relay or --invite"))
@@ -88,6 +105,24 @@ or --invite, standard output has only the link.`,
 		return err
 	})
 	return onHost(e, cmd).Report(c.run)
+}
+
+func (c *pairCommand) checkTerms(cmd *cobra.Command) error {
+	replaces := cmd.Flags().Changed("replace")
+	needsLink, excludesLink := c.group || replaces, c.lanOnly || c.cancel
+	switch {
+	case needsLink && excludesLink:
+		return errors.New("--group and --replace create a link, so they cannot be used with --lan or --cancel")
+	case replaces && c.group:
+		return errors.New("use --replace without --group: the new machine joins the group if the lost one was a member")
+	case replaces && c.replace == "":
+		return errors.New("--replace is empty: expected the name of a peer")
+	case cmd.Flags().Changed("uses") && !c.group:
+		return errors.New("--uses requires --group")
+	case c.uses < 1:
+		return fmt.Errorf("--uses is %d: expected 1 to %d", c.uses, wire.MaxLinkUses)
+	}
+	return nil
 }
 
 func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
@@ -111,7 +146,11 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 			return nil, err
 		}
 		c.out.Token, c.out.Expires, c.out.Command = c.out.Link, c.out.LinkExpires, "agentmbx join "+c.out.Link
-		fmt.Fprintln(c.Err, c.linkAdvice())
+		terms, err := c.describeTerms(ctx, h)
+		if err != nil {
+			return nil, err
+		}
+		fmt.Fprintln(c.Err, c.linkAdvice()+terms)
 		return cmdutil.Lines(c.out, c.out.Link), nil
 	}
 	lines, err := c.createToken(ctx, h, served)
@@ -169,21 +208,52 @@ func (c *pairCommand) createToken(ctx context.Context, h *host.Host, served stri
 }
 
 func (c *pairCommand) createLink(ctx context.Context, h *host.Host) error {
-	link, err := h.NewPairLink(ctx, host.LinkOptions{Life: cmp.Or(c.ttl, host.LinkLife), Token: c.out.Token, Invite: c.invite})
+	o := host.LinkOptions{Life: cmp.Or(c.ttl, host.LinkLife), Token: c.out.Token, Invite: c.invite, Replace: c.replace}
+	if c.group {
+		o.GroupUses = c.uses
+	}
+	link, err := h.NewPairLink(ctx, o)
 	if err != nil {
 		return err
 	}
-	c.out.LinkExpires = link.Host.Expires
+	c.out.LinkExpires, c.out.Uses, c.out.Replaces = link.Host.Expires, link.Host.Uses, link.Host.Replaces
 	c.out.Link, err = link.Text()
 	return err
 }
 
 func (c *pairCommand) linkAdvice() string {
-	text := "On the other machine, run agentmbx join and paste the link. It works once, until " + c.out.LinkExpires.Local().Format(expiryLayout) + "."
+	where, times := "the other machine", "once"
+	if c.out.Uses > 1 {
+		where, times = "each machine", fmt.Sprint(c.out.Uses, " times")
+	}
+	text := fmt.Sprintf("On %s, run agentmbx join and paste the link. It works %s, until %s.", where, times, c.out.LinkExpires.Local().Format(expiryLayout))
 	if !c.out.Daemon {
 		text += "\nRun agentmbx daemon here before then, to complete the pairing."
 	}
 	return text
+}
+
+// describeTerms returns the lines that explain a link for a group or a replacement, or "".
+func (c *pairCommand) describeTerms(ctx context.Context, h *host.Host) (string, error) {
+	const version = "\nThe link requires agentmbx 0.9.0 or later."
+	if name := c.out.Replaces; name != "" {
+		mail, err := h.WaitingMail(ctx)
+		mail = slices.DeleteFunc(mail, func(w host.Waiting) bool { return w.Host != name })
+		text := "\nThe new machine becomes " + name + ", and any peer with that name is removed then."
+		if len(mail) > 0 {
+			text += fmt.Sprintf("\nThat abandons %s, queued here or at the relay. Afterwards you can run: agentmbx resend --to %s", display.Plural(len(mail), "message"), name)
+		}
+		return text + version, err
+	}
+	if !c.group {
+		return "", nil
+	}
+	text := "\nA host that uses it can mail every member, so send it privately."
+	peers, err := h.Peers(ctx)
+	if i := slices.IndexFunc(peers, func(p host.Peer) bool { return p.Introducer }); i >= 0 {
+		text += fmt.Sprintf("\nIt is for this host's own group. To add a host to the group of %s, make the link there.", peers[i].Name)
+	}
+	return text + version, err
 }
 
 // localAddrs returns the addresses at which other machines may reach a listener bound to

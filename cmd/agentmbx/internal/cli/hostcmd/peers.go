@@ -2,10 +2,15 @@ package hostcmd
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -32,7 +37,12 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 	if len(l.Peers) == 0 {
 		return cmdutil.PrintLines(e.Err, "no host is paired: see agentmbx pair -h")
 	}
-	return cmdutil.PrintTable(e.Out, "NAME\tFINGERPRINT\tADDRESS\tLAN\tSEEN", l.Peers, func(p host.Peer) []string {
+	header := "NAME\tFINGERPRINT\tADDRESS\tLAN\tSEEN"
+	hasGroups := slices.ContainsFunc(l.Peers, func(p host.Peer) bool { return l.groupRole(p) != "-" })
+	if hasGroups {
+		header += "\tGROUP"
+	}
+	return cmdutil.PrintTable(e.Out, header, l.Peers, func(p host.Peer) []string {
 		up, seen := "up", "never"
 		if !p.Reachable {
 			up = "down"
@@ -49,14 +59,35 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 		if p.Revoked {
 			seen += "  REVOKED at the relay: see agentmbx doctor"
 		}
-		return []string{p.Name, p.Fingerprint, p.Addr, up, seen}
+		row := []string{p.Name, p.Fingerprint, p.Addr, up, seen}
+		if hasGroups {
+			row = append(row, l.groupRole(p))
+		}
+		return row
 	})
+}
+
+func (l peerList) groupRole(p host.Peer) string {
+	switch {
+	case p.Introducer && p.Member:
+		return "introducer, member"
+	case p.Introducer:
+		return "introducer"
+	case p.Member:
+		return "member"
+	case p.IntroducedBy == "":
+		return "-"
+	case slices.ContainsFunc(l.Peers, func(other host.Peer) bool { return other.Introducer && other.Name == p.IntroducedBy }):
+		return "introduced by " + p.IntroducedBy
+	}
+	return "introduced by " + p.IntroducedBy + " (removed)"
 }
 
 // removePeerOutput is what `peers remove --json` prints.
 type removePeerOutput struct {
-	Removed     string `json:"removed"`
-	Undelivered int    `json:"undelivered"` // pending messages returned to their senders
+	Removed string `json:"removed"`
+	host.Removal
+	NotNotified []string `json:"not_notified,omitempty"` // members whose new list is not at the relay yet
 }
 
 func newPeersRemove(e cmdutil.Streams) *cobra.Command {
@@ -64,13 +95,60 @@ func newPeersRemove(e cmdutil.Streams) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a paired host",
 		Long: `Remove a paired host, and notify it if it is reachable. Mail queued for it is marked
-undelivered, and the sending mailboxes get an alert.`,
+undelivered, and the sending mailboxes get an alert. Mail that the relay has accepted may
+still arrive.
+
+On a group's introducer, this removes the host on every member, and cancels the unused
+group links. On a member, it applies only there, and no list adds the host again. If you
+remove the introducer, its lists no longer apply, and the hosts that it introduced stay.`,
 		Example: `  agentmbx peers remove studio`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
 	}
 	log := cmdutil.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
 	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
-		n, err := h.RemovePeer(ctx, args[0])
-		return cmdutil.Textf(removePeerOutput{args[0], n}, "removed %s; undelivered mail: %d\n", args[0], n), err
+		removal, err := h.Remove(ctx, args[0])
+		if err != nil {
+			return nil, err
+		}
+		out := removePeerOutput{Removed: args[0], Removal: removal}
+		if removal.FromGroup {
+			ctx, cancel := context.WithTimeout(ctx, groupListTimeout)
+			defer cancel()
+			if out.NotNotified, err = h.SendGroupList(ctx); err != nil {
+				fmt.Fprintln(e.Err, "warning: "+cmdutil.OneLine(err))
+			}
+		}
+		return cmdutil.Lines(out, out.describe()...), nil
 	})
+}
+
+// groupListTimeout limits the attempt to send a new member list. The daemon repeats it.
+const groupListTimeout = 15 * time.Second
+
+func (r removePeerOutput) describe() []string {
+	lines := []string{"removed " + r.Removed + "; " + describeAbandoned(r.Abandoned)}
+	if r.FromGroup {
+		lines = append(lines, "each member of the group removes it when its daemon gets the new list")
+	}
+	if len(r.NotNotified) > 0 {
+		lines = append(lines, "the list is not sent yet to "+strings.Join(r.NotNotified, ", ")+": keep agentmbx daemon running here, and see agentmbx doctor")
+	}
+	if r.Links > 0 {
+		lines = append(lines, "cancelled "+display.Plural(r.Links, "group link")+", which it may have known")
+	}
+	if r.IntroducedBy != "" {
+		lines = append(lines, "it stays in the group: to remove it on every member, run the same command on "+r.IntroducedBy)
+	}
+	if len(r.Introduced) > 0 {
+		lines = append(lines, "its lists no longer apply; it introduced these peers, which stay until you remove them: "+strings.Join(r.Introduced, ", "))
+	}
+	return lines
+}
+
+func describeAbandoned(mail host.Abandoned) string {
+	text := fmt.Sprintf("undelivered mail: %d", mail.Undelivered)
+	if mail.AtRelay > 0 {
+		text += fmt.Sprintf("; unconfirmed mail at the relay: %d", mail.AtRelay)
+	}
+	return text
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -161,13 +162,19 @@ func NewRelayUnset(e cmdutil.Streams) *cobra.Command {
 key, so a different key is still refused if you set the same relay again.`,
 		Example: `  agentmbx relay unset`,
 	}
-	return onHost(e, cmd).Report(func(_ context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		waiting, err := h.WaitingMail(ctx)
+		if err != nil {
+			return nil, err
+		}
 		if err := h.UnsetRelay(); err != nil {
 			return nil, err
 		}
 		used := h.RelayURL()
 		if used != "" {
 			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
+		} else if len(waiting) > 0 {
+			fmt.Fprintf(e.Err, "warning: %s, queued here or unconfirmed at the relay, will fail without the LAN or another relay\n", display.Plural(len(waiting), "message"))
 		}
 		return cmdutil.Lines(relayUnsetOutput{orNull(used)}, "relay  "+cmp.Or(used, "none")), nil
 	})

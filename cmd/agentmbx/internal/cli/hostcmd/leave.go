@@ -1,0 +1,104 @@
+package hostcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/host/account"
+)
+
+// leaveOutput is what `leave --json` prints.
+type leaveOutput struct {
+	host.Departure
+	Remaining []string `json:"remaining"` // the steps that are left to the owner
+	DryRun    bool     `json:"dry_run,omitempty"`
+}
+
+func NewLeave(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Notify all peers and stop using this host",
+		Long: `Retire this host: fetch its mail from the relay, notify its peers, remove them, and stop
+using the relay. The peers remove this host when their daemons next run. On a host before
+0.9.0, the owner gets a message that asks for that instead.
+
+The plan counts the mail that is abandoned. No file is deleted, and you can still read the
+mail that is here. The command lists what is left for you to stop and delete.`,
+		Example: `  agentmbx leave --dry-run
+  agentmbx leave --yes`,
+	}
+	home, asJSON, f := bindHome(cmd), cmdutil.JSONFlag(cmd), bindConfirmation(cmd)
+	force := cmd.Flags().Bool("force", false, "leave even if the relay cannot be used to notify the peers")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		ctx := cmd.Context()
+		return home.withHost(ctx, cmdutil.NewLog("text", e.Err, e.Err), func(h *host.Host, dir string) error {
+			plan, errPlan := h.PlanLeave(ctx)
+			steps, errSteps := stepsAfterLeaving(ctx, h, dir)
+			if err := errors.Join(errPlan, errSteps); err != nil {
+				return err
+			}
+			out := leaveOutput{plan, steps, f.DryRun}
+			if !f.DryRun && !f.Yes {
+				if err := errors.Join(cmdutil.PrintLines(e.Err, describeDeparture("leave", plan)...), f.Ask(e)); err != nil {
+					return err
+				}
+			}
+			if !f.DryRun {
+				var err error
+				if out.Departure, err = leave(ctx, h, *force); err != nil {
+					return err
+				}
+			}
+			lines := append(describeDeparture(f.Would("left", "leave"), out.Departure), "to finish:")
+			for _, step := range steps {
+				lines = append(lines, "  "+step)
+			}
+			return cmdutil.Lines(out, lines...).Write(e, *asJSON)
+		})
+	}
+	return cmd
+}
+
+func leave(ctx context.Context, h *host.Host, force bool) (host.Departure, error) {
+	d, err := h.Leave(ctx, force)
+	if errors.Is(err, host.ErrCannotNotify) {
+		err = fmt.Errorf("%w; this host has not left: try again later, or add --force", err)
+	}
+	return d, err
+}
+
+func describeDeparture(verb string, d host.Departure) []string {
+	lines := []string{
+		strings.TrimSuffix(verb+" "+display.Plural(len(d.Peers), "peer")+": "+strings.Join(d.Peers, ", "), ": "),
+		"  " + describeAbandoned(d.Abandoned),
+		fmt.Sprintf("  received mail that is not acked: %d", d.Unacked),
+	}
+	if d.Members > 0 {
+		lines = append(lines, "  this host's group loses its introducer; the members stay paired with each other")
+	}
+	if len(d.NotNotified) > 0 {
+		lines = append(lines, "  not notified, so run agentmbx peers remove there: "+strings.Join(d.NotNotified, ", "))
+	}
+	return lines
+}
+
+func stepsAfterLeaving(ctx context.Context, h *host.Host, dir string) (steps []string, err error) {
+	runs, _, err := h.DaemonRuns(ctx)
+	if runs {
+		steps = append(steps, "stop the daemon, and disable its service if it has one")
+	}
+	if url := h.RelayURL(); url != "" {
+		steps = append(steps, fmt.Sprintf("ask the operator of %s to run: agentmbx relay admin hosts revoke %s --reason left", url, h.Key().Fingerprint()))
+	}
+	if _, err := h.AccountRelay(); !errors.Is(err, account.ErrNoRecord) {
+		steps = append(steps, "revoke this host in your account at the issuer")
+	}
+	return append(steps, "delete "+dir+" and its backups, which hold this host's keys and mail"), err
+}

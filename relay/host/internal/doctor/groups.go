@@ -1,0 +1,95 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/group"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// checkGroups reports member lists that do not reach their hosts, or that cannot be applied here.
+func (c *checker) checkGroups(t *hostdb.Tx) error {
+	g, err := hostdb.LoadGroups(t)
+	if err != nil || g.IsEmpty() {
+		return err
+	}
+	if c.relayURL() == "" {
+		c.fail("group", "no relay is set, so changes of members are not sent or received", "run agentmbx relay set URL")
+	}
+	if n := len(g.Own.Members); n > 0 {
+		c.ok("group", "this host is the introducer of "+display.Plural(n, "member"))
+	}
+	for _, m := range g.Joined {
+		if err := c.checkMembership(t, m); err != nil {
+			return err
+		}
+	}
+	c.checkExchanges(g.Partners())
+	return nil
+}
+
+func (c *checker) checkMembership(t *hostdb.Tx, m *group.Membership) error {
+	if m.List.Number == 0 {
+		c.warn("group", "no member list has arrived from "+m.Introducer+" yet", "run agentmbx daemon on both hosts")
+		return nil
+	}
+	c.ok("group", fmt.Sprintf("in the group of %s, which has %d hosts", m.Introducer, len(m.List.Members)+1))
+	var removed, conflicts []string
+	for _, member := range m.List.Members {
+		p, errPeer := hostdb.PeerOf(t, member)
+		excluded, errExcluded := hostdb.ExcludedAt(t, member)
+		switch err := cmp.Or(errPeer, errExcluded); {
+		case err != nil:
+			return err
+		case p != nil, member.HostID() == wire.FoldName(c.config.Host):
+		case excluded != 0:
+			removed = append(removed, member.Name)
+		case !slices.Contains(m.Applied, member.Serial):
+			conflicts = append(conflicts, member.Name)
+		}
+	}
+	if len(removed) > 0 {
+		c.info("group", m.Introducer+" lists hosts that you have removed here: "+JoinNames(removed), "to trust one again, pair with it directly")
+	}
+	if len(conflicts) > 0 {
+		c.warn("group", m.Introducer+" lists hosts whose name or key belongs to another peer here: "+JoinNames(conflicts),
+			"compare the fingerprints in agentmbx peers on both hosts; if the peer here is lost, run agentmbx peers remove NAME")
+	}
+	return nil
+}
+
+// checkExchanges fails if lists keep being refused. A partner that may only be offline is no failure.
+func (c *checker) checkExchanges(partners []group.Partner) {
+	var silent, refusing, failing []string
+	var problem, fix string
+	level := LevelInfo
+	for _, p := range partners {
+		fault, repeated := hostdb.Fault(p.Fault), p.Failures >= hostdb.RepeatedFailures
+		switch {
+		case repeated && fault == hostdb.FaultSender:
+			refusing = append(refusing, p.Name)
+		case repeated && fault != hostdb.FaultTarget && fault != hostdb.FaultRate:
+			failing, problem, fix = append(failing, p.Name), p.Problem, faultFixes[fault]
+		case p.Since != 0:
+			silent = append(silent, p.Name)
+			if c.now.Sub(time.UnixMilli(p.Since)) > group.CheckInterval {
+				level = LevelWarn
+			}
+		}
+	}
+	if len(refusing) > 0 {
+		c.fail("group", "member lists are refused by "+JoinNames(refusing)+", where this host has probably been removed",
+			"check agentmbx peers there; if it has, join again with a new link, or run agentmbx peers remove NAME here too")
+	}
+	if len(failing) > 0 {
+		c.fail("group", "the member list cannot be sent to "+JoinNames(failing)+": "+problem, fix)
+	}
+	if len(silent) > 0 {
+		c.add(level, "group", "the member list is not confirmed yet by "+JoinNames(silent), "run agentmbx daemon, version 0.9.0 or later, here and there")
+	}
+}

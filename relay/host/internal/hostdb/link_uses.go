@@ -1,0 +1,65 @@
+package hostdb
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	usedLinkFact   = "used link "
+	linkEventsFact = "link events"
+)
+
+// WasLinkUsed reports whether the link with a digest has worked on this host.
+func WasLinkUsed(t *Tx, digest string) (bool, error) {
+	id, err := Fact(t, usedLinkFact+digest)
+	return id != "", err
+}
+
+// MarkLinkUsed records that a link has worked on this host. It returns a message ID that is the
+// same in every call for that link.
+func MarkLinkUsed(t *Tx, digest string) (id string, err error) {
+	if id, err = Fact(t, usedLinkFact+digest); err != nil || id != "" {
+		return id, err
+	}
+	id = wire.NewID(time.UnixMilli(t.Now))
+	return id, SetFact(t, usedLinkFact+digest, id)
+}
+
+// LinkEvent is another host's attempt to use one of this host's links.
+type LinkEvent struct {
+	Text    string `json:"text"`
+	Refused bool   `json:"refused,omitzero"`
+}
+
+// LinkEvents holds the events since the last alert about them.
+type LinkEvents struct {
+	Events    []LinkEvent `json:"events,omitempty"`
+	AlertedAt int64       `json:"alerted_at"`
+}
+
+// LoadLinkEvents returns the stored events.
+func LoadLinkEvents(t *Tx) (l LinkEvents, err error) {
+	err = loadJSON(t, linkEventsFact, &l)
+	return l, err
+}
+
+// AddLinkEvent stores an event for the next alert.
+func AddLinkEvent(t *Tx, e LinkEvent) error {
+	l, err := LoadLinkEvents(t)
+	if err != nil {
+		return err
+	}
+	l.Events = append(l.Events, e)
+	return saveJSON(t, linkEventsFact, l)
+}
+
+// TakeLinkEvents deletes and returns the events for an alert.
+func TakeLinkEvents(t *Tx) ([]LinkEvent, error) {
+	l, err := LoadLinkEvents(t)
+	if err != nil {
+		return nil, err
+	}
+	return l.Events, saveJSON(t, linkEventsFact, LinkEvents{AlertedAt: t.Now})
+}

@@ -1,0 +1,159 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/group"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Departure is the result of [Host.Leave], or the plan for it.
+type Departure struct {
+	Peers       []string `json:"peers"`
+	NotNotified []string `json:"not_notified"` // their owners must remove this host
+	Members     int      `json:"members"`      // of this host's group, which loses its introducer
+	Unacked     int64    `json:"unacked"`      // mail from other hosts, which stays readable in the home
+	Abandoned
+}
+
+// ErrCannotNotify is returned by [Host.Leave] if the relay is unusable.
+var ErrCannotNotify = errors.New("cannot notify the peers")
+
+// PlanLeave returns what [Host.Leave] would give up, apart from mail that it has yet to fetch.
+func (h *Host) PlanLeave(ctx context.Context) (Departure, error) {
+	return hostdb.ReadValue(ctx, h.db, planDeparture)
+}
+
+func planDeparture(t *tx) (d Departure, err error) {
+	peers, errPeers := hostdb.AllPeers(t)
+	g, errGroups := hostdb.LoadGroups(t)
+	queued, atRelay, errMail := hostdb.CountOnItsWay(t)
+	d = Departure{Peers: []string{}, NotNotified: []string{}, Members: len(g.Own.Members), Abandoned: Abandoned{int(queued), int(atRelay)}}
+	for _, p := range peers {
+		d.Peers = append(d.Peers, p.Name)
+	}
+	d.Unacked, err = hostdb.CountUnacked(t)
+	return d, errors.Join(errPeers, errGroups, errMail, err)
+}
+
+// Leave notifies every peer, removes them all, and stops using the relay. It first fetches the mail
+// that waits there, and it deletes no mail or file. If the relay is unusable, it returns
+// ErrCannotNotify and removes nothing, unless force is set.
+func (h *Host) Leave(ctx context.Context, force bool) (d Departure, err error) {
+	notified, err := h.notifyPeers(ctx, force)
+	if err != nil {
+		return d, err
+	}
+	if _, _, err := h.CancelPairing(ctx); err != nil {
+		return d, err
+	}
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, _ *group.State) (err error) {
+		if d, err = planDeparture(t); err != nil {
+			return err
+		}
+		p.Joins = nil
+		peers, err := hostdb.AllPeers(t)
+		if err != nil {
+			return err
+		}
+		for _, peer := range peers {
+			if _, err := h.dropPeer(t, peer, "peer.removed"); err != nil {
+				return err
+			}
+			if !slices.Contains(notified, peer.Name) {
+				d.NotNotified = append(d.NotNotified, peer.Name)
+			}
+		}
+		return hostdb.Audit(t, "host.left", "")
+	})
+	if err != nil || h.relayURL() == "" {
+		return d, err
+	}
+	if _, err := h.relay.connectNow(ctx); err != nil { // publishes the empty sender list
+		h.log.Warn("the relay accepts mail for this host until its operator revokes it", "err", err)
+	}
+	return d, h.UnsetRelay()
+}
+
+// notifyPeers returns the names of the peers that it has notified, through the relay or over the LAN.
+func (h *Host) notifyPeers(ctx context.Context, force bool) (notified []string, err error) {
+	notified, err = h.notifyThroughRelay(ctx)
+	if err != nil && !force {
+		return nil, fmt.Errorf("%w: %w", ErrCannotNotify, err)
+	}
+	if err != nil {
+		h.log.Warn("leaving without the relay: mail that waits there for this host is not counted", "err", err)
+	}
+	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	for _, p := range peers {
+		// A peer that unpaired now would quarantine the mail that is still at the relay.
+		if !slices.Contains(notified, p.Name) && h.notifyOverLAN(ctx, p) {
+			notified = append(notified, p.Name)
+		}
+	}
+	return notified, err
+}
+
+func (h *Host) notifyThroughRelay(ctx context.Context) (notified []string, err error) {
+	hasPeers, err := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
+	if err != nil || !hasPeers || h.relayURL() == "" {
+		return nil, err
+	}
+	s, err := h.relay.connectNow(ctx)
+	if err != nil || s.v1 {
+		return nil, err
+	}
+	for more := true; more; {
+		var report RelayReport
+		if more, err = s.receiveMail(ctx, 0, &report); err != nil {
+			return nil, err
+		}
+		more = more && report.receivedAny()
+	}
+	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	if err != nil {
+		return nil, err
+	}
+	var notices []*controlMail
+	for _, p := range peers {
+		notices = append(notices, h.newLeaveNotice(p))
+	}
+	if err := s.pushControl(ctx, notices); err != nil {
+		return nil, err
+	}
+	for _, m := range notices {
+		switch m.fault {
+		case hostdb.NoFault:
+			notified = append(notified, m.peer)
+		case hostdb.FaultPush, hostdb.FaultRate:
+			err = errors.New(m.relayError)
+		}
+	}
+	return notified, err
+}
+
+// newLeaveNotice returns mail for a peer's owner, which hosts of every version can deliver.
+func (h *Host) newLeaveNotice(p *hostdb.Peer) *controlMail {
+	m := h.newControlMail(p.Name, controlLeave, fmt.Sprintf("%s has left, and receives no more mail.\nIf agentmbx peers still lists that key, run: agentmbx peers remove %s\n",
+		describeHost(h.Name(), h.Key()), h.Name()))
+	m.envelope.To, m.envelope.Kind, m.envelope.Subject = []string{"owner@" + p.Name}, "alert", h.Name()+" has left"
+	return m
+}
+
+// applyLeave removes the sender of a verified notice. It ignores one that a former key signed,
+// or that is older than the pairing.
+func (h *Host) applyLeave(t *tx, from *hostdb.Peer, notice wire.Envelope) error {
+	origin, err := hostdb.OriginOf(t, from)
+	if err != nil {
+		return err
+	}
+	sent, badTime := wire.ParseTime(notice.TS)
+	if badTime != nil || sent.UnixMilli() < origin.Since || notice.Sig.Key != from.Key.Fingerprint() {
+		return nil
+	}
+	return h.forgetPeer(t, from, "peer.left")
+}

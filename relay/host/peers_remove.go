@@ -1,0 +1,179 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/group"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// Abandoned counts the sent mail that a host gives up on, once for each destination host.
+type Abandoned struct {
+	Undelivered int `json:"undelivered"` // it was queued here
+	AtRelay     int `json:"at_relay"`    // the relay had accepted it, so it may still arrive
+}
+
+// Removal is the result of [Host.Remove].
+type Removal struct {
+	Abandoned
+	FromGroup    bool     `json:"from_group,omitempty"`      // this host was its introducer, so the members remove it too
+	Links        int      `json:"links_cancelled,omitempty"` // the unused group links, which it may have known
+	IntroducedBy string   `json:"introduced_by,omitempty"`   // whose group it is still in
+	Introduced   []string `json:"introduced,omitempty"`      // the peers that it introduced, which stay
+}
+
+// RemovePeer is like [Host.Remove], but returns only the number of undelivered messages.
+func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, err error) {
+	r, err := h.Remove(ctx, name)
+	return r.Undelivered, err
+}
+
+// Remove unpairs a host, and notifies it if it is reachable over the LAN. It gives up on the mail
+// for that host and alerts the senders. No group's list adds the host again.
+func (h *Host) Remove(ctx context.Context, name string) (r Removal, err error) {
+	p, err := h.pairedPeer(ctx, name)
+	if err != nil {
+		return r, err
+	}
+	h.notifyOverLAN(ctx, p)
+	defer h.requestTick()
+	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) error {
+		current, err := hostdb.PeerWithKey(t, p.Key) // it may have rotated its key, or been replaced
+		if err != nil || current == nil {
+			return cmp.Or(err, fmt.Errorf("%s: %w", name, ErrNoPeer))
+		}
+		r, err = h.removePeer(t, pairings, g, current, "peer.removed")
+		return err
+	})
+	return r, err
+}
+
+// notifyOverLAN asks a peer to unpair this host, and reports whether it has.
+func (h *Host) notifyOverLAN(ctx context.Context, p *hostdb.Peer) bool {
+	if p.Addr == "" {
+		return false
+	}
+	err := h.lan.client.Unpair(ctx, h.lan.signingCaller(), p.Addr)
+	if err != nil {
+		h.log.Info("could not notify the removed peer: run agentmbx peers remove NAME there too", "peer", p.Name, "err", err)
+	}
+	return err == nil
+}
+
+// removePeer removes a peer that the owner no longer trusts.
+func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer, event string) (r Removal, err error) {
+	peers, err := listPeers(t)
+	if err != nil {
+		return r, err
+	}
+	for _, other := range peers {
+		if other.IntroducedBy == p.Name {
+			r.Introduced = append(r.Introduced, other.Name)
+		}
+		if other.Name == p.Name && g.JoinedVia(other.IntroducedBy) != nil {
+			r.IntroducedBy = other.IntroducedBy
+		}
+	}
+	keys, err := hostdb.KeysOf(t, p)
+	if err != nil {
+		return r, err
+	}
+	if err := hostdb.Exclude(t, keys, max(t.Now, g.Own.Number)); err != nil {
+		return r, err
+	}
+	pairings.RemoveJoin(p.Name)
+	_, r.FromGroup = g.Own.Named(p.HostID)
+	if r.FromGroup {
+		r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
+	}
+	if err := (hostdb.FormerPeer{Name: p.Name, WasMember: r.FromGroup}).Save(t); err != nil {
+		return r, err
+	}
+	r.Abandoned, err = h.dropPeer(t, p, event)
+	return r, err
+}
+
+// forgetPeer removes a peer at its own request.
+func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
+	return h.changeGroups(t, func(g *group.State) error {
+		_, isMember := g.Own.Named(p.HostID)
+		if err := (hostdb.FormerPeer{Name: p.Name, WasMember: isMember}).Save(t); err != nil {
+			return err
+		}
+		_, err := h.dropPeer(t, p, event)
+		return err
+	})
+}
+
+// dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
+// and discards the receipts queued for the peer.
+func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, err error) {
+	resent, err := hostdb.HandedOverTo(t, p.HostID)
+	for _, msg := range resent {
+		if err == nil {
+			err = hostdb.MarkHandedOver(t, msg, p.HostID)
+		}
+	}
+	if err != nil {
+		return mail, err
+	}
+	individual, err := hostdb.OldestQueued(t, p.HostID, maxAlerts+1)
+	if err != nil {
+		return mail, err
+	}
+	if len(individual) > maxAlerts {
+		individual = nil // each sender gets a summary instead
+	}
+	waiting, err := countByMailbox(hostdb.QueuedBySender(t, p.HostID))
+	if err != nil {
+		return mail, err
+	}
+	held, err := countByMailbox(hostdb.RelayedBySender(t, p.HostID))
+	if err != nil {
+		return mail, err
+	}
+	err = hostdb.DeletePeer(t, p.HostID)
+	if err != nil {
+		return mail, err
+	}
+	advice := "If it is replaced or pairs again, you can run: agentmbx resend --to " + p.Name + "\n"
+	for _, msg := range individual {
+		if err := h.alertSender(t, msg, p.Name, "Undelivered", "the host is no longer paired; if it is replaced, see agentmbx resend -h"); err != nil {
+			return mail, err
+		}
+	}
+	for box, n := range waiting {
+		mail.Undelivered += n
+		if len(individual) > 0 {
+			continue // each message already has its own alert
+		}
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.Name, display.Plural(n, "message")),
+			"The host is no longer paired. Mail queued for it is marked undelivered: see agentmbx sent.\n"+advice)
+		if err != nil {
+			return mail, err
+		}
+	}
+	for box, n := range held {
+		mail.AtRelay += n
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.Name, display.Plural(n, "message")),
+			"The host is no longer paired. A relay had already accepted this mail, so it may still arrive, but delivery can no longer be confirmed.\n"+advice)
+		if err != nil {
+			return mail, err
+		}
+	}
+	return mail, hostdb.Audit(t, event, p.Name+" "+p.Key.Fingerprint())
+}
+
+// maxAlerts is the most messages that get individual alerts when a peer is removed.
+const maxAlerts = 50
+
+func countByMailbox(senders []hostdb.SenderCount, err error) (map[string]int, error) {
+	counts := map[string]int{}
+	for _, s := range senders {
+		counts[senderMailbox(s.Sender)] += s.Messages
+	}
+	return counts, err
+}
