@@ -138,7 +138,7 @@ func (h *Host) notifyThroughRelay(ctx context.Context) (notified []string, err e
 
 // newLeaveNotice returns mail for a peer's owner, which hosts of every version can deliver.
 func (h *Host) newLeaveNotice(p *hostdb.Peer) *controlMail {
-	m := h.newControlMail(p.Name, controlLeave, fmt.Sprintf("%s has left, and receives no more mail.\nIf agentmbx peers still lists that key, run: agentmbx peers remove %s\n",
+	m := h.newControlMail(p.Name, controlLeave, fmt.Sprintf("%s has left, and receives no more mail.\nIf it is still a peer with that key, run: agentmbx peers remove %s\n",
 		describeHost(h.Name(), h.Key()), h.Name()))
 	m.envelope.To, m.envelope.Kind, m.envelope.Subject = []string{"owner@" + p.Name}, "alert", h.Name()+" has left"
 	return m

@@ -39,7 +39,7 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 	case h.opts.RelayURL != "":
 		return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s: %s, without that variable", ErrOtherRelay, url, current.URL, useOtherHome)
 	case !current.Key.IsZero() || current.Enrolled != "": // a v1 relay has no key
-		return fmt.Errorf("%w, %s, and this host uses %s: %s; leaving its relay with agentmbx relay unset would cut this host off from its peers there, and from mail that is waiting there",
+		return fmt.Errorf("%w, %s, and this host uses %s: %s; leaving its relay (agentmbx relay unset) would cut this host off from its peers there, and from mail that is waiting there",
 			ErrOtherRelay, url, current.URL, useOtherHome)
 	}
 	if err := h.checkLinkKey(ctx, url, link.Fingerprint); err != nil {

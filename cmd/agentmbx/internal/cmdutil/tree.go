@@ -70,7 +70,7 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 
 // permanentVerbs name the commands whose effect cannot be undone. They are never suggested,
 // because people and agents run a suggestion without reading its help.
-var permanentVerbs = strings.Fields("ack cancel delete discard dismiss forget prune purge rekey remove restore revoke rotate-epoch rotate-key")
+var permanentVerbs = strings.Fields("ack cancel delete discard dismiss forget leave prune purge rekey remove resend restore revoke rotate-epoch rotate-key")
 
 // usualGuesses has the commands that people often look for in another group.
 var usualGuesses = map[string]string{"join": "agentmbx join", "invite": "agentmbx relay admin invites", "invites": "agentmbx relay admin invites"}

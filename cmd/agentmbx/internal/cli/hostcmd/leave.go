@@ -84,7 +84,7 @@ func describeDeparture(verb string, d host.Departure) []string {
 		lines = append(lines, "  this host's group loses its introducer; the members stay paired with each other")
 	}
 	if len(d.NotNotified) > 0 {
-		lines = append(lines, "  not notified, so run agentmbx peers remove there: "+strings.Join(d.NotNotified, ", "))
+		lines = append(lines, "  not notified, so run agentmbx peers remove NAME there: "+strings.Join(d.NotNotified, ", "))
 	}
 	return lines
 }

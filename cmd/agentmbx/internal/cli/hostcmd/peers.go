@@ -131,7 +131,7 @@ func (r removePeerOutput) describe() []string {
 		lines = append(lines, "each member of the group removes it when its daemon gets the new list")
 	}
 	if len(r.NotNotified) > 0 {
-		lines = append(lines, "the list is not sent yet to "+strings.Join(r.NotNotified, ", ")+": keep agentmbx daemon running here, and see agentmbx doctor")
+		lines = append(lines, "the list is not sent yet to "+strings.Join(r.NotNotified, ", ")+": keep the daemon running here, and see agentmbx doctor")
 	}
 	if r.Links > 0 {
 		lines = append(lines, "cancelled "+display.Plural(r.Links, "group link")+", which it may have known")
