@@ -35,7 +35,8 @@ func (r StolenResult) Advice() []string {
 		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
 	}
 	return append(lines, "run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
-		"in a group, running it on the introducer covers the members that did not pair with it directly")
+		"in a group, running it on the introducer covers the members that did not pair with it directly",
+		"if a new machine has taken over the name, remove it only where the peer still has the old fingerprint")
 }
 
 // Revoke implements [Service].

@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -14,7 +15,7 @@ func (h *Host) changeGroups(t *tx, change func(*group.State) error) error {
 	if err != nil {
 		return err
 	}
-	before := g.Own.Number
+	before := g.Own
 	if err := h.matchPeers(t, g); err != nil {
 		return err
 	}
@@ -24,8 +25,11 @@ func (h *Host) changeGroups(t *tx, change func(*group.State) error) error {
 	if err := h.matchPeers(t, g); err != nil {
 		return err
 	}
-	if g.Own.Number != before {
+	if g.Own.Number != before.Number {
 		g.AnnounceOwn(t.Now)
+	}
+	if slices.ContainsFunc(before.Members, func(m group.Member) bool { return !g.Own.Has(m) }) {
+		g.RemovedAt = t.Now
 	}
 	return hostdb.SaveGroups(t, g)
 }

@@ -54,6 +54,9 @@ func (h *Host) receiveReport(t *tx, g *group.State, from *hostdb.Peer, msg group
 	var theirs group.List // empty unless this host signed it
 	signer := slices.IndexFunc(keys, msg.IsSignedBy)
 	if signer >= 0 {
+		if err := hostdb.ConfirmRotations(t, from.HostID, keys[signer]); err != nil {
+			return err
+		}
 		if theirs, err = msg.Parse(time.UnixMilli(t.Now)); err != nil {
 			return hostdb.Audit(t, "group.list_refused", from.Name+": "+err.Error())
 		}

@@ -232,6 +232,7 @@ func TestRotationsKeepTheGroup(t *testing.T) {
 	runRounds(cat, home, ann)
 	wantGroup(home, ann, cat)
 	wantConfirmedOnce(ann, cat, early)
+	testkit.Equal(t, "members that have not confirmed the introducer's key", home.count("rotation_peers"), 0)
 }
 
 // The relay and bob work together, and have a key that the introducer has rotated away from.
@@ -309,9 +310,9 @@ func TestDoctorFailsWhileARemovalCannotBeSent(t *testing.T) {
 	runRounds(home)
 	hasCheck(t, home.doctor(), LevelFail, "group", "cannot be sent to ann")
 	home.w.relay.intercept(nil)
-	home.w.clock.Advance(simDay)
+	home.w.clock.Advance(time.Minute)
 	runRounds(home)
-	hasCheck(t, home.doctor(), LevelWarn, "group", "not confirmed yet by ann")
+	hasCheck(t, home.doctor(), LevelWarn, "group", "its removal is not confirmed yet by ann")
 	runRounds(ann, home)
 	wantGroup(home, ann)
 	home.wantHealthy()

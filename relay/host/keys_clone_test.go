@@ -165,6 +165,7 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s, ctx, by := newSim(t, uint64(seed)), t.Context(), relay.Action{Actor: "ops", Reason: "test"}
+			s.addPairedHosts()
 			held := map[*simHost][]relay.ItemRef{}
 			hold := func(h *simHost) {
 				if refs := s.relay.waiting(h.testHost); len(refs) > 0 {

@@ -114,7 +114,7 @@ func (h *Host) notifyThroughRelay(ctx context.Context) (notified []string, err e
 		}
 		more = more && report.receivedAny()
 	}
-	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	peers, err := h.Peers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -137,10 +137,13 @@ func (h *Host) notifyThroughRelay(ctx context.Context) (notified []string, err e
 }
 
 // newLeaveNotice returns mail for a peer's owner, which hosts of every version can deliver.
-func (h *Host) newLeaveNotice(p *hostdb.Peer) *controlMail {
+func (h *Host) newLeaveNotice(p Peer) *controlMail {
 	m := h.newControlMail(p.Name, controlLeave, fmt.Sprintf("%s has left, and receives no more mail.\nIf it is still a peer with that key, run: agentmbx peers remove %s\n",
 		describeHost(h.Name(), h.Key()), h.Name()))
 	m.envelope.To, m.envelope.Kind, m.envelope.Subject = []string{"owner@" + p.Name}, "alert", h.Name()+" has left"
+	if p.Member {
+		m.envelope.Body += "It was your group's introducer. The members stay paired, but their list can no longer change: see docs/groups.md.\n"
+	}
 	return m
 }
 

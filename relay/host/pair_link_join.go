@@ -18,6 +18,7 @@ import (
 var (
 	ErrLinkRefused = errors.New("not paired")
 	ErrOtherRelay  = errors.New("the link is for another relay")
+	ErrUnchecked   = errors.New("this host has already joined, but cannot check that now") // comes with ErrRelayUnusable
 )
 
 // The reasons to refuse a link that has worked on this host.
@@ -73,14 +74,7 @@ func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 	if err != nil {
 		return false, err
 	}
-	err = h.useRelayOf(ctx, link)
-	if done && errors.Is(err, ErrOtherRelay) { // the owner has changed the relay or its key since
-		err = nil
-	}
-	if err != nil {
-		return false, err
-	}
-	s, err := h.relay.connectNow(ctx)
+	s, err := h.connectForLink(ctx, link, done)
 	if err != nil {
 		return false, err
 	}
@@ -93,6 +87,19 @@ func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 	}
 	err = s.checkStillPaired(ctx, join.PairLink, id)
 	return err == nil, err
+}
+
+// connectForLink opens a session with the link's relay. done is the result of checkJoin.
+func (h *Host) connectForLink(ctx context.Context, link wire.Link, done bool) (s *session, err error) {
+	err = h.useRelayOf(ctx, link)
+	changedByOwner := done && errors.Is(err, ErrOtherRelay)
+	if err == nil || changedByOwner {
+		s, err = h.relay.connectNow(ctx)
+	}
+	if done && errors.Is(err, ErrRelayUnusable) {
+		err = fmt.Errorf("%w: %w", ErrUnchecked, err)
+	}
+	return s, err
 }
 
 // checkJoin returns the refusals that need no relay, and reports whether the link's work is done.
@@ -284,7 +291,7 @@ func (s *session) syncJoin(ctx context.Context, join hostdb.PairJoin) error {
 // able to end it by withholding the reply.
 func (h *Host) endJoin(t *tx, p *hostdb.Pairings, g *group.State, link wire.LinkKey, result string) error {
 	if result == wire.PairTaken {
-		if err := hostdb.SetFact(t, refusedNameFact, h.Name()); err != nil {
+		if err := hostdb.SetFact(t, hostdb.RefusedNameFact, h.Name()); err != nil {
 			return err
 		}
 	}
@@ -307,7 +314,7 @@ func (h *Host) endJoin(t *tx, p *hostdb.Pairings, g *group.State, link wire.Link
 	switch {
 	case result == wire.PairAccepted: // the relay may have refused mail until now
 		_, err := hostdb.MarkLinkUsed(t, join.Digest)
-		return errors.Join(err, hostdb.RetryPeer(t, peer.HostID))
+		return errors.Join(err, hostdb.SetFact(t, hostdb.RefusedNameFact, ""), hostdb.RetryPeer(t, peer.HostID))
 	case result == "":
 		return h.storeAlert(t, "owner", "Pairing not confirmed: "+peer.Name,
 			"This host got no reply to its pairing request. If mail to "+peer.Name+" is not confirmed, pair again with a new link.\n")
@@ -324,16 +331,13 @@ func (h *Host) endJoin(t *tx, p *hostdb.Pairings, g *group.State, link wire.Link
 	return h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, h.linkRefusal(result, join.PairLink).Error()+".\n")
 }
 
-// refusedNameFact holds the name under which a link was last refused as taken.
-const refusedNameFact = "refused name"
-
 // Rename gives another name to a host that a link has refused because its name was taken.
 // For any other host, it returns ErrExists.
 func (h *Host) Rename(ctx context.Context, name string) error {
 	if err := checkHostName(name); err != nil {
 		return err
 	}
-	refused, errFact := hostdb.Load(ctx, h.db, hostdb.Fact, refusedNameFact)
+	refused, errFact := hostdb.Load(ctx, h.db, hostdb.Fact, hostdb.RefusedNameFact)
 	hasPeers, errPeers := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
 	if err := errors.Join(errFact, errPeers); err != nil {
 		return err

@@ -75,6 +75,7 @@ func TestTakenNameDoesNotSpendTheLink(t *testing.T) {
 		twin.useLink(link)
 		home.tick()
 		twin.wantJoinError(link, ErrLinkRefused, "another --name")
+		hasCheck(t, twin.doctor(), LevelWarn, "peers", "another host is named laptop")
 		testkit.NoError(t, twin.Rename(t.Context(), "tablet"))
 		twin.wantJoinError(link, ErrNotEnrolled, "hosts approve") // a private relay admits a key under one name
 		w.relay.approve(twin)

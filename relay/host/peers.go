@@ -120,7 +120,7 @@ func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error
 	return p, err
 }
 
-// recordRevocation marks the peer that has or had key, and alerts the owner the first time.
+// recordRevocation marks the peer that has or had key, and leaves the alert to reportRevocations.
 // The pairing stays, because a relay has no authority over it.
 func (h *Host) recordRevocation(ctx context.Context, key wire.PublicKey) error {
 	return h.db.Write(ctx, func(t *tx) error {
@@ -128,13 +128,28 @@ func (h *Host) recordRevocation(ctx context.Context, key wire.PublicKey) error {
 		if err != nil || p == nil || p.Revoked {
 			return err
 		}
-		problem, fix := doctor.DescribeRevoked(p.Name)
 		if err := hostdb.MarkRevoked(t, p); err != nil {
 			return err
 		}
-		if err := h.storeAlert(t, "owner", "Revoked at the relay: "+p.Name, problem+";\n"+fix+"\n"); err != nil {
+		return hostdb.Audit(t, "peer.revoked", p.Name+" "+key.Fingerprint())
+	})
+}
+
+// reportRevocations alerts the owner once to each revoked peer. It runs after mail is received,
+// because a member list or a notice that was waiting may have removed or replaced that peer.
+func (h *Host) reportRevocations(ctx context.Context) error {
+	return h.db.WriteIf(ctx, hostdb.AnyNewlyRevoked, func(t *tx) error {
+		peers, err := hostdb.TakeNewlyRevoked(t)
+		if err != nil {
 			return err
 		}
-		return hostdb.Audit(t, "peer.revoked", p.Name+" "+key.Fingerprint())
+		for _, p := range peers {
+			problem, fix := doctor.DescribeRevoked(p.Name)
+			body := fmt.Sprintf("%s;\n%s\nIts fingerprint is %s. If it has been replaced since, do not remove the new machine.\n", problem, fix, p.Key.Fingerprint())
+			if err := h.storeAlert(t, "owner", "Revoked at the relay: "+p.Name, body); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }

@@ -12,8 +12,8 @@ import (
 
 // Abandoned counts the sent mail that a host gives up on, once for each destination host.
 type Abandoned struct {
-	Undelivered int `json:"undelivered"` // it was queued here
-	AtRelay     int `json:"at_relay"`    // the relay had accepted it, so it may still arrive
+	Undelivered int `json:"undelivered"`        // it was queued here
+	AtRelay     int `json:"at_relay,omitempty"` // the relay had accepted it, so it may still arrive
 }
 
 // Removal is the result of [Host.Remove].
@@ -139,9 +139,9 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 	if err != nil {
 		return mail, err
 	}
-	advice := "If it is replaced or pairs again, you can run: agentmbx resend --to " + p.Name + "\n"
+	advice := "To send it to a machine that has the name now or later, run: agentmbx resend --to " + p.Name + "\n"
 	for _, msg := range individual {
-		if err := h.alertSender(t, msg, p.Name, "Undelivered", "the host is no longer paired; if it is replaced, see agentmbx resend -h"); err != nil {
+		if err := h.alertSender(t, msg, p.Name, "Undelivered", "the host is no longer paired; to send it to a replacement, see agentmbx resend -h"); err != nil {
 			return mail, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -55,6 +56,16 @@ func TestStolenMemberIsRemovedAndThenReplaced(t *testing.T) {
 	next := home.replace(bob)
 	runRounds(ann)
 	wantGroup(home, ann, next)
+}
+
+func TestNoRevocationAlertForAPeerThatWaitingMailReplaces(t *testing.T) {
+	home, ann, bob := newGroup(t)
+	next := home.replace(bob)
+	testkit.Must(home.w.relay.Relay.RevokeHost(t.Context(), bob.Key(), relay.Action{Actor: "operator", Reason: "lost"}))
+	runRounds(ann)
+	ann.wantPeers(home, next)
+	testkit.Equal(t, "revocations seen", ann.auditCount("peer.revoked"), 1)
+	testkit.EqualSlices(t, "alerts", ann.alerts("owner"), nil)
 }
 
 func TestReplacementGetsHandedOverMailOnlyOnRequest(t *testing.T) {

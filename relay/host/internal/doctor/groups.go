@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -29,7 +30,7 @@ func (c *checker) checkGroups(t *hostdb.Tx) error {
 			return err
 		}
 	}
-	c.checkExchanges(g.Partners())
+	c.checkExchanges(g)
 	return nil
 }
 
@@ -64,17 +65,22 @@ func (c *checker) checkMembership(t *hostdb.Tx, m *group.Membership) error {
 }
 
 // checkExchanges fails if lists keep being refused. A partner that may only be offline is no failure.
-func (c *checker) checkExchanges(partners []group.Partner) {
-	var silent, refusing, failing []string
+func (c *checker) checkExchanges(g *group.State) {
+	var silent, unaware, refusing, failing []string
 	var problem, fix string
 	level := LevelInfo
-	for _, p := range partners {
+	for _, p := range g.Partners() {
 		fault, repeated := hostdb.Fault(p.Fault), p.Failures >= hostdb.RepeatedFailures
 		switch {
+		case repeated && fault == hostdb.FaultSender && p.Group != nil:
+			c.fail("group", "this host's mail is refused by "+p.Name+", which has probably removed it from its group",
+				"to return, join with a new group link from "+p.Name+"; otherwise remove the group's peers here")
 		case repeated && fault == hostdb.FaultSender:
 			refusing = append(refusing, p.Name)
 		case repeated && fault != hostdb.FaultTarget && fault != hostdb.FaultRate:
 			failing, problem, fix = append(failing, p.Name), p.Problem, faultFixes[fault]
+		case p.Since != 0 && p.Group == nil && p.Since <= g.RemovedAt:
+			unaware = append(unaware, p.Name)
 		case p.Since != 0:
 			silent = append(silent, p.Name)
 			if c.now.Sub(time.UnixMilli(p.Since)) > group.CheckInterval {
@@ -84,12 +90,16 @@ func (c *checker) checkExchanges(partners []group.Partner) {
 	}
 	if len(refusing) > 0 {
 		c.fail("group", "member lists are refused by "+JoinNames(refusing)+", where this host has probably been removed",
-			"check agentmbx peers there; if it has, join again with a new link, or run agentmbx peers remove NAME here too")
+			"have that host join with a new group link; or, to remove it on every member, run agentmbx peers remove NAME")
 	}
 	if len(failing) > 0 {
 		c.fail("group", "the member list cannot be sent to "+JoinNames(failing)+": "+problem, fix)
 	}
+	const checkBoth = "make sure that the daemons are running, and run agentmbx doctor there"
+	if len(unaware) > 0 {
+		c.warn("group", "a removed host may still be trusted: its removal is not confirmed yet by "+strings.Join(unaware, ", "), checkBoth)
+	}
 	if len(silent) > 0 {
-		c.add(level, "group", "the member list is not confirmed yet by "+JoinNames(silent), "run agentmbx daemon, version 0.9.0 or later, here and there")
+		c.add(level, "group", "the member list is not confirmed yet by "+JoinNames(silent), checkBoth)
 	}
 }

@@ -5,7 +5,7 @@ import "github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 // DescribeLostKey explains a lost key to the owner. It uses no text from the relay.
 func DescribeLostKey(l hostdb.LostKey, host string) (problem, fix string) {
 	fp := l.Key.Fingerprint()
-	replace := "run agentmbx peers remove " + host + " on every peer, move this home away, and join again as a new host"
+	replace := "run agentmbx peers remove " + host + " on every peer (unless you have replaced this machine), move this home away, and join again as a new host"
 	fix = "if the other copy is yours, use only that one, or restore its keys.json here; otherwise ask the relay's operator to run " +
 		"agentmbx relay admin hosts revoke " + l.Key.String() + " --stolen --reason stolen; then " + replace
 	switch l.Loss {

@@ -36,6 +36,14 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
+	refusedName, err := hostdb.Fact(t, hostdb.RefusedNameFact)
+	if err != nil {
+		return err
+	}
+	if len(peers) == 0 && refusedName != "" {
+		c.warn("peers", "no host is paired: a link was refused, because another host is named "+refusedName, "run agentmbx join LINK --name NAME with another name")
+		return nil
+	}
 	if len(peers) == 0 {
 		c.info("peers", "no host is paired", "run agentmbx pair here, then agentmbx join on the other machine")
 		return nil

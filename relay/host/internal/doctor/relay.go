@@ -242,10 +242,10 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 		c.warn("relay-mail", display.Plural(mail.n, "message")+" discarded by the relay's operator"+days, "list the mail with agentmbx sent, and ask the operator before you send it again")
 	}
 	if mail := byState["rejected"]; mail.n > 0 {
-		c.warn("relay-mail", display.Plural(mail.n, "resent message")+" rejected"+days+": the recipient's host refused the mail or is no longer paired", "list the mail with agentmbx sent; pair again if that host was replaced, then send it again")
+		c.warn("relay-mail", display.Plural(mail.n, "resent message")+" rejected"+days+": the recipient's host refused the mail or is no longer paired", "list the mail with agentmbx sent; once that host is paired again or replaced, see agentmbx resend -h")
 	}
 	if mail := byState["unconfirmed"]; mail.n > 0 {
-		c.warn("relay-mail", display.Plural(mail.n, "message")+" unconfirmed"+days+": the relay accepted the mail, but the recipient's host never confirmed it", "list the mail with agentmbx sent; check whether it arrived, and if not, send it again")
+		c.warn("relay-mail", display.Plural(mail.n, "message")+" unconfirmed"+days+": the relay accepted the mail, but the recipient's host never confirmed it", "list the mail with agentmbx sent; check whether it arrived, and if not, send it again (for a replaced host, see agentmbx resend -h)")
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 type State struct {
 	Own        List                `json:"own,omitzero"`         // of the group whose introducer is this host
 	LastSerial int64               `json:"last_serial,omitzero"` // the highest in a link of this host
+	RemovedAt  int64               `json:"removed_at,omitzero"`  // when Own last lost a member
 	Members    map[int64]*Exchange `json:"members,omitempty"`    // by their serials in Own
 	Joined     []*Membership       `json:"joined,omitempty"`
 

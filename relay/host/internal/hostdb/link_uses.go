@@ -11,6 +11,9 @@ const (
 	linkEventsFact = "link events"
 )
 
+// RefusedNameFact holds the name under which a link was refused as taken, until one is accepted.
+const RefusedNameFact = "refused name"
+
 // WasLinkUsed reports whether the link with a digest has worked on this host.
 func WasLinkUsed(t *Tx, digest string) (bool, error) {
 	id, err := Fact(t, usedLinkFact+digest)

@@ -1,6 +1,10 @@
 package hostdb
 
-import "github.com/agentmbx/agentmbx/relay/wire"
+import (
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // isRevoked is true of a row of peers that MarkRevoked has marked. The mark belongs to the
 // pairing, not to a key, so a rotation does not end it. It holds the time of the pairing,
@@ -8,7 +12,23 @@ import "github.com/agentmbx/agentmbx/relay/wire"
 const isRevoked = "EXISTS (SELECT 1 FROM facts f WHERE f.name = 'revoked ' || fold AND f.value = CAST(paired_at AS TEXT))"
 
 // MarkRevoked records that a relay has revoked p.
-func MarkRevoked(t *Tx, p *Peer) error { return SetFact(t, "revoked "+p.HostID, p.PairedAt) }
+func MarkRevoked(t *Tx, p *Peer) error {
+	return errors.Join(SetFact(t, "revoked "+p.HostID, p.PairedAt), SetFact(t, "newly revoked "+p.HostID, p.HostID))
+}
+
+const fromNewlyRevoked = " FROM facts WHERE name GLOB 'newly revoked *'"
+
+// AnyNewlyRevoked reports whether MarkRevoked was called since TakeNewlyRevoked.
+func AnyNewlyRevoked(t *Tx) (bool, error) { return t.Exists("SELECT 1" + fromNewlyRevoked) }
+
+// TakeNewlyRevoked returns the peers that were marked since its last call, and are still paired.
+func TakeNewlyRevoked(t *Tx) ([]Peer, error) {
+	peers, err := Collect(t, (*Peer).columns, "SELECT "+peerColumns+" FROM peers WHERE "+isRevoked+" AND fold IN (SELECT value"+fromNewlyRevoked+")")
+	if err != nil {
+		return nil, err
+	}
+	return peers, t.Exec("DELETE" + fromNewlyRevoked)
+}
 
 // maxFormerKeys limits the retired keys of one peer that a host asks a relay about.
 const maxFormerKeys = 16

@@ -149,3 +149,9 @@ func RecordAnnouncement(t *Tx, p *Peer, key []byte, result string, attempts int)
 	}
 	return Audit(t, "rotation.refused", p.Name+": "+reason)
 }
+
+// ConfirmRotations records that a peer knows key, which is this host's, and so needs no earlier one.
+func ConfirmRotations(t *Tx, hostID string, key wire.PublicKey) error {
+	return t.Exec(`DELETE FROM rotation_peers WHERE fold = ? AND new_key IN
+		(SELECT new_key FROM rotations WHERE at <= (SELECT at FROM rotations WHERE new_key = ?))`, hostID, key[:])
+}

@@ -166,13 +166,8 @@ func joinLAN(ctx context.Context, e cmdutil.Streams, h *host.Host, args []string
 	if err != nil {
 		return nil, joinError(addr, err)
 	}
-	peers, err := h.Peers(ctx)
-	f := joinOutput{Host: name}
-	for _, p := range peers {
-		if p.Name == name {
-			f.Fingerprint, f.Addr = p.Fingerprint, p.Addr
-		}
-	}
+	p, err := findPeer(ctx, h, name)
+	f := joinOutput{Host: name, Fingerprint: p.Fingerprint, Addr: p.Addr}
 	return cmdutil.Lines(f, fmt.Sprintf("paired with %s (%s) at %s", f.Host, f.Fingerprint, f.Addr)), err
 }
 

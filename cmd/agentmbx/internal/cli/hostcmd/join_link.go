@@ -69,6 +69,10 @@ func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link 
 func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, link wire.Link, timeout *time.Duration) (*cmdutil.Result, error) {
 	self := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}
 	confirmed, err := joinWhenAdmitted(ctx, e, h, link, timeout)
+	if errors.Is(err, host.ErrUnchecked) { // a container must start during an outage too
+		fmt.Fprintln(e.Err, "warning: "+cmdutil.OneLine(err))
+		confirmed, err = true, nil
+	}
 	if errors.Is(err, host.ErrNotEnrolled) {
 		err = fmt.Errorf("%w; run agentmbx join again once the relay admits it", err)
 	}
@@ -89,7 +93,11 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	if errors.Is(err, host.ErrLinkRefused) { // after any other failure, the daemon fetches the reply
 		return nil, err
 	}
-	out.Host, out.Fingerprint, out.Pending = link.Host.Name, link.Host.Key.Fingerprint(), !confirmed
+	inviter, err := findPeer(context.WithoutCancel(ctx), h, link.Host.Name) // it may have rotated the link's key
+	if err != nil {
+		return nil, err
+	}
+	out.Host, out.Fingerprint, out.Pending = link.Host.Name, cmp.Or(inviter.Fingerprint, link.Host.Key.Fingerprint()), !confirmed
 	peer := fmt.Sprintf("peer   paired with %s (%s)", out.Host, out.Fingerprint)
 	if out.Pending {
 		peer = fmt.Sprintf("peer   pairing with %s (%s); its daemon must run before %s to confirm", out.Host, out.Fingerprint, link.Host.Expires.Local().Format(expiryLayout))

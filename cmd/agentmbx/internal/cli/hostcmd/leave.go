@@ -69,7 +69,7 @@ mail that is here. The command lists what is left for you to stop and delete.`,
 func leave(ctx context.Context, h *host.Host, force bool) (host.Departure, error) {
 	d, err := h.Leave(ctx, force)
 	if errors.Is(err, host.ErrCannotNotify) {
-		err = fmt.Errorf("%w; this host has not left: try again later, or add --force", err)
+		err = fmt.Errorf("%w; this host has not left: add --force if the relay is gone or has revoked it, and otherwise try again later", err)
 	}
 	return d, err
 }
@@ -95,7 +95,7 @@ func stepsAfterLeaving(ctx context.Context, h *host.Host, dir string) (steps []s
 		steps = append(steps, "stop the daemon, and disable its service if it has one")
 	}
 	if url := h.RelayURL(); url != "" {
-		steps = append(steps, fmt.Sprintf("ask the operator of %s to run: agentmbx relay admin hosts revoke %s --reason left", url, h.Key().Fingerprint()))
+		steps = append(steps, fmt.Sprintf("ask the operator of %s to run this without --stolen, which would hold the notices: agentmbx relay admin hosts revoke %s --reason left", url, h.Key().Fingerprint()))
 	}
 	if _, err := h.AccountRelay(); !errors.Is(err, account.ErrNoRecord) {
 		steps = append(steps, "revoke this host in your account at the issuer")

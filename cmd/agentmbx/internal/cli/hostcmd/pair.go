@@ -71,7 +71,7 @@ By default a host that has a relay prints both, and using one ends the other. Wi
 
 With --group, the hosts that use the link can also mail each other. This host becomes their
 introducer: it alone adds and removes members. With --replace, a new machine takes over the
-name of a lost peer, and in a group the members follow.`,
+name of a lost peer, and the members of this host's group follow.`,
 		Example: `  agentmbx pair
   agentmbx pair --invite - < invite.txt
   agentmbx pair --group --uses 4
@@ -243,7 +243,11 @@ func (c *pairCommand) describeTerms(ctx context.Context, h *host.Host) (string, 
 		if len(mail) > 0 {
 			text += fmt.Sprintf("\nThat abandons %s, queued here or at the relay. Afterwards you can run: agentmbx resend --to %s", display.Plural(len(mail), "message"), name)
 		}
-		return text + version, err
+		lost, errPeer := findPeer(ctx, h, name)
+		if lost.Introducer {
+			text += "\nIts group does not pass to the new machine: see docs/groups.md for how to form another."
+		}
+		return text + version, errors.Join(err, errPeer)
 	}
 	if !c.group {
 		return "", nil

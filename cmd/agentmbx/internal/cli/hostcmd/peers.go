@@ -33,6 +33,15 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 	})
 }
 
+// findPeer returns the peer with a name, or the zero value.
+func findPeer(ctx context.Context, h *host.Host, name string) (host.Peer, error) {
+	peers, err := h.Peers(ctx)
+	if i := slices.IndexFunc(peers, func(p host.Peer) bool { return wire.FoldName(p.Name) == wire.FoldName(name) }); i >= 0 {
+		return peers[i], err
+	}
+	return host.Peer{}, err
+}
+
 func printPeers(e cmdutil.Streams, l peerList) error {
 	if len(l.Peers) == 0 {
 		return cmdutil.PrintLines(e.Err, "no host is paired: see agentmbx pair -h")
@@ -80,7 +89,7 @@ func (l peerList) groupRole(p host.Peer) string {
 	case slices.ContainsFunc(l.Peers, func(other host.Peer) bool { return other.Introducer && other.Name == p.IntroducedBy }):
 		return "introduced by " + p.IntroducedBy
 	}
-	return "introduced by " + p.IntroducedBy + " (removed)"
+	return "introduced by " + p.IntroducedBy + ", a former introducer"
 }
 
 // removePeerOutput is what `peers remove --json` prints.
@@ -134,7 +143,7 @@ func (r removePeerOutput) describe() []string {
 		lines = append(lines, "the list is not sent yet to "+strings.Join(r.NotNotified, ", ")+": keep the daemon running here, and see agentmbx doctor")
 	}
 	if r.Links > 0 {
-		lines = append(lines, "cancelled "+display.Plural(r.Links, "group link")+", which it may have known")
+		lines = append(lines, "cancelled "+display.Plural(r.Links, "group link")+" that the removed host may know")
 	}
 	if r.IntroducedBy != "" {
 		lines = append(lines, "it stays in the group: to remove it on every member, run the same command on "+r.IntroducedBy)
