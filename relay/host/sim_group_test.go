@@ -340,7 +340,7 @@ func (g *groupSim) checkMail() {
 	}
 }
 
-// outcome names what became of a machine. If it is a member although it was removed, every host
+// outcome returns a machine's final state. If it is a member although it was removed, every host
 // that knew of that has been restored or removed, or observe would have failed.
 func (g *groupSim) outcome(m *simMachine) string {
 	switch {
