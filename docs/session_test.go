@@ -314,9 +314,6 @@ func tail(file string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// slowNotice matches the lines that a command prints only if the machine is slow.
-var slowNotice = regexp.MustCompile(`^waiting for (mail for|a reply to|a response from|another process|standard input)`)
-
 // compare checks a command's output against the page.
 func (s *session) compare(sh shown) {
 	s.t.Helper()
@@ -324,8 +321,7 @@ func (s *session) compare(sh shown) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	got := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
-	got = slices.DeleteFunc(got, slowNotice.MatchString)
+	got := strings.Split(strings.TrimRight(testkit.WithoutSlowNotices(string(b)), "\n"), "\n")
 	if why := differ(got, sh.want, sh.server); why != "" {
 		s.t.Errorf("%s: $ %s\n%s\ngot:\n%s\nshown:\n%s", sh.where, sh.command, why, strings.Join(got, "\n"), strings.Join(sh.want, "\n"))
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -143,7 +142,7 @@ func (d *modelRelay) setBucketDown(down bool) {
 // online runs a relay command that needs only the admin socket. It runs in this process, which is much faster.
 func (d *modelRelay) online(args ...string) commandResult {
 	var out, errw bytes.Buffer
-	code := cli.Main(slices.Concat([]string{"relay"}, args, []string{"--store-dir", d.dir}), strings.NewReader(""), &out, &errw)
+	code := runMain(slices.Concat([]string{"relay"}, args, []string{"--store-dir", d.dir}), strings.NewReader(""), &out, &errw)
 	return commandResult{out.String(), errw.String(), code}
 }
 

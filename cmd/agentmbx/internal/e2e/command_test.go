@@ -3,12 +3,14 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -43,7 +45,27 @@ func programIn(t testing.TB, netns string, args ...string) *exec.Cmd {
 	return wrapped
 }
 
-// commandResult is what a command printed, and its exit code.
+// runMain is cli.Main without the notices of slow steps. A script that tests one sets
+// KEEP_NOTICE to a part of its text.
+func runMain(args []string, in io.Reader, out, errw io.Writer) int {
+	return cli.Main(args, in, out, noticeFilter{errw, os.Getenv("KEEP_NOTICE")})
+}
+
+// noticeFilter drops each write that is only a notice of a slow step, unless it contains keep.
+type noticeFilter struct {
+	out  io.Writer
+	keep string
+}
+
+func (f noticeFilter) Write(p []byte) (int, error) {
+	text := string(p)
+	if testkit.WithoutSlowNotices(text) != "" || f.keep != "" && strings.Contains(text, f.keep) {
+		return f.out.Write(p)
+	}
+	return len(p), nil
+}
+
+// commandResult is what a command printed, apart from notices of slow steps, and its exit code.
 type commandResult struct {
 	out, errw string
 	code      int
@@ -58,7 +80,7 @@ func runToEnd(t testing.TB, cmd *exec.Cmd) commandResult {
 	if _, exited := errors.AsType[*exec.ExitError](err); !exited {
 		testkit.NoError(t, err)
 	}
-	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
+	return commandResult{out.String(), testkit.WithoutSlowNotices(errw.String()), cmd.ProcessState.ExitCode()}
 }
 
 // runProgram runs program with env added to its environment.

@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -183,7 +182,7 @@ func TestDemoFlags(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"13", "2001", "-1"} {
 		var out, errw bytes.Buffer
-		if code := cli.Main([]string{"demo", "--messages", bad}, strings.NewReader(""), &out, &errw); code != 2 {
+		if code := runMain([]string{"demo", "--messages", bad}, strings.NewReader(""), &out, &errw); code != 2 {
 			t.Errorf("--messages %s: got code %d, stderr %q; want 2", bad, code, errw.String())
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
@@ -21,7 +20,7 @@ func evidenceRun(t *testing.T, env map[string]string, args ...string) (code int,
 		t.Setenv(name, value)
 	}
 	var outw, errs bytes.Buffer
-	code = cli.Main(append([]string{"evidence"}, args...), strings.NewReader(""), &outw, &errs)
+	code = runMain(append([]string{"evidence"}, args...), strings.NewReader(""), &outw, &errs)
 	return code, outw.String(), errs.String()
 }
 

@@ -127,7 +127,7 @@ func TestEvidenceFromPostgresToClickHouse(t *testing.T) {
 		if got := cmd.ProcessState.ExitCode(); got != want {
 			t.Fatalf("%v: got code %d; want %d\n%s", args, got, want, out)
 		}
-		return string(out)
+		return testkit.WithoutSlowNotices(string(out))
 	}
 	run(0, map[string]string{"IBEX_ADMIN_POSTGRES_DSN": admin}, "", "migrate")
 	_, relayDSN := pg.Login(t, database, "secret-of-the-relay", "NOINHERIT IN ROLE "+postgres.RelayRole)

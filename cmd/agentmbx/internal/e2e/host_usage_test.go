@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,7 +21,7 @@ func TestHostUsage(t *testing.T) {
 	home := filepath.Join(dir, "home")
 	run := func(in string, args ...string) (code int, stdout, stderr string) {
 		var out, errw bytes.Buffer
-		code = cli.Main(args, strings.NewReader(in), &out, &errw)
+		code = runMain(args, strings.NewReader(in), &out, &errw)
 		return code, out.String(), errw.String()
 	}
 	if code, _, errw := run("", "init", "--name", "alpha", "--home", home); code != 0 {
@@ -177,7 +176,7 @@ func TestHostVariables(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, tt.value)
 			var out, errw bytes.Buffer
-			code := cli.Main([]string{"daemon", "--once", "--home", home}, strings.NewReader(""), &out, &errw)
+			code := runMain([]string{"daemon", "--once", "--home", home}, strings.NewReader(""), &out, &errw)
 			if code != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "agentmbx: "+tt.want) {
 				t.Errorf("got code %d, %q, %q; want 2 and %q", code, out.String(), errw.String(), tt.want)
 			}

@@ -67,7 +67,7 @@ func (h *hosted) account(args ...string) string {
 	if err != nil {
 		h.t.Fatalf("accounts %q: %v\n%s", args, err, out)
 	}
-	return string(out)
+	return testkit.WithoutSlowNotices(string(out))
 }
 
 func (h *hosted) admin(args ...string) string {

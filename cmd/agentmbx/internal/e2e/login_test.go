@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -59,7 +58,7 @@ func TestLogin(t *testing.T) {
 	run := func(want int, args ...string) (stdout, stderr string) {
 		t.Helper()
 		var out, errw bytes.Buffer
-		if code := cli.Main(append(args, "--home", home), strings.NewReader(""), &out, &errw); code != want {
+		if code := runMain(append(args, "--home", home), strings.NewReader(""), &out, &errw); code != want {
 			t.Fatalf("%v: got code %d, %s%s; want %d", args, code, &out, &errw, want)
 		}
 		if all := out.String() + errw.String(); strings.Contains(all, "secret-bearer") || strings.Contains(all, "\x1b") {
@@ -106,7 +105,7 @@ func TestLogin(t *testing.T) {
 func TestTokenVariables(t *testing.T) {
 	t.Setenv("MBX_ACCOUNT_TOKEN_COMMAND", "secret-command")
 	var out, errw bytes.Buffer
-	code := cli.Main([]string{"inbox", "--home", t.TempDir()}, strings.NewReader(""), &out, &errw)
+	code := runMain([]string{"inbox", "--home", t.TempDir()}, strings.NewReader(""), &out, &errw)
 	if want := `"MBX_ACCOUNT_TOKEN_COMMAND" is not a known setting: did you mean MBX_ACCOUNT_TOKEN_CMD?`; code != cmdutil.CodeUsage || !strings.Contains(errw.String(), want) || strings.Contains(errw.String(), "secret") {
 		t.Errorf("got code %d, %s; want 2 and %s", code, &errw, want)
 	}

@@ -54,7 +54,7 @@ func (c configured) command(code int, args ...string) string {
 	if cmd.ProcessState.ExitCode() != code {
 		c.t.Fatalf("%s: got %v; want exit code %d\n%s", args, err, code, out)
 	}
-	return string(out)
+	return testkit.WithoutSlowNotices(string(out))
 }
 
 // reload replaces the settings file, reloads it and checks the reported keys.
