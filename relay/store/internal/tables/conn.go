@@ -5,7 +5,9 @@ import (
 	"database/sql/driver"
 	"errors"
 	"io"
+	"slices"
 	"strings"
+	"unicode"
 )
 
 // Conn is one database connection with its prepared statements. It uses the driver
@@ -48,6 +50,18 @@ type statement struct {
 }
 
 func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
+
+// mentionsAny reports whether query contains one of names as a whole word.
+func mentionsAny(query string, names []string) bool {
+	for word := range strings.FieldsFuncSeq(query, endsWord) {
+		if slices.Contains(names, word) {
+			return true
+		}
+	}
+	return false
+}
+
+func endsWord(r rune) bool { return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 
 type driverStatement interface {
 	driver.Stmt

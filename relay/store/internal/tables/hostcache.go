@@ -6,19 +6,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hostTables matches the tables that hostCache reads. Mail does not change them.
-var hostTables = lazyregexp.New(`\b(meta|enrolments|deny|policies|sender_lists|rotations)\b`)
+// hostTables lists the tables that hostCache reads. Mail does not change them.
+var hostTables = []string{"meta", "enrolments", "deny", "policies", "sender_lists", "rotations"}
 
 // ChangesHosts reports whether a statement may change one of hostTables. It decides by
 // the text, so that no write can forget to invalidate the cache. The schema has no
 // triggers or foreign keys.
 func ChangesHosts(query string) bool {
-	return mayWrite(query) && hostTables().MatchString(query)
+	return mayWrite(query) && mentionsAny(query, hostTables)
 }
 
 // hostCache keeps a writing connection's lookups in hostTables between transactions.

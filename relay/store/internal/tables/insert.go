@@ -6,7 +6,6 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -24,12 +23,12 @@ type insertBuffer struct {
 	wires []byte // copies: the caller may reuse its slice
 }
 
-var itemTables = lazyregexp.New(`\b(items|dedup|charged)\b`)
+var itemTables = []string{"items", "dedup", "charged"}
 
 // needsItems reports whether a statement may depend on buffered rows. DedupRow searches
 // the buffer itself.
 func needsItems(query string) bool {
-	return query != selectDedup && query != dedupExists && itemTables().MatchString(query)
+	return query != selectDedup && query != dedupExists && mentionsAny(query, itemTables)
 }
 
 func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
