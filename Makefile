@@ -82,13 +82,14 @@ compat: ## check that the API, commands, protocol and stored data of the release
 	$(GO) -C .ci/compat test -count=1 -timeout 30m .
 
 # The race detector instruments every package except these, which took most of the time:
-# SQLite's translated C code, its C library and allocator, and scrypt. A race on memory
-# that only they use is not detected.
+# SQLite's translated C code, its C library and allocator, scrypt, and Curve25519
+# arithmetic. A race on memory that only they use is not detected.
 # Do not add the driver modernc.org/sqlite. It instantiates generic code of the standard
 # library (sync.Map, atomic.Pointer), and the linker keeps one copy for the whole program,
 # so an uninstrumented copy causes false reports. Check a package for such copies with
 # `go tool nm` before adding it. libc has one, but the linker keeps the copy from os.
-RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt
+RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory golang.org/x/crypto/scrypt \
+	crypto/internal/fips140/edwards25519/... github.com/oasisprotocol/curve25519-voi/...
 
 RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 
