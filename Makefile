@@ -276,12 +276,12 @@ powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_T
 	$(GO) -C .ci/powercut test -trimpath -vet=off -count=1 $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
 
 docs: docs-tui ## regenerate the command, settings, condition and TUI references, and the README's screen
-	rm -f docs/cli/*.md
-	$(GO) run ./cmd/agentmbx generate cli docs/cli
-	$(GO) run ./cmd/agentmbx generate settings docs/settings.md
+	rm -f docs/reference/cli/*.md
+	$(GO) run ./cmd/agentmbx generate cli docs/reference/cli
+	$(GO) run ./cmd/agentmbx generate settings docs/reference/settings.md
 	$(GO) test -run TestRunbookIsFresh ./admin/internal/health -update
 
-docs-tui: ## regenerate docs/tui.md and the README's screen
+docs-tui: ## regenerate docs/reference/tui.md and the README's screen
 	$(GO) test -run TestDocsAreFresh ./tui -update
 
 dockerfile: ## check railway/Dockerfile with BuildKit's own linter; does not need Docker

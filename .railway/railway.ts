@@ -1,4 +1,4 @@
-// The relay's service, volume and backup bucket. See docs/railway.md.
+// The relay's service, volume and backup bucket. See docs/deploy/railway.md.
 //
 //   npm install --prefix .railway
 //   railway config apply
@@ -23,7 +23,7 @@ const bucketRegion = "sjc"; // cannot be changed later
 // service. The URL is not in this file, because Railway changes it when the database is
 // converted to high availability.
 // The next apply detaches the volume: back an existing store up to the bucket first, so
-// that the first replica restores it. See docs/postgresql.md.
+// that the first replica restores it. See docs/deploy/postgresql.md.
 const useDatabase = false;
 // Or name the database service here, such as "Postgres". Every apply then resets the URL to
 // that service's, so switch to useDatabase before you convert it to high availability.

@@ -21,5 +21,5 @@
 // current store's WAL and keeps that file in the rollback folder. One rename then
 // replaces the store. After a crash, [SweepRestore] completes or undoes the restore.
 //
-// docs/restore.md lists what is merged.
+// docs/reference/recovery.md lists what is merged.
 package backup

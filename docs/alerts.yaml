@@ -1,4 +1,4 @@
-# Prometheus alert rules for a relay; see docs/watching.md. They expect a scrape job
+# Prometheus alert rules for a relay; see docs/operate/monitor.md. They expect a scrape job
 # named agentmbx. The thresholds assume the default schedules: a daily backup and a
 # weekly drill.
 #
@@ -192,7 +192,7 @@ groups:
           summary: The relay at {{ $labels.instance }} has failed to fetch the deny list for 15 minutes, so newly denied hosts may still have access.
           do: Run agentmbx relay admin jobs runs deny to see the error.
 
-  # The evidence relay (docs/evidence.md). A disabled one exits immediately and has no
+  # The evidence relay (docs/integrations/evidence.md). A disabled one exits immediately and has no
   # metrics.
   - name: agentmbx-evidence
     rules:

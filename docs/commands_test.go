@@ -25,8 +25,8 @@ var replaced = []struct{ what, by, why string }{
 }
 
 // run lists the pages whose every command is run.
-var run = []string{"README.md", "docs/access.md", "docs/admin.md", "docs/backups.md", "docs/offsite.md", "docs/queues.md",
-	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/start/agents.md", "docs/storage.md", "docs/tutorial.md", "docs/upgrade.md"}
+var run = []string{"README.md", "docs/operate/access.md", "docs/operate/admin.md", "docs/operate/backups.md", "docs/operate/offsite.md", "docs/operate/queues.md",
+	"docs/operate/relay-key.md", "docs/operate/restore.md", "docs/troubleshoot/README.md", "docs/start/agents.md", "docs/troubleshoot/disk.md", "docs/start/tutorial.md", "docs/deploy/upgrade.md"}
 
 // languages lists the code block languages allowed on those pages, and how each is tested.
 // Any other language fails, so that no command goes untested.
@@ -116,7 +116,7 @@ func TestTutorialCommands(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "grep")
 	s := newSession(t)
-	s.add(read(t, "docs/tutorial.md"),
+	s.add(read(t, "docs/start/tutorial.md"),
 		scene{"At home", "the reader has copied the invite", `
 newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
 INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")

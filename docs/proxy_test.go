@@ -21,7 +21,7 @@ import (
 func TestProxies(t *testing.T) {
 	t.Parallel()
 	configs := map[string][]string{}
-	for _, b := range read(t, "docs/proxy.md").blocks {
+	for _, b := range read(t, "docs/deploy/proxy.md").blocks {
 		configs[b.lang] = append(configs[b.lang], b.text)
 	}
 	nginx, caddy := configs["nginx"][0], configs["caddyfile"]

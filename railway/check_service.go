@@ -175,7 +175,7 @@ func (c *checker) checkRunUID() {
 func (c *checker) checkDockerfile() {
 	if c.Platform.Dockerfile == "" {
 		c.warn("build", EnvDockerfile+" is not set, and Railway does not read railway.toml after 2026-12-01",
-			"set it to railway/Dockerfile, or apply .railway/railway.ts as described in docs/railway.md")
+			"set it to railway/Dockerfile, or apply .railway/railway.ts as described in docs/deploy/railway.md")
 		return
 	}
 	c.ok("build", EnvDockerfile+" is "+c.Platform.Dockerfile)
@@ -212,7 +212,7 @@ func (c *checker) checkRelay() {
 	case !c.Relay.Running:
 		c.warn("relay", "the relay is not running, so some checks were skipped", "run this check again after deploying")
 	case len(c.Relay.Problems) > 0:
-		c.fail("relay", fmt.Sprintf("version %s is running and reports: %s", c.Relay.Version, strings.Join(c.Relay.Problems, "; ")), "run agentmbx relay status, and see docs/runbook.md")
+		c.fail("relay", fmt.Sprintf("version %s is running and reports: %s", c.Relay.Version, strings.Join(c.Relay.Problems, "; ")), "run agentmbx relay status, and see docs/troubleshoot/README.md")
 	default:
 		c.ok("relay", fmt.Sprintf("version %s is running", c.Relay.Version))
 	}
@@ -231,7 +231,7 @@ func (c *checker) checkReady() {
 	case r.Status == 0:
 		c.fail("ready", fmt.Sprintf("/readyz on port %d does not respond: %v", c.Settings.Port, r.Err), "see the port and bind checks above, and the deployment's log")
 	case r.Status != 200:
-		c.fail("ready", fmt.Sprintf("/readyz returns %d%s", r.Status, why), "look up the message in docs/runbook.md")
+		c.fail("ready", fmt.Sprintf("/readyz returns %d%s", r.Status, why), "look up the message in docs/troubleshoot/README.md")
 	case why != "":
 		c.warn("ready", "/readyz returns 200"+why, "run agentmbx relay status")
 	default:

@@ -75,7 +75,7 @@ func (c *checker) checkStore() {
 	case len(c.Store.Closed) > 0:
 		c.failWithRefusal("store", c.Store.Closed[0].toRefusal())
 	case c.Store.Fault != nil:
-		c.fail("store", fmt.Sprintf("the store exists but cannot be opened: %v", c.Store.Fault), `see "The relay does not start" in docs/runbook.md`)
+		c.fail("store", fmt.Sprintf("the store exists but cannot be opened: %v", c.Store.Fault), `see "The relay does not start" in docs/troubleshoot/README.md`)
 	case !c.Store.Exists && c.Store.CutOff:
 		c.fail("store", "there is no store, because a restore or import was interrupted", "repeat the restore or import named in the deployment's log")
 	case !c.Store.Exists && s.RestoreFrom == "" && !s.RestoreIfEmpty && !s.Init:

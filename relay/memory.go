@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// Memory describes how a relay process divides its memory; see docs/memory.md.
+// Memory describes how a relay process divides its memory; see docs/reference/memory.md.
 type Memory struct {
 	Bytes  int64  `json:"bytes"`
 	Source string `json:"source"` // of Bytes: "setting", "container" or "default"

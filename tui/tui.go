@@ -6,7 +6,7 @@
 // and a dialog stays bound to the rows that it was opened for.
 //
 // The TUI never opens an SQLite store, because its lock would keep the relay from starting.
-// "make docs-tui" generates docs/tui.md from the screens.
+// "make docs-tui" generates docs/reference/tui.md from the screens.
 //
 // This package is the app: navigation, the frame, dialogs and loading. The screens are in
 // internal/screens, and are built from the list and the detail view of internal/kit.

@@ -12,7 +12,7 @@ import (
 
 const module = "github.com/agentmbx/agentmbx/"
 
-// forbiddenImports states the rules of docs/architecture.md. They apply outside tests.
+// forbiddenImports states the rules of docs/develop/architecture.md. They apply outside tests.
 // Each field lists packages; "/..." includes those below.
 var forbiddenImports = []struct{ from, to, except, rule string }{
 	{from: "relay/...", to: "backup/... admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
@@ -106,7 +106,7 @@ func TestProgramImportsNoTestSupport(t *testing.T) {
 	}
 }
 
-// jwx v2 is no longer maintained, so it must stay easy to replace: see docs/adr/0008.
+// jwx v2 is no longer maintained, so it must stay easy to replace: see docs/develop/adr/0008.
 func TestOnlyAccountPackagesImportJWX(t *testing.T) {
 	t.Parallel()
 	const allowed = "relay/authority/... relay/host/account/..."

@@ -17,7 +17,7 @@ func TestQuotedMessages(t *testing.T) {
 	t.Parallel()
 	source := programText(t)
 	found := 0
-	for _, cells := range read(t, "docs/runbook.md").tableRows() {
+	for _, cells := range read(t, "docs/troubleshoot/README.md").tableRows() {
 		for _, m := range quoted.FindAllStringSubmatch(cells[0], -1) {
 			message := strings.TrimPrefix(m[1], "503 ")
 			if strings.HasPrefix(message, "/") || strings.HasPrefix(message, "agentmbx ") || !strings.ContainsAny(message, " _") {

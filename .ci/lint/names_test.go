@@ -83,7 +83,7 @@ func TestVariables(t *testing.T) {
 			known[name] = true
 		}
 	}
-	settings := read(t, "docs/settings.md")
+	settings := read(t, "docs/reference/settings.md")
 	for _, name := range variable.FindAllString(settings.text, -1) {
 		known[name] = true
 	}
@@ -95,7 +95,7 @@ func TestVariables(t *testing.T) {
 				t.Errorf("%s: nothing reads %s", p.name, name)
 			}
 			if relayVariable(name) && !strings.Contains(settings.text, name) {
-				t.Errorf("%s: %s is no setting in docs/settings.md", p.name, name)
+				t.Errorf("%s: %s is no setting in docs/reference/settings.md", p.name, name)
 			}
 		}
 	}
@@ -107,12 +107,12 @@ func TestVariables(t *testing.T) {
 // Every variable that a command reads must be in the reference.
 func TestSettingsPageHasEveryVariable(t *testing.T) {
 	t.Parallel()
-	page := read(t, "docs/settings.md").text
+	page := read(t, "docs/reference/settings.md").text
 	literal := regexp.MustCompile(`"(MBX_[A-Z0-9_]*[A-Z0-9])"`)
 	for _, f := range readAll(t, func(name string) bool { return isProgram(name) && strings.HasPrefix(name, "cmd/") }) {
 		for _, m := range literal.FindAllStringSubmatch(f.text, -1) {
 			if !strings.Contains(page, "`"+m[1]+"`") {
-				t.Errorf("%s reads %s, which is not in docs/settings.md: add it to otherVariables and run make docs", f.name, m[1])
+				t.Errorf("%s reads %s, which is not in docs/reference/settings.md: add it to otherVariables and run make docs", f.name, m[1])
 			}
 		}
 	}

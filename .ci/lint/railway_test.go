@@ -61,7 +61,7 @@ func mayQuoteCommands(name string) bool {
 
 func TestRailwaySSHNeedsAKey(t *testing.T) {
 	t.Parallel()
-	if !strings.Contains(read(t, "docs/railway.md").text, "railway ssh keys add") {
-		t.Error("docs/railway.md uses railway ssh but does not say how to register a key")
+	if !strings.Contains(read(t, "docs/deploy/railway.md").text, "railway ssh keys add") {
+		t.Error("docs/deploy/railway.md uses railway ssh but does not say how to register a key")
 	}
 }

@@ -111,7 +111,7 @@ func TestOneVersion(t *testing.T) {
 	want := get("cmd/agentmbx/internal/cmdutil/version.go", `const Development = "([^"]+)"`)
 	for name, form := range map[string]string{
 		"docs/CHANGELOG.md": `(?m)^## \[([0-9.]+)\] - (?:Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`,
-		"docs/protocol.md":  `It describes version ([0-9.]+[0-9]),`,
+		"docs/reference/protocol.md":  `It describes version ([0-9.]+[0-9]),`,
 	} {
 		if got := get(name, form); got != want {
 			t.Errorf("%s begins with version %s; the program's is %s", name, got, want)

@@ -17,7 +17,7 @@ func TestThreatsAreTested(t *testing.T) {
 	t.Parallel()
 	sources := make(map[string]string) // test source, by package folder
 	threats := 0
-	for _, cells := range read(t, "docs/threat-model.md").tableRows() {
+	for _, cells := range read(t, "docs/reference/threat-model.md").tableRows() {
 		if len(cells) != 4 || strings.TrimSpace(cells[0]) == "Threat" {
 			continue
 		}

@@ -197,12 +197,12 @@ func TestNamed(t *testing.T) {
 
 var described = regexp.MustCompile("(?m)^\\| `(agentmbx_[a-z_]+)` \\| (gauge|counter|histogram) \\|([^|]*)\\|")
 
-// docs/watching.md lists exactly the exported metrics, with their types and labels.
+// docs/reference/metrics.md lists exactly the exported metrics, with their types and labels.
 func TestMetricsAreDescribed(t *testing.T) {
 	s := full(t)
 	types := s.families()
 	inDocs := map[string]bool{}
-	for _, m := range described.FindAllStringSubmatch(doc(t, "watching.md"), -1) {
+	for _, m := range described.FindAllStringSubmatch(doc(t, "reference/metrics.md"), -1) {
 		name, kind := m[1], m[2]
 		if inDocs[name] {
 			t.Errorf("%s is described twice", name)
@@ -220,7 +220,7 @@ func TestMetricsAreDescribed(t *testing.T) {
 	for name := range types {
 		ours := strings.HasPrefix(name, "agentmbx_")
 		if ours && !inDocs[name] {
-			t.Errorf("%s is not described in docs/watching.md", name)
+			t.Errorf("%s is not described in docs/reference/metrics.md", name)
 		}
 		if !ours && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
 			t.Errorf("%s has an unknown prefix", name)

@@ -1,4 +1,4 @@
-// Package metrics exports a relay's Prometheus metrics, which docs/watching.md lists.
+// Package metrics exports a relay's Prometheus metrics, which docs/reference/metrics.md lists.
 //
 // State is read from the relay's status at scrape time. Events are counted by hooks
 // that never block: [Metrics.ObserveRequest], [Metrics.ObserveCommit] and

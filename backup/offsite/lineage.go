@@ -29,7 +29,7 @@ func (n numbers) max(other numbers) numbers {
 
 // writer is one store in one place. It is a stored format, which only that store rewrites.
 // A store that was restored, copied or moved becomes a new writer, which inherits the
-// objects that its ancestors have written so far. See docs/adr/0019-copies.md.
+// objects that its ancestors have written so far. See docs/develop/adr/0019-copies.md.
 type writer struct {
 	RelayKey  wire.PublicKey `json:"relay_pubkey"`
 	ID        string         `json:"id"` // sorts by time of creation

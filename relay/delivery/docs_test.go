@@ -9,10 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// docs/alerts.md lists every kind of alert with its description from Kinds.
+// docs/operate/alerts.md lists every kind of alert with its description from Kinds.
 func TestDocumentedKinds(t *testing.T) {
 	t.Parallel()
-	b, err := os.ReadFile("../../docs/alerts.md")
+	b, err := os.ReadFile("../../docs/operate/alerts.md")
 	testkit.NoError(t, err)
 	for _, k := range delivery.Kinds {
 		row := "| `" + k.Name + "`"
@@ -20,7 +20,7 @@ func TestDocumentedKinds(t *testing.T) {
 			row += " (urgent)"
 		}
 		if row += " | " + k.Tells; !strings.Contains(string(b), row) {
-			t.Errorf("docs/alerts.md: got no row %q; want one for each kind", row)
+			t.Errorf("docs/operate/alerts.md: got no row %q; want one for each kind", row)
 		}
 	}
 }

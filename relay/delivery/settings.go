@@ -111,7 +111,7 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	for i, kind := range raw.Kinds {
 		r.Kinds[i] = strings.ReplaceAll(strings.ToLower(input.Trim(kind)), "_", "-")
 		if !isRuleKind(r.Kinds[i]) {
-			return Rule{}, badKey("kinds", "entry %d is not an alert kind (see docs/alerts.md)", i+1)
+			return Rule{}, badKey("kinds", "entry %d is not an alert kind (see docs/operate/alerts.md)", i+1)
 		}
 	}
 	for i, name := range raw.Channels {

@@ -71,7 +71,7 @@ func Check(e Event, now time.Time) (Event, error) {
 	case e.Schema != Schema:
 		return e, refuse(CodeBadEvent, "schema must be %s", Schema)
 	case !slices.Contains(Types, e.Type):
-		return e, refuse(CodeBadEvent, "event_type %.60q is unknown: see docs/evidence.md", e.Type)
+		return e, refuse(CodeBadEvent, "event_type %.60q is unknown: see docs/integrations/evidence.md", e.Type)
 	case !isValidName(e.Aggregate):
 		return e, refuse(CodeBadEvent, "aggregate_id must have 1 to %d characters", MaxName)
 	case e.AggregateSeq < 1:

@@ -17,7 +17,7 @@
 // A claim is identified by its attempt count and time, so a relay that was presumed dead
 // cannot finish work that another has taken over.
 //
-// See docs/evidence.md for operating it.
+// See docs/integrations/evidence.md for operating it.
 package evidence
 
 import (

@@ -84,7 +84,7 @@ func TestBackoffEndsWithTheOutage(t *testing.T) {
 }
 
 func TestDoctorNamesOnlyDocumentedSettings(t *testing.T) {
-	docs := string(testkit.Must(os.ReadFile("../../docs/settings.md"))) + string(testkit.Must(os.ReadFile("../../docs/hosts.md")))
+	docs := string(testkit.Must(os.ReadFile("../../docs/reference/settings.md"))) + string(testkit.Must(os.ReadFile("../../docs/hosts/run.md")))
 	for _, entry := range testkit.Must(os.ReadDir("internal/doctor")) {
 		file := filepath.Join("internal/doctor", entry.Name())
 		for _, name := range regexp.MustCompile(`MBX_[A-Z_]+`).FindAll(testkit.Must(os.ReadFile(file)), -1) {

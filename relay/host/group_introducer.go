@@ -123,7 +123,7 @@ func (h *Host) recoverOwnList(t *tx, g *group.State, found group.List, byCurrent
 	}
 	return h.storeAlert(t, "owner", "Group changes recovered from a member",
 		"A member holds a list that was signed with this host's key, and has changes that this home lacked.\n"+
-			"That is expected after a restore. Otherwise, someone else may have the key: see docs/groups.md.\n\n"+strings.Join(changes, "\n")+"\n")
+			"That is expected after a restore. Otherwise, someone else may have the key: see docs/hosts/groups.md.\n\n"+strings.Join(changes, "\n")+"\n")
 }
 
 // peersLeftOut returns the peers that are members in before, but not in after.

@@ -142,7 +142,7 @@ func (h *Host) newLeaveNotice(p Peer) *controlMail {
 		describeHost(h.Name(), h.Key()), h.Name()))
 	m.envelope.To, m.envelope.Kind, m.envelope.Subject = []string{"owner@" + p.Name}, "alert", h.Name()+" has left"
 	if p.Member {
-		m.envelope.Body += "It was your group's introducer. The members stay paired, but their list can no longer change: see docs/groups.md.\n"
+		m.envelope.Body += "It was your group's introducer. The members stay paired, but their list can no longer change: see docs/hosts/groups.md.\n"
 	}
 	return m
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Mail from one host to another arrives in the order in which it was sent; docs/delivery.md
+// Mail from one host to another arrives in the order in which it was sent; docs/hosts/delivery.md
 // lists the exceptions. IDs ascend, and a transport that takes a message first takes the
 // earlier ones that the peer may lack, whether or not they are due. The receiver drops any
 // duplicates, and releases quarantined mail before it stores newer mail.

@@ -10,9 +10,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// docs/bench.md must mention every JSON field, verdict and fault.
+// docs/reference/load-test.md must mention every JSON field, verdict and fault.
 func TestDocumented(t *testing.T) {
-	page := string(testkit.Must(os.ReadFile("../../docs/bench.md")))
+	page := string(testkit.Must(os.ReadFile("../../docs/reference/load-test.md")))
 	names := []string{VerdictOK, VerdictInterrupted, VerdictLimited, VerdictRefused, VerdictUnanswered, VerdictStopped, VerdictFaulty}
 	for name := range faultTexts {
 		names = append(names, name)
@@ -34,7 +34,7 @@ func TestDocumented(t *testing.T) {
 	members(reflect.TypeFor[Report]())
 	for _, name := range names {
 		if !regexp.MustCompile("[`.]" + name + "`").MatchString(page) {
-			t.Errorf("docs/bench.md does not say what %s is", name)
+			t.Errorf("docs/reference/load-test.md does not say what %s is", name)
 		}
 	}
 	if len(names) < 70 {

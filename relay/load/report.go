@@ -20,7 +20,7 @@ const (
 	VerdictFaulty      = "faulty"      // items were lost, duplicated, forged or changed
 )
 
-// Report is the result of a load test. Its JSON fields are stable; see docs/bench.md.
+// Report is the result of a load test. Its JSON fields are stable; see docs/reference/load-test.md.
 type Report struct {
 	Verdict  string   `json:"verdict"`
 	Headline string   `json:"headline"`

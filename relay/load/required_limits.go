@@ -11,7 +11,7 @@ import (
 
 // requiredLimit is the value that a load needs for one of the relay's limits.
 type requiredLimit struct {
-	limit string // its name in docs/protocol.md
+	limit string // its name in docs/reference/protocol.md
 	want  int64
 	flag  string // the flag that causes the requirement
 	field relay.LimitField
@@ -37,7 +37,7 @@ func limitSettings(needs []requiredLimit) []string {
 const enrolPerMinute = 10_000
 
 // defaultBodyBytes is the body_bytes_in_flight that a relay derives from the default memory
-// size; see docs/memory.md.
+// size; see docs/reference/memory.md.
 const defaultBodyBytes = 42 << 20
 
 // requiredLimits returns the value that the load needs for each relevant limit, capped at

@@ -1,5 +1,5 @@
 // Package server serves v1 and v2 of the relay's HTTP protocol, which
-// docs/protocol.md describes. Package relay decides every response except the
+// docs/reference/protocol.md describes. Package relay decides every response except the
 // health checks.
 //
 // [Front] accepts connections from the start of the process. Until a [Server] is
@@ -9,6 +9,6 @@
 //
 // The sender of a signed request is looked up before the body is read, and an
 // oversized body is refused while it streams. Request bodies, the work on them and
-// responses each have a memory budget; see docs/memory.md. [Timeouts] sets deadlines and a
+// responses each have a memory budget; see docs/reference/memory.md. [Timeouts] sets deadlines and a
 // minimum transfer rate, so a slow client cannot hold a handler indefinitely.
 package server

@@ -24,7 +24,7 @@ type Evidence struct {
 	AggregateSeq    int64 // if added as 0, the store uses ID
 	Type            string
 	Class           string
-	Resource        string // with the next two fields, the fence; see docs/evidence.md
+	Resource        string // with the next two fields, the fence; see docs/integrations/evidence.md
 	ResourceID      string
 	ResourceVersion int64
 	At              time.Time

@@ -1,4 +1,4 @@
-// Better Auth as the accounts issuer of an agentmbx relay. See docs/better-auth.md.
+// Better Auth as the accounts issuer of an agentmbx relay. See docs/integrations/better-auth.md.
 import { createServer } from "node:http";
 import { DatabaseSync } from "node:sqlite";
 import { oauthProvider } from "@better-auth/oauth-provider";

@@ -21,17 +21,17 @@ var (
 	RequestFailing = declare(Kind{ID: "request-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
 	_ = declare(Kind{ID: "memory-short", Severity: Warning, HostCaused: true,
-		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "memory.md#when-memory-is-short"})
+		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "docs/reference/memory.md#when-memory-is-short"})
 	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
-		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "queues.md#pause-new-mail"})
+		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
 	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,
-		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "queues.md#change-a-quota"})
+		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "docs/operate/queues.md#change-a-quota"})
 	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", AlertAfter: promptly,
-		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "proxy.md#tls-without-a-proxy"})
+		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
 	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: "certificate", AlertAfter: promptly,
-		Summary: "the TLS certificate is invalid, so hosts cannot connect", Next: "replace its files, or correct the clock", Docs: "proxy.md#tls-without-a-proxy"})
+		Summary: "the TLS certificate is invalid, so hosts cannot connect", Next: "replace its files, or correct the clock", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
 	PublicURLFailing = declare(Kind{ID: "public-url-failing", Severity: Critical, FollowsStore: true, AlertAfter: 20 * time.Second,
-		Summary: "the public URL no longer reaches this relay", Next: "check the proxy, the DNS record and the certificate", Docs: "watching.md#the-public-url"})
+		Summary: "the public URL no longer reaches this relay", Next: "check the proxy, the DNS record and the certificate", Docs: "docs/reference/health.md#the-public-url"})
 )
 
 // The store.
@@ -39,42 +39,42 @@ var (
 	StoreFailing = declare(Kind{ID: "store-failing", Severity: Critical, BlocksAlerts: true,
 		Summary: "the store cannot be written or read", Next: "repair the disk or the database; restart the relay only if you change a setting or replace the store"})
 	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, Alert: "store-damaged", AlertAfter: promptly,
-		Summary: "the database is damaged", Next: "stop the relay and restore a backup", Docs: "storage.md#the-database-is-damaged"})
+		Summary: "the database is damaged", Next: "stop the relay and restore a backup", Docs: "docs/troubleshoot/disk.md#the-database-is-damaged"})
 	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, Alert: "store-full", AlertAfter: promptly,
-		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "storage.md#the-disk-is-full"})
+		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
-		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "storage.md#the-disk-is-full"})
+		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
-		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "storage.md#network-shares"})
+		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "docs/troubleshoot/disk.md#network-shares"})
 	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
-		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "restore.md"})
+		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "docs/operate/restore.md"})
 	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
 	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
-		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "runbook.md#the-clock-jumped"})
+		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "docs/troubleshoot/README.md#the-clock-jumped"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
 		Summary: "a restore could not recover everything", Next: "check the revocations and blocks, then run agentmbx relay admin conditions acknowledge recovery-degraded",
-		Docs: "restore.md#a-degraded-recovery"})
+		Docs: "docs/operate/restore.md#a-degraded-recovery"})
 )
 
 // Replicas on PostgreSQL.
 var (
 	_ = declare(Kind{ID: "database-unavailable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
-		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "postgresql.md"})
+		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "docs/deploy/postgresql.md"})
 	DatabaseLogin = declare(Kind{ID: "database-login", Severity: Critical, FollowsStore: true,
 		Summary: "the database rejects new connections", Next: "restore the role's access, or correct MBX_RELAY_DATABASE_URL and restart the replica; a new password in MBX_RELAY_DATABASE_URL_FILE needs no restart"})
 	StoreReplaced = declare(Kind{ID: "store-replaced", Severity: Critical, Shared: true,
 		Summary: "a new store has replaced an earlier one and lacks its revocations, so hosts are refused",
 		Next:    "stop all replicas and restore a backup, or keep the new store with agentmbx relay admin conditions acknowledge store-replaced",
-		Docs:    "postgresql.md#if-the-database-is-lost"})
+		Docs:    "docs/operate/replicas.md#if-the-database-is-lost"})
 	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
 	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,
-		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "watching.md#on-postgresql"})
+		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "docs/operate/replicas.md#monitor-replicas"})
 	ReplicaSilent = declare(Kind{ID: "replica-not-reporting", Severity: Critical, Shared: true, FollowsStore: true,
 		Summary: "a running replica has stopped reporting its health", Next: "check its log, and restart it"})
 	NoBucket = declare(Kind{ID: "replicas-without-bucket", Severity: Warning, Shared: true, Private: true,
-		Summary: "the replicas have no bucket, so each backup is only on the disk of the replica that took it", Next: "set MBX_BACKUP_URL", Docs: "offsite.md"})
+		Summary: "the replicas have no bucket, so each backup is only on the disk of the replica that took it", Next: "set MBX_BACKUP_URL", Docs: "docs/operate/offsite.md"})
 	_ = declare(Kind{ID: "clock-skew", Severity: Warning,
 		Summary: "this replica's clock differs from the database's", Next: "correct the wrong clock"})
 	_ = declare(Kind{ID: "clock-wrong", Severity: Critical,
@@ -84,59 +84,59 @@ var (
 // Access.
 var (
 	AuthorityConflict = declare(Kind{ID: "authority-conflict", Severity: Critical, Private: true,
-		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "access.md#change-the-authority"})
+		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "docs/operate/access.md#change-the-authority"})
 	AuthorityRemembered = declare(Kind{ID: "authority-remembered", Severity: Notice, Private: true,
-		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md#change-the-authority"})
+		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "docs/operate/access.md#change-the-authority"})
 	AuthorityUnconfirmed = declare(Kind{ID: "authority-unconfirmed", Severity: Warning, Private: true,
 		Summary: "the relay may have been private before its upgrade, so it restricts who may enrol", Next: "set MBX_RELAY_AUTHORITY to that authority, or to host-key for an open relay, and restart",
-		Docs: "upgrade.md#confirm-who-may-enrol"})
+		Docs: "docs/deploy/upgrade.md#confirm-who-may-enrol"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
-		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "access.md#change-the-authority"})
+		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "docs/operate/access.md#change-the-authority"})
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", AlertAfter: promptly,
-		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "access.md#approve-a-host"})
+		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "docs/operate/access.md#approve-a-host"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
-		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "accounts.md#what-happens-when"})
+		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "docs/integrations/accounts.md#what-happens-when"})
 	IssuerFailing = declare(Kind{ID: "issuer-failing", Severity: Warning, AlertAfter: afterRetry,
-		Summary: "the last fetch of the accounts issuer's keys failed", Next: "repair the issuer within an hour", Docs: "accounts.md#what-happens-when"})
+		Summary: "the last fetch of the accounts issuer's keys failed", Next: "repair the issuer within an hour", Docs: "docs/integrations/accounts.md#what-happens-when"})
 	TokenCheckFailing = declare(Kind{ID: "token-check-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "the relay cannot check the proofs of hosts that enrol", Next: "fix the cause, or report it with the relay's log"})
 	DenyListStale = declare(Kind{ID: "deny-list-stale", Severity: Warning, Shared: true, FollowsStore: true,
-		Summary: "the deny list has not been fetched for over 10 minutes", Next: "check MBX_RELAY_DENY_URL", Docs: "accounts.md#what-happens-when"})
+		Summary: "the deny list has not been fetched for over 10 minutes", Next: "check MBX_RELAY_DENY_URL", Docs: "docs/integrations/accounts.md#what-happens-when"})
 )
 
 // Backups.
 var (
 	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "backup-failed", AlertSubject: "backup", AlertAfter: promptly,
-		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
+		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
 	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", AlertSubject: "backup", AlertAfter: promptly,
-		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
+		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
 	BackupIncomplete = declare(Kind{ID: "backup-incomplete", Severity: Warning, Shared: true,
 		Summary: "a step after the last backup failed", Next: "fix the cause, then run agentmbx relay backup"})
 	BackupMissing = declare(Kind{ID: "backup-missing", Severity: Warning,
 		Summary: "the last backup no longer exists", Next: "run agentmbx relay backup"})
 	BackupBad = declare(Kind{ID: "backup-bad", Severity: Warning,
-		Summary: "a backup failed a verification or drill", Next: "verify it again, or take another", Docs: "backups.md#verify-and-drill"})
+		Summary: "a backup failed a verification or drill", Next: "verify it again, or take another", Docs: "docs/operate/backups.md#verify-and-drill"})
 	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: "backup-folder",
-		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "backups.md#the-backup-folder"})
+		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "docs/operate/backups.md#the-backup-folder"})
 	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: "backup-space", AlertAfter: promptly,
-		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "backups.md#disk-space"})
+		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "docs/operate/backups.md#disk-space"})
 	BackupUnencrypted = declare(Kind{ID: "backup-recipient", Severity: Warning, Private: true,
-		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "backups.md#encrypt-backups"})
+		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "docs/operate/backups.md#encrypt-backups"})
 	BackupRecipientChanged = declare(Kind{ID: "backup-recipient-changed", Severity: Warning, Shared: true, Private: true, AlertAfter: time.Hour,
 		Summary: "the age recipient has changed, so the current identity may decrypt no backup", Next: "keep the earlier identity until the next backup, or run agentmbx relay backup",
-		Docs: "offsite.md#check-that-it-could-recover"})
+		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
 	IdentityMissing = declare(Kind{ID: "backup-identity-missing", Severity: Warning, Private: true,
 		Summary: "the age identity is missing, so the relay cannot restore its backups", Next: "set MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE",
-		Docs: "offsite.md#check-that-it-could-recover"})
+		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
 	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "drill-failed", AlertSubject: "drill", AlertAfter: promptly,
-		Summary: "the last drill failed", Next: "take another backup if this one is damaged, then run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
+		Summary: "the last drill failed", Next: "take another backup if this one is damaged, then run agentmbx relay drill", Docs: "docs/operate/backups.md#verify-and-drill"})
 	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: "drill-overdue", AlertSubject: "drill", AlertAfter: promptly,
-		Summary: "the scheduled drill is overdue", Next: "run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
+		Summary: "the scheduled drill is overdue", Next: "run agentmbx relay drill", Docs: "docs/operate/backups.md#verify-and-drill"})
 )
 
 // declareBucket declares a condition of the bucket. They share one kind of alert.
 func declareBucket(k Kind) *Kind {
-	k.Severity, k.Shared, k.Alert, k.Docs = cmp.Or(k.Severity, Warning), true, "offsite-failed", "offsite.md#fix-bucket-problems"
+	k.Severity, k.Shared, k.Alert, k.Docs = cmp.Or(k.Severity, Warning), true, "offsite-failed", "docs/troubleshoot/bucket.md#fix-bucket-problems"
 	return declare(k)
 }
 
@@ -160,17 +160,17 @@ var (
 	// Each replica has its own settings, so these are not shared.
 	BucketIdentity = declare(Kind{ID: "bucket-identity", Severity: Warning, Alert: "offsite-failed", AlertSubject: "identity", AlertAfter: promptly,
 		Summary: "the age identity does not match the recipient, so a restore would fail", Next: "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT",
-		Docs: "offsite.md#check-that-it-could-recover"})
+		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
 	BucketUnset = declare(Kind{ID: "bucket-unset", Severity: Warning, Private: true, Alert: "offsite-failed", AlertSubject: "unset",
 		Summary: "the relay has used a bucket or expects one, but has none, so revocations and backups stay on the volume, and revocations that only the bucket has do not apply",
 		Next:    "set MBX_BACKUP_URL, or stay without a bucket with agentmbx relay admin conditions acknowledge bucket-unset",
-		Docs:    "offsite.md#check-that-it-could-recover"})
+		Docs:    "docs/operate/offsite.md#check-that-it-could-recover"})
 	Rehearsal = declare(Kind{ID: "rehearsal", Severity: Notice,
 		Summary: "this relay is a rehearsal: it uploads nothing, and sends no alerts and no heartbeat", Next: "stop it when you are done, or unset MBX_BACKUP_READ_ONLY",
-		Docs: "backups.md#rehearse-a-recovery"})
+		Docs: "docs/operate/backups.md#rehearse-a-recovery"})
 	BucketReadOnly = declare(Kind{ID: "bucket-read-only", Severity: Warning,
 		Summary: "read-only mode was left on: revocations and backups stay on the volume, and alerts and the heartbeat are off",
-		Next:    "unset MBX_BACKUP_READ_ONLY, or set MBX_RELAY_STAGING on a staging copy", Docs: "offsite.md#check-that-it-could-recover"})
+		Next:    "unset MBX_BACKUP_READ_ONLY, or set MBX_RELAY_STAGING on a staging copy", Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
 )
 
 // Background work and reporting.
@@ -186,23 +186,23 @@ var (
 	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
 	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: "evidence-poison", AlertAfter: promptly,
-		Summary: "some evidence events cannot be projected", Next: "see agentmbx relay admin evidence list", Docs: "evidence.md"})
+		Summary: "some evidence events cannot be projected", Next: "see agentmbx relay admin evidence list", Docs: "docs/integrations/evidence.md"})
 	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "evidence events are waiting because the last projection failed", Next: "fix the cause; no event is lost"})
 	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
-		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "evidence.md#recover-a-lost-evidencedb"})
+		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "docs/integrations/evidence.md#recover-a-lost-evidencedb"})
 	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
-		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test CHANNEL", Docs: "alerts.md#add-a-channel"})
+		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test CHANNEL", Docs: "docs/operate/alerts.md#add-a-channel"})
 	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", AlertAfter: promptly,
-		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "alerts.md#resolve-a-delivery"})
+		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
 	AlertsToReview = declare(Kind{ID: "alerts-to-review", Severity: Notice, Shared: true, Alert: "summary", AlertAfter: promptly,
-		Summary: "some alerts may not have arrived, and their channels have been notified of that", Next: "see agentmbx relay admin alerts", Docs: "alerts.md#resolve-a-delivery"})
+		Summary: "some alerts may not have arrived, and their channels have been notified of that", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
 	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", AlertAfter: promptly,
 		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
 	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,
 		Summary: "the relay's log cannot be written", Next: "repair or restart the program that reads it"})
 	HeartbeatURL = declare(Kind{ID: "heartbeat-url-failing", Severity: Warning, Retried: true, AlertAfter: 75 * time.Second,
-		Summary: "the heartbeat URL cannot be called", Next: "check MBX_HEARTBEAT_URL and its service", Docs: "watching.md#notice-a-dead-relay"})
+		Summary: "the heartbeat URL cannot be called", Next: "check MBX_HEARTBEAT_URL and its service", Docs: "docs/operate/monitor.md#notice-a-dead-relay"})
 	StatusUnreadable = declare(Kind{ID: "status-unreadable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "the relay's state cannot be read", Next: "check the relay's log"})
 	ChecksStalled = declare(Kind{ID: "checks-stalled", Severity: Critical,

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the table of conditions in the runbook")
 
-const runbook = "../../../docs/runbook.md"
+const runbook = "../../../docs/troubleshoot/conditions.md"
 
 var (
 	runbookTable = regexp.MustCompile(`(?m)^\| Condition \|.*\n(\|.*\n)*`)
@@ -37,7 +37,7 @@ func TestRunbookIsFresh(t *testing.T) {
 	for _, k := range Kinds() {
 		id := "`" + k.ID + "`"
 		if k.Docs != "" {
-			id = fmt.Sprintf("[%s](%s)", id, strings.TrimPrefix(k.Docs, "runbook.md"))
+			id = fmt.Sprintf("[%s](%s)", id, strings.NewReplacer("docs/troubleshoot/", "", "docs/", "../").Replace(k.Docs))
 		}
 		table += fmt.Sprintf("| %s (%s) | %s | %s | `%s` |\n", id, k.Severity, markdown(k.Summary), markdown(k.Next), k.Alert)
 	}
@@ -50,7 +50,7 @@ func TestRunbookIsFresh(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if string(runbookTable.Find(old)) != table {
-		t.Error("the table of conditions in docs/runbook.md is out of date: run make docs")
+		t.Error("the table of conditions in docs/troubleshoot/conditions.md is out of date: run make docs")
 	}
 }
 

@@ -24,7 +24,7 @@ const (
 	clockLeeway   = time.Minute
 )
 
-// claims holds the claims of an account token (see "Account tokens" in docs/protocol.md).
+// claims holds the claims of an account token (see "Account tokens" in docs/reference/protocol.md).
 type claims struct {
 	Iss      string       `json:"iss"`
 	Aud      string       `json:"aud"`

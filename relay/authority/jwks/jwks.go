@@ -1,6 +1,6 @@
 // Package jwks admits hosts that present an account token. It verifies tokens offline,
 // against the JSON Web Key Set that the issuer publishes. The token format is in
-// docs/protocol.md, under "Account tokens".
+// docs/reference/protocol.md, under "Account tokens".
 //
 // Checks run in a fixed order, and each has its own code. An unknown key ID causes at most
 // one fetch a minute, shared by all waiting requests. A successful fetch replaces the set,

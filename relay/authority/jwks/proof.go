@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// proof is what a host presents at enrolment (see "Account tokens" in docs/protocol.md).
+// proof is what a host presents at enrolment (see "Account tokens" in docs/reference/protocol.md).
 type proof struct {
 	token    string
 	payload  jsontext.Value // the certificate's payload, as received

@@ -38,7 +38,7 @@ func write(t testing.TB, s evidence.Sink, events ...evidence.Event) {
 	}
 }
 
-// readJSONL reads the files in dir as docs/evidence.md describes. again counts the lines
+// readJSONL reads the files in dir as docs/integrations/evidence.md describes. again counts the lines
 // that repeat an event.
 func readJSONL(t *testing.T, dir string) (events []evidence.Event, again int) {
 	t.Helper()

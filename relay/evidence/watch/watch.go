@@ -1,7 +1,7 @@
 // Package watch serves an evidence relay's liveness at /health, its readiness at /ready,
 // and its Prometheus metrics at /metrics.
 //
-// The metrics are listed in docs/evidence.md. Labels come from fixed lists, and any other
+// The metrics are listed in docs/integrations/evidence.md. Labels come from fixed lists, and any other
 // value becomes "error".
 package watch
 

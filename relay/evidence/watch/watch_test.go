@@ -216,17 +216,17 @@ func TestDocs(t *testing.T) {
 		t.Errorf("got %d rules; want 4", found)
 	}
 	described := make(map[string]string)
-	for _, m := range regexp.MustCompile("(?m)^\\| `(ibex_\\w+)` \\| (\\w+) \\|").FindAllStringSubmatch(doc("evidence.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(ibex_\\w+)` \\| (\\w+) \\|").FindAllStringSubmatch(doc("integrations/evidence.md"), -1) {
 		described[m[1]] = m[2]
 	}
 	for name, kind := range types {
 		if described[name] != kind {
-			t.Errorf("docs/evidence.md: %s is described as %q; want %s", name, described[name], kind)
+			t.Errorf("docs/integrations/evidence.md: %s is described as %q; want %s", name, described[name], kind)
 		}
 	}
 	for name := range described {
 		if types[name] == "" {
-			t.Errorf("docs/evidence.md: no relay exports %s", name)
+			t.Errorf("docs/integrations/evidence.md: no relay exports %s", name)
 		}
 	}
 }

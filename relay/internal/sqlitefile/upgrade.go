@@ -40,7 +40,7 @@ func saveCopy(ctx context.Context, db *DB, version int) error {
 	if err := errors.Join(os.Rename(partial, path), safefile.Sync(filepath.Dir(path))); err != nil {
 		return err
 	}
-	migration.Log(nil).Warn("saved a verified copy of the database before migrating it; to roll back, move the database and its -wal and -shm files away and give the copy its name (see docs/upgrade.md)",
+	migration.Log(nil).Warn("saved a verified copy of the database before migrating it; to roll back, move the database and its -wal and -shm files away and give the copy its name (see docs/deploy/upgrade.md)",
 		"database", file, "copy", path, "from_schema", version)
 	return nil
 }

@@ -100,7 +100,7 @@ func upgradeStore(ctx context.Context, c *pgx.Conn, version int, log *slog.Logge
 		case json.Unmarshal(manifest, &backup) != nil:
 			log.Warn("migrating the database, which the previous release cannot undo; the relay log lists no backup to roll back to")
 		default:
-			log.Warn("migrating the database, which the previous release cannot undo; to roll back, restore this backup into an empty database, so copy it before it is pruned (see docs/upgrade.md)",
+			log.Warn("migrating the database, which the previous release cannot undo; to roll back, restore this backup into an empty database, so copy it before it is pruned (see docs/deploy/upgrade.md)",
 				"backup", backup.File, "taken_at", backup.At)
 		}
 	}

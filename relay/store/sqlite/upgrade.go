@@ -61,7 +61,7 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 	if err != nil {
 		return fmt.Errorf("the store was not migrated from schema %d, because no copy could be saved first: %w; until then, run the previous release", in.Schema, err)
 	}
-	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore FILE on the copy (see docs/upgrade.md)",
+	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore FILE on the copy (see docs/deploy/upgrade.md)",
 		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(dbfile.Migrations))
 	if identity != nil {
 		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",

@@ -22,13 +22,13 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 		Short:  "Generate the reference documentation",
 		Hidden: true,
 		Example: `  agentmbx generate man ./man1
-  agentmbx generate cli docs/cli`,
+  agentmbx generate cli docs/reference/cli`,
 	})
 	cmd.AddCommand(
 		cmdutil.Takes(&cobra.Command{
 			Use:     "cli FOLDER",
 			Short:   "Write a Markdown page for each command",
-			Example: `  agentmbx generate cli docs/cli`,
+			Example: `  agentmbx generate cli docs/reference/cli`,
 			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return clidoc.Write(args[0], cliPages())
@@ -46,7 +46,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 		cmdutil.Takes(&cobra.Command{
 			Use:     "settings FILE",
 			Short:   "Write the reference page for the relay's settings",
-			Example: `  agentmbx generate settings docs/settings.md`,
+			Example: `  agentmbx generate settings docs/reference/settings.md`,
 			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return os.WriteFile(args[0], config.Page(), 0o644)

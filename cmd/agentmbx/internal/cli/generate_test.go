@@ -21,7 +21,7 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	const docs = "../../../../docs"
+	const docs = "../../../../docs/reference"
 	want := map[string][]byte{"settings.md": config.Page()}
 	for _, p := range cliPages() {
 		want[filepath.Join("cli", p.Name)] = p.Text
@@ -29,11 +29,11 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 	for name, text := range want {
 		got, err := os.ReadFile(filepath.Join(docs, name))
 		if err != nil || !bytes.Equal(got, text) {
-			t.Errorf("docs/%s is out of date (%v): run make docs", name, err)
+			t.Errorf("docs/reference/%s is out of date (%v): run make docs", name, err)
 		}
 		gainedSrv := bytes.Contains(text, []byte("/srv/")) && !bytes.Contains(got, []byte("/srv/"))
 		if bytes.Contains(text, []byte("/home/reader")) || gainedSrv {
-			t.Errorf("docs/%s shows a path of the machine that makes it", name)
+			t.Errorf("docs/reference/%s shows a path of the machine that makes it", name)
 		}
 	}
 	exists, err := filepath.Glob(filepath.Join(docs, "cli", "*"))

@@ -35,7 +35,7 @@ func newRootFor(e cmdutil.Streams, args []string) *cobra.Command {
 a relay that cannot read message bodies. The same program runs a host or a relay.
 
 To run a relay, start with "agentmbx relay init". To connect a machine, pass the link
-from an invite or from "agentmbx pair" to "agentmbx join". The reference, in docs/cli
+from an invite or from "agentmbx pair" to "agentmbx join". The reference, in docs/reference/cli
 and "man agentmbx", also lists the tools for testing and integration.
 
 ` + cmdutil.ExitCodes,

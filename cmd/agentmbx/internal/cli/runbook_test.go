@@ -27,7 +27,7 @@ var (
 func TestDocumentedCommands(t *testing.T) {
 	docs := []string{"README.md"}
 	err := fs.WalkDir(os.DirFS("../../../.."), "docs", func(path string, d fs.DirEntry, err error) error {
-		made := path == "docs/tui.md" || strings.HasPrefix(path, "docs/cli/") // generated pages
+		made := path == "docs/reference/tui.md" || strings.HasPrefix(path, "docs/reference/cli/") // generated pages
 		if err == nil && strings.HasSuffix(path, ".md") && !made {
 			docs = append(docs, path)
 		}

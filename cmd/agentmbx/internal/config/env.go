@@ -37,7 +37,7 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 	for _, name := range variablesExcept(known) {
 		if hasPrefix(name, prefixes) {
 			meant, _ := suggestName(input.Trim(name), known)
-			faults = append(faults, Fault{error: fmt.Errorf("%s is not a known setting: did you mean %s? See docs/settings.md, or unset it", input.QuoteKey(name), meant)})
+			faults = append(faults, Fault{error: fmt.Errorf("%s is not a known setting: did you mean %s? See docs/reference/settings.md, or unset it", input.QuoteKey(name), meant)})
 		}
 	}
 	return faults

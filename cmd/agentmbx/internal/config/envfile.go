@@ -187,7 +187,7 @@ func adviceForVariable(name string, known []string) string {
 	case name == declaredSettings()[0].Env[0]:
 		return "the file is in the store's folder, so remove the line"
 	}
-	return "it holds only the settings in docs/settings.md; set others, such as HTTPS_PROXY, in the relay's environment"
+	return "it holds only the settings in docs/reference/settings.md; set others, such as HTTPS_PROXY, in the relay's environment"
 }
 
 // applyEnvFile lets the variables of an environment file override the settings file.

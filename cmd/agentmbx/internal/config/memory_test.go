@@ -74,13 +74,13 @@ func TestEveryMemorySizeGivesValidLimits(t *testing.T) {
 }
 
 func TestDocsSayWhatEachSizeHolds(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/memory.md")
+	page, err := os.ReadFile("../../../../docs/reference/memory.md")
 	for _, mib := range []int64{192, 256, 512, 1024, 2048, 8192} {
 		plain, secure := derivedFrom(mib<<20, "").Memory, derivedFrom(mib<<20, "cert.pem").Memory
 		row := fmt.Sprintf("| %s | %s (%s) | %s (%s) | %d | %s |", display.Count(mib), display.Count(plain.Polls), display.Count(secure.Polls),
 			display.Count(plain.Connections), display.Count(secure.Connections), plain.BodyBytesInFlight>>20, display.Count(plain.GoLimit>>20))
 		if !strings.Contains(string(page), row) {
-			t.Errorf("docs/memory.md lacks the row %s (%v)", row, err)
+			t.Errorf("docs/reference/memory.md lacks the row %s (%v)", row, err)
 		}
 	}
 }

@@ -17,7 +17,7 @@ const settingsHead = `# Settings
 <!-- ` + GeneratedMark + ` -->
 
 Each row gives a setting's key in the file, its variables and its flag.
-[Configuration](configuration.md) explains precedence, *secret* and *reloadable*.
+[Configuration](../operate/configuration.md) explains precedence, *secret* and *reloadable*.
 
 An unknown variable is an error if it starts with one of:
 %s.
@@ -30,18 +30,18 @@ var settingsGroups = []struct {
 	keys        []string
 }{
 	{"The relay", "", nil},
-	{"PostgreSQL", "See [postgresql.md](postgresql.md).", []string{EnvDatabaseURL, "MBX_RELAY_DATABASE_DIRECT_URL"}},
-	{"Who may enrol", "See [access.md](access.md).", []string{"authority", "issuer", "jwks_url", "extra_audiences", "deny_url"}},
-	{"Backups, drills, restore", "See [backups.md](backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
-	{"Bucket", "Used only with an `s3://` URL. See [offsite.md](offsite.md).", []string{"s3"}},
+	{"PostgreSQL", "See [postgresql.md](../deploy/postgresql.md).", []string{EnvDatabaseURL, "MBX_RELAY_DATABASE_DIRECT_URL"}},
+	{"Who may enrol", "See [access.md](../operate/access.md).", []string{"authority", "issuer", "jwks_url", "extra_audiences", "deny_url"}},
+	{"Backups, drills, restore", "See [backups.md](../operate/backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
+	{"Bucket", "Used only with an `s3://` URL. See [offsite.md](../operate/offsite.md).", []string{"s3"}},
 	{"Admin API over TCP", "Commands on the relay's machine do not need it.", []string{"admin"}},
 	{"Metrics", "", []string{"metrics"}},
-	{"Alerts", "See [alerts.md](alerts.md) for examples.", []string{"alerts"}},
-	{"The relay's evidence", "See [evidence.md](evidence.md).", []string{"evidence", "evidence_sink", "evidence_keep", "evidence_clickhouse_dsn"}},
+	{"Alerts", "See [alerts.md](../operate/alerts.md) for examples.", []string{"alerts"}},
+	{"The relay's evidence", "See [evidence.md](../integrations/evidence.md).", []string{"evidence", "evidence_sink", "evidence_keep", "evidence_clickhouse_dsn"}},
 	{"Limits", "See [protocol.md](protocol.md#7-limits). Hosts read the *served* limits from the relay.", []string{"limits"}},
 }
 
-// Page returns docs/settings.md.
+// Page returns docs/reference/settings.md.
 func Page() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, settingsHead, "`"+strings.Join(checkedPrefixes, "`, `")+"`")
@@ -104,7 +104,7 @@ func settingRow(st Setting, platform string, served bool) string {
 	}
 	doc = tableText(doc)
 	if st.rotates {
-		doc += "; its `_FILE` can be [rotated](configuration.md#rotate-credentials)"
+		doc += "; its `_FILE` can be [rotated](../operate/configuration.md#rotate-credentials)"
 	}
 	if st.secret {
 		doc += " (*secret*)"

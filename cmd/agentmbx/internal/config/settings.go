@@ -1,7 +1,7 @@
 // Package config reads settings from flags, the environment and a YAML file.
 //
 // Each setting is one row in table.go. The row drives its flag, parsing, validation,
-// reload, "relay config show" and docs/settings.md.
+// reload, "relay config show" and docs/reference/settings.md.
 package config
 
 import (

@@ -7,7 +7,7 @@ type variable struct {
 	doc       string
 }
 
-// otherVariables also supplies a table in docs/settings.md.
+// otherVariables also supplies a table in docs/reference/settings.md.
 var otherVariables = []variable{
 	{EnvAdminURL, "relay admin", "URL of a remote relay's admin API; same as --url"},
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},

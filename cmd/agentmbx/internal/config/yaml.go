@@ -174,7 +174,7 @@ func findSetting(match func(Setting) bool) (Setting, bool) {
 // reportUnknownKey reports a key, with a hint if it is in the wrong section or form.
 func (f *parsedFile) reportUnknownKey(name *yaml.Node, prefix string) {
 	typed := name.Value
-	hint := "see docs/settings.md"
+	hint := "see docs/reference/settings.md"
 	if st, ok := findSetting(func(st Setting) bool {
 		return strings.HasSuffix("."+st.Key, "."+typed) || strings.ReplaceAll(st.Key, ".", "_") == typed || slices.Contains(st.Env, typed)
 	}); ok {

@@ -16,12 +16,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The bucket's name in docs/offsite.md.
+// The bucket's name in docs/operate/offsite.md.
 const publishedBucket = "my-bucket"
 
 // usePublishedPolicy gives the relay credentials with the nth policy in the manual.
 func (r *bucketRelay) usePublishedPolicy(n int) {
-	manual, err := os.ReadFile("../../../../docs/offsite.md")
+	manual, err := os.ReadFile("../../../../docs/operate/offsite.md")
 	testkit.NoError(r.t, err)
 	policy := regexp.MustCompile("(?s)```json\n(.*?)```").FindAllSubmatch(manual, -1)[n][1]
 	role, err := credentials.NewSTSAssumeRole(r.bucket.URL, credentials.STSAssumeRoleOptions{

@@ -214,14 +214,14 @@ http {
 	%s
 }`
 
-// balancer starts nginx with the configuration in docs/postgresql.md and returns its URL.
+// balancer starts nginx with the configuration in docs/deploy/postgresql.md and returns its URL.
 // The test fails unless each replica serves some of its requests.
 func (c *testCluster) balancer() string {
 	t := c.t
 	t.Helper()
-	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(repositoryFile(t, "docs/postgresql.md"))
+	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(repositoryFile(t, "docs/deploy/postgresql.md"))
 	if block == nil {
-		t.Fatal("docs/postgresql.md has no nginx configuration")
+		t.Fatal("docs/deploy/postgresql.md has no nginx configuration")
 	}
 	dir, address, owner := t.TempDir(), "127.0.0.1:"+quietPort(t), ""
 	if g, err := user.LookupGroupId("0"); err == nil && os.Getuid() == 0 {

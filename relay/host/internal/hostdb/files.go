@@ -9,7 +9,7 @@ import (
 
 // ErrReplaced is returned by every transaction once host.db or its WAL is no longer the file that was opened.
 var ErrReplaced = errors.New("host.db or host.db-wal was moved, deleted or replaced while it was open: " +
-	"stop the daemon and all workers before you restore it; see docs/hosts.md")
+	"stop the daemon and all workers before you restore it; see docs/hosts/recover.md")
 
 // openFile identifies a file that SQLite has open.
 type openFile struct {

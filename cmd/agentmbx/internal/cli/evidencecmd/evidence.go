@@ -25,7 +25,7 @@ func New(e cmdutil.Streams) *cobra.Command {
 		Short: "Deliver events from an outbox to ClickHouse, JSON lines or SQLite",
 		Long: `Producers write events to an outbox in PostgreSQL or a SQLite file. The evidence relay
 projects (copies) them to a sink: ClickHouse, JSON lines or a SQLite file. Choose them
-with IBEX_RELAY_SOURCE and IBEX_RELAY_SINK; see docs/evidence.md.`,
+with IBEX_RELAY_SOURCE and IBEX_RELAY_SINK; see docs/integrations/evidence.md.`,
 		Example: `  agentmbx evidence put --file evidence.db < events.jsonl
   IBEX_ENV=dev IBEX_RELAY_ENABLED=true agentmbx evidence relay
   agentmbx evidence status --file evidence.db`,

@@ -20,7 +20,7 @@ names. Connect as a superuser, or as a role with CREATEROLE and CREATE on the da
 If a privilege is missing, the error lists the statements that grant it.
 
 Afterwards, grant ibex_evidence_relay to the relay's login role and ibex_app to your
-application's. See docs/evidence-postgres.md.`,
+application's. See docs/integrations/evidence-postgres.md.`,
 		Example: `  IBEX_ADMIN_POSTGRES_DSN="$(cat admin.dsn)" agentmbx evidence migrate`,
 	}
 	asJSON := cmdutil.JSONFlag(cmd)

@@ -245,7 +245,7 @@ func (c *pairCommand) describeTerms(ctx context.Context, h *host.Host) (string, 
 		}
 		lost, errPeer := findPeer(ctx, h, name)
 		if lost.Introducer {
-			text += "\nIts group does not pass to the new machine: see docs/groups.md for how to form another."
+			text += "\nIts group does not pass to the new machine: see docs/hosts/groups.md for how to form another."
 		}
 		return text + version, errors.Join(err, errPeer)
 	}

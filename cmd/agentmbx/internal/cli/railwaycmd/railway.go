@@ -32,7 +32,7 @@ func New(e cmdutil.Streams) *cobra.Command {
 		Use:   "railway",
 		Short: "Set up and check a relay on Railway",
 		Long: `List the variables that a relay needs on Railway, check a deployment, and confirm a
-restore. For step-by-step instructions, see docs/railway.md.`,
+restore. For step-by-step instructions, see docs/deploy/railway.md.`,
 		Example: `  agentmbx railway vars
   railway ssh -- agentmbx railway check
   agentmbx railway snapshot https://relay.example > before.json

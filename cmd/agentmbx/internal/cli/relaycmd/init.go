@@ -259,10 +259,10 @@ func (o initResult) lines(s config.Settings) []string {
 	lines = append(lines, "", "Copy "+o.Save+" to a safe place on another machine, such as a password manager.",
 		"It holds the keys, and you cannot restore a backup without it.")
 	if s.BackupURL == "" {
-		lines = append(lines, "Backups stay on this machine until you add a bucket: see docs/offsite.md.")
+		lines = append(lines, "Backups stay on this machine until you add a bucket: see docs/operate/offsite.md.")
 	}
 	if u, err := url.Parse(o.PublicURL); err == nil && loopback.Is(s.Bind) && !loopback.Is(u.Hostname()) {
-		lines = append(lines, "Hosts need a proxy from the public URL to "+o.Listen+": see docs/proxy.md.")
+		lines = append(lines, "Hosts need a proxy from the public URL to "+o.Listen+": see docs/deploy/proxy.md.")
 	}
 	if o.Warning != "" {
 		lines = append(lines, "", "WARNING: "+o.Warning)
