@@ -11,13 +11,25 @@ var (
 	verb   = regexp.MustCompile(`%[-+#0-9.]*[a-z]`)
 )
 
-// Every message quoted in the runbook's tables must appear verbatim in the source. In a
+// Every message quoted in a troubleshooting table must appear verbatim in the source. In a
 // quotation, "…" matches a fmt verb.
 func TestQuotedMessages(t *testing.T) {
 	t.Parallel()
 	source := programText(t)
+	checkQuotedMessages(t, source, read(t, "docs/troubleshoot/README.md"), 15)
+	checkQuotedMessages(t, source, read(t, "docs/troubleshoot/conditions.md"), 0)
+
+	replicas := read(t, "docs/operate/replicas.md")
+	_, section, _ := strings.Cut(replicas.text, "\n## Troubleshoot\n")
+	replicas.text, _, _ = strings.Cut(section, "\n## ")
+	checkQuotedMessages(t, source, replicas, 5)
+}
+
+// checkQuotedMessages checks the messages in the first column of a page's tables.
+func checkQuotedMessages(t *testing.T, source string, page file, atLeast int) {
+	t.Helper()
 	found := 0
-	for _, cells := range read(t, "docs/troubleshoot/README.md").tableRows() {
+	for _, cells := range page.tableRows() {
 		for _, m := range quoted.FindAllStringSubmatch(cells[0], -1) {
 			message := strings.TrimPrefix(m[1], "503 ")
 			if strings.HasPrefix(message, "/") || strings.HasPrefix(message, "agentmbx ") || !strings.ContainsAny(message, " _") {
@@ -25,12 +37,12 @@ func TestQuotedMessages(t *testing.T) {
 			}
 			found++
 			if !sourceHasMessage(source, message) {
-				t.Errorf("the program says nothing like %q", message)
+				t.Errorf("%s: the program says nothing like %q", page.name, message)
 			}
 		}
 	}
-	if found < 15 {
-		t.Errorf("got %d messages in the runbook's tables; want all of them", found)
+	if found < atLeast {
+		t.Errorf("%s: got %d messages in its tables; want at least %d", page.name, found, atLeast)
 	}
 }
 

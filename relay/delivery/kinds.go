@@ -32,7 +32,7 @@ var Kinds = []Kind{
 	{"drill-failed", "a restore drill failed", false},
 	{"drill-overdue", "a scheduled restore drill is overdue", false},
 	{"sweep-stopped", "nothing expires: the sweep failed, or paused after a clock jump", false},
-	{"disk-low", "the disk is nearly full", true},
+	{"disk-low", "free disk space is low", true},
 	{"store-full", "the disk is full: new mail and hosts are refused", true},
 	{"queue-full", "a queue, sender or account is near its quota", false},
 	{"maintenance", "maintenance mode has been on for an hour", false},
