@@ -50,9 +50,10 @@ alerts. Use --redact to omit both from a backup that you share. It still contain
 metadata: host and account names, keys, network addresses, who wrote to whom and when,
 message IDs, the mailbox names in the IDs of receipts, and the relay log with operators'
 names and reasons. Without FILE, it goes into the store's folder and is never uploaded
-or pruned.`,
+or pruned. Add --plain so that it can be read without your age identity. Never share
+the identity: it decrypts every backup.`,
 		Example: `  agentmbx relay backup --store-dir ./data
-  agentmbx relay backup /tmp/for-support.db --redact
+  agentmbx relay backup /tmp/for-support.db --redact --plain
   agentmbx relay backup /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}

@@ -35,9 +35,10 @@ fetch and acknowledge mail, as real hosts do after a restore. The live store and
 port are not affected, and the scratch folder is removed afterwards.
 
 Without FILE, the newest verified backup is drilled: the off-site copy, if there is a
-bucket. FILE may be an s3:// URL. Without the identity of an encrypted off-site copy, only
-its hash is checked. The result is recorded in the relay log, with the age of the backup
-(RPO) and the time a restore takes (RTO).
+bucket. FILE is a path, or a name or s3:// URL as agentmbx relay backups lists it.
+Without the identity of an encrypted off-site copy, only its hash is checked. The result
+is recorded in the relay log, with the age of the backup (RPO) and the time a restore
+takes (RTO).
 
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with

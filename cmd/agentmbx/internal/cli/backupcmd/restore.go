@@ -20,8 +20,9 @@ func NewRestore(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a stopped relay's store from a backup",
-		Long: `Replace the store with the backup in FILE. Stop the relay first. FILE may be an s3://
-URL; a URL without a backup's name means the newest undamaged backup there.
+		Long: `Replace the store with the backup in FILE. Stop the relay first. FILE is a path, or a
+name or s3:// URL as agentmbx relay backups lists it. A URL without a backup's name means
+the newest undamaged backup there.
 
 The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
 read their queues from the start, and duplicates are dropped.

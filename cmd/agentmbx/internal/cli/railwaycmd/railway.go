@@ -154,8 +154,8 @@ requires an age identity from agentmbx relay keygen --age.
 For a high-availability cluster, name its proxy service, such as "Postgres HA".`,
 		Example: `  agentmbx railway vars
   agentmbx railway vars --database Postgres
-  (umask 077; agentmbx relay keygen > relay.key)
-  (umask 077; agentmbx relay keygen --age > backup.key)
+  (umask 077; set -C; agentmbx relay keygen > relay.key)
+  (umask 077; set -C; agentmbx relay keygen --age > backup.key)
   agentmbx railway vars --bucket backups --public-url https://relay.example --cloudflare --shell | sh`,
 	}
 	cmdutil.Word.FlagVar(cmd, &o.PublicURL, "public-url", "", "the relay's `URL`, if it has a custom domain")
@@ -236,7 +236,7 @@ func checkSecretFiles(o railway.VarOptions) error {
 func recipientOf(file string) (string, error) {
 	ids, err := backup.ReadIdentities(file)
 	if err != nil {
-		return "", errkind.FromAdmin(fmt.Errorf("%w; generate one with: (umask 077; agentmbx relay keygen --age > %s)", err, file))
+		return "", errkind.FromAdmin(fmt.Errorf("%w; generate one with: (umask 077; set -C; agentmbx relay keygen --age > %s)", err, file))
 	}
 	switch id := ids[0].(type) {
 	case *age.X25519Identity:
@@ -253,7 +253,7 @@ func keyFileError(file string, err error) error {
 	if at, ok := errors.AsType[*fs.PathError](err); ok {
 		why = "cannot be read: " + at.Err.Error()
 	}
-	return errkind.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; agentmbx relay keygen > %s)", file, why, file))
+	return errkind.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; set -C; agentmbx relay keygen > %s)", file, why, file))
 }
 
 func printVars(e cmdutil.Streams, list []railway.Var) error {

@@ -22,9 +22,10 @@ With --age, generate a key that encrypts backups. The identity goes to stdout, f
 MBX_BACKUP_AGE_IDENTITY. To keep the identity off the relay, set MBX_BACKUP_AGE_RECIPIENT
 to the recipient instead, which goes to stderr.
 
-Nothing is stored. Keep both keys outside the relay's volume: a restore needs them.`,
-		Example: `  (umask 077; agentmbx relay keygen > relay.key)
-  (umask 077; agentmbx relay keygen --age > backup.key)`,
+Nothing is stored. Keep both keys outside the relay's volume: a restore needs them.
+In the examples, "set -C" stops the shell from overwriting an existing key file.`,
+		Example: `  (umask 077; set -C; agentmbx relay keygen > relay.key)
+  (umask 077; set -C; agentmbx relay keygen --age > backup.key)`,
 		RunE: func(*cobra.Command, []string) error {
 			if forBackups {
 				return runAgeKeygen(e)
