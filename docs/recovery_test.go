@@ -1,138 +1,297 @@
 package docs_test
 
 import (
-	"os"
-	"path/filepath"
+	"slices"
 	"testing"
-
-	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
-// recovery lists the procedures that run with both plain and encrypted backups. Their
-// scenes may call configure, which turns encryption on in the encrypted run, and
-// check_kind, which fails unless the given files are of that run's kind.
-var recovery = []procedure{
-	{page: "docs/operate/backups.md", sections: []string{"Take a backup", "Encrypt backups", "Verify and drill"}, scenes: []scene{{"Take a backup", "the relay is running", `
-IDENTITY=$DOCS_IDENTITY
-configure() {
-	[ -n "$IDENTITY" ] || return 0
-	install -d -m 700 "$DATA"
-	echo "backup: {age_recipient: $DOCS_RECIPIENT}" >"$DATA/agentmbx.yaml"
-}
-check_kind() { for __f; do [[ $__f == *.db${IDENTITY:+.age} ]]; done; }
-configure
-systemctl start agentmbx-relay`}}},
-	{page: "docs/operate/restore.md", scenes: []scene{
-		{"On a new machine", "only the copies on the stick are left", loseStore},
-		{"After a volume snapshot or file copy", "backups are still of the same kind", `
-check_kind "$FILE" "$COPY" "$(agentmbx relay backup | awk '$1 == "backup" { print $2 }')"`},
-	}},
-	{page: "docs/operate/relay-key.md", sections: []string{"Rekey the store"}, scenes: []scene{{"Rekey the store", "a host uses the relay, which loses its key", `
+const (
+	backupsPage  = "docs/operate/backups.md"
+	offsitePage  = "docs/operate/offsite.md"
+	restorePage  = "docs/operate/restore.md"
+	relayKeyPage = "docs/operate/relay-key.md"
+)
+
+// recoveryHelpers defines what the scenes in this file share. set -e ignores a failure inside
+// an && list, so a scene must check the result of such a block.
+const recoveryHelpers = installService + `
+store=$DOCS_ROOT/var/lib/agentmbx-relay env_file=$DOCS_ROOT/etc/agentmbx/relay.env usb=$DOCS_ROOT/mnt/usb
 relay_key() { agentmbx relay status | awk '/^relay key/ { print $3 }'; }
-"$DOCS_BINARY" init --name laptop
-"$DOCS_BINARY" relay set https://relay.example
-OLD_KEY=$(relay_key)
-rm "$DATA/relay.key"`}}},
-	{page: "docs/operate/relay-key.md", sections: []string{"Rekey the store"}, scenes: []scene{{"Rekey the store", "the host confirms the new key; then key and store are lost, and a copied file is restored", `
-[ "$(relay_key)" != "$OLD_KEY" ]
-"$DOCS_BINARY" relay set https://relay.example --key "$(relay_key)"` + loseStore + `
+newest_name() { agentmbx relay backups | grep -oE '[^ ]*relay-[0-9][^ ]*' | sed -n 1p; }
+check_kind() { for __f; do [[ $__f == *$suffix ]]; done; }
+configure() { :; }
+lose_store() { systemctl stop agentmbx-relay; rm -r "$store"; }
+lose_key() { sed -i.lost '/MBX_RELAY_KEY=/d' "$env_file"; rm -f "$store/relay.key"; }
+check_rekeyed() { __key=$(relay_key); [[ -n $__key && $__key != "$OLD_FINGERPRINT" ]]; }
+install() { # the service's user does not exist here
+	[ "${*:1:4}" != "-o agentmbx-relay -g agentmbx-relay" ] || shift 4
+	command install "$@"
+}
+(umask 077; "$DOCS_BINARY" relay keygen --age >backup.key 2>recipient.txt)
+recipient=$(awk '{ print $2 }' recipient.txt)
+`
+
+// A keySetup is one way to give a relay its keys. Its script sets suffix to the ending of a
+// backup's name, and may redefine configure, which prepares an empty store folder.
+type keySetup struct {
+	name    string
+	keyFile bool
+	script  string
+}
+
+var keySetups = []keySetup{
+	{"relay init", false, "suffix=.db.age" + initRelay},
+	{"plain", true, "suffix=.db"},
+	{"recipient only", true, `suffix=.db.age
+configure() {
+	install -d -m 700 "$store"
+	echo "backup: {age_recipient: $recipient}" >"$store/agentmbx.yaml"
+}
+agentmbx() { # as "Keep the identity off the relay" says
+	case $2 in verify | drill | restore) set -- "$@" --identity backup.key ;; esac
+	command agentmbx "$@"
+}`},
+}
+
+// afterScene returns the procedure that runs script and then one section of a page.
+func afterScene(page, section, what, script string) procedure {
+	return procedure{page: page, sections: []string{section}, scenes: []scene{{section, what, script}}}
+}
+
+func (k keySetup) procedures() []procedure {
+	rekey := "Rekey the store"
+	const loseMachine = `
+cp "$env_file" "$usb/"
+lose_store
+: >"$env_file"
+COPY=$(ls "$usb"/relay-*"$suffix")
+FILE=$COPY`
+	newMachine := []procedure{afterScene(restorePage, "On a new machine", "only the copies are left", loseMachine)}
+	if k.keyFile {
+		rekey = "If the key is in a file"
+		newMachine = []procedure{
+			afterScene(restorePage, "If you saved a key file", "only the copies are left", `cp "$store/relay.key" "$usb/"`+loseMachine),
+			{page: restorePage, sections: []string{"On a new machine"}},
+		}
+	}
+	return slices.Concat([]procedure{
+		afterScene(backupsPage, "Take a backup", "the relay is running", recoveryHelpers+k.script+`
 configure
-agentmbx relay restore "$COPY" --identity "$IDENTITY" --key-lost`}}},
-	{page: "docs/deploy/upgrade.md", scenes: []scene{
-		{"Roll back", "a newer release has served the store", `
+systemctl start agentmbx-relay
+OLD_FINGERPRINT=$(relay_key)`),
+		afterScene(backupsPage, "Verify and drill", "the operator has copied a name from the list", `
+FILE=$(newest_name)
+check_kind "$FILE"`),
+		{page: backupsPage, sections: []string{"Share a backup"}},
+		afterScene(restorePage, "Restore a backup", "someone without the keys has read the shared backup", `
+"$DOCS_BINARY" relay verify for-support.db`),
+		afterScene(restorePage, "Restore a backup", "the operator wants to undo the restore", `
+FILE=$(awk '$1 == "to" && $4 == "agentmbx" { print $7 }' "$DOCS_ROOT/out/log")
+[[ $FILE == "$store"/rollback/* && $(agentmbx relay log --op restore --json) == *"$FILE"* ]]`),
+		{page: "docs/troubleshoot/disk.md", scenes: []scene{{"The database is damaged", "the header is overwritten", `
+FILE=$(newest_name)
+systemctl stop agentmbx-relay
+printf 'not a SQLite header' 1<>"$store/relay.db"`}}},
+	}, newMachine, []procedure{
+		afterScene(restorePage, "After a volume snapshot or file copy", "the key and the kind of backup are unchanged", `
+[ "$(relay_key)" = "$OLD_FINGERPRINT" ]
+check_kind "$(agentmbx relay backup | awk '$1 == "backup" { print $2 }')"`),
+		afterScene(relayKeyPage, rekey, "a host uses the relay, whose key is stolen or whose key file is lost", `
+"$DOCS_BINARY" init --name laptop
+"$DOCS_BINARY" relay set https://relay.example --invite "$(agentmbx relay admin invites create --link=false)"
+rm -f "$store/relay.key"`),
+		afterScene(relayKeyPage, rekey, "the host confirms the new key; then key and store are lost, and a copied file is restored", `
+check_rekeyed
+"$DOCS_BINARY" relay set https://relay.example --key "$(relay_key)"
+lose_store
+lose_key
+configure
+agentmbx relay restore "$COPY" --key-lost`),
+		{page: "docs/deploy/upgrade.md", scenes: []scene{
+			{"Upgrade", "the relay is running", "check_rekeyed"},
+			{"Roll back", "a newer release has served the store", `
 check_kind "$BEFORE"
 systemctl stop agentmbx-relay
-"$DOCS_SQL" "$DATA/relay.db" "UPDATE meta SET v = 99 WHERE k = 'schema_version'"`},
-		{"Import a TypeScript relay", "the machine has only the files of a TypeScript relay", loseStore + `
+"$DOCS_SQL" "$store/relay.db" "UPDATE meta SET v = 99 WHERE k = 'schema_version'"`},
+		}},
+		afterScene("docs/deploy/agentmbx-0.5.md", "Import a TypeScript relay", "the machine has only the files of a TypeScript relay", `
+systemctl is-active agentmbx-relay
+lose_store
+lose_key
 configure
 mkdir -p "$DOCS_ROOT/old/agentmbx-relay"
 cp "$DOCS_TREE"/relay/store/sqlite/testdata/typescript-relay/relay.* "$DOCS_ROOT/old/agentmbx-relay/"
-chmod 600 "$DOCS_ROOT"/old/agentmbx-relay/*`},
-	}},
-	{page: "docs/deploy/railway.md", sections: []string{"Download a backup", "Restore a backup"}, scenes: []scene{{"Download a backup", "the service is deployed", `
+chmod 600 "$DOCS_ROOT"/old/agentmbx-relay/*
+if [ -s "$env_file" ]; then # only relay init writes to it
+	: >"$env_file"
+	MBX_RELAY_KEY=$(cat "$DOCS_ROOT/old/agentmbx-relay/relay.key") agentmbx relay init --public-url https://relay.example
+fi`),
+		afterScene("docs/deploy/railway.md", "Download a backup", "the service is deployed", `
+systemctl is-active agentmbx-relay
 unset -f agentmbx
+rm "$DOCS_STATE/service"
 "$DOCS_BINARY" relay keygen >"$DOCS_STATE/service.key"
 "$DOCS_BINARY" railway vars --key "$DOCS_STATE/service.key" --shell | sh
-if [ -n "$IDENTITY" ]; then
-	railway variable set "MBX_BACKUP_AGE_RECIPIENT=$DOCS_RECIPIENT" --skip-deploys
-	railway variable set MBX_BACKUP_AGE_IDENTITY --stdin --skip-deploys <"$IDENTITY"
+if [ "$suffix" = .db.age ]; then
+	railway variable set "MBX_BACKUP_AGE_RECIPIENT=$recipient" --skip-deploys
+	railway variable set MBX_BACKUP_AGE_IDENTITY --stdin --skip-deploys <backup.key
 fi
 railway ssh keys add
-railway up --detach`}}},
-	{page: "docs/deploy/railway.md", sections: []string{"Restore a backup"}, scenes: []scene{{"Restore a backup", "the operator wants to undo the restore", `
-check_kind "$REMOTE"
-REMOTE=$(railway ssh -- agentmbx relay log --op restore --json | sed -n 's/.*"rollback": "\(.*\)".*/\1/p' | sed -n 1p)`}}},
-}
-
-const loseStore = `
-systemctl stop agentmbx-relay
-rm -r "$DATA"`
-
-var offsite = []procedure{
-	{page: "docs/operate/offsite.md", scenes: []scene{
-		{"Test it", "the operator has filled in the page's variables", `
-env_file=$DOCS_ROOT/etc/agentmbx/relay.env
-while IFS== read -r name value; do
-	case $name in
-	MBX_RELAY_KEY) value=$(cat relay.key) ;;
-	MBX_BACKUP_AGE_IDENTITY) value=$(grep '^AGE-' backup.key) ;;
-	AWS_ENDPOINT_URL | AWS_ACCESS_KEY_ID | AWS_SECRET_ACCESS_KEY) from=DOCS_$name && value=${!from} ;;
-	esac
-	[ -z "$name" ] || echo "$name=$value"
-done <<<"$DOCS_VARIABLES" >"$env_file"
-systemctl start agentmbx-relay`},
-		{"Restore by hand", "the relay has lost its volume and restored itself", loseStore + `
-systemctl start agentmbx-relay
-[[ $(agentmbx relay log --op restore --json) == *s3://* ]]
-systemctl stop agentmbx-relay`},
-	}},
-	{page: "docs/operate/relay-key.md", sections: []string{"If both key and store are lost"}, scenes: []scene{{"If both key and store are lost", "the volume and the relay key are lost", `
-rm -r "$DATA"
-others=$(grep -v '^MBX_RELAY_KEY=' "$env_file")
-printf '%s\n' "$others" "MBX_RELAY_KEY=$("$DOCS_BINARY" relay keygen)" >"$env_file"
-OLD_KEY=$(agentmbx relay backups | grep -oE '[0-9a-f]{4}(-[0-9a-f]{4}){3}' | sed -n 1p)`}}},
-	{page: "docs/operate/relay-key.md", sections: []string{"Rekey the store"}},
-	{page: "docs/operate/backups.md", sections: []string{"Rehearse a recovery"}, scenes: []scene{{"Rehearse a recovery", "a spare machine has only the variables", `
-agentmbx relay backup` + loseStore}}},
+railway up --detach`),
+		afterScene("docs/deploy/railway.md", "Restore a backup", "the service has a backup", `check_kind "$REMOTE"`),
+		afterScene("docs/deploy/railway.md", "Restore a backup", "the operator wants to undo the restore", `
+REMOTE=$(railway ssh -- agentmbx relay log --op restore --json | sed -n 's/.*"rollback": "\(.*\)".*/\1/p' | sed -n 1p)`),
+	})
 }
 
 func TestRecoveryCommands(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"plain", "encrypted"} {
-		t.Run(kind, func(t *testing.T) {
+	for _, k := range keySetups {
+		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
 			requireProgram(t, "bash", "curl", "awk", "sed", "install")
-			s := newSession(t)
-			var file, recipient string
-			if kind == "encrypted" {
-				requireProgram(t, "age")
-				id, err := age.GenerateX25519Identity()
-				if err != nil {
-					t.Fatal(err)
-				}
-				file, recipient = filepath.Join(s.dir, "etc/agentmbx/backup.key"), id.Recipient().String()
-				if err := os.WriteFile(file, []byte(id.String()+"\n"), 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
-			s.env = append(s.env, "DOCS_IDENTITY="+file, "DOCS_RECIPIENT="+recipient)
-			s.follow(recovery)
+			newSession(t).follow(k.procedures())
 		})
+	}
+}
+
+// offsiteProcedures adds a bucket to the relay that the script start has started.
+func offsiteProcedures(start string) []procedure {
+	return []procedure{
+		{page: offsitePage, scenes: []scene{
+			{"Set up", "the operator has filled in the page's variables", recoveryHelpers + start + `
+while IFS== read -r name value; do
+	case $name in
+	AWS_ENDPOINT_URL | AWS_ACCESS_KEY_ID | AWS_SECRET_ACCESS_KEY) from=DOCS_$name && value=${!from} ;;
+	esac
+	[ -z "$name" ] || echo "$name=$value"
+done <<<"$DOCS_VARIABLES" >>"$env_file"`},
+			{"Restore by hand", "the relay has lost its volume and restored itself", `
+lose_store
+systemctl enable --now agentmbx-relay
+[[ $(agentmbx relay log --op restore --json) == *s3://* ]]`},
+		}},
+		{page: "docs/troubleshoot/bucket.md"},
+		afterScene(relayKeyPage, "If both key and store are lost", "the volume and the relay key are lost", `
+lose_store
+lose_key
+OLD_FINGERPRINT=$(agentmbx relay backups | grep -oE '[0-9a-f]{4}(-[0-9a-f]{4}){3}' | sed -n 1p)`),
+		{page: relayKeyPage, sections: []string{"Rekey the store"}},
+		afterScene(backupsPage, "Rehearse a recovery", "a spare machine has only the variables", `
+check_rekeyed
+agentmbx relay backup
+lose_store`),
 	}
 }
 
 func TestOffsiteCommands(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "bash", "curl", "sed")
-	s := newSession(t)
-	s.env = append(s.env, "DOCS_AWS_ENDPOINT_URL="+s3test.Start(t).URL,
-		"DOCS_AWS_ACCESS_KEY_ID="+s3test.AccessKeyID, "DOCS_AWS_SECRET_ACCESS_KEY="+s3test.SecretAccessKey)
-	for _, b := range read(t, "docs/operate/offsite.md").blocks {
-		if b.lang == "text" {
-			s.env = append(s.env, "DOCS_VARIABLES="+s.local(b.text))
+	for name, start := range map[string]string{
+		"relay init": initRelay + `
+systemctl start agentmbx-relay`,
+		"key file": `
+systemctl start agentmbx-relay
+printf '%s\n' "MBX_RELAY_KEY=$(<"$store/relay.key")" "MBX_BACKUP_AGE_IDENTITY=$(<backup.key)" MBX_RELAY_AUTHORITY=approval >"$env_file"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			requireProgram(t, "bash", "curl", "awk", "sed")
+			s := newSession(t)
+			s.env = append(s.env, "DOCS_AWS_ENDPOINT_URL="+s3test.Start(t).URL,
+				"DOCS_AWS_ACCESS_KEY_ID="+s3test.AccessKeyID, "DOCS_AWS_SECRET_ACCESS_KEY="+s3test.SecretAccessKey)
+			for _, b := range read(t, offsitePage).blocks {
+				if b.lang == "text" {
+					s.env = append(s.env, "DOCS_VARIABLES="+s.local(b.text))
+				}
+			}
+			s.follow(offsiteProcedures(start))
+		})
+	}
+}
+
+// The procedures above select sections by name, so they would miss a new section.
+func TestEveryRecoveryBlockRuns(t *testing.T) {
+	t.Parallel()
+	all := offsiteProcedures("")
+	for _, k := range keySetups {
+		all = append(all, k.procedures()...)
+	}
+	for _, name := range []string{backupsPage, restorePage, relayKeyPage, "docs/reference/recovery.md"} {
+		for _, b := range read(t, name).blocks {
+			runs := func(p procedure) bool { return p.page == name && slices.Contains(p.sections, b.section) }
+			if (b.lang == "sh" || b.lang == "console") && !slices.ContainsFunc(all, runs) {
+				t.Errorf("%s:%d: no procedure runs the section %q", name, b.line, b.section)
+			}
 		}
 	}
-	s.follow(offsite)
+}
+
+// An operator's shell continues after a failed command. It must not start the relay with the stolen key.
+func TestFailedRekeyLeavesRelayStopped(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, section, fault string }{
+		{"sed fails", "Rekey the store", `sed() { false; }`},
+		{"keygen fails", "Rekey the store", `agentmbx() { [ "$2" != keygen ] && command agentmbx "$@"; }`},
+		{"new key is not saved", "Rekey the store", `printf() { false; }`},
+		{"wrong fingerprint", "Rekey the store", `OLD_FINGERPRINT=0000-0000-0000-0000`},
+		{"wrong procedure", "If the key is in a file", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			requireProgram(t, "bash", "curl", "awk", "sed")
+			newSession(t).follow([]procedure{
+				afterScene(relayKeyPage, c.section, "a command will fail", recoveryHelpers+initRelay+`
+systemctl start agentmbx-relay
+stolen=$(relay_key) old_line=$(grep ^MBX_RELAY_KEY= "$env_file")
+OLD_FINGERPRINT=$stolen
+systemctl() { last_action=$1; command systemctl "$@"; }
+set +e
+`+c.fault),
+				afterScene(relayKeyPage, "Rekey the store", "the relay is stopped, and the operator tries again", `
+set -e
+[ "$last_action" = stop ]
+unset -f sed agentmbx printf
+OLD_FINGERPRINT=$stolen`),
+				afterScene(backupsPage, "Take a backup", "the relay has a new key, and the old key is kept for its backups", `
+check_rekeyed
+grep -qxF "# $old_line" "$env_file"`),
+			})
+		})
+	}
+}
+
+func TestKeygenExamplesKeepExistingKeys(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "grep")
+	s := newSession(t)
+	s.script.WriteString(`
+examples() { { agentmbx "$@" 2>&1 || true; } | grep -o '(umask.*keygen.*)'; }
+{
+	examples relay keygen --help
+	examples railway vars --help
+	examples railway vars --shell
+	(umask 077; agentmbx relay keygen >other.key)
+	examples railway vars --key other.key --bucket backups --shell
+} >examples.sh
+sh examples.sh || true
+[[ -s relay.key && -s backup.key ]]
+keys=$(cat relay.key backup.key)
+sh examples.sh || true
+[ "$(cat relay.key backup.key)" = "$keys" ]
+`)
+	s.run()
+}
+
+func TestSharedBackupExampleNeedsNoIdentity(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "curl", "sed")
+	s := newSession(t)
+	s.script.WriteString(initRelay + `
+systemctl start agentmbx-relay
+agentmbx relay backup --help | sed -n 's|/tmp/for-support|for-support|p' | sh
+"$DOCS_BINARY" relay verify for-support.db
+`)
+	s.run()
 }
