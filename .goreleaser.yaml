@@ -1,5 +1,5 @@
 # GoReleaser builds a release from a tag: see docs/CONTRIBUTING.md. `make release-check`
-# validates this file, and the tests in docs check that the files it names exist.
+# validates this file, and the tests in .ci/lint check that the files it names exist.
 version: 2
 project_name: agentmbx
 
@@ -20,6 +20,9 @@ before:
     - sh -c 'rm -rf dist-files/man1.gz && cp -R dist-files/man1 dist-files/man1.gz && gzip -9n dist-files/man1.gz/*'
     - sh -c 'mkdir -p dist-files/doc && gzip -9n < docs/CHANGELOG.md > dist-files/doc/CHANGELOG.md.gz'
     - .ci/package/write-changelog {{ .Version }} "{{ .Env.PACKAGE_MAINTAINER }}" dist-files/doc/changelog
+    - sh -c 'rm -rf dist-files/manual && .ci/package/manual install dist-files/manual'
+    # Packages record the times of these folders, and the same commit must make the same bytes.
+    - find dist-files/manual -exec touch -d {{ .CommitDate }} {} +
 
 builds:
   - id: agentmbx
@@ -44,12 +47,11 @@ archives:
       mtime: "{{ .CommitDate }}"
       mode: 0755
     files:
-      - src: LICENSE
+      - src: dist-files/manual
+        dst: .
         info: &info
           mtime: "{{ .CommitDate }}"
           mode: 0644
-      - src: README.md
-        info: *info
       - src: docs/CHANGELOG.md
         dst: .
         strip_parent: true
@@ -95,6 +97,9 @@ nfpms:
       postinstall: .ci/package/postinstall
       preremove: .ci/package/preremove
     contents:
+      - src: dist-files/manual
+        dst: /usr/share/doc/agentmbx
+        type: tree
       - src: dist-files/units/agentmbx-relay.service
         dst: /usr/lib/systemd/system/agentmbx-relay.service
         file_info: *info

@@ -206,6 +206,7 @@ bench-accounts: ## measure account tokens, signed requests from an account's hos
 PREFIX    ?= /usr/local
 BINDIR    ?= $(PREFIX)/bin
 MANDIR    ?= $(PREFIX)/share/man
+DOCDIR    ?= $(PREFIX)/share/doc/agentmbx
 UNITDIR   ?= $(PREFIX)/lib/systemd/system
 USERUNITDIR ?= $(PREFIX)/lib/systemd/user
 BASHDIR   ?= $(PREFIX)/share/bash-completion/completions
@@ -224,9 +225,10 @@ bin/agentmbx: $$(SOURCES)
 	@command -v $(GO) >/dev/null || { echo "bin/agentmbx is missing or older than its source, and $(GO) is not on PATH: run make build as a user who has Go, then make install" >&2; exit 1; }
 	$(MAKE) build
 
-install: bin/agentmbx $$(other_version) ## install program, man pages, completions and systemd units under PREFIX (default /usr/local)
+install: bin/agentmbx $$(other_version) ## install program, manual, man pages, completions and systemd units under PREFIX (default /usr/local)
 	umask 022 && mkdir -p "$(DESTDIR)$(BINDIR)" "$(DESTDIR)$(MANDIR)/man1" "$(DESTDIR)$(UNITDIR)" "$(DESTDIR)$(USERUNITDIR)" "$(DESTDIR)$(BASHDIR)" "$(DESTDIR)$(ZSHDIR)" "$(DESTDIR)$(FISHDIR)"
 	install -m 755 bin/agentmbx "$(DESTDIR)$(BINDIR)/agentmbx"
+	.ci/package/manual install "$(DESTDIR)$(DOCDIR)"
 	umask 022 && bin/agentmbx generate man "$(DESTDIR)$(MANDIR)/man1"
 	umask 022 && bin/agentmbx completion bash > "$(DESTDIR)$(BASHDIR)/agentmbx"
 	umask 022 && bin/agentmbx completion zsh > "$(DESTDIR)$(ZSHDIR)/_agentmbx"
@@ -238,6 +240,7 @@ uninstall: ## remove the installed files; keeps stores, keys and settings
 	rm -f "$(DESTDIR)$(BINDIR)/agentmbx" "$(DESTDIR)$(MANDIR)/man1/agentmbx.1" "$(DESTDIR)$(MANDIR)"/man1/agentmbx-*.1
 	rm -f "$(DESTDIR)$(BASHDIR)/agentmbx" "$(DESTDIR)$(ZSHDIR)/_agentmbx" "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
 	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
+	.ci/package/manual uninstall "$(DESTDIR)$(DOCDIR)"
 
 install-check: ## test make install from a copy of the tree, and go install from a local module proxy
 	@GO=$(GO) .ci/install
@@ -275,13 +278,13 @@ powercut: export MBX_TORTURE_ROUNDS ?= 20
 powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE
 	$(GO) -C .ci/powercut test -trimpath -vet=off -count=1 $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
 
-docs: docs-tui ## regenerate the command, settings, condition and TUI references, and the README's screen
+docs: docs-tui ## regenerate the command, settings, condition and TUI references, and the README's picture
 	rm -f docs/reference/cli/*.md
 	$(GO) run ./cmd/agentmbx generate cli docs/reference/cli
 	$(GO) run ./cmd/agentmbx generate settings docs/reference/settings.md
 	$(GO) test -run TestRunbookIsFresh ./admin/internal/health -update
 
-docs-tui: ## regenerate docs/reference/tui.md and the README's screen
+docs-tui: ## regenerate docs/reference/tui.md and the README's picture
 	$(GO) test -run TestDocsAreFresh ./tui -update
 
 dockerfile: ## check railway/Dockerfile with BuildKit's own linter; does not need Docker

@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -66,6 +67,39 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 	}
 }
 
+// The installed manual must have every page, and every file in docs that a page links to.
+func TestManualIsComplete(t *testing.T) {
+	t.Parallel()
+	list := exec.CommandContext(t.Context(), "sh", ".ci/package/manual", "list")
+	list.Dir = root
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	installed := strings.Fields(string(out))
+	forTests := func(name string) bool { return isGo(name) || isTestdata(name) }
+	if i := slices.IndexFunc(installed, forTests); i >= 0 {
+		t.Errorf("the manual includes %s; want no tests", installed[i])
+	}
+
+	inDocs := func(name string) bool { return strings.HasPrefix(name, "docs/") && !forTests(name) }
+	link := regexp.MustCompile(`(?:\]\(|src=")([\w./-]+\.\w+)[#)"]`)
+	want := []string{"LICENSE"}
+	for _, page := range readAll(t, isPage) {
+		want = append(want, page.name)
+		for _, m := range link.FindAllStringSubmatch(page.text, -1) {
+			if target := path.Join(path.Dir(page.name), m[1]); inDocs(target) && !isPage(target) {
+				want = append(want, target)
+			}
+		}
+	}
+	for _, name := range want {
+		if !slices.Contains(installed, name) {
+			t.Errorf(".ci/package/manual leaves out %s", name)
+		}
+	}
+}
+
 // make vulncheck checks the image's Go version, so releases must use the same one.
 func TestOneReleaseToolchain(t *testing.T) {
 	t.Parallel()
@@ -110,8 +144,8 @@ func TestOneVersion(t *testing.T) {
 	}
 	want := get("cmd/agentmbx/internal/cmdutil/version.go", `const Development = "([^"]+)"`)
 	for name, form := range map[string]string{
-		"docs/CHANGELOG.md": `(?m)^## \[([0-9.]+)\] - (?:Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`,
-		"docs/reference/protocol.md":  `It describes version ([0-9.]+[0-9]),`,
+		"docs/CHANGELOG.md":          `(?m)^## \[([0-9.]+)\] - (?:Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`,
+		"docs/reference/protocol.md": `It describes version ([0-9.]+[0-9]),`,
 	} {
 		if got := get(name, form); got != want {
 			t.Errorf("%s begins with version %s; the program's is %s", name, got, want)
