@@ -241,7 +241,7 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	r.wantAlerts(t, "enough space")
 	checkDisk(99, false)
 	checkDisk(98, false)
-	r.wantAlerts(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
+	r.wantAlerts(t, "a tenth", "disk-low: free disk space is low: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
 	checkDisk(120, false)
 	checkDisk(90, false)
 	r.wantAlerts(t, "space around the threshold")

@@ -105,7 +105,7 @@ func (s *survey) checkNotices(r store.Reader) error {
 	return err
 }
 
-// checkDisk finds that the disk is nearly full. It then counts as low until free space is 25%
+// checkDisk finds that free disk space is low. It then counts as low until free space is 25%
 // above the threshold, so that hovering around the threshold alerts only once.
 func (s *survey) checkDisk() {
 	size := s.Store
@@ -117,7 +117,7 @@ func (s *survey) checkDisk() {
 		size.Free -= size.Free / 5
 	}
 	if isDiskLow(size) {
-		s.add(health.DiskLow.When("the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store)))
+		s.add(health.DiskLow.When("free disk space is low: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store)))
 	}
 }
 

@@ -17,16 +17,14 @@ func TestAgentCommands(t *testing.T) {
 	const name = "docs/start/agents.md"
 	s := newSession(t)
 	s.follow([]procedure{{page: name, scenes: []scene{
-		{"Say who you are", "the host's daemon is running", `
-agentmbx init --name studio
-agentmbx daemon --no-lan >"$DOCS_STATE/daemon.log" 2>&1 &
+		{"Say who you are", "the daemon has started", `
 until [ "$(agentmbx status --json | jq .daemon_runs)" = true ]; do kill -0 $!; sleep 0.1; done`},
 		{"Connect Claude Code or Codex", "two loops get a message to everyone, and come to rest after one reply", `
 [ "$(cat body.txt)" = "The branch is pushed." ]
 MBX_AGENT=lead bash worker.sh >lead.log 2>&1 &
 id=$(agentmbx send '*' --from lead --subject Status --body '$(touch injected)' --json | jq -r .id)
 until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ]; do kill -0 $!; sleep 0.1; done
-[ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from]')" = '["lead@studio","reviewer@studio"]' ]
+[ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from | split("@")[0]]')" = '["lead","reviewer"]' ]
 [ ! -e injected ]
 # An answer that is too large to send still ends the sender's wait.
 [ "$(printf %262144s x | agentmbx send reviewer --from lead --subject Large --wait-reply --timeout 1m --raw)" = "The task failed." ]`},

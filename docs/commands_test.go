@@ -16,17 +16,24 @@ import (
 // other programs are real.
 var replaced = []struct{ what, by, why string }{
 	{"go", "the binary that the test built; a run of all tests is left out", "`make test` runs this test"},
-	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback", "half a minute; tests run beside each other"},
+	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback, the service's files in a temporary folder", "half a minute; tests run beside each other"},
+	{"apt", "a file that marks the service as installed", "a test cannot install packages"},
 	{"sudo", "the command, run as the test's user", "a test cannot change user"},
-	{"systemctl", "start, stop, restart and enable of the relay's unit: a background process with the unit's environment file", "a test has no service manager"},
+	{"systemctl", "background processes: the relay with its unit's environment file, and Caddy", "a test has no service manager"},
 	{"claude", "a client that starts the MCP server and lists its tools", "make test needs only Go"},
 	{"codex", "the same client", "make test needs only Go"},
 	{"railway", "a folder for the volume, a file for each service variable, a process for the service: SIGTERM, SIGKILL at once, start", "a test has no platform"},
 }
 
 // run lists the pages whose every command is run.
-var run = []string{"README.md", "docs/operate/access.md", "docs/operate/admin.md", "docs/operate/backups.md", "docs/operate/offsite.md", "docs/operate/queues.md",
-	"docs/operate/relay-key.md", "docs/operate/restore.md", "docs/troubleshoot/README.md", "docs/start/agents.md", "docs/troubleshoot/disk.md", "docs/start/tutorial.md", "docs/deploy/upgrade.md"}
+var run = []string{
+	"README.md", "docs/start/agents.md", "docs/start/relay.md", "docs/start/routine.md", "docs/start/tutorial.md",
+	"docs/deploy/agentmbx-0.5.md", "docs/deploy/upgrade.md",
+	"docs/operate/access.md", "docs/operate/admin.md", "docs/operate/alerts.md", "docs/operate/backups.md",
+	"docs/operate/configuration.md", "docs/operate/contexts.md", "docs/operate/monitor.md", "docs/operate/move.md",
+	"docs/operate/offsite.md", "docs/operate/queues.md", "docs/operate/relay-key.md", "docs/operate/restore.md",
+	"docs/troubleshoot/README.md", "docs/troubleshoot/bucket.md", "docs/troubleshoot/disk.md",
+}
 
 // languages lists the code block languages allowed on those pages, and how each is tested.
 // Any other language fails, so that no command goes untested.
@@ -100,32 +107,4 @@ func TestReplacedIsListed(t *testing.T) {
 	if !slices.Equal(stubs, listed) {
 		t.Errorf("got the scripts %v; want those that are listed: %v", stubs, listed)
 	}
-}
-
-func TestREADMECommands(t *testing.T) {
-	t.Parallel()
-	requireProgram(t, "bash", "curl", "make", "awk")
-	s := newSession(t)
-	s.add(read(t, "README.md"))
-	s.run()
-}
-
-// Each machine of the tutorial has its own home. The reader copies the links and the ID from
-// the output of earlier commands.
-func TestTutorialCommands(t *testing.T) {
-	t.Parallel()
-	requireProgram(t, "bash", "curl", "grep")
-	s := newSession(t)
-	s.add(read(t, "docs/start/tutorial.md"),
-		scene{"At home", "the reader has copied the invite", `
-newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
-INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/home`},
-		scene{"At work", "the reader has copied the link", `
-LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/work DOCS_LAN_PORT=0`},
-		scene{"Back at home", "the reader has gone home", "export MBX_HOME=$HOME/home"},
-		scene{"Read and reply", "the reader has copied the ID", `ID=$(newest '^[0-9A-Z]{26}' "$DOCS_ROOT"/out/command-*)`})
-	s.script.WriteString(`[[ $(MBX_HOME=$HOME/work agentmbx inbox --wait --timeout 5m) == *"Re: Ready"* ]]` + "\n")
-	s.run()
 }

@@ -1,6 +1,9 @@
 package docs_test
 
 import (
+	"bytes"
+	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path"
@@ -9,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 var (
@@ -27,16 +31,37 @@ func (p page) links() []string {
 	return list
 }
 
+// A manual holds every page by name.
+type manual map[string]page
+
+func readManual(t *testing.T) manual {
+	m := manual{}
+	for _, p := range pages(t) {
+		m[p.name] = p
+	}
+	return m
+}
+
+// check returns an error unless a link to the file and its optional anchor would work.
+func (m manual) check(name, anchor string) error {
+	if _, err := os.Stat(filepath.Join(root, filepath.FromSlash(name))); err != nil {
+		return fmt.Errorf("there is no %s", name)
+	}
+	if slices.Contains(pointers, name) {
+		return fmt.Errorf("%s has moved: use its new path", name)
+	}
+	if p, isPage := m[name]; isPage && anchor != "" && !slices.Contains(p.anchors(), anchor) {
+		return fmt.Errorf("%s has no heading #%s", name, anchor)
+	}
+	return nil
+}
+
 // Every link must point to an existing file and, if it has an anchor, to an existing heading.
 func TestLinks(t *testing.T) {
 	t.Parallel()
-	all := pages(t)
-	byName := make(map[string]page)
-	for _, p := range all {
-		byName[p.name] = p
-	}
+	manual := readManual(t)
 	checked := 0
-	for _, p := range all {
+	for _, p := range manual {
 		for _, to := range p.links() {
 			checked++
 			file, anchor, _ := strings.Cut(to, "#")
@@ -44,12 +69,8 @@ func TestLinks(t *testing.T) {
 			if file != "" {
 				name = path.Join(path.Dir(p.name), file)
 			}
-			if _, err := os.Stat(filepath.Join(root, filepath.FromSlash(name))); err != nil {
-				t.Errorf("%s: the link to %s: there is no %s", p.name, to, name)
-				continue
-			}
-			if other, is := byName[name]; anchor != "" && is && !slices.Contains(other.anchors(), anchor) {
-				t.Errorf("%s: the link to %s: %s has no such heading", p.name, to, name)
+			if err := manual.check(name, anchor); err != nil {
+				t.Errorf("%s: the link to %s: %v", p.name, to, err)
 			}
 		}
 	}
@@ -58,29 +79,96 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// Every document must be reachable by links from README.md.
+// pointers are the pages that only link to their new place. They must stay, because released
+// programs, alert rules and dashboards name them.
+var pointers = []string{
+	"docs/alerts.md", "docs/cli/README.md", "docs/evidence-postgres.md", "docs/evidence.md", "docs/offsite.md", "docs/proxy.md",
+	"docs/railway.md", "docs/runbook.md", "docs/settings.md", "docs/upgrade.md", "docs/watching.md",
+}
+
+func TestPointersLeadOn(t *testing.T) {
+	t.Parallel()
+	for _, name := range pointers {
+		if links := read(t, name).links(); len(links) != 1 {
+			t.Errorf("%s: got the links %v; want one, to its new place", name, links)
+		}
+	}
+}
+
+// docPath matches a path into the manual, but not the end of a URL or of another word.
+var docPath = regexp.MustCompile(`(?:^|[^\w/-]|\\n|\.\./|doc/agentmbx/)(docs/[\w./-]*\w(?:#[\w-]+)?)`)
+
+// otherDocPaths lists the files whose paths are not meant for this version of the manual.
+var otherDocPaths = []string{
+	".ci/compat/metrics_test.go", // reads the manuals of releases
+	"docs/links_test.go",
+	"relay/wire/testdata/vectors/envelope.json", // the text of a signed message
+}
+
+// Messages, comments, scripts and configuration files must name pages that exist.
+func TestPathsInEveryFile(t *testing.T) {
+	t.Parallel()
+	manual, checked := readManual(t), 0
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && (d.Name() == "node_modules" || slices.Contains([]string{".git", "bin", "data", "dist", "dist-files"}, name)):
+			return fs.SkipDir
+		case !d.Type().IsRegular() || slices.Contains(otherDocPaths, name):
+			return nil
+		}
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil || !bytes.Contains(text, []byte("docs/")) || !utf8.Valid(text) {
+			return err
+		}
+		for _, m := range docPath.FindAllStringSubmatch(string(text), -1) {
+			checked++
+			file, anchor, _ := strings.Cut(m[1], "#")
+			if err := manual.check(file, anchor); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		return nil
+	})
+	if err != nil || checked < 100 {
+		t.Errorf("got %d paths, %v; want all of them", checked, err)
+	}
+}
+
+// The index must link to every page in the manual's folders. Deeper folders have their own index.
+func TestIndexIsComplete(t *testing.T) {
+	t.Parallel()
+	listed := read(t, "docs/README.md").links()
+	for _, p := range pages(t) {
+		if strings.Count(p.name, "/") != 2 || slices.Contains(pointers, p.name) {
+			continue
+		}
+		if !slices.Contains(listed, strings.TrimPrefix(p.name, "docs/")) {
+			t.Errorf("docs/README.md does not list %s", p.name)
+		}
+	}
+}
+
+// Every document but the pointers must be reachable by links from README.md.
 func TestEveryDocumentIsReachable(t *testing.T) {
 	t.Parallel()
-	all := pages(t)
-	byName := make(map[string]page)
-	for _, p := range all {
-		byName[p.name] = p
-	}
+	manual := readManual(t)
 	reached := map[string]bool{"README.md": true}
 	for todo := []string{"README.md"}; len(todo) > 0; todo = todo[1:] {
-		p := byName[todo[0]]
+		p := manual[todo[0]]
 		for _, to := range p.links() {
 			file, _, _ := strings.Cut(to, "#")
 			name := path.Join(path.Dir(p.name), file)
-			if _, is := byName[name]; is && !reached[name] {
+			if _, is := manual[name]; is && !reached[name] {
 				reached[name] = true
 				todo = append(todo, name)
 			}
 		}
 	}
 	var lost []string
-	for _, p := range all {
-		if !reached[p.name] {
+	for _, p := range manual {
+		if !reached[p.name] && !slices.Contains(pointers, p.name) {
 			lost = append(lost, p.name)
 		}
 	}

@@ -60,7 +60,7 @@ type shown struct {
 }
 
 // machinePaths matches the absolute paths in a page that are moved into the session's folder.
-var machinePaths = regexp.MustCompile(`(^|[\s"'=(:])/(var|etc|mnt|old|root)/`)
+var machinePaths = regexp.MustCompile(`(^|[^\w./}~-])/(var|etc|mnt|old|root)/`)
 
 func newSession(t *testing.T) *session {
 	t.Helper()
@@ -230,7 +230,7 @@ func (s *session) addConsole(name string, b block) {
 		}
 		sh := shown{where: where, command: command}
 		for i < len(lines) && !strings.HasPrefix(lines[i], "$ ") {
-			sh.want = append(sh.want, lines[i])
+			sh.want = append(sh.want, s.rewrite.Replace(lines[i]))
 			i++
 		}
 		s.show(sh)

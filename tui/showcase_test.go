@@ -43,9 +43,13 @@ func showcaseHosts() []string {
 	return names
 }
 
-func newShowcase(t *testing.T) showcase {
+// newShowcase returns a showcase with alarms, because its alert channel fails.
+func newShowcase(t *testing.T) showcase { return newShowcaseWith(t, http.StatusBadGateway) }
+
+// newShowcaseWith returns a showcase whose alert channel responds with hookStatus.
+func newShowcaseWith(t *testing.T, hookStatus int) showcase {
 	var dispatcher *delivery.Dispatcher
-	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(hookStatus) }))
 	t.Cleanup(hook.Close)
 	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, "0.9.0" }, func(o *admin.Options) {
 		channels := testkit.Must(delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{}))

@@ -106,7 +106,7 @@ func TestProgramImportsNoTestSupport(t *testing.T) {
 	}
 }
 
-// jwx v2 is no longer maintained, so it must stay easy to replace: see docs/develop/adr/0008.
+// jwx v2 is no longer maintained, so it must stay easy to replace: see docs/develop/adr/0008-jwx-v2.md.
 func TestOnlyAccountPackagesImportJWX(t *testing.T) {
 	t.Parallel()
 	const allowed = "relay/authority/... relay/host/account/..."

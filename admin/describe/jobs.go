@@ -63,6 +63,7 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	list.add("taken", taken)
 	if m.Encrypted {
 		list.add("encrypted", "yes, with age")
+		list.add("identity", "if it is in the relay's settings, as after relay init, restore without --identity")
 	}
 	if m.Redacted {
 		list.add("redacted", "yes: alerts were omitted")

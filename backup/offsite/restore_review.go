@@ -229,7 +229,7 @@ func (s folderScan) listAdvice(reported []string) (warnings []string) {
 		}
 	}
 	if legacy, _ := s.legacyExtent(); !legacy.within(parent.Legacy) {
-		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had; if two relays used it, check the revocations and blocks")
+		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had, or a relay's marker was deleted; if two relays used it, check the revocations and blocks")
 	}
 	return append(warnings, s.skipped...)
 }

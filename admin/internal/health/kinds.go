@@ -60,7 +60,7 @@ var (
 // Replicas on PostgreSQL.
 var (
 	_ = declare(Kind{ID: "database-unavailable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
-		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "docs/deploy/postgresql.md"})
+		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "docs/operate/replicas.md#troubleshoot"})
 	DatabaseLogin = declare(Kind{ID: "database-login", Severity: Critical, FollowsStore: true,
 		Summary: "the database rejects new connections", Next: "restore the role's access, or correct MBX_RELAY_DATABASE_URL and restart the replica; a new password in MBX_RELAY_DATABASE_URL_FILE needs no restart"})
 	StoreReplaced = declare(Kind{ID: "store-replaced", Severity: Critical, Shared: true,
@@ -70,7 +70,7 @@ var (
 	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
 	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,
-		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "docs/operate/replicas.md#monitor-replicas"})
+		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "docs/operate/replicas.md#change-settings"})
 	ReplicaSilent = declare(Kind{ID: "replica-not-reporting", Severity: Critical, Shared: true, FollowsStore: true,
 		Summary: "a running replica has stopped reporting its health", Next: "check its log, and restart it"})
 	NoBucket = declare(Kind{ID: "replicas-without-bucket", Severity: Warning, Shared: true, Private: true,

@@ -58,7 +58,7 @@ func TestEnvFileAsPeopleWriteIt(t *testing.T) {
 		`A={"to":"a #b"} # why`:      `{"to":"a #b"}`,
 		"A=/mnt/disk #2/backups":     "/mnt/disk #2/backups",
 		"A=" + existing:              existing,
-		"A=/b #see docs/backup.md":   "/b",
+		"A=/b #see docs/README.md":   "/b",
 		"A=${HOME}":                  "${HOME}",
 		"A='${B}'":                   "${B}",
 		"export=1\nA=x":              "x",

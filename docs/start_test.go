@@ -1,0 +1,95 @@
+package docs_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+)
+
+// The README runs from top to bottom without a scene, and leaves nothing behind that would stop
+// its reader from setting up a real relay.
+func TestREADMECommands(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "curl", "make", "awk")
+	s := newSession(t)
+	s.add(read(t, "README.md"))
+	s.script.WriteString(s.local("agentmbx relay init --public-url https://relay.example\n"))
+	s.run()
+}
+
+// operatorsPath follows the guides in docs/start on one relay. Each host has its own home.
+var operatorsPath = []procedure{
+	{page: "docs/start/relay.md", scenes: []scene{
+		{"1. Install", "the reader has downloaded a release", `
+touch agentmbx_1_amd64.deb
+sha256sum agentmbx_1_amd64.deb >checksums.txt`},
+		{"3. Create the relay", "the secrets are given without a terminal", `
+echo "$DOCS_ALERT_URL" >alert-url
+agentmbx() {
+	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" --alert-url-file alert-url
+}`},
+		{"5. Start the relay", "the reader has saved the keys, and clients trust Caddy's own authority", `
+unset -f agentmbx
+cp "$DOCS_ROOT/etc/agentmbx/relay.env" .
+export SSL_CERT_FILE=$HOME/.local/share/caddy/pki/authorities/local/root.crt`},
+		{"7. Invite hosts", "the relay is healthy, has drilled the bucket's copy and hides its metrics", `
+agentmbx relay status
+grep -qF '(the off-site copy)' "$DOCS_ROOT"/out/command-*
+[ "$(curl -s -o /dev/null -w '%{http_code}' https://relay.example/metrics)" = 401 ]`},
+	}},
+	{page: "docs/start/tutorial.md", scenes: []scene{
+		{"On the laptop", "the reader has copied the invite", `
+newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
+INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/laptop`},
+		{"On the studio", "the reader has copied the link", `
+LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/studio DOCS_LAN_PORT=0`},
+		{"Read the message", "the reader is at the laptop", "export MBX_HOME=$HOME/laptop"},
+		{"Reply", "the reader has copied the ID", `ID=$(newest '[0-9A-Z]{26}$' "$DOCS_ROOT"/out/command-*)`},
+	}},
+	{page: "docs/start/routine.md", scenes: []scene{
+		{"Check the relay", "the reply has arrived", `
+[ "$(agentmbx next --home "$HOME/studio" --wait --timeout 5m --raw)" = Merged. ]`},
+		{"Recover from a lost server", "the server is lost, and its only backup is older than the hosts", `
+systemctl stop agentmbx-relay
+rm -r "$DOCS_ROOT/var/lib/agentmbx-relay" "$DOCS_ROOT/etc/agentmbx/relay.env"`},
+		{"Upgrade", "the stolen host is still revoked, and the alert channel works", `
+[[ $(agentmbx relay admin hosts list --state revoked) == *laptop* ]]
+agentmbx relay admin alerts test ops`},
+	}},
+}
+
+func TestOperatorsPath(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("the guide is for Linux")
+	}
+	requireProgram(t, "bash", "caddy", "curl", "grep", "install", "sha256sum")
+	var alerts, heartbeats atomic.Int32
+	s := newSession(t)
+	proxy := "127.0.0.1:" + freePorts(t, 1)[0]
+	s.rewrite = strings.NewReplacer("relay.example", proxy, "7374", s.rewrite.Replace("7374"),
+		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL,
+		"https://monitor.example", countRequests(t, &heartbeats))
+	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts))
+	s.follow(operatorsPath)
+	if alerts.Load() == 0 || heartbeats.Load() == 0 {
+		t.Errorf("got %d alerts and %d heartbeats; want both", alerts.Load(), heartbeats.Load())
+	}
+}
+
+// countRequests starts a server that accepts every request, and returns its URL.
+func countRequests(t *testing.T, count *atomic.Int32) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		count.Add(1)
+		w.Write([]byte("ok"))
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
