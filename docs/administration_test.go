@@ -1,9 +1,7 @@
 package docs_test
 
 import (
-	"io"
-	"net/http"
-	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 )
 
@@ -110,15 +108,10 @@ func TestAdministrationCommands(t *testing.T) {
 func TestSettingsCommands(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "grep", "base64")
-	// The receiver imitates both Slack and the heartbeat service.
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "ok")
-	}))
-	defer receiver.Close()
 	s := newSession(t)
 	firstExample := func(name string) string { return s.local(read(t, name).blocks[0].text) }
 	s.env = append(s.env,
-		"DOCS_RECEIVER="+receiver.URL,
+		"DOCS_RECEIVER="+countRequests(t, new(atomic.Int32)), // for Slack and the heartbeat service
 		"DOCS_SETTINGS="+firstExample("docs/operate/configuration.md"),
 		"DOCS_CHANNEL="+firstExample("docs/operate/alerts.md"))
 	s.follow(relaySettings)

@@ -18,7 +18,6 @@ var replaced = []struct{ what, by, why string }{
 	{"go", "the binary that the test built; a run of all tests is left out", "`make test` runs this test"},
 	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback, the service's files in a temporary folder", "half a minute; tests run beside each other"},
 	{"apt", "a file that marks the service as installed", "a test cannot install packages"},
-	{"sudo", "the command, run as the test's user", "a test cannot change user"},
 	{"systemctl", "background processes: the relay with its unit's environment file, and Caddy", "a test has no service manager"},
 	{"claude", "a client that starts the MCP server and lists its tools", "make test needs only Go"},
 	{"codex", "the same client", "make test needs only Go"},

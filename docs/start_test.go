@@ -57,6 +57,7 @@ export MBX_HOME=$HOME/studio DOCS_LAN_PORT=0`},
 		{"Check the relay", "the reply has arrived", `
 [ "$(agentmbx next --home "$HOME/studio" --wait --timeout 5m --raw)" = Merged. ]`},
 		{"Recover from a lost server", "the server is lost, and its only backup is older than the hosts", `
+until [[ $(agentmbx relay status) == *"revocations up to date"* ]]; do sleep 0.1; done
 systemctl stop agentmbx-relay
 rm -r "$DOCS_ROOT/var/lib/agentmbx-relay" "$DOCS_ROOT/etc/agentmbx/relay.env"`},
 		{"Upgrade", "the stolen host is still revoked, and the alert channel works", `

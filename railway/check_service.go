@@ -212,7 +212,7 @@ func (c *checker) checkRelay() {
 	case !c.Relay.Running:
 		c.warn("relay", "the relay is not running, so some checks were skipped", "run this check again after deploying")
 	case len(c.Relay.Problems) > 0:
-		c.fail("relay", fmt.Sprintf("version %s is running and reports: %s", c.Relay.Version, strings.Join(c.Relay.Problems, "; ")), "run agentmbx relay status, and see docs/troubleshoot/README.md")
+		c.fail("relay", fmt.Sprintf("version %s is running and reports: %s", c.Relay.Version, strings.Join(c.Relay.Problems, "; ")), "run agentmbx relay status, and see docs/troubleshoot/conditions.md")
 	default:
 		c.ok("relay", fmt.Sprintf("version %s is running", c.Relay.Version))
 	}

@@ -53,6 +53,9 @@ func documentedMetrics(t *testing.T, b build) set {
 			names[m[1]] = true
 		}
 	}
+	if len(names) == 0 {
+		t.Fatal("found no documented metrics: from 0.9.0 on, they are in docs/reference/metrics.md and docs/integrations/evidence.md")
+	}
 	return names
 }
 

@@ -84,9 +84,9 @@ var (
 // Access.
 var (
 	AuthorityConflict = declare(Kind{ID: "authority-conflict", Severity: Critical, Private: true,
-		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "docs/operate/access.md#change-the-authority"})
+		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "docs/operate/replicas.md#change-the-authority"})
 	AuthorityRemembered = declare(Kind{ID: "authority-remembered", Severity: Notice, Private: true,
-		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "docs/operate/access.md#change-the-authority"})
+		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "docs/operate/access.md#if-the-setting-is-lost"})
 	AuthorityUnconfirmed = declare(Kind{ID: "authority-unconfirmed", Severity: Warning, Private: true,
 		Summary: "the relay may have been private before its upgrade, so it restricts who may enrol", Next: "set MBX_RELAY_AUTHORITY to that authority, or to host-key for an open relay, and restart",
 		Docs: "docs/deploy/upgrade.md#confirm-who-may-enrol"})

@@ -35,8 +35,8 @@ func newRootFor(e cmdutil.Streams, args []string) *cobra.Command {
 a relay that cannot read message bodies. The same program runs a host or a relay.
 
 To run a relay, start with "agentmbx relay init". To connect a machine, pass the link
-from an invite or from "agentmbx pair" to "agentmbx join". The reference, in docs/reference/cli
-and "man agentmbx", also lists the tools for testing and integration.
+from an invite or from "agentmbx pair" to "agentmbx join". The reference, in "man agentmbx"
+and docs/reference/cli, also lists the tools for testing and integration.
 
 ` + cmdutil.ExitCodes,
 		Example: `  agentmbx relay init

@@ -18,7 +18,7 @@ func newAdminMove(e cmdutil.Streams) *cobra.Command {
 		Short: "Show, announce or withdraw a new URL for this relay",
 		Long: `Show the URL that this relay announces. Hosts switch to it once the relay proves its key
 there and their requests work, so keep the old URL working until "hosts --not-moved" lists
-nobody. Hosts before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
+nobody. If a host does not switch, run "agentmbx relay set URL" on it.`,
 		Example: `  agentmbx relay admin move announce https://relay.example.org --reason "new domain"
   agentmbx relay admin move --json`,
 	}, newSetMove(e, false, &cobra.Command{

@@ -29,7 +29,7 @@ func newEvidenceRelay(e cmdutil.Streams) *cobra.Command {
 		Long: `Project (copy) events from the outbox to the sink until stopped. Several relays can
 share one outbox.
 
-All settings are environment variables; see docs/integrations/evidence.md. Unless IBEX_RELAY_ENABLED
+All settings are environment variables; see docs/reference/settings.md. Unless IBEX_RELAY_ENABLED
 is true, the command only checks them and exits with 0. It exits with 1 if IBEX_ENV is
 missing, or if the outbox or sink is not configured or cannot be reached. After SIGTERM
 or an interrupt, the current batch has IBEX_SHUTDOWN_TIMEOUT to finish.`,

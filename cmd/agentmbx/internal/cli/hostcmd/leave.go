@@ -26,8 +26,8 @@ func NewLeave(e cmdutil.Streams) *cobra.Command {
 		Use:   "leave",
 		Short: "Notify all peers and stop using this host",
 		Long: `Retire this host: fetch its mail from the relay, notify its peers, remove them, and stop
-using the relay. The peers remove this host when their daemons next run. On a host before
-0.9.0, the owner gets a message that asks for that instead.
+using the relay. The peers remove this host when their daemons next run. If a peer does not
+support that, its owner gets a message that asks for the removal.
 
 The plan counts the mail that is abandoned. No file is deleted, and you can still read the
 mail that is here. The command lists what is left for you to stop and delete.`,
