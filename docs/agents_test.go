@@ -24,7 +24,7 @@ until [ "$(agentmbx status --json | jq .daemon_runs)" = true ]; do kill -0 $!; s
 MBX_AGENT=lead bash worker.sh >lead.log 2>&1 &
 id=$(agentmbx send '*' --from lead --subject Status --body '$(touch injected)' --json | jq -r .id)
 until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ]; do kill -0 $!; sleep 0.1; done
-[ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from | split("@")[0]]')" = '["lead","reviewer"]' ]
+[ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from]')" = '["lead@laptop","reviewer@laptop"]' ]
 [ ! -e injected ]
 # An answer that is too large to send still ends the sender's wait.
 [ "$(printf %262144s x | agentmbx send reviewer --from lead --subject Large --wait-reply --timeout 1m --raw)" = "The task failed." ]`},

@@ -22,7 +22,28 @@ func TestREADMECommands(t *testing.T) {
 	s.run()
 }
 
-// operatorsPath follows the guides in docs/start on one relay. Each host has its own home.
+// connectHosts pairs two hosts with the newest invite. Each has its own home.
+var connectHosts = procedure{page: "docs/start/tutorial.md", sections: []string{"On the laptop", "On the studio", "Read the message", "Reply"}, scenes: []scene{
+	{"On the laptop", "the reader has copied the invite", `
+newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
+INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/laptop`},
+	{"On the studio", "the reader has copied the link", `
+LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/studio DOCS_LAN_PORT=0`},
+	{"Read the message", "the reader is at the laptop, whose daemon has started", `
+export MBX_HOME=$HOME/laptop
+until [[ $(agentmbx status --json) == *'"daemon_runs": true'* ]]; do sleep 0.1; done`},
+	{"Reply", "the reader has copied the ID", `ID=$(newest '[0-9A-Z]{26}$' "$DOCS_ROOT"/out/command-*)`},
+}}
+
+func TestTutorialOnOneMachine(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "curl", "grep")
+	newSession(t).follow([]procedure{{page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
+}
+
+// operatorsPath follows the guides in docs/start on one relay.
 var operatorsPath = []procedure{
 	{page: "docs/start/relay.md", scenes: []scene{
 		{"1. Install", "the reader has downloaded a release", `
@@ -42,17 +63,7 @@ agentmbx relay status
 grep -qF '(the off-site copy)' "$DOCS_ROOT"/out/command-*
 [ "$(curl -s -o /dev/null -w '%{http_code}' https://relay.example/metrics)" = 401 ]`},
 	}},
-	{page: "docs/start/tutorial.md", scenes: []scene{
-		{"On the laptop", "the reader has copied the invite", `
-newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
-INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/laptop`},
-		{"On the studio", "the reader has copied the link", `
-LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/studio DOCS_LAN_PORT=0`},
-		{"Read the message", "the reader is at the laptop", "export MBX_HOME=$HOME/laptop"},
-		{"Reply", "the reader has copied the ID", `ID=$(newest '[0-9A-Z]{26}$' "$DOCS_ROOT"/out/command-*)`},
-	}},
+	connectHosts,
 	{page: "docs/start/routine.md", scenes: []scene{
 		{"Check the relay", "the reply has arrived", `
 [ "$(agentmbx next --home "$HOME/studio" --wait --timeout 5m --raw)" = Merged. ]`},
