@@ -30,7 +30,7 @@ INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
 export MBX_HOME=$HOME/laptop`},
 	{"On the studio", "the reader has copied the link", `
 LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/studio DOCS_LAN_PORT=0`},
+export MBX_HOME=$HOME/studio`},
 	{"Read the message", "the reader is at the laptop, whose daemon has started", `
 export MBX_HOME=$HOME/laptop
 until [[ $(agentmbx status --json) == *'"daemon_runs": true'* ]]; do sleep 0.1; done`},
