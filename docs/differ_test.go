@@ -22,6 +22,7 @@ var masks = []struct {
 	{regexp.MustCompile(`(^|[\s(=])(\.{0,2}/|data/|before\.json)[^\s),:]*`), "${1}PATH"},
 	{regexp.MustCompile(`[A-Za-z0-9+/_-]{31,}=?`), "KEY"},
 	{regexp.MustCompile(`\d+(\.\d+)?(ms|µs|s|m|h)?(\d+(\.\d+)?(ms|s|m))*`), "N"},
+	{regexp.MustCompile(`N (second|minute|hour|day)s?\b`), "AGE"},
 	{regexp.MustCompile(`\s+`), " "},
 }
 
@@ -81,6 +82,7 @@ func TestDiffer(t *testing.T) {
 		open, same      bool
 	}{
 		{"numbers and times", "taken 2026-12-01T05:04:02.863Z, 4 items after 18ms", "taken 2026-11-30T13:39:45.978Z, 12 items after 1.2s", false, true},
+		{"ages in other units", "up 1 second, 2 minutes old", "up 12 seconds, 1 hour old", false, true},
 		{"another word", "3 items refused", "3 items accepted", false, false},
 		{"paths", "from /tmp/a/relay.key (new)", "from data/relay.key (new)", false, true},
 		{"a line more", "a\nb", "a", false, false},
