@@ -71,11 +71,7 @@ var afterJump = []struct {
 // Expiry then resumes by itself.
 func TestClockJumpsPostponeDeletion(t *testing.T) {
 	t.Parallel()
-	seeds := 48
-	if testing.Short() {
-		seeds = len(afterJump)
-	}
-	for seed := range seeds {
+	for seed := range 48 {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 0))
 		pick := func(choices ...int) int { return choices[rnd.IntN(len(choices))] }
 		days, expiring, lasting := pick(1, 3, 14, 90), pick(0, 1, 2, 50, 100, 101), pick(0, 0, 1, 120)

@@ -17,13 +17,8 @@ func TestReturnAfterAResolutionAlertsAgain(t *testing.T) {
 		r.wait(time.Minute)
 		r.wantMessages("a blip", "failing store-failing", "resolved failing store-failing")
 		r.storeErr = errUnknown
-		r.find(time.Minute)
-		r.wantMessages("an outage", "failing store-failing")
-		if testing.Short() { // a day has 17,280 checks, which take minutes under the race detector
-			return
-		}
-		r.wait(24 * time.Hour)
-		r.wantMessages("a day later", "failing store-failing")
+		r.find(24*time.Hour + time.Minute)
+		r.wantMessages("an outage of over a day", "failing store-failing", "failing store-failing")
 	})
 }
 

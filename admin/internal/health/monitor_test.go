@@ -159,11 +159,7 @@ func TestNewLeaderRecordsSharedConditions(t *testing.T) {
 // failure, its beginnings and ends alternate at a bounded rate, and a fault that lasts or
 // keeps returning alerts. Alerts and resolutions alternate, and their number is bounded.
 func TestGeneratedOutcomes(t *testing.T) {
-	seeds := uint64(100)
-	if testing.Short() {
-		seeds = 10
-	}
-	for seed := range seeds {
+	for seed := range uint64(100) {
 		withRelay(t, func(r *fakeRelay) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			failRate, longestPause := random.Float64(), 1+random.IntN(40_000)
