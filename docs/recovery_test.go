@@ -45,6 +45,7 @@ var keySetups = []keySetup{
 	{"relay init", false, "suffix=.db.age" + initRelay},
 	{"plain", true, "suffix=.db"},
 	{"recipient only", true, `suffix=.db.age
+[ "$(age-keygen -y backup.key)" = "$recipient" ] # as the page says
 configure() {
 	install -d -m 700 "$store"
 	echo "backup: {age_recipient: $recipient}" >"$store/agentmbx.yaml"
@@ -151,7 +152,7 @@ func TestRecoveryCommands(t *testing.T) {
 	for _, k := range keySetups {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
-			requireProgram(t, "bash", "curl", "awk", "sed", "install")
+			requireProgram(t, "bash", "curl", "awk", "sed", "install", "age-keygen")
 			newSession(t).follow(k.procedures())
 		})
 	}

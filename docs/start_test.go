@@ -79,8 +79,8 @@ agentmbx relay admin alerts test ops`},
 
 func TestOperatorsPath(t *testing.T) {
 	t.Parallel()
-	if runtime.GOOS != "linux" {
-		t.Skip("the guide is for Linux")
+	if runtime.GOOS == "darwin" {
+		t.Skip("the hosts must trust Caddy's test authority through SSL_CERT_FILE, which Go ignores on macOS")
 	}
 	requireProgram(t, "bash", "caddy", "curl", "grep", "install", "sha256sum")
 	var alerts, heartbeats atomic.Int32
