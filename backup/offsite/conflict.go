@@ -53,7 +53,7 @@ func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error
 			if w.ID != m.ID && w.Beat != m.Beats[w.ID] {
 				report(w.Host, rivalFor)
 			}
-			if resumed && f.missedRefusals(ctx, *s, w) {
+			if f.missedRestrictions(ctx, *s, w, resumed) {
 				m.Conflict.Orphans = true
 			}
 		}

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// wasReplaced reports whether a successor may have revoked hosts while this store was stopped or
-// could not reach the bucket. Call it before the next beat, which turns a successor into a copy.
+// wasReplaced reports whether a successor may have added restrictions while this store was stopped
+// or could not reach the bucket. Call it before the next beat, which turns a successor into a copy.
 func (f *Folder) wasReplaced(ctx context.Context, s folderScan) bool {
 	own, listed := s.findWriter(s.self.ID)
 	if !listed { // the store may be one beat ahead of its lost marker
@@ -16,37 +16,32 @@ func (f *Folder) wasReplaced(ctx context.Context, s folderScan) bool {
 		if !w.succeeds(own) {
 			continue
 		}
-		other := s
-		other.self = membership{writer: w}
-		added := slices.DeleteFunc(other.ownRecords(), func(r recordRef) bool { return s.inLineage(s.self.writer, r.origin) })
-		if len(added) == 0 {
-			continue
-		}
-		// A running relay responds to a new copy within seconds.
-		if f.hasWritten.Load() && s.now.Sub(added[len(added)-1].modified) <= rivalFor {
-			continue
-		}
-		if f.lacksRefusals(ctx, s, w) {
+		if s.missedRecords(w, 0, f.hasWritten.Load()) && f.lacksRestriction(ctx, s, w) {
 			return true
 		}
 	}
 	return false
 }
 
-// missedRefusals reports whether w, which the store knows as a copy, may have revoked hosts since
-// the last check-in. If this store was stopped meanwhile, w may be the relay that was in use.
-func (f *Folder) missedRefusals(ctx context.Context, s folderScan, w writer) bool {
-	wasKnown := slices.ContainsFunc(w.lineage(), func(a ancestor) bool {
-		_, seen := s.self.Beats[a.ID]
-		return seen && indexOf(s.self.lineage(), a.ID) < 0
-	})
-	if !wasKnown || w.Beat == s.self.Beats[w.ID] {
+// missedRestrictions reports whether w, which counts as a copy, may have added restrictions since
+// the last check-in, while this store was stopped or could not reach the bucket. It may then be the
+// relay that was in use.
+func (f *Folder) missedRestrictions(ctx context.Context, s folderScan, w writer, resumed bool) bool {
+	if s.self.RecordSeen == 0 && w.Beat == s.self.Beats[w.ID] { // 0.8.0 saved only the beats
 		return false
 	}
-	added := slices.ContainsFunc(s.records, func(r recordRef) bool {
-		return r.n > s.self.RecordSeen && s.inLineage(w, r.origin) && !s.inLineage(s.self.writer, r.origin)
+	return s.missedRecords(w, s.self.RecordSeen, !resumed) && f.lacksRestriction(ctx, s, w)
+}
+
+// missedRecords reports whether only w's lineage has a record with a number above after. A running
+// relay notices a record within rivalFor, so it has not missed a younger one.
+func (s folderScan) missedRecords(w writer, after int64, running bool) bool {
+	return slices.ContainsFunc(s.records, func(r recordRef) bool {
+		if running && s.now.Sub(r.modified) <= rivalFor {
+			return false
+		}
+		return r.n > after && s.inLineage(w, r.origin) && !s.inLineage(s.self.writer, r.origin)
 	})
-	return added && f.lacksRefusals(ctx, s, w)
 }
 
 // rollbackPassesOver reports whether a store that went back in time is about to continue one
@@ -58,27 +53,22 @@ func (f *Folder) rollbackPassesOver(ctx context.Context, s folderScan) (bool, er
 	if !ok || s.self.Beat > 0 || len(line) == 0 || line[len(line)-1].Moved {
 		return false, nil
 	}
-	lacksRestrictions := func(p passedOver) bool {
+	restrictsMore := func(p passedOver) bool {
 		if p.ID == "" || p.unknownAncestors || !p.hasRecords { // hasOrphans covers a writer without a marker
 			return false
 		}
-		other := s
-		other.self = membership{writer: p.writer}
-		ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
-		theirs, err := f.readCombined(ctx, other)
-		return err != nil || ours.Lacks(onlyRestrictions(theirs), s.now) > 0
+		return f.lacksRestriction(ctx, s, p.writer)
 	}
-	if !slices.ContainsFunc(s.findPassedOver(), lacksRestrictions) {
+	if !slices.ContainsFunc(s.findPassedOver(), restrictsMore) {
 		return false, nil
 	}
 	degraded, err := member.RecoveryDegraded(ctx)
 	return !degraded, err
 }
 
-// lacksRefusals reports whether w's records may refuse something that the store's do not.
-func (f *Folder) lacksRefusals(ctx context.Context, s folderScan, w writer) bool {
+// lacksRestriction reports whether w's records may have a restriction that the store's lack.
+func (f *Folder) lacksRestriction(ctx context.Context, s folderScan, w writer) bool {
 	ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
-	s.self = membership{writer: w}
-	theirs, err := f.readCombined(ctx, s)
-	return err != nil || ours.Lacks(Record{Access: theirs}.Refusals(), s.now) > 0
+	theirs, err := f.readLineage(ctx, s, w, f.openAccess)
+	return err != nil || s.divergenceFrom(w, ours, theirs).countLacked() > 0
 }

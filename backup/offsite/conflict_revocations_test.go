@@ -43,7 +43,7 @@ func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
 				relay = r.as(original)
 			}
 			for _, original.place = range []string{"a", "a", "moved"} {
-				if got := relay.checkIn(created, true).Orphans; got != c.want {
+				if got := relay.checkIn(created, !c.keptRunning).Orphans; got != c.want {
 					t.Fatalf("in %s: got a lasting conflict: %v; want %v", original.place, got, c.want)
 				}
 				relay.upload(10)
@@ -80,5 +80,36 @@ func TestOriginalReportsWhatAKnownCopyRevokedWhileItWasStopped(t *testing.T) {
 				t.Errorf("got %+v; want a lasting conflict: %t", got, !noticed)
 			}
 		})
+	}
+}
+
+func TestOriginalReportsWhatItMissedHoweverItReturns(t *testing.T) {
+	for name, c := range map[string]struct {
+		checkedIn, suspended bool
+		place                string
+	}{
+		"it had stopped before it noticed the other": {place: "a"},
+		"in a new container":                         {checkedIn: true, place: "c"},
+		"its machine was suspended":                  {checkedIn: true, suspended: true, place: "a"},
+	} {
+		for revoked, want := range map[string]bool{"a": false, "ab": true} {
+			t.Run(name+"/"+revoked, func(t *testing.T) {
+				x := newTwoRelays(t, true)
+				if c.checkedIn {
+					x.old.checkIn(x.clock.Now(), true)
+				}
+				x.revoke(x.other, revoked)
+				x.clock.Advance(time.Hour)
+				returned, member := x.old, x.old.member.(*memoryMember)
+				member.place = c.place
+				if !c.suspended {
+					returned = x.as(member)
+				}
+				x.revoke(returned, "a")
+				if got := returned.checkIn(x.clock.Now(), !c.suspended); got.Orphans != want {
+					t.Errorf("got %+v; want a lasting conflict: %t", got, want)
+				}
+			})
+		}
 	}
 }

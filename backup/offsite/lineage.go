@@ -255,6 +255,9 @@ func (s folderScan) forkWriter(saved membership, place string) membership {
 	m.ID = time.Now().UTC().Format(writerTime) + rand.Text()[:8]
 	m.TakeOvers, m.Legacy, m.LegacySince, m.Settled = parent.TakeOvers, parent.Legacy, parent.LegacySince, parent.Settled
 	m.Dismissed, m.RecordSeen = parent.Dismissed, s.highestNumbers().Record
+	if moved && saved.RecordSeen > 0 { // a new place does not excuse what the store missed while it was stopped
+		m.RecordSeen = saved.RecordSeen
+	}
 	if parent.ID != "" {
 		parent.Claimed = parent.Claimed.max(s.highestOf(parent.ID)) // its marker may be an old version
 		m.Ancestors = parent.lineage()

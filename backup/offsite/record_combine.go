@@ -3,6 +3,7 @@ package offsite
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,18 @@ import (
 // readCombined combines the current records of s.self.
 func (f *Folder) readCombined(ctx context.Context, s folderScan) (Access, error) {
 	return f.readCurrentRecords(ctx, s, s.ownRecords(), "").combine(f.openAccess)
+}
+
+// readLineage combines the current records of another writer. With an error, which includes a
+// damaged record, the result has the others.
+func (f *Folder) readLineage(ctx context.Context, s folderScan, w writer, open func(envelope) (Access, error)) (Access, error) {
+	s.self = membership{writer: w}
+	current := f.readCurrentRecords(ctx, s, s.ownRecords(), "")
+	access, err := current.combine(open)
+	if err == nil && len(current.damaged) > 0 {
+		err = errors.New(current.damaged[0])
+	}
+	return access, err
 }
 
 func (f *Folder) openAccess(e envelope) (Access, error) { return e.openAccess(f.signer) }
@@ -33,8 +46,7 @@ func (c currentRecords) combine(open func(envelope) (Access, error)) (Access, er
 	return combineAccess(list), c.err
 }
 
-// combineAccess joins records, oldest first, into one with each entry once. It omits deny lists and
-// published rotations.
+// combineAccess joins records, oldest first, into one with each entry once. It omits deny lists.
 func combineAccess(list []Access) Access {
 	all := Access{V: revocation.Version}
 	for _, a := range list {
@@ -42,9 +54,11 @@ func combineAccess(list []Access) Access {
 		all.Revoked, all.Rotations = append(all.Revoked, a.Revoked...), append(all.Rotations, a.Rotations...)
 		all.Denials, all.Lifted = append(all.Denials, a.Denials...), append(all.Lifted, a.Lifted...)
 		all.Policies = append(all.Policies, a.Policies...)
+		all.Published = append(all.Published, a.Published...)
 	}
 	all.Revoked = keepLast(all.Revoked, func(e revocation.Enrolment) wire.PublicKey { return e.Key })
 	all.Rotations = keepLast(all.Rotations, func(r revocation.Rotation) wire.PublicKey { return r.Old })
+	all.Published = keepLast(all.Published, func(p revocation.PublishedLink) wire.PublicKey { return p.Old })
 	all.Policies = keepLast(all.Policies, func(p revocation.Policy) [2]string { return [2]string{p.Kind, p.Subject} })
 	all.Denials = keepLast(all.Denials, func(d revocation.Denial) [4]string {
 		return [4]string{d.HostFP, d.ClientID, wire.FormatTime(d.AddedAt), wire.FormatTime(d.Until)}

@@ -29,34 +29,6 @@ func refuses(p revocation.Policy) bool {
 	return p.Kind == store.PolicyAdmission && value.State == store.AdmissionRejected
 }
 
-// policyAccount is the stored kind of the policy that blocks or purges an account.
-const policyAccount = "account"
-
-// onlyRestrictions returns the entries of a without which a store may admit a key or deliver mail
-// that a refuses. Unlike [Record.Refusals], they are not all safe to merge.
-func onlyRestrictions(a Access) Access {
-	a.Lifted = nil
-	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p revocation.Policy) bool {
-		if p.Kind == policyAccount || p.Kind == store.PolicyForgotten {
-			return p.Value == ""
-		}
-		if p.Kind == store.PolicyInvite {
-			return !isUsedOrRevoked(p)
-		}
-		return !refuses(p)
-	})
-	return a
-}
-
-// isUsedOrRevoked reports whether an earlier state of an invite may admit more hosts than this one.
-func isUsedOrRevoked(p revocation.Policy) bool {
-	var invite store.Invite
-	if json.Unmarshal([]byte(p.Value), &invite) != nil { // it was removed after it had expired
-		return false
-	}
-	return invite.Uses > 0 || invite.Ended == store.InviteRevoked
-}
-
 // onlyAuthority returns what a new store inherits from an earlier one that the operator has left
 // behind: starting empty does not open a private relay.
 func onlyAuthority(a Access) Access {

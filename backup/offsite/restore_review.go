@@ -2,7 +2,6 @@ package offsite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -135,9 +134,7 @@ func (p *passedOver) compare(ctx context.Context, f *Folder, s folderScan, own A
 	if !p.hasRecords {
 		return
 	}
-	s.self = membership{writer: p.writer}
-	current := f.readCurrentRecords(ctx, s, s.ownRecords(), "")
-	p.access, p.err = current.combine(func(e envelope) (Access, error) {
+	p.access, p.err = f.readLineage(ctx, s, p.writer, func(e envelope) (Access, error) {
 		r, err := e.openRecord(ids)
 		return r.Access, err
 	})
@@ -145,10 +142,7 @@ func (p *passedOver) compare(ctx context.Context, f *Folder, s folderScan, own A
 		p.err = fmt.Errorf("its revocation record is malformed: %w", err)
 		return
 	}
-	if p.err == nil && len(current.damaged) > 0 {
-		p.err = errors.New(current.damaged[0])
-	}
-	p.lacked = own.Lacks(onlyRestrictions(p.access), s.now)
+	p.lacked = s.divergenceFrom(p.writer, own, p.access).countLacked()
 	skip := map[wire.PublicKey]bool{}
 	for _, e := range own.Revoked {
 		skip[e.Key] = true

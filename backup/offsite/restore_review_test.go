@@ -218,7 +218,8 @@ func TestPruneSparesAWriterThatARecoveryPassedOver(t *testing.T) {
 		t.Errorf("got %q; want %q", got, before)
 	}
 
-	x.old.upload(10) // the retired machine returns beside the recovery
+	x.revoke(x.old, "ab") // the retired machine returns beside the recovery, and lacks nothing
+	x.old.upload(10)
 	x.old.checkIn(x.clock.Now(), false)
 	x.old.prune(1)
 	if !slices.Contains(x.server.Keys(), x.keyOf(theirs)) {

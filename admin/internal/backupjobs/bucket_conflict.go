@@ -103,7 +103,7 @@ func conflictText(state []byte, now time.Time) (text string) {
 			stopTheCopy + "; if this is the real relay, stop the other and run agentmbx relay backup --take-over"
 	case c.Orphans:
 		text = "this store may lack revocations from another relay that uses the same key and bucket, a copy of this one or its replacement: " +
-			"stop that relay, repeat its revocations here unless it was a test copy, and run agentmbx relay backup --take-over"
+			"stop that relay, repeat its revocations, blocks and other restrictions here unless it was a test copy, and run agentmbx relay backup --take-over"
 	case !now.Before(c.Until):
 		return ""
 	case c.Host == "":

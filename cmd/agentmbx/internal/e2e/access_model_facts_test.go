@@ -38,6 +38,8 @@ type fact struct {
 	text  string
 	block *fact
 	order int // its position in the history
+
+	mayNotAdmit bool // the relay may lack this approval, because a second relay granted it
 }
 
 // isPermission reports whether a relay that lacks f admits no more than one that has it.
@@ -229,7 +231,7 @@ func (m *accessModel) mustAdmit(k *hostKey) bool {
 		return false
 	}
 	return m.certainlyOpen() || h.account != "" || slices.ContainsFunc(m.known(factApproved), func(in *fact) bool {
-		return m.linked(in.key, k) && !slices.ContainsFunc(m.all(factForgotten), func(f *fact) bool { return ofHost(f) && f.order > in.order })
+		return !in.mayNotAdmit && m.linked(in.key, k) && !slices.ContainsFunc(m.all(factForgotten), func(f *fact) bool { return ofHost(f) && f.order > in.order })
 	})
 }
 

@@ -25,27 +25,32 @@ func (s *scenario) inviteHost() bool {
 	invite := pick(s, s.invites)
 	isNew := invite == nil || s.chance(60)
 	if isNew {
-		invite = s.createInvite()
+		invite = s.createInvite(1 + s.rand.IntN(3))
 		if s.chance(20) {
 			return true
 		}
 	}
+	s.presentInvite(invite, isNew)
+	return true
+}
+
+// presentInvite has a new host present an invite.
+func (s *scenario) presentInvite(invite *modelInvite, mustWork bool) {
 	k := s.newHost()
 	err := s.enrolKey(k, invite.token)
 	s.logf("%s presents %s: %v", k, invite, outcome(err))
 	switch reason := s.model.inviteRefusal(invite); {
-	case err != nil && isNew:
-		s.t.Fatalf("%s cannot enrol with a new invite: %v", k, err)
+	case err != nil && mustWork:
+		s.t.Fatalf("%s cannot enrol with an open invite: %v", k, err)
 	case err == nil && reason != "":
 		s.t.Fatalf("%s can enrol with %s, although %s", k, invite, reason)
 	case err == nil:
 		s.model.add(fact{kind: factApproved, key: k, text: invite.token})
 	}
-	return true
 }
 
-func (s *scenario) createInvite() *modelInvite {
-	invite := &modelInvite{number: len(s.invites), maxUses: 1 + s.rand.IntN(3)}
+func (s *scenario) createInvite(maxUses int) *modelInvite {
+	invite := &modelInvite{number: len(s.invites), maxUses: maxUses}
 	s.logf("create %s with --uses %d", invite, invite.maxUses)
 	got, _ := s.act(true, "invites", "create", fmt.Sprint("--uses=", invite.maxUses))
 	created := decode[struct {
@@ -96,11 +101,15 @@ func (s *scenario) checkNamedInvites(k *hostKey, revocation commandResult) {
 		}
 		s.reach(inviteNamed)
 		if s.chance(70) {
-			s.logf("revoke %s", invite)
-			s.act(true, "invites", "revoke", invite.id)
-			s.model.add(fact{kind: factInviteRevoked, text: invite.token})
+			s.revokeInvite(invite)
 		}
 	}
+}
+
+func (s *scenario) revokeInvite(invite *modelInvite) {
+	s.logf("revoke %s", invite)
+	s.act(true, "invites", "revoke", invite.id)
+	s.model.add(fact{kind: factInviteRevoked, text: invite.token})
 }
 
 func (s *scenario) checkEndedInvites() {

@@ -63,15 +63,20 @@ func (s *scenario) bootRetired() bool {
 	return true
 }
 
-// checkRetired requires a retired machine to be unhealthy if it serves a host whose revocation is in the bucket.
+// checkRetired requires a retired machine to stay unhealthy if it serves a key that the bucket shows
+// to be revoked or rotated.
 func (s *scenario) checkRetired(retired *modelRelay) {
 	current := s.relay
 	s.relay = retired
 	defer func() { s.relay = current }()
 	inBucket := accessModel{history: s.model.history, store: s.model.bucket}
 	for _, k := range s.senderKeys() {
-		if inBucket.refusal(k) == isRevoked && s.isServed(k) && !retired.hasCondition(bucketConflict) {
-			s.t.Fatalf("the retired machine serves %s and reports no other relay, although its host is revoked\n%s", k, retired.Output)
+		reason := inBucket.refusal(k)
+		if reason != isRevoked && reason != isRetired {
+			continue
+		}
+		if s.isServed(k) && !retired.awaitsDecision() {
+			s.t.Fatalf("the retired machine serves %s and reports no lasting conflict, although %s\n%s", k, reason, retired.Output)
 		}
 	}
 }
@@ -129,8 +134,8 @@ const (
 // relay is the real one, or accepts the loss of the revocation records.
 func (d *modelRelay) awaitsDecision() bool {
 	return slices.ContainsFunc(d.status().Conditions, func(c admin.Condition) bool {
-		if c.ID == bucketConflict {
-			return strings.Contains(c.Text, "--take-over") // the others end by themselves
+		if c.ID == bucketConflict { // its other causes end by themselves
+			return strings.Contains(c.Text, "this relay is a copy") || strings.Contains(c.Text, "may lack revocations")
 		}
 		namesCause := strings.Contains(c.Text, "two relays") || strings.Contains(c.Text, "no revocation record")
 		return c.ID == recoveryDegraded && namesCause
@@ -148,6 +153,10 @@ func (s *scenario) reviewStart(lacking []*fact) {
 	for _, f := range lost {
 		delete(m.store, f)
 		delete(m.bucket, f)
+	}
+	for _, f := range lacking {
+		// The use of an invite must still count, but the host that it admitted may be unknown.
+		f.mayNotAdmit = f.kind == factApproved && f.text != ""
 	}
 	s.addRecordedRotations()
 	s.addRecordedTokens(lost)

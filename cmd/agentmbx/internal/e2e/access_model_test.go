@@ -49,6 +49,9 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 // of seeds, and MBX_MODEL_SEED lists seeds to run, separated by commas.
 func TestAccessModel(t *testing.T) {
 	t.Parallel()
+	if os.Getenv("MBX_MODEL_SEED") == "" {
+		t.Run("alone", tryEachRestrictionAlone)
+	}
 	if seeds := seedsFromEnvironment(t); seeds != nil {
 		runSeeds(t, seeds)
 		return
@@ -93,7 +96,8 @@ func runSeeds(t *testing.T, seeds []int) (reached []string) {
 	for _, seed := range seeds {
 		group.Go(func() error {
 			t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-				s := &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), tokenRand: rand.New(rand.NewPCG(uint64(seed), 1)), model: newAccessModel()}
+				s := newScenario(t, seed)
+				defer t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^TestAccessModel$' ./cmd/agentmbx/internal/e2e", s.seed)
 				defer s.printSteps()
 				s.run()
 				mu.Lock()
@@ -146,6 +150,10 @@ type scenario struct {
 	tokenRand *rand.Rand // tokens change beside the steps, without affecting their choice
 }
 
+func newScenario(t *testing.T, seed int) *scenario {
+	return &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), tokenRand: rand.New(rand.NewPCG(uint64(seed), 1)), model: newAccessModel()}
+}
+
 func (s *scenario) run() {
 	s.setUp()
 	for i := range 15 + s.rand.IntN(6) {
@@ -162,17 +170,10 @@ func (s *scenario) run() {
 func (s *scenario) setUp() {
 	s.relay = newModelRelay(s.t, s.seed%4 == 0, s.chance(70))
 	s.relay.onPostgres = s.relay.database != nil && s.chance(75)
-	s.private = pick(s, []string{approvalAuthority, approvalAuthority, accountAuthority})
-	if s.private == accountAuthority {
-		s.issuerKey = jwkstest.NewKey("EdDSA", "key")
-		s.relay.issuer = jwkstest.NewIssuer(s.t, s.issuerKey).URL
-	}
+	s.prepare(pick(s, []string{approvalAuthority, approvalAuthority, accountAuthority}))
 	if s.chance(70) {
 		s.authority = s.private
 	}
-	s.stranger = newModelHost("stranger", "")
-	s.recipient = newModelHost("recipient", s.accountOr("office"))
-	s.hosts = []*modelHost{s.recipient}
 	s.start(s.allSettings())
 	s.check()
 	for range 2 {
@@ -189,6 +190,18 @@ func (s *scenario) setUp() {
 	}
 }
 
+// prepare creates the issuer that the private authority may need, and the hosts of every scenario.
+func (s *scenario) prepare(private string) {
+	s.private = private
+	if s.private == accountAuthority {
+		s.issuerKey = jwkstest.NewKey("EdDSA", "key")
+		s.relay.issuer = jwkstest.NewIssuer(s.t, s.issuerKey).URL
+	}
+	s.stranger = newModelHost("stranger", "")
+	s.recipient = newModelHost("recipient", s.accountOr("office"))
+	s.hosts = []*modelHost{s.recipient}
+}
+
 func (s *scenario) logf(format string, args ...any) {
 	s.events = append(s.events, "    "+fmt.Sprintf(format, args...))
 }
@@ -203,7 +216,6 @@ func (s *scenario) printSteps() {
 	if s.t.Failed() && s.relay != nil && s.relay.process != nil {
 		s.t.Logf("the log of the last relay:\n%s", s.relay.Output)
 	}
-	s.t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^TestAccessModel$' ./cmd/agentmbx/internal/e2e", s.seed)
 }
 
 func (s *scenario) chance(percent int) bool { return s.rand.IntN(100) < percent }

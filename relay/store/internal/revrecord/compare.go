@@ -39,7 +39,7 @@ func (rec Record) countMissingDenials(old Record, at time.Time) (n int) {
 		return 0 // a bulk unblock can push its own tombstones out of the list
 	}
 	denied := map[[2]string]bool{}
-	for _, d := range rec.Denials {
+	for _, d := range withoutLifted(rec.Denials, rec.Lifted) { // combined records may have both
 		denied[[2]string{d.HostFP, d.ClientID}] = true
 	}
 	for _, d := range withoutLifted(old.Denials, rec.Lifted) {
