@@ -11,11 +11,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-func TestAgentCommands(t *testing.T) {
+// TestAgentAuthorsPath follows the guides for an agent's author in reading order. The tutorial finds
+// the home, the daemon and the worker of the first guide, and a relay that is not close by.
+func TestAgentAuthorsPath(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "bash", "jq", "tr", "mkfifo")
+	requireProgram(t, "bash", "curl", "grep", "jq", "tr", "mkfifo")
 	const name = "docs/start/agents.md"
 	s := newSession(t)
+	port := s.rewrite.Replace("7374")
+	s.rewrite = strings.NewReplacer("127.0.0.1:7374", startDelayingProxy(t, port), "--timeout 1m", "--timeout 5m")
+	s.afterwards = `
+[ "$(agentmbx send reviewer@laptop --home "$HOME/studio" --subject Shout --body far --wait-reply --timeout 5m --raw)" = FAR ]
+if grep -E 'enrol-failed|rejected' daemon.log; then exit 1; fi`
 	s.follow([]procedure{{page: name, scenes: []scene{
 		{"Say who you are", "the daemon has started", `
 until [ "$(agentmbx status --json | jq .daemon_runs)" = true ]; do kill -0 $!; sleep 0.1; done`},
@@ -28,7 +35,7 @@ until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ];
 [ ! -e injected ]
 # An answer that is too large to send still ends the sender's wait.
 [ "$(printf %262144s x | agentmbx send reviewer --from lead --subject Large --wait-reply --timeout 1m --raw)" = "The task failed." ]`},
-	}}})
+	}}, {page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
 	text := testkit.Must(os.ReadFile(filepath.Join(root, name)))
 	documented := regexp.MustCompile(`mbx_\w+`).FindAllString(string(text), -1)
 	slices.Sort(documented)

@@ -49,6 +49,8 @@ type session struct {
 	script  bytes.Buffer
 	shown   []shown
 	servers []string // commands of the relays started so far
+
+	afterwards string // a script that runs after the last page
 }
 
 // shown is a command of a console block and what the page says it prints.
@@ -267,6 +269,7 @@ func showsError(want []string) bool { return len(want) > 0 && strings.HasPrefix(
 // run runs the script and compares each command's output with the page.
 func (s *session) run() {
 	s.t.Helper()
+	fmt.Fprintf(&s.script, "__at 'the end'\n%s\n", s.afterwards)
 	path := filepath.Join(s.dir, "session.sh")
 	if err := os.WriteFile(path, s.script.Bytes(), 0o600); err != nil {
 		s.t.Fatal(err)

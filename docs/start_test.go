@@ -1,12 +1,15 @@
 package docs_test
 
 import (
+	"log"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
@@ -22,25 +25,39 @@ func TestREADMECommands(t *testing.T) {
 	s.run()
 }
 
-// connectHosts pairs two hosts with the newest invite. Each has its own home.
+// connectHosts pairs two hosts with the newest invite. The laptop has the default home.
 var connectHosts = procedure{page: "docs/start/tutorial.md", sections: []string{"On the laptop", "On the studio", "Read the message", "Reply"}, scenes: []scene{
 	{"On the laptop", "the reader has copied the invite", `
 newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
-INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
-export MBX_HOME=$HOME/laptop`},
+INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")`},
 	{"On the studio", "the reader has copied the link", `
 LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+unset MBX_AGENT
 export MBX_HOME=$HOME/studio`},
 	{"Read the message", "the reader is at the laptop, whose daemon has started", `
-export MBX_HOME=$HOME/laptop
+unset MBX_HOME
 until [[ $(agentmbx status --json) == *'"daemon_runs": true'* ]]; do sleep 0.1; done`},
 	{"Reply", "the reader has copied the ID", `ID=$(newest '[0-9A-Z]{26}$' "$DOCS_ROOT"/out/command-*)`},
 }}
 
-func TestTutorialOnOneMachine(t *testing.T) {
-	t.Parallel()
-	requireProgram(t, "bash", "curl", "grep")
-	newSession(t).follow([]procedure{{page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
+// startDelayingProxy returns the address of a proxy that adds 100 ms to each request to a local
+// port. Loopback alone is so fast that it hides races between a command and the daemon.
+func startDelayingProxy(t *testing.T, port string) string {
+	const oneWay = 50 * time.Millisecond
+	proxy := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			time.Sleep(oneWay)
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", "127.0.0.1:"+port
+			r.Out.Header = r.In.Header.Clone() // with those that Caddy has added
+		},
+		ModifyResponse: func(*http.Response) error {
+			time.Sleep(oneWay)
+			return nil
+		},
+		ErrorLog: log.New(t.Output(), "", 0),
+	})
+	t.Cleanup(proxy.Close)
+	return proxy.Listener.Addr().String()
 }
 
 // operatorsPath follows the guides in docs/start on one relay.
@@ -86,7 +103,8 @@ func TestOperatorsPath(t *testing.T) {
 	var alerts, heartbeats atomic.Int32
 	s := newSession(t)
 	proxy := "127.0.0.1:" + freePorts(t, 1)[0]
-	s.rewrite = strings.NewReplacer("relay.example", proxy, "7374", s.rewrite.Replace("7374"),
+	port := s.rewrite.Replace("7374")
+	s.rewrite = strings.NewReplacer("relay.example", proxy, "reverse_proxy 127.0.0.1:7374", "reverse_proxy "+startDelayingProxy(t, port), "7374", port,
 		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL,
 		"https://monitor.example", countRequests(t, &heartbeats))
 	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts))

@@ -48,7 +48,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 		}
 		total = total.plus(r)
 		total.More = r.More
-		if r.leavesWork() || h.relayURL() != url {
+		if r.leavesWork() || h.relayURL() != url || h.self.HasReplaced(h.Key()) {
 			continue
 		}
 		// The tick may have queued mail or receipts again, and the next run may be hours away.

@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -100,14 +98,7 @@ func isDoubtful(l hostdb.LostKey) bool {
 // handleRevokedKey records that the relay refused to enrol this host's key as revoked, and
 // returns the session's failure.
 func (s *session) handleRevokedKey(ctx context.Context, failure *relayError) error {
-	saved, err := hostdir.ReadKeys(filepath.Join(s.opts.Home, hostdir.KeysFile))
-	if err != nil {
-		return err
-	}
-	if saved.Key.Public() != s.hostKey { // rotate-key ran in another process; the next tick has the new key
-		return &relayError{state: hostdb.RelayUnavailable, detail: "this host's key was rotated during the sync"}
-	}
-	l := hostdb.LostKey{Key: s.hostKey, Loss: cmp.Or(lossByReason[failure.reason], hostdb.LossUnexplained)}
+	l := hostdb.LostKey{Key: s.hostKey.Public(), Loss: cmp.Or(lossByReason[failure.reason], hostdb.LossUnexplained)}
 	if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) }); err != nil {
 		return err
 	}

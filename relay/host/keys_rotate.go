@@ -92,6 +92,9 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 		return "", err
 	}
 	cause := refusals[0]
+	if cause == "" && failure == nil && h.self.HasReplaced(h.Key()) { // a later rotation, which its own command sends
+		return "", nil
+	}
 	if cause == "" && failure != nil {
 		cause = failure.Error()
 	}

@@ -81,7 +81,7 @@ func (h *Host) Leave(ctx context.Context, force bool) (d Departure, err error) {
 
 // notifyPeers returns the names of the peers that it has notified, through the relay or over the LAN.
 func (h *Host) notifyPeers(ctx context.Context, force bool) (notified []string, err error) {
-	notified, err = h.notifyThroughRelay(ctx)
+	notified, err = withCurrentKey(ctx, h, func() ([]string, error) { return h.notifyThroughRelay(ctx) })
 	if err != nil && !force {
 		return nil, fmt.Errorf("%w: %w", ErrCannotNotify, err)
 	}

@@ -61,6 +61,10 @@ func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
 // the daemon undoes the pairing if the reply is a refusal. JoinLink is safe to repeat, also after
 // the link has expired. If the error matches ErrRateLimited, repeat it after a few seconds.
 func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
+	return withCurrentKey(ctx, h, func() (bool, error) { return h.joinLink(ctx, link) })
+}
+
+func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
 	text, err := link.Text()
 	if err != nil {
 		return false, err
@@ -157,6 +161,7 @@ func (s *session) checkStillPaired(ctx context.Context, link hostdb.PairLink, id
 
 // startJoin sends this host's request, and stores the pairing unless that is refused.
 func (s *session) startJoin(ctx context.Context, join hostdb.PairJoin) (confirmed bool, err error) {
+	defer s.transport.takeTurn(ctx)() // the daemon would publish a sender list for the new peer too
 	h := s.transport.host
 	result, err := s.requestPairing(ctx, &join)
 	switch code := slotRefusal(err); {

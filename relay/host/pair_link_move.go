@@ -37,7 +37,7 @@ func (h *Host) followLink(ctx context.Context, current *hostdb.Relay, url string
 	if err := h.checkLinkKey(ctx, url, current.Key.Fingerprint()); err != nil {
 		return err
 	}
-	s := &session{env: h.env, transport: h.relay, url: current.URL, relayKey: current.Key, hostKey: h.Key()}
+	s := &session{env: h.env, transport: h.relay, url: current.URL, relayKey: current.Key, hostKey: h.self.Keyring().Key}
 	proof, err := s.checkNewURL(ctx, newURL{url: url, prove: s.proveLinkURL, mayEnrol: true})
 	if refusal, ok := errors.AsType[*relayError](err); ok && refusal.state == hostdb.RelayPending && refusal.reason != wire.ReasonBadInvite {
 		return fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)

@@ -50,6 +50,9 @@ func (s *session) syncPairings(ctx context.Context) error {
 			failure = cmp.Or(s.syncJoin(ctx, join), failure)
 		}
 	}
+	if err := s.checkKey(); err != nil {
+		return err
+	}
 	problem := ""
 	if failure != nil {
 		problem = display.Line(failure.Error())

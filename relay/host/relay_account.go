@@ -90,7 +90,13 @@ var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
 // or, if cred is nil, any saved invite.
 func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	err := s.sendEnrolment(ctx, cred)
+	for races := 0; races < maxRaces && isChallengeLost(err); races++ {
+		err = s.sendEnrolment(ctx, cred)
+	}
 	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !slices.Contains(outageCodes, status.Code) {
+		if err := s.checkKey(); err != nil {
+			return err
+		}
 		failure := s.enrolmentError(status, cred)
 		if failure.cause == hostdb.CauseRevoked {
 			return s.handleRevokedKey(ctx, failure)
@@ -102,6 +108,13 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	}
 	s.transport.dropInvite(s.url)
 	return nil
+}
+
+// isChallengeLost reports whether the relay no longer had a challenge. It keeps one for each key,
+// which another process can replace, and forgets it in a restart.
+func isChallengeLost(err error) bool {
+	status, ok := errors.AsType[*relayclient.StatusError](err)
+	return ok && status.Code == "BAD_CHALLENGE"
 }
 
 // sendEnrolment makes the two requests of an enrolment. Both count against the rate limit, so it
@@ -123,9 +136,6 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 		proof = s.transport.inviteProof(s.url)
 	}
 	err = s.client.Enrol(ctx, caller, "", c.text, proof)
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && reused && status.Code == "BAD_CHALLENGE" {
-		return s.sendEnrolment(ctx, cred)
-	}
 	if statusOf(err) == http.StatusTooManyRequests {
 		s.transport.challenge.Store(&c)
 	}
@@ -193,7 +203,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		}
 		err = failure
 	}
-	if !errors.As(err, &failure) {
+	if !errors.As(err, &failure) || failure == errKeyRotated {
 		return expired, cred, err
 	}
 	if failure.rateLimited && state == hostdb.RelayPending {
@@ -244,7 +254,7 @@ func (s *session) renewToken(ctx context.Context) error {
 			row = newSessionRow(cred, now)
 			break
 		}
-		if !errors.As(err, &failure) {
+		if !errors.As(err, &failure) || failure == errKeyRotated {
 			return err
 		}
 		row.RenewError, row.Reason, pause = failure.detail, failure.reason, renewPause

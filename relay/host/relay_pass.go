@@ -61,7 +61,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	// round trip. If they fail, the session may be the cause, so they are retried with the next one.
 	s, kind := rt.currentSession(), hostdb.FaultSession
 	if pull || !rt.isFresh(s) || (batch{rows: rows, receipts: receipts}).hasRetries() {
-		if s, err = rt.openSession(ctx, url); err == nil {
+		if s, err = rt.openSession(ctx, url, false); err == nil {
 			kind = hostdb.FaultPush
 			rt.setSession(s)
 		}
@@ -108,6 +108,9 @@ func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRo
 		reason = failure.detail // the detail already includes the state
 	}
 	items, err := rt.selectItems(ctx, rows, receipts)
+	if errors.Is(cause, errKeyRotated) {
+		rt.markUntried(items)
+	}
 	for _, p := range items {
 		if p.relayError == "" && !p.untried {
 			p.setRelayError(kind, reason)
@@ -170,6 +173,9 @@ func (s *session) translateError(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
+		if err := s.checkKey(); err != nil {
+			return err
+		}
 		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}

@@ -48,6 +48,8 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 			err = ctx.Err()
 		}
 		return false, err
+	case errors.Is(err, errKeyRotated):
+		return false, err
 	case errors.Is(err, errRestarted):
 		return false, s.transport.recordBehind(ctx, s.url, false, "")
 	case err != nil:
@@ -219,6 +221,9 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 		left -= len(group)
 		var done RelayReport
 		err := s.db.Write(ctx, func(t *tx) (err error) {
+			if err := s.checkKey(); err != nil { // the cursor may be the new key's by now
+				return err
+			}
 			// Mail that waited for its sender's key is older than this page.
 			if done.Received, err = s.transport.host.releaseQuarantined(t, maxQuarantine); err != nil {
 				return err
@@ -323,5 +328,10 @@ func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool,
 			return false, err
 		}
 	}
-	return false, s.db.Write(ctx, func(t *tx) error { return hostdb.SetAcked(t, s.url, s.epoch, lastSeq) })
+	return false, s.db.Write(ctx, func(t *tx) error {
+		if err := s.checkKey(); err != nil {
+			return err
+		}
+		return hostdb.SetAcked(t, s.url, s.epoch, lastSeq)
+	})
 }

@@ -24,7 +24,7 @@ type session struct {
 	url        string
 	client     *relayclient.Client
 	relayKey   wire.PublicKey
-	hostKey    wire.PublicKey // this host's key when the session was opened
+	hostKey    wire.PrivateKey // this host's key when the session was opened
 	epoch      string
 	version    string
 	limits     relayclient.Limits
@@ -37,6 +37,12 @@ type session struct {
 	renewAt    time.Time // when to renew the token; zero without a token
 }
 
+// relayCaller returns the signer of the session's requests. Its key stays the same after a
+// rotation, because the session's sequence numbers mean other items in the new key's queue.
+func (s *session) relayCaller() relayclient.Caller {
+	return relayclient.Caller{Host: s.self.Name(), Key: s.hostKey}
+}
+
 // Timeouts for the relay's info request, normally and after the relay was unreachable.
 const (
 	infoTimeout            = 15 * time.Second
@@ -45,8 +51,9 @@ const (
 
 // openSession fetches the relay's info and verifies its key. It then updates the epoch,
 // rotations, enrolment, encryption key, pairings, sender list and groups as needed. It returns a
-// *relayError if the relay cannot be used.
-func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
+// *relayError if the relay cannot be used. If urgent is set, it ignores an earlier failure's backoff.
+func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bool) (*session, error) {
+	defer rt.takeTurn(ctx)()
 	c, err := rt.clientFor(url)
 	if err != nil { // config.json was edited to hold an invalid URL
 		return nil, &relayError{state: hostdb.RelayUnavailable, detail: err.Error()}
@@ -58,15 +65,18 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	// A new process skips the wait for approval, so that daemon --once works right after the
 	// operator approves the host.
 	if first := !rt.triedRelay.Swap(true); first && r.State == hostdb.RelayPending {
-		r.HoldUntil = 0
+		urgent = true
 	}
 	// Ignore a backoff that has more than its full duration left, because the clock has been
 	// corrected since it began.
-	if left := r.HoldUntil - rt.now().UnixMilli(); left > 0 && left <= refusalBackoff(max(r.Holds, 1)).Milliseconds() {
+	if left := r.HoldUntil - rt.now().UnixMilli(); !urgent && left > 0 && left <= refusalBackoff(max(r.Holds, 1)).Milliseconds() {
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
-	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.PublicKey(), opened: rt.now()}
-	caller := rt.relayCaller()
+	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now()}
+	if err := s.checkKey(); err != nil {
+		return nil, err
+	}
+	caller := s.relayCaller()
 	// Use a shorter timeout once the relay is known to be down. Otherwise a hanging relay
 	// would delay every round as much as the first.
 	timeout := infoTimeout
@@ -173,8 +183,13 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if err != nil {
 		return nil, err
 	}
-	// Another process may have sent a rotation since you was fetched.
-	mayBeStale := you == nil && len(s.self.Keyring().Rotations) > 0
+	link, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
+	if err != nil {
+		return nil, err
+	}
+	// Another process may have enrolled or sent a rotation since you was fetched.
+	mayBeKnown := link.Enrolled || len(s.self.Keyring().Rotations) > 0
+	mayBeStale := you == nil && mayBeKnown
 	if sent.accepted || mayBeStale {
 		info, err := s.client.Info(ctx, new(s.relayCaller()))
 		if err != nil {
@@ -182,19 +197,15 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 		}
 		you = info.You
 	}
-	if you != nil {
-		return you, nil
+	if err := s.checkKey(); err != nil || you != nil {
+		return you, err
 	}
 	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
-		l, err := hostdb.LoadLink(t, s.url)
-		if err != nil {
-			return false, err
-		}
 		// An expired token also explains why the relay does not know the host, unless
 		// enrolling with a new token has failed.
 		token, err := hostdb.LoadSession(t, s.url)
 		explainedByToken := token.Expired(t.Now, state) && state != hostdb.RelayEnrolFailed
-		return l.Enrolled && !explainedByToken, err
+		return link.Enrolled && !explainedByToken, err
 	})
 	if err != nil || !restored {
 		return nil, err

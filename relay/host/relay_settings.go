@@ -197,7 +197,7 @@ func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
 	if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
 		return nil, err
 	}
-	s, err := rt.openSession(ctx, url)
+	s, err := withCurrentKey(ctx, rt.host, func() (*session, error) { return rt.openSession(ctx, url, true) })
 	if err == nil {
 		rt.dropInvite(url)
 		return s, rt.recordState(ctx, s.url, hostdb.RelayOK, nil)

@@ -26,6 +26,8 @@ type relayTransport struct {
 	opened chan struct{} // signals pollLoop that there is a session
 	inputs sessionInputs // at the start of the last pass; only a dispatcher that holds Host.tickMu uses it
 
+	turnTimeout time.Duration // the constant of that name; tests change it
+
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
 	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
@@ -46,7 +48,7 @@ type relayTransport struct {
 
 func newRelayTransport(h *Host) *relayTransport {
 	tokens := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
-	return &relayTransport{env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit), opened: make(chan struct{}, 1)}
+	return &relayTransport{env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit), opened: make(chan struct{}, 1), turnTimeout: turnTimeout}
 }
 
 func (rt *relayTransport) close() {
@@ -123,18 +125,18 @@ func (rt *relayTransport) markSessionStale() {
 	}
 }
 
-// dropSession discards a failed session, unless one with another URL or epoch has replaced it.
+// dropSession discards a failed session, unless one with another URL, epoch or key has replaced it.
 func (rt *relayTransport) dropSession(s *session) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url {
+	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url && rt.session.hostKey.Public() == s.hostKey.Public() {
 		rt.session = nil
 	}
 }
 
 // isFresh reports whether s is recent and still valid, so that a pass need not open another.
 func (rt *relayTransport) isFresh(s *session) bool {
-	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
+	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey.Public() == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
 }
 
@@ -169,6 +171,9 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
+		case errors.Is(err, errKeyRotated):
+			rt.dropSession(s)
+			rt.requestTick()
 		case errors.As(err, &failure):
 			rt.dropSession(s)
 			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
@@ -189,6 +194,9 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 // recordState stores the outcome of the last pass. It rewrites an unchanged state only
 // occasionally, to avoid a write every two seconds.
 func (rt *relayTransport) recordState(ctx context.Context, url, state string, failure *relayError) error {
+	if failure == errKeyRotated {
+		return nil
+	}
 	if failure == nil {
 		failure = &relayError{}
 	}

@@ -24,6 +24,8 @@ const (
 	KeysLockFile = "keys.lock"      // held while keys.json is replaced
 	LockFile     = "daemon.lock"
 	DaemonFile   = "daemon.json" // describes the daemon that holds a lock on it
+
+	SessionLockFile = "session.lock" // held while a process sets up its session with the relay
 )
 
 // ErrNoHome is returned for a folder that does not contain a host.

@@ -105,6 +105,20 @@ func (id *Identity) Changed() bool {
 	return errConfig != nil || errKeys != nil || c != id.config || !id.isKeysFile(fi)
 }
 
+// HasReplaced reports whether keys.json now has another host key than key. An unreadable file
+// counts as unchanged, and is left for ReloadKeys to report.
+func (id *Identity) HasReplaced(key wire.PublicKey) bool {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	path := filepath.Join(id.home, KeysFile)
+	if fi, err := os.Stat(path); err == nil && !id.isKeysFile(fi) {
+		if saved, err := ReadKeys(path); err == nil {
+			return saved.Key.Public() != key
+		}
+	}
+	return id.keys.Key.Public() != key
+}
+
 // SetRelay stores the relay's URL in config.json. An empty URL removes it.
 func (id *Identity) SetRelay(url string) error {
 	return id.changeConfig(func(c *Config) { c.Relay = url })
