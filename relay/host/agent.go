@@ -36,14 +36,27 @@ func (a Agent) CheckMailbox(ctx context.Context) error {
 // InboxQuery selects messages for [Agent.Inbox].
 type InboxQuery struct {
 	After string // start after this message
-	All   bool   // include acked messages
+	All   bool   // include acked and withheld messages
 	Limit int
+
+	// Withheld selects only the open messages of removed hosts. Like All, it has no effect with Lease.
+	Withheld bool
 
 	// Lease, if not zero, selects only open messages that no worker has, and leases them for this long.
 	Lease time.Duration
 
 	// Wait, if not nil, waits until there is a message to return.
 	Wait *Wait
+}
+
+func (q InboxQuery) filter() hostdb.MailFilter {
+	switch {
+	case q.Withheld:
+		return hostdb.WithheldMail
+	case q.All:
+		return hostdb.AllMail
+	}
+	return hostdb.OpenMail
 }
 
 // Inbox returns a page of received mail, oldest first and without bodies.
@@ -56,7 +69,7 @@ func (a Agent) Inbox(ctx context.Context, q InboxQuery) (page Page[Message], err
 			page, err = a.claim(ctx, claimQuery{after: q.After, limit: q.Limit, lease: q.Lease})
 			return len(page.Messages) > 0, err
 		}
-		list, err := a.host.Inbox(ctx, a.Mailbox(), q.After, q.All, q.Limit+1)
+		list, err := a.host.listMail(ctx, a.Mailbox(), q.After, q.filter(), q.Limit+1)
 		page = newPage(list, q.Limit)
 		return len(list) > 0, err
 	})
@@ -114,7 +127,8 @@ func (a Agent) Send(ctx context.Context, d Draft) (s Sent, err error) {
 }
 
 // Reply is like [Host.Reply]. With ack, it also acks the message in the same transaction, and is
-// safe to repeat: it sends nothing once the message is both answered and acked.
+// safe to repeat: it sends nothing once the message is both answered and acked. If the sender is no
+// longer paired, it then only acks the message: see Sent.NotSent.
 func (a Agent) Reply(ctx context.Context, id string, d Draft, ack bool) (Sent, error) {
 	id, err := a.ReceivedID(ctx, id)
 	if err != nil {

@@ -40,7 +40,7 @@ type NextQuery struct {
 	Wait   *Wait         // if not nil, wait until there is a message
 }
 
-// Next leases the oldest message that is neither acked nor leased, marks it as read and returns it
+// Next leases the oldest message that is not acked, withheld or leased, marks it as read and returns it
 // with its body. It returns ErrNoMail if there is none.
 func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 	if q.Thread != "" {
@@ -72,6 +72,9 @@ type claimQuery struct {
 func (a Agent) claim(ctx context.Context, q claimQuery) (Page[Message], error) {
 	page := Page[Message]{Messages: []Message{}}
 	if err := checkLease(q.lease); err != nil {
+		return page, err
+	}
+	if err := a.host.catchUpOnRemovals(ctx); err != nil {
 		return page, err
 	}
 	err := a.host.db.WriteIf(ctx, func(t *tx) (bool, error) {

@@ -110,6 +110,9 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 	a.host.addIndexes(ctx)
 	var replyID string
 	waitErr := a.repeatUntilMail(ctx, &w, func() (found bool, err error) {
+		if err := a.host.catchUpOnRemovals(ctx); err != nil {
+			return false, err
+		}
 		err = a.host.db.WriteIf(ctx, func(t *tx) (mustRenew bool, err error) {
 			if replyID, err = hostdb.FirstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
 				return false, err

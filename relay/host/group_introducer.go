@@ -93,12 +93,15 @@ func (h *Host) recoverOwnList(t *tx, g *group.State, found group.List, byCurrent
 			changes = append(changes, describeHost(m.Name, m.Key)+" was removed, because this host cannot verify that it may stay. Give it a new link if it is yours.")
 		}
 	}
+	if err := h.applyExpulsions(t, "", g.Own); err != nil {
+		return err
+	}
 	removed, err := peersLeftOut(t, before, g.Own)
 	if err != nil {
 		return err
 	}
 	for _, p := range removed {
-		if _, err := h.dropPeer(t, p, "peer.removed"); err != nil {
+		if _, _, err := h.expelPeer(t, p, "peer.removed"); err != nil {
 			return err
 		}
 		if err := (hostdb.FormerPeer{Name: p.Name, WasMember: true}).Save(t); err != nil {

@@ -48,10 +48,32 @@ func (h *Host) receiveList(t *tx, p *hostdb.Pairings, g *group.State, from *host
 	m.Exchange.Agree(t.Now + group.CheckInterval.Milliseconds())
 	before := m.List
 	m.Signed, m.List, g.Peers = msg.Signed, list, ""
+	if err := h.applyExpulsions(t, m.Introducer, list); err != nil {
+		return err
+	}
 	if err := h.matchPeers(t, g); err != nil {
 		return err
 	}
 	return h.reportKeptPeers(t, m, before)
+}
+
+// applyExpulsions withholds the mail of members that were removed after they had left. introducer
+// is empty for this host's own list.
+func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error {
+	departed, err := hostdb.DepartedMembers(t, introducer)
+	if err != nil {
+		return err
+	}
+	for _, hostID := range departed {
+		former, err := hostdb.LoadFormerPeer(t, hostID)
+		if err == nil && slices.Contains(list.Expelled, former.Serial) {
+			_, err = h.expelDeparted(t, former)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (h *Host) isAdmittedBy(list group.List, join hostdb.PairJoin) bool {
@@ -136,7 +158,7 @@ func (h *Host) reviewPeer(t *tx, g *group.State, p *hostdb.Peer) error {
 		}
 	}
 	if list.HasRemoved(origin.Serial) {
-		_, err = h.dropPeer(t, p, "peer.delisted")
+		_, _, err = h.expelPeer(t, p, "peer.delisted")
 	}
 	return err
 }

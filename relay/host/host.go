@@ -17,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -224,10 +223,6 @@ func (h *Host) reloadFiles(ctx context.Context) error {
 
 // relayURL returns the URL of the relay in use, or "" if there is none.
 func (e *env) relayURL() string { return e.self.Config().RelayURL(e.opts.RelayURL) }
-
-func (e *env) relayCaller() relayclient.Caller {
-	return relayclient.Caller{Host: e.self.Name(), Key: e.self.Keyring().Key}
-}
 
 // Event is an entry in the host's audit log, which records changes and problems that
 // concern its keys, peers and mail.

@@ -136,3 +136,7 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	beta.tick()
 	testkit.Equal(t, "body after release", beta.body(id), "text")
 }
+
+func (h *testHost) relayCaller() relayclient.Caller {
+	return relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}
+}

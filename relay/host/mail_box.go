@@ -37,7 +37,9 @@ var stateRank = map[string]int{StateDelivered: 1, StateNotified: 2, StateRead: 3
 type Mailbox struct {
 	Name  string   `json:"name"`
 	Roles []string `json:"roles"`
-	Open  int64    `json:"open"` // messages not acked
+	Open  int64    `json:"open"` // messages that are neither acked nor withheld
+
+	Withheld int64 `json:"withheld,omitempty"` // messages from removed hosts that are not acked
 }
 
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
@@ -56,21 +58,31 @@ func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) erro
 
 // Mailboxes lists this host's mailboxes.
 func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
+	if err := h.catchUpOnRemovals(ctx); err != nil {
+		return nil, err
+	}
 	rows, err := hostdb.ReadValue(ctx, h.db, hostdb.AllMailboxes)
 	boxes = make([]Mailbox, len(rows))
 	for i, m := range rows {
-		boxes[i] = Mailbox{Name: m.Name, Roles: strings.Fields(m.Roles), Open: m.Open}
+		boxes[i] = Mailbox{Name: m.Name, Roles: strings.Fields(m.Roles), Open: m.Open, Withheld: m.Withheld}
 	}
 	return boxes, err
 }
 
 // Inbox returns a page of a mailbox's messages in order of arrival, without bodies. The
 // page starts after the message whose ID is after, or at the beginning if after is empty.
-// Acked messages are included only if all is set. It returns ErrNoMessage if after is an
-// unknown ID.
+// Acked messages and those of removed hosts are included only if all is set. It returns
+// ErrNoMessage if after is an unknown ID.
 func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit int) (msgs []Message, err error) {
+	return h.listMail(ctx, mailbox, after, InboxQuery{All: all}.filter(), limit)
+}
+
+func (h *Host) listMail(ctx context.Context, mailbox, after string, filter hostdb.MailFilter, limit int) (msgs []Message, err error) {
 	if !wire.ValidAgentName(mailbox) {
 		return nil, fmt.Errorf("%q: %w", mailbox, ErrBadName)
+	}
+	if err := h.catchUpOnRemovals(ctx); err != nil {
+		return nil, err
 	}
 	msgs = []Message{}
 	err = h.db.Read(ctx, func(t *tx) error {
@@ -78,7 +90,7 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 		if err != nil {
 			return err
 		}
-		return hostdb.EachDelivery(t, mailbox, from, all, limit, func(d hostdb.Delivery) error {
+		return hostdb.EachDelivery(t, mailbox, from, filter, limit, func(d hostdb.Delivery) error {
 			m, err := messageIn(t, d)
 			m.fillSummary(d.Msg, d.Envelope)
 			msgs = append(msgs, m)
@@ -245,8 +257,11 @@ func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, er
 	})
 }
 
-// MailboxesWithOpenMail returns the names of the mailboxes that hold a message that is not acked.
+// MailboxesWithOpenMail returns the names of the mailboxes that hold a message that is neither acked nor withheld.
 func (h *Host) MailboxesWithOpenMail(ctx context.Context) ([]string, error) {
+	if err := h.catchUpOnRemovals(ctx); err != nil {
+		return nil, err
+	}
 	return hostdb.ReadValue(ctx, h.db, hostdb.MailboxesWithOpenMail)
 }
 

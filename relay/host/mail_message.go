@@ -32,6 +32,9 @@ type Message struct {
 
 	LeasedUntil time.Time `json:"leased_until,omitzero"` // zero unless a worker has it now
 	Claims      int       `json:"claims,omitempty"`      // how often workers have taken it, until it is acked
+
+	// SenderRemoved means that its host was removed while it was open, so it is withheld from workers.
+	SenderRemoved bool `json:"sender_removed,omitempty"`
 }
 
 // MessageMeta holds the fields that only AgentMBX 0.5.x senders set. They are the sender's own claims.
@@ -125,8 +128,11 @@ func wireID(id string) string {
 }
 
 // messageIn returns the fields of a Message that do not come from its envelope.
-func messageIn(t *tx, d hostdb.Delivery) (Message, error) {
-	m := Message{ID: d.Msg, Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
+func messageIn(t *tx, d hostdb.Delivery) (m Message, err error) {
+	m = Message{ID: d.Msg, Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
+	if m.SenderRemoved, err = hostdb.IsWithheld(t, d.Msg); err != nil {
+		return m, err
+	}
 	if d.State == StateAcked { // an older program does not delete the lease
 		return m, nil
 	}

@@ -22,7 +22,8 @@ func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, er
 }
 
 // reply sends a reply and raises the message to state, in one transaction. For StateAcked, it
-// sends nothing if the mailbox has already both answered and acked the message.
+// sends nothing if the mailbox has already both answered and acked the message, or if the sender
+// is no longer paired.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
 	if err := d.checkBodySize(); err != nil {
 		return Sent{}, err
@@ -43,6 +44,11 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 				return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
 			}
 		}
+		if state == StateAcked {
+			if s, err := checkFormerPeer(t, m); err != nil || s.NotSent {
+				return s, err
+			}
+		}
 		d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
 		d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
 		s, err := h.queueMessage(t, d)
@@ -52,6 +58,20 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		}
 		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts})
 	})
+}
+
+// checkFormerPeer returns a result with NotSent if the host that sent m is no longer paired, even
+// if another machine has its name now.
+func checkFormerPeer(t *tx, m Message) (Sent, error) {
+	d, _, err := hostdb.FindDelivery(t, m.ID, m.Mailbox)
+	if err != nil || d.Origin == "" {
+		return Sent{}, err
+	}
+	if paired, err := isSenderPaired(t, m, d.Origin); err != nil || paired {
+		return Sent{}, err
+	}
+	warning := "the message is acked, but no reply was sent: the host that sent it, " + d.Origin + ", is no longer paired"
+	return Sent{Local: []string{}, Hosts: []string{}, Warnings: []string{warning}, NotSent: true}, nil
 }
 
 func replySubject(subject string) string {

@@ -53,6 +53,10 @@ type Sent struct {
 
 	// Repeated means that [Agent.Reply] sent nothing. The other fields describe the earlier reply.
 	Repeated bool `json:"repeated,omitempty"`
+
+	// NotSent means that [Agent.Reply] only acked the message, because its sender is no longer paired.
+	// ID is then empty, and Warnings has the reason.
+	NotSent bool `json:"not_sent,omitempty"`
 }
 
 // Send stores a message and queues it for each destination host. If it returns nil, the

@@ -3,11 +3,13 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Abandoned counts the sent mail that a host gives up on, once for each destination host.
@@ -23,6 +25,7 @@ type Removal struct {
 	Links        int      `json:"links_cancelled,omitempty"` // the unused group links, which it may have known
 	IntroducedBy string   `json:"introduced_by,omitempty"`   // whose group it is still in
 	Introduced   []string `json:"introduced,omitempty"`      // the peers that it introduced, which stay
+	Withheld     int64    `json:"withheld,omitempty"`        // its open messages, which workers are no longer offered
 }
 
 // RemovePeer is like [Host.Remove], but returns only the number of undelivered messages.
@@ -32,14 +35,18 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 }
 
 // Remove unpairs a host, and notifies it if it is reachable over the LAN. It gives up on the mail
-// for that host and alerts the senders. No group's list adds the host again.
+// for that host and alerts the senders. No group's list adds the host again, and workers are
+// no longer offered its open mail. For that purpose, name may be a host that has left by itself.
 func (h *Host) Remove(ctx context.Context, name string) (r Removal, err error) {
+	defer h.requestTick()
 	p, err := h.pairedPeer(ctx, name)
+	if errors.Is(err, ErrNoPeer) {
+		return h.removeDeparted(ctx, name)
+	}
 	if err != nil {
 		return r, err
 	}
 	h.notifyOverLAN(ctx, p)
-	defer h.requestTick()
 	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) error {
 		current, err := hostdb.PeerWithKey(t, p.Key) // it may have rotated its key, or been replaced
 		if err != nil || current == nil {
@@ -49,6 +56,53 @@ func (h *Host) Remove(ctx context.Context, name string) (r Removal, err error) {
 		return err
 	})
 	return r, err
+}
+
+// removeDeparted removes a host that is no longer paired, because a thief can send tasks and then
+// leave. It returns ErrNoPeer if that changes nothing.
+func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err error) {
+	notPaired := fmt.Errorf("%s: %w", display.Line(name), ErrNoPeer)
+	if !wire.ValidHostName(name) { // this host's own mail has the origin ""
+		return r, notPaired
+	}
+	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) error {
+		former, err := hostdb.LoadFormerPeer(t, wire.FoldName(name))
+		if err != nil {
+			return err
+		}
+		former.Name = cmp.Or(former.Name, name)
+		r.FromGroup = former.WasMember && former.Serial != 0
+		if r.FromGroup {
+			g.Own.Expel(former.Serial)
+			g.RemovedAt = t.Now
+			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
+		}
+		if r.Withheld, err = h.expelDeparted(t, former); err != nil {
+			return err
+		}
+		if r.Withheld == 0 && !r.FromGroup {
+			return notPaired
+		}
+		return nil
+	})
+	return r, err
+}
+
+// expelDeparted withholds the mail of a host that has left, but not that of a later peer with its name.
+func (h *Host) expelDeparted(t *tx, former hostdb.FormerPeer) (withheld int64, err error) {
+	removed := hostdb.RemovedHost{HostID: wire.FoldName(former.Name), Until: hostdb.AnyTime}
+	successor, err := hostdb.FindPeer(t, removed.HostID)
+	if err != nil {
+		return 0, err
+	}
+	if successor != nil {
+		removed.Until = successor.PairedAt
+	}
+	former.Introducer, former.Serial = "", 0
+	if err := errors.Join(former.Save(t), hostdb.Audit(t, "peer.removed_after_leaving", former.Name)); err != nil {
+		return 0, err
+	}
+	return h.withholdMail(t, removed)
 }
 
 // notifyOverLAN asks a peer to unpair this host, and reports whether it has.
@@ -85,25 +139,42 @@ func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *h
 		return r, err
 	}
 	pairings.RemoveJoin(p.Name)
-	_, r.FromGroup = g.Own.Named(p.HostID)
-	if r.FromGroup {
+	if member, found := g.Own.Named(p.HostID); found {
+		r.FromGroup = true
+		g.Own.Expel(member.Serial)
 		r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
 	}
 	if err := (hostdb.FormerPeer{Name: p.Name, WasMember: r.FromGroup}).Save(t); err != nil {
 		return r, err
 	}
-	r.Abandoned, err = h.dropPeer(t, p, event)
+	r.Abandoned, r.Withheld, err = h.expelPeer(t, p, event)
 	return r, err
 }
 
-// forgetPeer removes a peer at its own request.
+// expelPeer is like dropPeer, and also withholds the peer's open mail.
+func (h *Host) expelPeer(t *tx, p *hostdb.Peer, event string) (sent Abandoned, withheld int64, err error) {
+	if sent, err = h.dropPeer(t, p, event); err != nil {
+		return sent, 0, err
+	}
+	withheld, err = h.withholdMail(t, hostdb.RemovedHost{HostID: p.HostID, Until: hostdb.AnyTime})
+	return sent, withheld, err
+}
+
+// forgetPeer removes a peer at its own request. Its open mail stays available.
 func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 	return h.changeGroups(t, func(g *group.State) error {
-		_, isMember := g.Own.Named(p.HostID)
-		if err := (hostdb.FormerPeer{Name: p.Name, WasMember: isMember}).Save(t); err != nil {
+		origin, err := hostdb.OriginOf(t, p)
+		if err != nil {
 			return err
 		}
-		_, err := h.dropPeer(t, p, event)
+		former := hostdb.FormerPeer{Name: p.Name, Introducer: origin.Introducer, Serial: origin.Serial}
+		if member, found := g.Own.Named(p.HostID); found {
+			former = hostdb.FormerPeer{Name: p.Name, WasMember: true, Serial: member.Serial}
+		}
+		if err := former.Save(t); err != nil {
+			return err
+		}
+		_, err = h.dropPeer(t, p, event)
 		return err
 	})
 }
@@ -111,6 +182,9 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 // dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
 // and discards the receipts queued for the peer.
 func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, err error) {
+	if err := h.applyOlderRemovals(t); err != nil { // MarkRemovalsApplied below covers them too
+		return mail, err
+	}
 	resent, err := hostdb.HandedOverTo(t, p.HostID)
 	for _, msg := range resent {
 		if err == nil {
@@ -164,7 +238,10 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 			return mail, err
 		}
 	}
-	return mail, hostdb.Audit(t, event, p.Name+" "+p.Key.Fingerprint())
+	if err := hostdb.Audit(t, event, p.Name+" "+p.Key.Fingerprint()); err != nil {
+		return mail, err
+	}
+	return mail, hostdb.MarkRemovalsApplied(t)
 }
 
 // maxAlerts is the most messages that get individual alerts when a peer is removed.

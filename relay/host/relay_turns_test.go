@@ -48,9 +48,8 @@ func (h *testHost) connect() {
 	}
 }
 
-func (h *testHost) rotateAndConfirm() {
-	h.rotate()
-	if warning, err := h.ConfirmRotation(h.w.t.Context()); warning != "" || err != nil {
+func (h *testHost) wantRotationConfirmed() {
+	if warning, err := h.rotateAndConfirm(); warning != "" || err != nil {
 		h.w.t.Errorf("got the warning %q and the error %v; want a confirmed rotation", warning, err)
 	}
 }
@@ -92,7 +91,7 @@ func TestRenewalSurvivesAnOlderProcess(t *testing.T) {
 
 // Another process acts after each request of a join in turn. The invite has one use.
 func TestJoinSurvivesAnotherProcess(t *testing.T) {
-	for name, act := range map[string]func(*testHost){"enrols": (*testHost).connect, "rotates": (*testHost).rotateAndConfirm} {
+	for name, act := range map[string]func(*testHost){"enrols": (*testHost).connect, "rotates": (*testHost).wantRotationConfirmed} {
 		t.Run(name, func(t *testing.T) {
 			w := newApprovalWorld(t)
 			w.skipScrypt = true
@@ -118,11 +117,11 @@ func TestSyncSurvivesARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	for n, more := int32(1), true; more; n++ {
-		beta.rotateAndConfirm() // the cursor is at the start, where the next rotation puts it too
+		beta.wantRotationConfirmed() // the cursor is at the start, where the next rotation puts it too
 		w.clock.Advance(simDay)
 		runRounds(alpha)
 		in, out := alpha.sendByRelay(beta, "in"), beta.send(alpha, "out")
-		happened := w.relay.interrupt(n, func() { beta.openOlderCommand().rotateAndConfirm() })
+		happened := w.relay.interrupt(n, func() { beta.openOlderCommand().wantRotationConfirmed() })
 		beta.tick()
 		more = happened()
 		r := beta.relayRow()

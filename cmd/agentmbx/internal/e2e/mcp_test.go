@@ -36,6 +36,8 @@ type toolResult struct {
 	TimedOut       bool   `json:"timed_out"`
 	Repeated       bool
 	Changed        bool
+	SenderRemoved  bool `json:"sender_removed"`
+	Warnings       []string
 	Untrusted      struct{ Body string }
 	Message        *toolResult
 	Messages       []toolResult
@@ -176,4 +178,17 @@ func TestMCPSurvivesAStoppedDaemonAndARotation(t *testing.T) {
 	testkit.Equal(t, "changed", c.call("mbx_ack", `{"id":%q}`, task.ID).Changed, false)
 	work.start("--no-lan")
 	testkit.Equal(t, "reply", home.run("next", "--wait", "--timeout", testkit.Timeout.String(), "--raw"), "done")
+
+	home.run("send", "worker@work", "--subject", "s", "--body", "from a thief")
+	work.run("inbox", "worker", "--wait", "--timeout", testkit.Timeout.String())
+	id := c.call("mbx_inbox", "{}").Messages[0].ID
+	testkit.Contains(t, "removal", work.run("peers", "remove", "home"), "withheld 1 open message")
+	testkit.Equal(t, "timed out after the removal", c.call("mbx_wait", `{"timeout_seconds":0}`).TimedOut, true)
+	testkit.Equal(t, "listed", len(c.call("mbx_inbox", "{}").Messages), 0)
+	testkit.Equal(t, "marked", c.call("mbx_read", `{"id":%q}`, id).SenderRemoved, true)
+	testkit.Contains(t, "status", work.run("status"), "worker 0 (1 withheld)")
+	testkit.Contains(t, "withheld", work.run("inbox", "worker", "--withheld"), "owner@home (removed)")
+	testkit.Contains(t, "warning", fmt.Sprint(c.call("mbx_reply", `{"id":%q,"body":"done"}`, id).Warnings), "no reply was sent")
+	testkit.Equal(t, "changed after the reply", c.call("mbx_ack", `{"id":%q}`, id).Changed, false)
+	runToEnd(t, work.command("reply", id, "--ack", "--body", "done")).want(t, 0, "no reply was sent")
 }

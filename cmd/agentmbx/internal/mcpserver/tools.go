@@ -106,7 +106,7 @@ type pageArgs struct {
 }
 
 type inboxArgs struct {
-	All bool `json:"all,omitempty" jsonschema:"include acked messages"`
+	All bool `json:"all,omitempty" jsonschema:"include acked messages, and those of removed hosts"`
 	pageArgs
 }
 

@@ -16,7 +16,10 @@ import (
 // checkGroups reports member lists that do not reach their hosts, or that cannot be applied here.
 func (c *checker) checkGroups(t *hostdb.Tx) error {
 	g, err := hostdb.LoadGroups(t)
-	if err != nil || g.IsEmpty() {
+	if err != nil {
+		return err
+	}
+	if err := c.checkUnlistedPeers(t, g); err != nil || g.IsEmpty() {
 		return err
 	}
 	if c.relayURL() == "" {
@@ -32,6 +35,41 @@ func (c *checker) checkGroups(t *hostdb.Tx) error {
 	}
 	c.checkExchanges(g)
 	return nil
+}
+
+// checkUnlistedPeers warns about introduced peers that no current list has. No removal in a group
+// reaches them, so the other members may have removed one that this host still trusts.
+func (c *checker) checkUnlistedPeers(t *hostdb.Tx, g *group.State) error {
+	peers, err := hostdb.AllPeers(t)
+	if err != nil {
+		return err
+	}
+	var unlisted []string
+	for _, p := range peers {
+		origin, errOrigin := hostdb.OriginOf(t, p)
+		listed, errListed := isListed(t, g, p)
+		if err := cmp.Or(errOrigin, errListed); err != nil {
+			return err
+		}
+		if origin.Introducer != "" && !listed {
+			unlisted = append(unlisted, p.Name)
+		}
+	}
+	if len(unlisted) > 0 {
+		c.warn("group", "only a former introducer listed these peers, so no group can remove them here: "+strings.Join(unlisted, ", "),
+			"run agentmbx peers remove NAME for each that you no longer trust; join a new group with the others, or pair with them directly")
+	}
+	return nil
+}
+
+func isListed(t *hostdb.Tx, g *group.State, p *hostdb.Peer) (bool, error) {
+	for _, m := range g.Joined {
+		member, _ := m.List.Named(p.HostID)
+		if same, err := hostdb.PeerOf(t, member); err != nil || same != nil {
+			return same != nil, err
+		}
+	}
+	return false, nil
 }
 
 func (c *checker) checkMembership(t *hostdb.Tx, m *group.Membership) error {

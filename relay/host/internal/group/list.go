@@ -51,6 +51,10 @@ type List struct {
 	Members []Member `json:"members,omitempty"` // ordered by serial
 	Removed []int64  `json:"removed,omitempty"` // ascending
 	Horizon int64    `json:"horizon,omitzero"`  // every serial up to this is removed, unless it is in Members
+
+	// Expelled has the serials in Removed whose hosts the owner removed, in ascending order. It
+	// matters to a member that has seen such a host leave, as a thief may do to keep its mail open.
+	Expelled []int64 `json:"expelled,omitempty"`
 }
 
 // Find returns the member with a serial.
@@ -133,6 +137,16 @@ func (l *List) Remove(serials ...int64) {
 	l.Removed = slices.DeleteFunc(removed, func(serial int64) bool { return serial <= l.Horizon })
 }
 
+// Expel is like Remove, and also adds the serials to l.Expelled.
+func (l *List) Expel(serials ...int64) {
+	l.Remove(serials...)
+	l.markExpelled(slices.Concat(l.Expelled, serials))
+}
+
+func (l *List) markExpelled(expelled []int64) {
+	l.Expelled = slices.DeleteFunc(slices.Clone(l.Removed), func(serial int64) bool { return !slices.Contains(expelled, serial) })
+}
+
 // Merge returns a list that follows both a and b. If they gave one serial to two hosts, neither
 // stays. If they gave one name to two hosts, the one with the newer link stays.
 func Merge(a, b List) List {
@@ -154,6 +168,7 @@ func Merge(a, b List) List {
 		}
 	}
 	merged.Remove(removed...)
+	merged.markExpelled(slices.Concat(a.Expelled, b.Expelled))
 	return merged
 }
 
@@ -193,7 +208,7 @@ func (s Signed) Parse(now time.Time) (List, error) {
 	if r.Number <= 0 || r.Number > now.Add(maxAhead).UnixMilli() || r.Horizon < 0 || r.Horizon > r.Number {
 		return List{}, errors.New("the list's number is out of range")
 	}
-	if r.Space() < 0 || len(r.Removed) > maxRemoved {
+	if r.Space() < 0 || len(r.Removed) > maxRemoved || len(r.Expelled) > maxRemoved {
 		return List{}, errors.New("the list is too long")
 	}
 	return r.List, cmp.Or(r.checkMembers(), r.checkRemoved())

@@ -33,13 +33,19 @@ func PositionOf(t *Tx, mailbox, msg string) (n int64, found bool, err error) {
 	return n, found, err
 }
 
-// EachDelivery calls fn for up to limit of a mailbox's messages after a position. It includes
-// acked messages only if all is set.
-func EachDelivery(t *Tx, mailbox string, after int64, all bool, limit int, fn func(Delivery) error) error {
-	where := "WHERE d.mailbox = ? AND d.n > ?"
-	if !all {
-		where += " AND d.state <> 'acked'"
-	}
+// MailFilter selects some of a mailbox's messages.
+type MailFilter string
+
+// The filters.
+const (
+	AllMail      MailFilter = "true"
+	OpenMail     MailFilter = openForWorkers
+	WithheldMail MailFilter = openButWithheld
+)
+
+// EachDelivery calls fn for up to limit of a mailbox's messages after a position.
+func EachDelivery(t *Tx, mailbox string, after int64, filter MailFilter, limit int, fn func(Delivery) error) error {
+	where := "WHERE d.mailbox = ? AND d.n > ? AND " + string(filter)
 	return t.Each(selectDeliveries+where+" ORDER BY d.n LIMIT ?", []any{mailbox, after, limit}, func(scan func(...any) error) error {
 		var d Delivery
 		if err := scan(d.columns()...); err != nil {

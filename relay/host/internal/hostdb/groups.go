@@ -139,12 +139,21 @@ func ExcludedAt(t *Tx, m group.Member) (last int64, err error) {
 type FormerPeer struct {
 	Name      string `json:"name"`
 	WasMember bool   `json:"was_member,omitzero"` // of this host's group
+
+	// These fields describe the membership of a host that left by itself, until it is also removed.
+	Introducer string `json:"introducer,omitempty"` // empty in this host's group
+	Serial     int64  `json:"serial,omitzero"`
 }
 
 // LoadFormerPeer returns the last removed peer with an ID, or the zero value.
 func LoadFormerPeer(t *Tx, hostID string) (f FormerPeer, err error) {
 	err = loadJSON(t, "former peer "+hostID, &f)
 	return f, err
+}
+
+// DepartedMembers returns the IDs of the hosts that have left an introducer's group by themselves.
+func DepartedMembers(t *Tx, introducer string) ([]string, error) {
+	return Column[string](t, "SELECT lower(value ->> 'name') FROM facts WHERE name GLOB 'former peer *' AND coalesce(value ->> 'introducer', '') = ? AND value ->> 'serial'", introducer)
 }
 
 // Save stores f.

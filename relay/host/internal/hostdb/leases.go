@@ -91,11 +91,11 @@ func isLeased(msg, kind string) string {
 	return "EXISTS (SELECT 1 FROM facts WHERE name = 'mail ' || " + msg + " || ' " + kind + " ' || ?1 AND value ->> 'from' <= ?2 AND ?2 < value ->> 'until')"
 }
 
-// Claimable returns the IDs of a mailbox's oldest messages after a position that are neither acked
-// nor leased. If thread is not empty, they belong to it.
+// Claimable returns the IDs of a mailbox's oldest messages after a position that are not acked,
+// withheld or leased. If thread is not empty, they belong to it.
 func Claimable(t *Tx, mailbox, thread string, after int64, limit int) ([]string, error) {
 	// CASE fixes the order of the tests, because the last one parses the envelope.
-	free := " ON d.msg = m.id WHERE d.mailbox = ?1 AND d.n > ?3 AND d.state <> 'acked' AND CASE WHEN " +
+	free := " ON d.msg = m.id WHERE d.mailbox = ?1 AND d.n > ?3 AND " + openForWorkers + " AND CASE WHEN " +
 		isLeased("d.msg", factLease) + " THEN false ELSE NOT " + isLeased(parentID, factAwaited) + " END"
 	if thread != "" {
 		return Column[string](t, "SELECT m.id FROM messages m CROSS JOIN deliveries d"+free+" AND "+threadID+" = ?5 ORDER BY m.n LIMIT ?4",

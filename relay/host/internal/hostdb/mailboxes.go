@@ -45,15 +45,17 @@ func AddMailbox(t *Tx, name string, roles []string) error {
 
 // Mailbox is a mailbox with its number of messages that are not acked.
 type Mailbox struct {
-	Name  string
-	Roles string // separated by spaces
-	Open  int64
+	Name     string
+	Roles    string // separated by spaces
+	Open     int64
+	Withheld int64 // not included in Open
 }
 
 // AllMailboxes returns the mailboxes, ordered by name.
 func AllMailboxes(t *Tx) ([]Mailbox, error) {
-	return Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles, &m.Open} },
-		"SELECT name, roles, (SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND state <> 'acked') FROM mailboxes m ORDER BY name")
+	const count = "SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND "
+	return Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles, &m.Open, &m.Withheld} },
+		"SELECT name, roles, ("+count+openForWorkers+"), ("+count+openButWithheld+") FROM mailboxes m ORDER BY name")
 }
 
 // MailboxesExcept returns the mailboxes of local users, apart from name.
@@ -81,7 +83,7 @@ func DeleteMailbox(t *Tx, name string) error {
 	return t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
 }
 
-// MailboxesWithOpenMail returns the mailboxes that have a message that is not acked.
+// MailboxesWithOpenMail returns the mailboxes that have a message that is neither acked nor withheld.
 func MailboxesWithOpenMail(t *Tx) ([]string, error) {
-	return Column[string](t, "SELECT name FROM mailboxes WHERE EXISTS (SELECT 1 FROM deliveries WHERE mailbox = name AND state <> 'acked') ORDER BY name")
+	return Column[string](t, "SELECT name FROM mailboxes WHERE EXISTS (SELECT 1 FROM deliveries d WHERE mailbox = name AND "+openForWorkers+") ORDER BY name")
 }

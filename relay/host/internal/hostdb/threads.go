@@ -27,10 +27,11 @@ func (s Scope) Thread(t *Tx, thread, after string, limit int) ([]Delivery, error
 }
 
 // FirstReply returns the ID of a mailbox's first reply to its message msg, or "". It ignores
-// progress notes, and replies from hosts and local mailboxes to which the message did not go.
+// progress notes, withheld mail, and replies from hosts and local mailboxes to which the message did not go.
 func FirstReply(t *Tx, msg, mailbox string) (string, error) {
 	return Value[string](t, `SELECT m.id FROM messages m CROSS JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?2
-		WHERE `+parentID+` = ?1 AND (m.kind <> 'status' OR json_extract(`+envelopeJSON+`, '$.needs_reply')) AND iif(m.origin = '',
+		WHERE `+parentID+` = ?1 AND NOT `+isWithheld+`
+		AND (m.kind <> 'status' OR json_extract(`+envelopeJSON+`, '$.needs_reply')) AND iif(m.origin = '',
 			EXISTS (SELECT 1 FROM deliveries WHERE msg = ?1 AND m.sender GLOB mailbox || '@*'),
 			EXISTS (SELECT 1 FROM routes WHERE msg = ?1 AND fold = m.origin))
 		ORDER BY m.n LIMIT 1`, msg, mailbox)

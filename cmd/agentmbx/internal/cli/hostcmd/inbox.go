@@ -18,13 +18,14 @@ type inboxPage struct {
 }
 
 func NewInbox(e cmdutil.Streams) *cobra.Command {
-	var all, notify, claim bool
+	var all, withheld, notify, claim bool
 	cmd := &cobra.Command{
 		Use:   "inbox [MAILBOX]",
 		Short: "List a mailbox's messages that are not acked yet",
 		Long: `List the messages in a mailbox that are not acked yet, oldest first, without bodies.
 --notify marks them as notified, which their senders can see. --claim leases them, as
-"agentmbx next" does, and skips those that another worker has.
+"agentmbx next" does, and skips those that another worker has. Mail from a removed host is
+withheld from workers: only --withheld and --all list it.
 
 With --wait, if there is nothing to list, the command waits until a message arrives. To
 wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
@@ -38,7 +39,8 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
 	f := cmd.Flags()
-	f.BoolVar(&all, "all", false, "include acked messages")
+	f.BoolVar(&all, "all", false, "include acked and withheld messages")
+	f.BoolVar(&withheld, "withheld", false, "list only the open messages of removed hosts")
 	mailbox := bindMailbox(e, cmd, elseOwner)
 	after := bindAfter(cmd)
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list; with --claim, 1 unless given")
@@ -47,6 +49,8 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 	lease := bindLease(cmd, host.DefaultLease, "with --claim, keep the messages from other workers for this `duration`")
 	requireWith(cmd, "lease", "claim", &claim)
 	cmd.MarkFlagsMutuallyExclusive("claim", "all")
+	cmd.MarkFlagsMutuallyExclusive("claim", "withheld")
+	cmd.MarkFlagsMutuallyExclusive("all", "withheld")
 	wait := bindWait(cmd, "wait", "wait until there is a message to list")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) error {
@@ -55,7 +59,7 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 			return err
 		}
 		describe := func() (string, error) { return describeWait(ctx, a, "") }
-		q := host.InboxQuery{After: *after, All: all, Limit: *limit, Wait: wait.start(e, describe)}
+		q := host.InboxQuery{After: *after, All: all, Withheld: withheld, Limit: *limit, Wait: wait.start(e, describe)}
 		if claim {
 			q.Lease = *lease
 		}
@@ -107,6 +111,9 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 		}
 		if !m.LeasedUntil.IsZero() {
 			m.State += " (leased)"
+		}
+		if m.SenderRemoved {
+			m.From += " (removed)"
 		}
 		return []string{m.ID, m.State, m.Kind, m.From, m.Subject}
 	})

@@ -35,8 +35,15 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 
 func printMailboxes(e cmdutil.Streams, l mailboxList) error {
 	return cmdutil.PrintTable(e.Out, "NAME\tOPEN\tROLES", l.Mailboxes, func(b host.Mailbox) []string {
-		return []string{b.Name, fmt.Sprint(b.Open), strings.Join(b.Roles, ", ")}
+		return []string{b.Name, describeOpen(b), strings.Join(b.Roles, ", ")}
 	})
+}
+
+func describeOpen(b host.Mailbox) string {
+	if b.Withheld > 0 {
+		return fmt.Sprintf("%d (%d withheld)", b.Open, b.Withheld)
+	}
+	return fmt.Sprint(b.Open)
 }
 
 func newMailboxAdd(e cmdutil.Streams) *cobra.Command {

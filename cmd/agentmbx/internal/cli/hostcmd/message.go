@@ -66,6 +66,9 @@ func printHeader(out io.Writer, m host.Message) error {
 	}
 	line("id", m.ID)
 	line("from", m.From)
+	if m.SenderRemoved {
+		line("warning", "its host was removed, and may have been stolen")
+	}
 	line("to", m.To...)
 	line("subject", m.Subject)
 	line("kind", m.Kind)

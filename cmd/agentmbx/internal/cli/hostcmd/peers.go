@@ -105,7 +105,8 @@ func newPeersRemove(e cmdutil.Streams) *cobra.Command {
 		Short: "Remove a paired host",
 		Long: `Remove a paired host, and notify it if it is reachable. Mail queued for it is marked
 undelivered, and the sending mailboxes get an alert. Mail that the relay has accepted may
-still arrive.
+still arrive. Workers are no longer offered the host's open mail. To withhold the mail of a
+host that has left by itself, remove it too.
 
 On a group's introducer, this removes the host on every member, and cancels the unused
 group links. On a member, it applies only there, and no list adds the host again. If you
@@ -136,6 +137,9 @@ const groupListTimeout = 15 * time.Second
 
 func (r removePeerOutput) describe() []string {
 	lines := []string{"removed " + r.Removed + "; " + describeAbandoned(r.Abandoned)}
+	if r.Withheld > 0 {
+		lines = append(lines, "withheld "+display.Plural(r.Withheld, "open message")+" from workers: see the alert in agentmbx inbox owner")
+	}
 	if r.FromGroup {
 		lines = append(lines, "each member of the group removes it when its daemon gets the new list")
 	}

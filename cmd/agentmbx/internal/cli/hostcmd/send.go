@@ -68,7 +68,8 @@ func NewReply(e cmdutil.Streams) *cobra.Command {
 thread. The body comes from --body, --body-file or standard input.
 
 With --ack, the message is answered and acked in one step. That is safe to repeat
-after a crash: it sends no second reply. Without --ack, the message is marked as read
+after a crash: it sends no second reply. If the sender is no longer paired, it acks the
+message and warns that nothing was sent. Without --ack, the message is marked as read
 and stays in the inbox.`,
 		Example: `  agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --ack --body "Merged."
   go test ./... | agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer`,
@@ -130,6 +131,12 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		}
 		if s.Repeated {
 			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
+		}
+		if s.NotSent && wait.on {
+			return fmt.Errorf("no reply can arrive: %w", host.ErrNoPeer)
+		}
+		if s.NotSent {
+			return cmdutil.Lines(s).Write(e, *format.json)
 		}
 		if !wait.on {
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s)).Write(e, *format.json)

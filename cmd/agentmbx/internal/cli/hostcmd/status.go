@@ -71,7 +71,7 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 	line("peers", describePeers(s.Peers))
 	var open []string
 	for _, box := range s.Mailboxes {
-		open = append(open, fmt.Sprintf("%s %d", box.Name, box.Open))
+		open = append(open, box.Name+" "+describeOpen(box))
 	}
 	line("open mail", strings.Join(open, ", "))
 	line("outgoing", fmt.Sprintf("%d queued, %d at the relay", s.Queued, s.AtRelay))

@@ -1,0 +1,83 @@
+package hostdb
+
+import "math"
+
+// A message is withheld from workers if it was open when its host was removed. The mark is on the
+// message, so it does not depend on who has the host's name or keys later.
+
+// isWithheld is true of a row of deliveries d whose message has the mark.
+const isWithheld = "EXISTS (SELECT 1 FROM facts f WHERE f.name = 'mail ' || d.msg || ' withheld')"
+
+// Conditions that divide the open rows of deliveries d.
+const (
+	openForWorkers  = "d.state <> 'acked' AND NOT " + isWithheld
+	openButWithheld = "d.state <> 'acked' AND " + isWithheld
+)
+
+// IsWithheld reports whether a message has the mark.
+func IsWithheld(t *Tx, msg string) (bool, error) {
+	return t.Exists("SELECT 1 FROM facts WHERE name = ?", "mail "+msg+" withheld")
+}
+
+// RemovedHost selects the mail that was stored from a host up to a time.
+type RemovedHost struct {
+	HostID string
+	Until  int64
+}
+
+// AnyTime is the Until of a host whose name has not been paired again.
+const AnyTime int64 = math.MaxInt64
+
+const fromOpenMail = " FROM deliveries d INDEXED BY deliveries_open CROSS JOIN messages m ON m.id = d.msg WHERE " + openForWorkers
+
+// Withhold marks a host's open messages. It returns how many were not marked yet, and their mailboxes.
+func Withhold(t *Tx, r RemovedHost) (messages int64, mailboxes []string, err error) {
+	const from = fromOpenMail + " AND m.origin = ? AND m.at <= ?"
+	mailboxes, err = Column[string](t, "SELECT DISTINCT d.mailbox"+from+" ORDER BY d.mailbox", r.HostID, r.Until)
+	if err != nil {
+		return 0, nil, err
+	}
+	messages, err = t.ExecCount("INSERT INTO facts (name, value) SELECT DISTINCT 'mail ' || d.msg || ' withheld', ''"+from, r.HostID, r.Until)
+	return messages, mailboxes, err
+}
+
+// Versions before 0.10.0 mark nothing, and one may still be running as the daemon. Their removals
+// are found in the audit log, where an entry about a peer starts with its name.
+const (
+	isRemoval   = "event IN ('peer.removed', 'peer.replaced', 'peer.delisted')"
+	auditedHost = "lower(substr(detail, 1, instr(detail, ' ') - 1))"
+
+	appliedRemovalsFact = "removals applied" // the ID of the last entry that needs no more work
+	lastAppliedRemoval  = "coalesce((SELECT CAST(value AS INTEGER) FROM facts WHERE name = '" + appliedRemovalsFact + "'), 0)"
+
+	// lostRemovals is true if the log was trimmed before this version first read it.
+	lostRemovals = lastAppliedRemoval + " = 0 AND (SELECT min(id) FROM audit) > 1"
+)
+
+// AnyUnappliedRemovals reports whether UnappliedRemovals has anything to examine.
+func AnyUnappliedRemovals(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM audit WHERE " + isRemoval + " AND id > " + lastAppliedRemoval + " UNION ALL SELECT 1 WHERE " + lostRemovals)
+}
+
+// UnappliedRemovals returns the hosts that were removed since MarkRemovalsApplied, except by this
+// host's own leave. If the log no longer says why a pairing ended, that counts as a removal.
+func UnappliedRemovals(t *Tx) ([]RemovedHost, error) {
+	const logged = `SELECT host,
+		coalesce((SELECT at FROM audit WHERE id > r.id AND event = 'peer.paired' AND ` + auditedHost + ` = r.host ORDER BY id LIMIT 1), ?1)
+		FROM (SELECT id, at, ` + auditedHost + ` AS host FROM audit WHERE ` + isRemoval + ` AND id > ` + lastAppliedRemoval + `) r
+		WHERE NOT EXISTS (SELECT 1 FROM audit WHERE id > r.id AND at = r.at AND event = 'host.left')`
+	const unexplained = `SELECT m.origin, max(m.at)` + fromOpenMail + ` AND ` + lostRemovals + ` AND m.origin <> ''
+		AND NOT EXISTS (SELECT 1 FROM peers WHERE fold = m.origin AND paired_at <= m.at)
+		AND m.origin NOT IN (SELECT ` + auditedHost + ` FROM audit WHERE event IN ('peer.left', 'peer.unpaired') OR ` + isRemoval + `)
+		GROUP BY m.origin`
+	return Collect(t, func(r *RemovedHost) []any { return []any{&r.HostID, &r.Until} }, logged+" UNION ALL "+unexplained, AnyTime)
+}
+
+// MarkRemovalsApplied records that no entry in the audit log requires more mail to be withheld.
+func MarkRemovalsApplied(t *Tx) error {
+	last, err := Value[int64](t, "SELECT coalesce(max(id), 0) FROM audit")
+	if err != nil {
+		return err
+	}
+	return SetFact(t, appliedRemovalsFact, last)
+}
