@@ -21,19 +21,47 @@ type modelTask struct {
 }
 
 // TestLeasesFollowTheModel has workers take, extend, abandon and answer tasks at random. Each
-// must get the oldest free task, and only the first answer to a task may be sent.
+// must get the oldest free task, and only the first answer to a task may be sent. Other hosts
+// send tasks too, and then leave or are removed. A removed host's task is never free.
 func TestLeasesFollowTheModel(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			h, r, ctx := newWorld(t).host("alpha"), rand.New(rand.NewPCG(seed, 0)), t.Context()
 			clock := h.w.clock
-			isFree := func(task *modelTask) bool { return task.answer == "" && !clock.Now().Before(task.leasedUntil) }
+			formerPeers := map[string]*testHost{} // by the IDs of their tasks
+			closed := map[string]bool{}           // those tasks, once they are acked or withheld
+			isFree := func(task *modelTask) bool {
+				return task.answer == "" && !closed[task.id] && !clock.Now().Before(task.leasedUntil)
+			}
 			tasks := []*modelTask{{id: h.sendLocal("lead", "worker", Draft{})}}
 			var answers []string
 			for range 150 {
 				worker, task := h.Agent("worker"), tasks[r.IntN(len(tasks))]
 				lease := time.Duration(r.IntN(4)) * time.Minute
-				switch r.IntN(10) {
+				step, sender := r.IntN(10), formerPeers[task.id]
+				switch {
+				case r.IntN(25) == 0:
+					guest := h.w.host(fmt.Sprint("guest", len(tasks)))
+					pair(h, guest, true)
+					id := guest.sendBytes(1, "worker@alpha").ID
+					guest.tick()
+					tasks, formerPeers[id], closed[id] = append(tasks, &modelTask{id: id}), guest, r.IntN(2) == 0
+					if closed[id] {
+						h.remove(guest)
+					} else {
+						guest.remove(h)
+					}
+					continue
+				case sender != nil && step == 4 && !closed[task.id]:
+					h.remove(sender)
+					closed[task.id] = true
+					continue
+				case sender != nil && 4 <= step && step <= 6:
+					testkit.Equal(t, "only acked", testkit.Must(worker.Reply(ctx, task.id, Draft{}, true)).NotSent, true)
+					closed[task.id] = true
+					continue
+				}
+				switch step {
 				case 0, 1:
 					tasks = append(tasks, &modelTask{id: h.sendLocal("lead", "worker", Draft{})})
 				case 2:

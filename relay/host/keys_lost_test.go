@@ -282,9 +282,7 @@ func TestOwnRotationDuringAPassIsNoLoss(t *testing.T) {
 	w := newWorld(t)
 	daemon := w.host("laptop")
 	daemon.runOnce()
-	command := &testHost{w: w, opts: daemon.opts}
-	command.open()
-	defer func() { testkit.NoError(t, command.Close()) }()
+	command := daemon.openOlderCommand()
 	w.relay.on(http.MethodGet, strings.TrimPrefix(callInfo, "GET "), func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		w.relay.intercept(nil)
 		command.wantRotation()

@@ -49,12 +49,12 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 		{"owner", id, "", ErrNoMessage},
 		{"owner", alert, "", ErrBadMail},
 		{"reviewer", id, strings.Repeat("x", wire.MaxPlainBody+1), ErrBadMail},
-		{"reviewer", id, "", ErrNoPeer},
 	} {
 		if _, err := beta.Reply(ctx, c.mailbox, c.id, Draft{Body: c.body}); !errors.Is(err, c.want) {
 			t.Errorf("got %v; want %v", err, c.want)
 		}
 		testkit.ErrorIs(t, "with an ack", errorOf(beta.Agent(c.mailbox).Reply(ctx, c.id, Draft{Body: c.body}, true)), c.want)
 	}
+	testkit.ErrorIs(t, "to a former peer", errorOf(beta.Reply(ctx, "reviewer", id, Draft{})), ErrNoPeer)
 	testkit.Equal(t, "host.db", dumpDatabase(beta), before)
 }

@@ -103,7 +103,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
 	}
-	if info.You, err = s.ensureRotated(ctx, r.State, info.You); err == nil {
+	if info.You, err = s.ensureRotated(ctx, r, info.You); err == nil {
 		err = s.ensureEnrolled(ctx, info.You)
 	}
 	if err := cmp.Or(s.followMove(ctx, info.Move, err == nil), err); err != nil {
@@ -177,18 +177,19 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 // ensureRotated sends the relay any pending key rotations and returns its updated record of
 // this host, or nil if it has none. A relay that has forgotten the host has been restored.
 // It must get all rotations again before the host enrols, or the mail and the name would
-// stay with an old key. state is the relay's state after the last pass.
-func (s *session) ensureRotated(ctx context.Context, state string, you *relayclient.You) (*relayclient.You, error) {
+// stay with an old key. before is the stored state from before the request for you.
+func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *relayclient.You) (*relayclient.You, error) {
 	sent, err := s.sendRotations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	link, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return nil, err
 	}
 	// Another process may have enrolled or sent a rotation since you was fetched.
-	mayBeKnown := link.Enrolled || len(s.self.Keyring().Rotations) > 0
+	justEnrolled := r.Enrolled != "" && r.Enrolled != before.Enrolled
+	mayBeKnown := justEnrolled || len(s.self.Keyring().Rotations) > 0
 	mayBeStale := you == nil && mayBeKnown
 	if sent.accepted || mayBeStale {
 		info, err := s.client.Info(ctx, new(s.relayCaller()))
@@ -201,11 +202,15 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 		return you, err
 	}
 	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
+		l, err := hostdb.LoadLink(t, s.url)
+		if err != nil {
+			return false, err
+		}
 		// An expired token also explains why the relay does not know the host, unless
 		// enrolling with a new token has failed.
 		token, err := hostdb.LoadSession(t, s.url)
-		explainedByToken := token.Expired(t.Now, state) && state != hostdb.RelayEnrolFailed
-		return link.Enrolled && !explainedByToken, err
+		explainedByToken := token.Expired(t.Now, before.State) && before.State != hostdb.RelayEnrolFailed
+		return l.Enrolled && !explainedByToken, err
 	})
 	if err != nil || !restored {
 		return nil, err
@@ -218,7 +223,7 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
-	return s.ensureRotated(ctx, state, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
+	return s.ensureRotated(ctx, before, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
 }
 
 // enrolmentID returns the relay key, epoch and host key for which an enrolment is valid.
