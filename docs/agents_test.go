@@ -33,6 +33,7 @@ id=$(agentmbx send '*' --from lead --subject Status --body '$(touch injected)' -
 until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ]; do kill -0 $!; sleep 0.1; done
 [ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from]')" = '["lead@laptop","reviewer@laptop"]' ]
 [ ! -e injected ]
+agentmbx ack "$id" --mailbox owner
 # An answer that is too large to send still ends the sender's wait.
 [ "$(printf %262144s x | agentmbx send reviewer --from lead --subject Large --wait-reply --timeout 1m --raw)" = "The task failed." ]`},
 	}}, {page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
