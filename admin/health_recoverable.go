@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -33,11 +34,12 @@ const longestRehearsal = time.Hour
 
 // checkRehearsal finds a rehearsal. One that lasts or accepts mail may be production.
 func (l *Local) checkRehearsal() health.Condition {
+	rehearsal := l.o.Rehearsal || cmp.Or(l.ownSetup(), &Setup{}).Rehearsal
 	inUse := l.o.Now().Sub(l.started) > longestRehearsal || l.o.Relay.Counts().Accepted > 0
 	if inUse {
-		return health.BucketReadOnly.If(l.o.Rehearsal)
+		return health.BucketReadOnly.If(rehearsal)
 	}
-	return health.Rehearsal.If(l.o.Rehearsal)
+	return health.Rehearsal.If(rehearsal)
 }
 
 // checkIdentity reads the identity's file only in a thorough survey of a serving relay.

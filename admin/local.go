@@ -52,8 +52,11 @@ type Options struct {
 	// RestoreIfEmpty is set if the relay is meant to restore itself from a bucket.
 	RestoreIfEmpty bool
 	// Rehearsal is set if the caller has turned the alerts and the heartbeat off, because the
-	// relay may be a copy with production's settings.
+	// relay may be a copy with production's settings. Setup.Rehearsal has the same effect.
 	Rehearsal bool
+	// Monitors returns a short hash of the address of each alert channel and of the heartbeat
+	// URL, for the bucket; see [Local.IsStagingCopy]. It is nil if the process does not serve.
+	Monitors func() []string
 	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
 	// older than a shared store, the relay refuses hosts until the operator decides.
 	StoreTraces []StoreTrace
@@ -169,7 +172,7 @@ func NewLocal(o Options) (l *Local, err error) {
 		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
 		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
 		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
-		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded,
+		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
 			states, err := l.jobs.States(ctx)
 			return Status{Jobs: states}.Job(JobBackup), err

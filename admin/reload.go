@@ -53,6 +53,7 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	if w := l.reloadWarning(ctx); w != "" {
 		res.Warning = strings.TrimPrefix(res.Warning+"; "+w, "; ")
 	}
+	l.backups.PublishMonitors()
 	l.monitor.Wake() // other replicas compare the new settings
 	log.Info("configuration reloaded", "applied", res.Applied, "need_restart", res.NeedRestart)
 	return res, nil

@@ -48,6 +48,8 @@ type writer struct {
 	Settled numbers `json:"settled,omitzero"`
 	// Dismissed is Listed as of the last take-over, in which the operator gave up the other writers' objects.
 	Dismissed numbers `json:"dismissed,omitzero"`
+	// Monitors has the marks of a MonitoredMember, the current ones first.
+	Monitors []string `json:"monitors,omitempty"`
 
 	modified         time.Time
 	readErr          error // the marker is unreadable; see inferWriters

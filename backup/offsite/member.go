@@ -100,6 +100,7 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *folderScan)) (fo
 		s.advanceBeat(f.signer.Public())
 		edit(&s)
 		s.self.Rival = s.findRival().machine()
+		s.self.Monitors = f.listMonitors(s.self.Monitors)
 		state, err := json.Marshal(s.self)
 		if err != nil {
 			return s, err

@@ -66,6 +66,8 @@ type Options struct {
 	BackupState func(context.Context) (*jobs.State, error)
 	// RecoveryDegraded reports whether a degraded recovery is waiting to be acknowledged.
 	RecoveryDegraded func(store.Reader) (bool, error)
+	// Monitors is as in offsite.MonitoredMember. It may be nil.
+	Monitors func() []string
 }
 
 // Manager runs the backup jobs of one store. It is safe for concurrent use.
@@ -82,7 +84,7 @@ func New(o Options) *Manager {
 	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
 	m := &Manager{env: e, folder: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
-		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded}, o.Key)
+		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded, o.Monitors}, o.Key)
 		m.bucket = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1)}
 	}
 	return m

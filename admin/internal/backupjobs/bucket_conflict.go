@@ -22,6 +22,27 @@ type bucketMember struct {
 	store            *capability.Store
 	dir              string
 	recoveryDegraded func(store.Reader) (bool, error)
+	monitors         func() []string
+}
+
+// Monitors implements [offsite.MonitoredMember].
+func (m bucketMember) Monitors() []string {
+	if m.monitors == nil {
+		return nil
+	}
+	return m.monitors()
+}
+
+// PublishMonitors makes the relay rewrite its marker in the bucket soon.
+func (m *Manager) PublishMonitors() {
+	if m.bucket != nil {
+		m.bucket.requestAudit()
+	}
+}
+
+// LoadWriter is like [offsite.Member.Load], and also works without a bucket.
+func (m *Manager) LoadWriter(ctx context.Context) (state []byte, place string, err error) {
+	return bucketMember{store: m.Store, dir: m.Folder.StoreDir}.Load(ctx)
 }
 
 // RecoveryDegraded implements [offsite.RecoveringMember].

@@ -148,7 +148,7 @@ func (s Settings) CheckRestoreSource() error {
 }
 
 // IsRehearsal reports whether the relay may be a copy that has production's alert channels and
-// heartbeat URL, and so must not use them.
+// heartbeat URL, and so must not use them unless admin.Local.IsStagingCopy shows otherwise.
 func (s Settings) IsRehearsal() bool { return s.S3.ReadOnly && !s.Staging }
 
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.

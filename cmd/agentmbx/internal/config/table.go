@@ -101,7 +101,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "backup.read_only", Env: []string{"MBX_BACKUP_READ_ONLY"}, value: boolean(&s.S3.ReadOnly), def: "false", agreed: true,
 			doc: "restore from the bucket, but never write to it; for a rehearsal or a staging copy"},
 		{Key: "staging", Env: []string{"MBX_RELAY_STAGING"}, value: boolean(&s.Staging), def: "false",
-			doc: "with `backup.read_only`: this is a lasting copy, which stays healthy and has its own alert channels and heartbeat URL"},
+			doc: "with `backup.read_only`: this is a lasting copy, which stays healthy and uses its alert channels and heartbeat URL even if they may be production's"},
 		{Key: "backup.append_only", Env: []string{"MBX_BACKUP_APPEND_ONLY"}, value: boolean(&s.S3.AppendOnly), def: "false", agreed: true,
 			doc: "never delete from the bucket; for Object Lock, or credentials that may not delete"},
 		{Key: "s3.endpoint", Env: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, value: checked(&s.S3.Endpoint, "https://HOST[:PORT]", nil),

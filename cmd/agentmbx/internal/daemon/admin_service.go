@@ -59,6 +59,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
 		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
+		o.Monitors = func() []string { return lr.monitors.Load().marks }
 		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
 		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
 	}
@@ -68,7 +69,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	o.AllowUnencrypted, o.ReplicaName = s.AllowUnencrypted, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
-	o.RestoreIfEmpty, o.Rehearsal = s.RestoreIfEmpty, s.IsRehearsal()
+	o.RestoreIfEmpty = s.RestoreIfEmpty
 	o.DatabaseDigest = postgres.URLDigest(s.DatabaseURL)
 	o.PublicURL, o.CheckPublicURL, o.InviteLinks = s.PublicURL, s.CheckPublicURL, s.InviteLinks
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed

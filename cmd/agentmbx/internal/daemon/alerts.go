@@ -34,12 +34,12 @@ func RelayName(url string, key wire.PublicKey) string {
 	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
 }
 
-// alertSettings returns the channels and rules of a serving relay. A rehearsal keeps its
-// channels for the operator's tests, but gets a rule that matches no alert.
+// alertSettings returns the channels and rules for alerts about a start. Without its store, a
+// read-only relay cannot find out that it is a staging copy.
 func alertSettings(s config.Settings) (delivery.Settings, error) {
 	alerts, err := s.Alerts.Delivery()
 	if s.IsRehearsal() {
-		alerts.Rules = []delivery.Rule{{Kinds: []string{delivery.KindTest}}}
+		alerts = muteAlerts(alerts)
 	}
 	return alerts, err
 }
@@ -59,7 +59,7 @@ func (lr *liveRelay) recordStart(ctx context.Context) {
 	for _, c := range lr.alerts.Channels {
 		channels = append(channels, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
 	}
-	if len(channels) > 0 && !lr.settings.IsRehearsal() {
+	if len(channels) > 0 && !lr.monitors.Load().rehearsal {
 		lr.log.Info("alerts are enabled", "channels", strings.Join(channels, ", "))
 	}
 }

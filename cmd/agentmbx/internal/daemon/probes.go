@@ -33,11 +33,11 @@ func (lr *liveRelay) callSelf(ctx context.Context) error {
 }
 
 func (lr *liveRelay) callHeartbeatURL(ctx context.Context) error {
-	s := lr.currentSettings()
-	if s.HeartbeatURL == "" || s.IsRehearsal() {
+	m := lr.monitors.Load()
+	if m.heartbeatURL == "" || m.rehearsal {
 		return nil
 	}
-	body, err := callURL(ctx, outbound.Transport(&http.Transport{}), s.HeartbeatURL)
+	body, err := callURL(ctx, outbound.Transport(&http.Transport{}), m.heartbeatURL)
 	if err != nil {
 		return err
 	}

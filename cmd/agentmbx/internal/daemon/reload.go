@@ -22,7 +22,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	}
 	s, applied, needRestart := lr.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
-	alerts, err := alertSettings(s)
+	alerts, err := s.Alerts.Delivery()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -42,11 +42,10 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	lr.output.applySettings(s)
 	lr.relay.SetLimits(s.Limits)
 	lr.relay.SetMemory(lr.applyMemory(s.Memory))
-	lr.dispatcher.SetSettings(alerts)
-	lr.alertChannels.Store(channelNames(alerts))
 	lr.adminServer.setTokens(s.Admin)
 	lr.hooks.applySettings(next)
 	lr.current.Store(&s)
+	lr.applyMonitors(context.Background(), s, alerts)
 	lr.describeReload(needRestart)
 	return applied, needRestart, nil
 }

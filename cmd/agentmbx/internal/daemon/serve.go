@@ -82,9 +82,6 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if err != nil {
 		return err
 	}
-	if s.IsRehearsal() {
-		log.Warn("MBX_BACKUP_READ_ONLY is set, so this relay sends no alerts and no heartbeat; if it is a staging copy with its own monitors, set MBX_RELAY_STAGING=true")
-	}
 	cert, err := loadCertificate(s, log)
 	if err != nil {
 		return err

@@ -88,7 +88,7 @@ type liveRelay struct {
 	described []config.Effective              // see describeSettings
 	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
 
-	alertChannels atomic.Pointer[[]string] // the names of the current channels
+	monitors atomic.Pointer[monitors]
 }
 
 // reportProgress shows why the relay is not serving yet, in health checks and in systemd.
@@ -287,7 +287,6 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
 	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	lr.current.Store(&s.configured)
-	lr.alertChannels.Store(channelNames(s.alerts))
 	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
 		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings, certificate: s.cert}
 	projector := newProjector(s.settings, st, log)
@@ -299,6 +298,11 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	lr.admin, lr.projector = local, projector
+	alerts, err := s.settings.Alerts.Delivery()
+	if err != nil {
+		return nil, err
+	}
+	lr.applyMonitors(ctx, s.settings, alerts)
 	if err := s.adminServer.listen(local, lr.relay); err != nil {
 		return nil, err
 	}
