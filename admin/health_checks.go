@@ -103,6 +103,14 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 	for _, f := range s.l.o.Relay.Findings(s.Status.Status) {
 		c := health.Lookup(f.ID).When(f.Text)
 		switch c.Kind {
+		case health.HeartbeatStale:
+			stopped, err := s.l.hasStoppedCleanly(ctx)
+			if err != nil {
+				return err
+			}
+			if stopped {
+				c = health.Stopped.If(true)
+			}
 		case health.StoreFull:
 			c.AlertText = "the disk is full: new mail and new hosts are refused until you free disk space; " + describeFreeSpace(s.Store)
 		case health.Maintenance: // it may have been left on by mistake

@@ -65,6 +65,22 @@ func (l *Local) Stopped(ctx context.Context) error {
 	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
+// hasStoppedCleanly reports whether this is a command, and no relay serves the store or has
+// crashed while doing so.
+func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
+	if !l.o.Relay.IsDetached() {
+		return false, nil
+	}
+	return storeio.View(ctx, l.store, func(r store.Reader) (bool, error) {
+		if l.store.IsShared() { // a replica that crashed stays listed
+			replicas, err := l.replicas.readReplicas(r)
+			return len(replicas) == 0, err
+		}
+		crash, err := describeCrash(r)
+		return crash == "", err
+	})
+}
+
 // describeCrash returns the alert text for a previous relay process that did not stop
 // cleanly, or "" if it did.
 func describeCrash(r store.Reader) (string, error) {

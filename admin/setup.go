@@ -13,6 +13,8 @@ type Setup struct {
 	AlertChannels []string `json:"alert_channels,omitempty"`
 	Heartbeat     bool     `json:"heartbeat"`           // a heartbeat URL is set
 	Rehearsal     bool     `json:"rehearsal,omitempty"` // see Options.Rehearsal
+	// HeartbeatPaused is set while a problem stops the calls of the heartbeat URL.
+	HeartbeatPaused bool `json:"heartbeat_paused,omitempty"`
 }
 
 // ownSetup returns nil unless this process serves the relay.
@@ -20,7 +22,9 @@ func (l *Local) ownSetup() *Setup {
 	if l.o.Setup == nil {
 		return nil
 	}
-	return new(l.o.Setup())
+	setup := l.o.Setup()
+	setup.HeartbeatPaused = setup.Heartbeat && l.monitor.HeartbeatPaused()
+	return &setup
 }
 
 // findSetup returns this process's set-up or, in a command, that of the oldest live replica.

@@ -1,8 +1,12 @@
 package admin_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
@@ -43,4 +47,18 @@ func TestStatusHasTheSetupOfALiveReplica(t *testing.T) {
 	wantSetup(t, "while it runs", command.Local, new(newSetup()))
 	a.stop()
 	wantSetup(t, "after it has stopped", command.Local, nil)
+}
+
+func TestSetupShowsAPausedHeartbeat(t *testing.T) {
+	t.Parallel()
+	var failure error
+	r := newRig(t, withoutSchedules, func(o *admin.Options) {
+		o.Setup = func() admin.Setup { return admin.Setup{Heartbeat: true} }
+		o.Probes.Listener = func(context.Context) error { return failure }
+		o.Probes.Heartbeat = func(context.Context) error { return nil }
+	})
+	for _, failure = range []error{nil, errors.New("refused"), nil} {
+		r.monitorFor(5 * time.Minute)
+		wantSetup(t, fmt.Sprint("with the failure ", failure), r.Local, &admin.Setup{Heartbeat: true, HeartbeatPaused: failure != nil})
+	}
 }

@@ -32,6 +32,7 @@ func TestStatus(t *testing.T) {
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	complete := admin.Setup{PublicURL: "https://relay.example", Listen: "127.0.0.1:7374", Metrics: true, MetricsToken: true,
 		AdminListen: ":7375", AlertChannels: []string{"ops", "mail"}, Heartbeat: true}
+	paused := Fact{"heartbeat", "paused because of a problem, so that the outside service alerts you", admin.SeverityCritical}
 	bare := admin.Status{Setup: &admin.Setup{Listen: "0.0.0.0:7374", Metrics: true}, Status: relay.Status{Enrolment: relay.EnrolOpen}}
 	issuer := func(st relay.IssuerState) admin.Status { return admin.Status{Issuer: &st} }
 	for _, tt := range []struct {
@@ -43,6 +44,9 @@ func TestStatus(t *testing.T) {
 		{admin.Status{Setup: &complete}, Fact{"exposed", "mail on 127.0.0.1:7374, metrics with a token; admin API on :7375", ""}},
 		{admin.Status{Setup: &complete, Deliveries: map[string]int64{"pending": 2}}, Fact{"alerts", "to ops, mail; 2 pending", ""}},
 		{admin.Status{Setup: &complete}, Fact{"heartbeat", "sent to an outside service", ""}},
+		{admin.Status{Setup: &admin.Setup{Heartbeat: true, HeartbeatPaused: true}}, paused},
+		{admin.Status{Setup: &complete, Conditions: []admin.Condition{admin.NotResponding()}}, paused},
+		{admin.Status{Setup: &complete, Conditions: []admin.Condition{{ID: "heartbeat-url-failing"}}}, Fact{"heartbeat", "calls to the outside service fail", admin.SeverityWarning}},
 		{admin.Status{Setup: &admin.Setup{Heartbeat: true, Rehearsal: true}}, Fact{"heartbeat", "off, because this is a rehearsal", admin.SeverityWarning}},
 		{admin.Status{Setup: &admin.Setup{TLS: true}}, Fact{"TLS", "served by the relay", ""}},
 		{bare, Fact{"enrolment", "open: any host that can reach the relay may enrol", admin.SeverityWarning}},

@@ -2,6 +2,7 @@ package describe
 
 import (
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -68,11 +69,20 @@ func (list *Facts) addMonitoring(st admin.Status) {
 	case s == nil:
 	case s.Rehearsal:
 		list.addAs(admin.SeverityWarning, "heartbeat", "off, because this is a rehearsal")
+	case s.Heartbeat && isHeartbeatPaused(st):
+		list.addAs(admin.SeverityCritical, "heartbeat", "paused because of a problem, so that the outside service alerts you")
+	case slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "heartbeat-url-failing" }):
+		list.addAs(admin.SeverityWarning, "heartbeat", "calls to the outside service fail")
 	case s.Heartbeat:
 		list.add("heartbeat", "sent to an outside service")
 	default:
 		list.addAs(admin.SeverityWarning, "heartbeat", "none, so a dead relay goes unnoticed; set MBX_HEARTBEAT_URL")
 	}
+}
+
+// isHeartbeatPaused also covers a critical condition that is newer than the relay's last check.
+func isHeartbeatPaused(st admin.Status) bool {
+	return st.Setup.HeartbeatPaused || slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Severity == admin.SeverityCritical })
 }
 
 // Move describes the announcement of a new URL. m is nil if there is none.

@@ -48,8 +48,10 @@ var (
 		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "docs/troubleshoot/disk.md#network-shares"})
 	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "docs/operate/restore.md"})
-	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+	HeartbeatStale = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
+	Stopped = declare(Kind{ID: "stopped", Severity: Warning, Shared: true,
+		Summary: "the relay is stopped", Next: "start it when hosts should be served again"})
 	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "docs/troubleshoot/README.md#the-clock-jumped"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,

@@ -79,6 +79,7 @@ type Monitor struct {
 	steps     sync.Map                  // the *fault.Single of each step, by name
 	repairs   atomic.Int64              // how often Recheck has found the store repaired
 	checkedAt atomic.Pointer[time.Time] // by the system clock; nil until Run begins
+	paused    atomic.Bool               // see HeartbeatPaused
 
 	checking           sync.Mutex // held by Check, which alone uses the fields below
 	survey             Survey     // the last that succeeded
@@ -114,6 +115,9 @@ func (m *Monitor) Stalled() Condition {
 	return ChecksStalled.If(at != nil && time.Since(*at) > MaxAge)
 }
 
+// HeartbeatPaused reports whether the last check found a problem that stops the calls of Ping.
+func (m *Monitor) HeartbeatPaused() bool { return m.paused.Load() }
+
 // Check does one round of Run, and returns the time until the next.
 func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
 	m.checking.Lock()
@@ -132,7 +136,8 @@ func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
 		m.adoptSurvey(survey)
 	}
 	next := m.saveAndAlert(ctx)
-	if m.Ping != nil && m.isDue(m.pingedAt) && !m.alerter.stopsHeartbeat(m.readSituation()) {
+	m.paused.Store(m.Ping != nil && m.alerter.stopsHeartbeat(m.readSituation()))
+	if m.Ping != nil && m.isDue(m.pingedAt) && !m.paused.Load() {
 		m.pingedAt = m.now()
 		m.runProbe(ctx, Probe{HeartbeatURL, m.Ping})
 	}

@@ -221,4 +221,5 @@ func (r *fakeRelay) wantHeartbeat(when string, want bool) {
 	r.pings = 0
 	r.wait(time.Minute)
 	testkit.Equal(r.t, "the heartbeat "+when, r.pings > 0, want)
+	testkit.Equal(r.t, "the reported pause "+when, r.HeartbeatPaused(), !want)
 }

@@ -46,6 +46,8 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running, details bool) e
 	}
 	if details {
 		facts = append(facts, d.StatusDetails(v.Status, "")...)
+	} else if !cmdutil.IsTerminal(e.Out) { // scripts read this row
+		facts = append(facts, describe.Fact{Label: "epoch", Value: v.Epoch})
 	}
 	if err := cmdutil.PrintFacts(e.Out, facts); err != nil {
 		return err

@@ -37,7 +37,9 @@ replicas, wherever they run. For the start and the next step of each problem, se
   agentmbx relay status --json`,
 	}
 	target, details := connect.Bind(cmd), DetailsFlag(cmd)
-	printStatus := func(e cmdutil.Streams, o StatusOutput) error { return cmdutil.PrintFacts(e.Out, o.facts(*details)) }
+	printStatus := func(e cmdutil.Streams, o StatusOutput) error {
+		return cmdutil.PrintFacts(e.Out, o.facts(*details, cmdutil.IsTerminal(e.Out)))
+	}
 	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		if target.Remote() {
 			c, err := target.Client()
@@ -209,7 +211,7 @@ func DetailsFlag(cmd *cobra.Command) *bool {
 }
 
 // facts describes a running relay. A stopped one has no facts.
-func (o StatusOutput) facts(details bool) (list describe.Facts) {
+func (o StatusOutput) facts(details, terminal bool) (list describe.Facts) {
 	if !o.Running {
 		return nil
 	}
@@ -221,7 +223,11 @@ func (o StatusOutput) facts(details bool) (list describe.Facts) {
 	}
 	if o.Relay != nil {
 		d := cmdutil.Describer()
-		list = append(list, d.Status(*o.Relay, true)...)
+		status := d.Status(*o.Relay, true)
+		if !terminal && !details {
+			status = slices.Insert(status, 1, o.scriptFacts()...)
+		}
+		list = append(list, status...)
 		for _, r := range o.Replicas {
 			list = append(list, describe.Fact{Label: "replica", Value: fmt.Sprintf("%s: %s, %s, up %s", r.Name, r.Role(), r.Version, r.LastSeen.Sub(r.StartedAt).Round(time.Second))})
 		}
@@ -230,6 +236,18 @@ func (o StatusOutput) facts(details bool) (list describe.Facts) {
 		}
 	}
 	return append(list, ProblemFacts(o.problems())...)
+}
+
+// scriptFacts returns the rows that scripts read. Their form must not change.
+func (o StatusOutput) scriptFacts() describe.Facts {
+	where := cmp.Or(o.Dir, "SQLite")
+	if o.Relay.Backend == admin.BackendPostgreSQL {
+		where = "PostgreSQL"
+	}
+	return describe.Facts{
+		{Label: "store", Value: fmt.Sprintf("%s (schema %d)", where, o.Relay.Schema)},
+		{Label: "epoch", Value: o.Relay.Epoch},
+	}
 }
 
 // ProblemFacts returns a line for each problem of a relay.

@@ -1,0 +1,24 @@
+package admin_test
+
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func TestStoppedStoreIsCriticalOnlyAfterACrash(t *testing.T) {
+	t.Parallel()
+	var options admin.Options
+	r := newRig(t, withoutSchedules, func(o *admin.Options) { options = *o })
+	served := r.Local
+	testkit.NoError(t, served.Started(t.Context()))
+	options.Relay = relay.Detached(relay.Options{Store: r.Store, Limits: relay.DefaultLimits(), Now: r.Now})
+	r.Local = testkit.Must(admin.NewLocal(options))
+	r.wantConditions("heartbeat-stale")
+
+	testkit.NoError(t, served.Stopped(t.Context()))
+	testkit.NoError(t, served.Close())
+	r.wantConditions("stopped")
+}
