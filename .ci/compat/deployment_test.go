@@ -30,6 +30,7 @@ type deployment struct {
 func newDeployment(t *testing.T, b build) *deployment {
 	d := &deployment{fixture: unpack(t, b, fixture080)}
 	d.bucket = d.uploadBucket()
+	d.servers.Store("bucket.invalid", strings.TrimPrefix(d.bucket.URL, "http://"))
 	d.startProxy()
 	d.redirectAlerts()
 	return d
@@ -45,7 +46,6 @@ func (d *deployment) replaceIn(file, old, new string) {
 }
 
 func (d *deployment) startProxy() {
-	d.servers.Store("bucket.invalid", strings.TrimPrefix(d.bucket.URL, "http://"))
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		addr, known := d.servers.Load(r.Host)
 		if !known {

@@ -17,6 +17,7 @@ const (
 	fixture060 = "testdata/release-74d8a63"
 	fixture070 = "testdata/release-5955e4d"
 	fixture080 = "testdata/release-72a9489"
+	fixture090 = "testdata/release-fc46857"
 )
 
 // A fixture is a sandbox with a copy of the data that a release wrote.

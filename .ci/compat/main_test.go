@@ -14,9 +14,13 @@ import (
 )
 
 // releaseCommit is the latest release. The Makefile reads this line.
-const releaseCommit = "72a94897e72d9ebc7555cc9f98e357600e82dd89"
+const releaseCommit = "fc46857dbf52144472ac3dde5e889f973e834589"
 
-var earlierCommits = []string{"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4", "5955e4d21025156c0e492d14fb749c489f84226a"}
+var earlierCommits = []string{
+	"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4",
+	"5955e4d21025156c0e492d14fb749c489f84226a",
+	"72a94897e72d9ebc7555cc9f98e357600e82dd89",
+}
 
 // A build is one version of agentmbx: its source tree and its binary.
 type build struct{ name, source, binary string }
@@ -31,6 +35,7 @@ const (
 	v060 = iota
 	v070
 	v080
+	v090
 )
 
 func TestMain(m *testing.M) {

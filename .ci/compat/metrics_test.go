@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -47,14 +48,18 @@ func TestMetrics(t *testing.T) {
 }
 
 func documentedMetrics(t *testing.T, b build) set {
-	docs, names := readFile(t, b.source, "docs/watching.md")+readFile(t, b.source, "docs/evidence.md"), set{}
+	relayPage, evidencePage := "docs/reference/metrics.md", "docs/integrations/evidence.md"
+	if slices.Contains(releases[:v090], b) {
+		relayPage, evidencePage = "docs/watching.md", "docs/evidence.md"
+	}
+	docs, names := readFile(t, b.source, relayPage)+readFile(t, b.source, evidencePage), set{}
 	for _, m := range documented.FindAllStringSubmatch(docs, -1) {
 		if !transient.MatchString(m[1]) {
 			names[m[1]] = true
 		}
 	}
 	if len(names) == 0 {
-		t.Fatal("found no documented metrics: from 0.9.0 on, they are in docs/reference/metrics.md and docs/integrations/evidence.md")
+		t.Fatalf("found no metrics in %s or %s", relayPage, evidencePage)
 	}
 	return names
 }

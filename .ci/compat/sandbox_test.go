@@ -123,8 +123,8 @@ func (s *sandbox) start(address *regexp.Regexp, line string, args ...string) ser
 	return srv
 }
 
-func (s *sandbox) startRelay() server {
-	relay := s.start(relayAddress, "relay serve --bind 127.0.0.1 --port 0")
+func (s *sandbox) startRelay(args ...string) server {
+	relay := s.start(relayAddress, "relay serve --bind 127.0.0.1 --port 0", args...)
 	eventually(s.t, func() error {
 		if status, body := relay.call("GET /readyz", ""); status != http.StatusOK {
 			return fmt.Errorf("the relay is not ready: %s", body)

@@ -86,6 +86,26 @@ func (s *sandbox) recordStatus(found set, state string) {
 	}
 }
 
+// TestRowsThatScriptsRead runs each build's commands against one relay.
+func TestRowsThatScriptsRead(t *testing.T) {
+	t.Parallel()
+	s, row := newSandbox(t, current), regexp.MustCompile(`(?m)^(store|epoch) +(.*)`)
+	s.startRelay()
+	for line, release := range map[string]int{"relay status": v080, "relay admin overview": v080, "relay status --details": v090} {
+		requireKeptFrom(t, releases[release:release+1], 1, func(b build) set {
+			s.binary = b.binary
+			var rows []string
+			for _, m := range row.FindAllStringSubmatch(s.run(line), -1) {
+				rows = append(rows, m[1:]...)
+			}
+			if len(rows) == 0 {
+				return nil
+			}
+			return set{fmt.Sprintf("%s: %q", line, rows): true}
+		})
+	}
+}
+
 // awaitLeadership waits until the sandbox's replica leads.
 func (s *sandbox) awaitLeadership() {
 	s.t.Helper()

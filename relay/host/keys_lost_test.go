@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,10 +58,10 @@ func (w *world) imitateRelease(version string) {
 			if c.call == callInfo {
 				m["version"] = version
 			}
-			if version < "0.8" {
+			if isOlderRelease(version, "0.8.0") {
 				delete(m, "revoked")
 			}
-			if version < "0.7" {
+			if isOlderRelease(version, "0.7.0") {
 				delete(m, "features")
 			}
 		})
@@ -68,6 +69,10 @@ func (w *world) imitateRelease(version string) {
 }
 
 var relayReleases = []string{"current", "0.8.0", "0.7.0", "0.6.0"}
+
+func isOlderRelease(a, b string) bool {
+	return slices.Index(relayReleases, a) > slices.Index(relayReleases, b)
+}
 
 func TestLostKeyFailsDoctor(t *testing.T) {
 	rotate := func(_ *world, _, other *testHost) { other.wantRotation() }
@@ -152,7 +157,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		},
 	} {
 		for _, release := range relayReleases {
-			if name == "forgotten" && release < "0.8" { // these cannot distinguish it from a revocation
+			if name == "forgotten" && isOlderRelease(release, "0.8.0") { // these cannot distinguish it from a revocation
 				continue
 			}
 			t.Run(name+"/"+release, func(t *testing.T) {

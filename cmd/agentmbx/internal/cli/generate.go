@@ -12,7 +12,7 @@ import (
 )
 
 // manDate is the date on the man pages. It is fixed so that builds are reproducible.
-const manDate = "December 2026"
+const manDate = "January 2027"
 
 // newGenerate returns the hidden command with which make and packagers generate the
 // reference documentation.

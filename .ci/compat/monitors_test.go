@@ -1,0 +1,157 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+)
+
+// A monitor is an alert channel and a heartbeat service.
+type monitor struct {
+	t   *testing.T
+	env []string // makes a relay use it
+
+	mu    sync.Mutex
+	calls []string // "heartbeat", or an alert's kind and subject
+}
+
+func newMonitor(t *testing.T) *monitor {
+	m := &monitor{t: t}
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		call := struct{ Kind, Subject string }{Kind: "heartbeat"}
+		if r.Method == http.MethodPost {
+			if err := json.NewDecoder(r.Body).Decode(&call); err != nil {
+				call.Kind = err.Error()
+			}
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.calls = append(m.calls, strings.TrimSpace(call.Kind+" "+call.Subject))
+	}))
+	t.Cleanup(service.Close)
+	m.env = []string{"MBX_HEARTBEAT_URL=" + service.URL, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, service.URL)}
+	return m
+}
+
+func (m *monitor) list() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.calls)
+}
+
+func (m *monitor) await(call string) { m.awaitAfter(0, call) }
+
+// awaitAfter waits for a call that is not among the first n.
+func (m *monitor) awaitAfter(n int, call string) {
+	m.t.Helper()
+	eventually(m.t, func() error {
+		if calls := m.list()[n:]; !slices.Contains(calls, call) {
+			return fmt.Errorf("the monitor got %q; want %q", calls, call)
+		}
+		return nil
+	})
+}
+
+// newProduction returns a stopped relay with a backup in its bucket. It has been recovered once,
+// so its log resembles that of a copy.
+func newProduction(t *testing.T, b build, m *monitor) *sandbox {
+	s := newSandbox(t, b)
+	s.env = slices.Concat(s.env, m.env, s3test.Start(t).Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_ALLOW_UNENCRYPTED=true",
+		"MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_RELAY_KEY=" + strings.TrimSpace(s.run("relay keygen"))})
+	for range 2 {
+		check(t, os.RemoveAll(filepath.Join(s.dir, "relay")))
+		relay := s.startRelay()
+		s.run("relay backup")
+		relay.stop()
+	}
+	return s
+}
+
+// readOnlyCopy returns a relay of the current build with the variables of s, but its own folder and m.
+func (s *sandbox) readOnlyCopy(folder string, m *monitor) *sandbox {
+	c := s.with(m.env...).with("MBX_BACKUP_READ_ONLY=true", "MBX_RELAY_DIR="+folder)
+	c.binary = current.binary
+	return c
+}
+
+// wantSilent serves a copy, which must be a rehearsal.
+func (s *sandbox) wantSilent(m *monitor) {
+	s.t.Helper()
+	before, relay := len(m.list()), s.startRelay()
+	s.run("relay config reload")
+	s.run("relay rotate-epoch")
+	_, status := s.try("relay status")
+	relay.stop()
+	if calls := m.list()[before:]; len(calls) > 0 || at(status, "relay.setup.rehearsal") != true {
+		s.t.Errorf("got the calls %q and the set-up %v; want a silent rehearsal", calls, at(status, "relay.setup"))
+	}
+}
+
+// wantReporting serves a copy twice. It must be healthy and use m.
+func (s *sandbox) wantReporting(m *monitor, serveArgs ...string) {
+	s.t.Helper()
+	s.startRelay(serveArgs...).stop()
+	before, relay := len(m.list()), s.startRelay()
+	defer relay.stop()
+	s.run("relay config reload")
+	if setup := at(s.json("relay status"), "relay.setup"); at(setup, "rehearsal") != nil {
+		s.t.Fatalf("got the set-up %v; want a staging copy", setup)
+	}
+	s.run("relay rotate-epoch")
+	m.awaitAfter(before, "heartbeat")
+	m.awaitAfter(before, "epoch-rotated")
+}
+
+func TestRehearsalOfAnyVersionIsSilent(t *testing.T) {
+	eachRelease(t, append([]build{current}, releases[v080:]...), func(t *testing.T, b build) {
+		m, own := newMonitor(t), newMonitor(t)
+		production := newProduction(t, b, m)
+		production.readOnlyCopy("restored", m).wantSilent(m)
+		check(t, tool(production.dir, "cp", "-Rp", "relay", "snapshot"))
+		production.readOnlyCopy("snapshot", m).wantSilent(m)
+		production.readOnlyCopy("staging", own).with("MBX_RELAY_STAGING=true").wantReporting(own)
+	})
+}
+
+// Version 0.8.0 has no MBX_RELAY_STAGING.
+func TestStagingCopyKeepsItsMonitors(t *testing.T) {
+	t.Parallel()
+	m := newMonitor(t)
+	production := newProduction(t, releases[v080], m)
+	check(t, tool(production.dir, "cp", "-Rp", "relay", "snapshot"))
+	for _, folder := range []string{"restored", "snapshot"} {
+		own := newMonitor(t)
+		staging := production.readOnlyCopy(folder, own)
+		staging.binary = releases[v080].binary
+		relay := staging.startRelay()
+		own.await("heartbeat")
+		relay.stop()
+		staging.binary = current.binary
+		_, port, _ := strings.Cut(relay.addr, ":")
+		staging.wantReporting(own, "--port", port)
+		production.readOnlyCopy(folder, m).wantSilent(m)
+	}
+
+	// Production is upgraded, and gets monitors that are newer than its last backup.
+	later, own := newMonitor(t), newMonitor(t)
+	production.binary = current.binary
+	relay := production.with(later.env...).startRelay()
+	eventually(t, func() error {
+		if _, status := production.try("relay status"); at(status, "relay.offsite.checked_at") == nil {
+			return fmt.Errorf("production has not checked its bucket: %v", status)
+		}
+		return nil
+	})
+	relay.stop()
+	production.readOnlyCopy("rehearsal", later).wantSilent(later)
+	production.readOnlyCopy("new", own).wantReporting(own)
+}
