@@ -33,8 +33,33 @@ const (
 	probeTimeout   = 15 * time.Second
 )
 
+var errRelayOnly = errors.New("mail that the relay accepted is not sent over the LAN")
+
+// takesRelayedMail reports whether mail that a relay once accepted may use the LAN. While a relay
+// is set it may not, even if a resend fails, because the operator may be holding it.
+func (lt *lanTransport) takesRelayedMail() bool { return lt.relayURL() == "" }
+
+// postponeRelayed schedules the retry of the rows that may not use the LAN, and returns the others.
+func (lt *lanTransport) postponeRelayed(ctx context.Context, rows []outboxRow) (others []outboxRow, err error) {
+	var failed []outboxRow
+	for _, r := range rows {
+		if !r.repush || lt.takesRelayedMail() {
+			others = append(others, r)
+		} else if r.relayError != "" { // otherwise the relay was set just now, and the row stays due
+			failed = append(failed, r)
+		}
+	}
+	if len(failed) == 0 {
+		return others, nil
+	}
+	return others, lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, errRelayOnly, failed...) })
+}
+
 // sendMailTo sends a peer its due rows, and the mail that must arrive before them.
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
+	if rows, err = lt.postponeRelayed(ctx, rows); err != nil {
+		return report, err
+	}
 	var p *hostdb.Peer
 	var messages []outboxRow
 	err = lt.db.Read(ctx, func(t *tx) (err error) {
@@ -45,7 +70,6 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 			if still, err := hostdb.InOutbox(t, r.msg, hostID); err != nil {
 				return err
 			} else if still {
-				r.early = false // it failed at the relay, so it needs a new retry time
 				messages = append(messages, r)
 			}
 		}
@@ -61,7 +85,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due, so that the peer's receipts are not held up
 		}
-		next, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]outboxRow, error) { return orderForLAN(t, messages, after) })
+		next, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]outboxRow, error) { return lt.orderForLAN(t, messages, after) })
 		if err != nil {
 			return report, err
 		}
@@ -156,7 +180,7 @@ func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messag
 	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, l := range messages {
 			// A receipt may have overtaken this response.
-			waiting, err := l.isWaiting(t)
+			waiting, err := hostdb.InOutbox(t, l.msg, l.hostID)
 			if err != nil {
 				return err
 			}
@@ -250,9 +274,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 // postponeMail schedules a retry for messages that neither the relay nor the LAN delivered.
 func postponeMail(t *tx, cause error, messages ...outboxRow) error {
 	for _, m := range messages {
-		f, reason := m.combinedFailure(cause)
-		err := hostdb.PostponeMail(t, m.msg, m.hostID, hostdb.RetryDelay(m.attempts), f, reason)
-		if err != nil {
+		if err := m.postpone(t, cause); err != nil {
 			return err
 		}
 	}

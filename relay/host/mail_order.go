@@ -13,9 +13,10 @@ import (
 )
 
 // Mail from one host to another arrives in the order in which it was sent; docs/hosts/delivery.md
-// lists the exceptions. IDs ascend, and a transport that takes a message first takes the
-// earlier ones that the peer may lack, whether or not they are due. The receiver drops any
-// duplicates, and releases quarantined mail before it stores newer mail.
+// lists the exceptions. IDs ascend. The LAN takes a message together with the earlier ones in the
+// outbox, except those that the relay has accepted. The relay takes only rows that are due, so a
+// message waits for the backoff of an earlier one. The receiver drops any duplicates, and
+// releases quarantined mail before it stores newer mail.
 
 // newMessageID returns an ID that sorts after all mail on its way to peers, even if that was
 // sent in the same millisecond or the clock has been set back.
@@ -43,46 +44,107 @@ func inSendOrder(rows []outboxRow) []outboxRow {
 	return slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.msg == b.msg })
 }
 
-// orderForRelay returns a peer's due rows in order, with up to limit rows that must go before
-// them. It stops adding at a row that is not due, because that has failed before and one
-// message is enough to test the way. It returns nothing while another job has such a row.
+// orderForRelay returns a peer's due rows in order, with the other due rows that must go before
+// them, and marks those that have to wait. It returns nothing while another job has such a row.
 func (d *dispatcher) orderForRelay(t *tx, due []outboxRow, limit int) ([]outboxRow, error) {
 	if len(due) == 0 {
 		return nil, nil
 	}
 	due = inSendOrder(due)
 	last := due[len(due)-1]
-	var line []outboxRow
-	stopped := false
-	err := hostdb.EachInLine(t, last.hostID, last.msg, func() bool { return !stopped }, func(scan func(...any) error) error {
-		r, err := scanMail(last.hostID, scan)
-		line = append(line, r)
-		stopped = r.early || len(line) == limit
-		return err
-	})
-	if err != nil || slices.ContainsFunc(line, func(r outboxRow) bool { return d.claimed[r.key()] }) {
+	line, next, err := dueInLine(t, last, limit)
+	if err != nil {
 		return nil, err
 	}
-	for i := range due {
-		due[i].behind = stopped && due[i].msg > line[len(line)-1].msg
+	large, overQuota, err := dueOverQuota(t, last, limit)
+	rows := inSendOrder(slices.Concat(due, line, large))
+	if err != nil || slices.ContainsFunc(rows, func(r outboxRow) bool { return d.claimed[r.key()] }) {
+		return nil, err
 	}
-	return inSendOrder(append(due, line...)), nil
+	for i := range rows {
+		r := &rows[i]
+		r.overQuota = overQuota
+		r.behind = next != nil && r.msg >= next.msg
+		if r.behind && next.early {
+			r.waitFor(next.asBlocker())
+		}
+	}
+	return rows, nil
 }
 
-// blockedPeers maps a peer's ID to the failure for which the rest of its mail waits.
-type blockedPeers map[string]attempt
+// dueInLine returns up to limit due rows from the start of the line that ends with last. next is
+// the first row that it leaves out, if any.
+func dueInLine(t *tx, last outboxRow, limit int) (due []outboxRow, next *outboxRow, err error) {
+	err = hostdb.EachInLine(t, last.hostID, last.msg, func() bool { return next == nil }, func(scan func(...any) error) error {
+		r, err := scanMail(last.hostID, scan)
+		if r.early || len(due) == limit {
+			next = &r
+		} else {
+			due = append(due, r)
+		}
+		return err
+	})
+	return due, next, err
+}
 
-// record notes the failure of r, if it has one that delays later mail.
+// dueOverQuota divides the rows up to last that did not fit a quota into at most limit due rows, and the rest.
+func dueOverQuota(t *tx, last outboxRow, limit int) (due []outboxRow, rest []blocker, err error) {
+	err = hostdb.EachOverQuota(t, last.hostID, last.msg, func(scan func(...any) error) error {
+		r, err := scanMail(last.hostID, scan)
+		if r.early || len(due) == limit {
+			rest = append(rest, r.asBlocker())
+		} else {
+			due = append(due, r)
+		}
+		return err
+	})
+	return due, rest, err
+}
+
+// blocker is a failed message for which later mail to the same peer waits.
+type blocker struct {
+	msg    string
+	size   int64 // when sealed
+	fault  hostdb.Fault
+	reason string
+}
+
+// asBlocker describes a row that failed in an earlier pass.
+func (r *outboxRow) asBlocker() blocker {
+	return blocker{r.msg, r.size, r.lastFault, "waiting for an earlier message"}
+}
+
+// waitFor keeps r from being pushed. Unless the LAN delivers it, it is retried together with b.
+func (r *outboxRow) waitFor(b blocker) {
+	r.waitsFor = b.msg
+	r.setRelayError(b.fault, b.reason)
+}
+
+// blockedPeers maps a peer's ID to its messages that have failed in this pass.
+type blockedPeers map[string][]blocker
+
+// record notes the failure of r, if it has one that delays any later mail.
 func (b blockedPeers) record(r *outboxRow) {
-	if r.fault.DelaysLaterMail() {
-		b[r.hostID] = r.attempt
+	if r.fault.DelaysLaterMail() || r.fault == hostdb.FaultQuotaSize {
+		b[r.hostID] = append(b[r.hostID], blocker{r.msg, r.size, r.fault, r.relayError})
 	}
 }
 
-// applyTo gives r the failure of its peer's earlier mail, if there is one.
+// applyTo makes r wait if its peer's earlier mail has a failure that applies to mail of any size.
 func (b blockedPeers) applyTo(r *outboxRow) {
-	if earlier, blocked := b[r.hostID]; blocked && r.relayError == "" {
-		r.setRelayError(earlier.fault, earlier.relayError)
+	for _, earlier := range b[r.hostID] {
+		if r.relayError == "" && earlier.msg < r.msg && earlier.fault.DelaysLaterMail() {
+			r.waitFor(earlier)
+		}
+	}
+}
+
+// applyToSealed makes r wait if it is at least as large as an earlier message that did not fit a quota.
+func (b blockedPeers) applyToSealed(r *outboxRow) {
+	for _, earlier := range slices.Concat(r.overQuota, b[r.hostID]) {
+		if r.relayError == "" && earlier.msg < r.msg && earlier.size <= r.size {
+			r.waitFor(earlier)
+		}
 	}
 }
 
@@ -101,10 +163,10 @@ func settleBehind(rows []outboxRow) {
 }
 
 // orderForLAN returns the next messages to send to a peer after the ID after: those of due,
-// which is in order, and the earlier ones that are queued here or unconfirmed at the relay.
-func orderForLAN(t *tx, due []outboxRow, after string) ([]outboxRow, error) {
+// which is in order, and the earlier ones in the outbox that may use the LAN.
+func (lt *lanTransport) orderForLAN(t *tx, due []outboxRow, after string) ([]outboxRow, error) {
 	last := due[len(due)-1]
-	earlier, err := hostdb.MailOnItsWay(t, last.hostID, after, last.msg)
+	earlier, err := hostdb.QueuedBetween(t, last.hostID, after, last.msg, lt.takesRelayedMail())
 	rows := slices.Clone(due)
 	for _, msg := range earlier {
 		rows = append(rows, outboxRow{msg: msg, hostID: last.hostID, attempt: attempt{early: true}})

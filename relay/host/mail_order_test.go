@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -34,33 +35,92 @@ func (h *testHost) wantArrivals(want []string) {
 
 func (h *testHost) syncAll() Report { return testkit.Must(h.Once(context.Background())) }
 
+// syncAfterBackoff checks that the relay gets no mail until the first backoff ends, and then syncs.
+func (h *testHost) syncAfterBackoff() {
+	h.w.t.Helper()
+	h.w.clock.Advance(hostdb.FirstBackoff - time.Second)
+	testkit.Equal(h.w.t, "accepted during the backoff", h.syncAll().Relay.Accepted, 0)
+	h.w.clock.Advance(time.Second)
+	h.syncAll()
+}
+
 // The clock stands still in these tests, so no backoff ends by itself.
 
 func TestNewMailTakesTheBacklogOverTheLAN(t *testing.T) {
-	for name, relay := range map[string]bool{"queued here": false, "at the relay": true} {
+	w := newWorld(t)
+	alpha, beta := w.pairedHosts(true)
+	beta.lanUp.Store(false)
+	ids := alpha.sendMany(beta, hostdb.MaxDue+5)
+	alpha.lanFailedTwice()
+	alpha.syncAll()
+
+	beta.lanUp.Store(true)
+	ids = append(ids, alpha.send(beta, "stop"))
+	alpha.tick()
+	beta.wantArrivals(ids)
+}
+
+func TestHeldMailDoesNotCrossTheLAN(t *testing.T) {
+	for name, change := range map[string]func(w *world, beta *testHost){
+		"the relay works":   func(*world, *testHost) {},
+		"the relay is down": func(w *world, _ *testHost) { w.relay.intercept(requestLost) },
+		"pushes fail in a new epoch": func(w *world, _ *testHost) {
+			w.relay.newEpoch()
+			w.relay.on("POST", itemsPath, refusing(503, ""))
+		},
+		"the peer rotates its key": func(w *world, beta *testHost) { testkit.Must(beta.RotateKey(w.t.Context())) },
+	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			alpha, beta := w.pairedHosts(true)
-			if relay {
-				beta.tick()
+			beta.tick()
+			held := alpha.sendByRelay(beta, "held")
+			w.relay.changeMailOf(alpha, relay.MailHold)
+			change(w, beta)
+			var ids []string
+			for range 2 {
+				w.clock.Advance(hostdb.FirstResend)
+				ids = append(ids, alpha.send(beta, "new"))
+				runRounds(alpha, beta)
 			}
-			beta.lanUp.Store(false)
-			ids := alpha.sendMany(beta, hostdb.MaxDue+5)
-			alpha.lanFailedTwice()
-			alpha.syncAll()
-			testkit.Equal(t, "the relay has the backlog", w.relay.queued(beta) > 0, relay)
+			beta.wantArrivals(ids)
 
-			beta.lanUp.Store(true)
-			ids = append(ids, alpha.send(beta, "stop"))
-			alpha.tick()
-			beta.wantArrivals(ids)
-			beta.syncAll()
-			beta.wantArrivals(ids)
+			w.relay.intercept(nil)
+			w.relay.changeMailOf(alpha, relay.MailRelease)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, held)
 		})
 	}
 }
 
-func TestNewMailTakesTheBacklogToTheRelay(t *testing.T) {
+func TestRelayedMailKeepsItsOrderOnceTheRelayIsUnset(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.pairedHosts(true)
+	beta.tick()
+	relayed := alpha.sendByRelay(beta, "relayed")
+	alpha.Host.opts.RelayURL = ""
+	beta.lanUp.Store(false)
+	alpha.tick()
+	beta.lanUp.Store(true)
+	stop := alpha.send(beta, "stop")
+	alpha.tick()
+	beta.wantArrivals([]string{relayed, stop})
+}
+
+func TestSettingARelayEndsTheBackoffOfLANMail(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.enrolledPair()
+	alpha.Host.opts.RelayURL = ""
+	first := alpha.send(beta, "first")
+	alpha.syncAll()
+	alpha.Host.opts.RelayURL = w.relay.url
+	stop := alpha.send(beta, "stop")
+	alpha.syncAll()
+	beta.syncAll()
+	beta.wantArrivals([]string{first, stop})
+}
+
+func TestNewMailWaitsForTheBackoffOfTheBacklog(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	alpha.SwitchLANOff()
@@ -69,14 +129,15 @@ func TestNewMailTakesTheBacklogToTheRelay(t *testing.T) {
 	alpha.syncAll()
 
 	ids = append(ids, alpha.send(beta, "during the outage"))
-	testkit.Equal(t, "messages pushed to test the relay", alpha.tick().Relay.Failed, 1)
+	testkit.Equal(t, "messages pushed", alpha.tick().Relay.Failed, 0)
 	testkit.Contains(t, "the new message's cause", alpha.rowError(ids[len(ids)-1]), "503")
 	testkit.Equal(t, "anything due", testkit.Must(alpha.anyDue(t.Context())), false)
 
 	w.relay.intercept(nil)
 	alpha.ahead.Store(-1000) // IDs must ascend anyway
 	ids = append(ids, alpha.send(beta, "stop"))
-	alpha.syncAll()
+	alpha.ahead.Store(0)
+	alpha.syncAfterBackoff()
 	beta.syncAll()
 	beta.wantArrivals(ids)
 }
@@ -92,9 +153,65 @@ func TestMailOverAQuotaKeepsItsOrder(t *testing.T) {
 	alpha.syncAll()
 	beta.syncAll()
 	ids = append(ids, alpha.send(beta, "stop"))
-	alpha.syncAll()
+	alpha.syncAfterBackoff()
 	beta.syncAll()
 	beta.wantArrivals(ids)
+}
+
+func TestLaterMailDoesNotShortenTheBackoff(t *testing.T) {
+	for name, limit := range map[string]func(*relay.Limits){
+		"items": func(l *relay.Limits) { l.MaxSenderItems = 1 },
+		"bytes": func(l *relay.Limits) { l.MaxSenderBytes = 40_000 },
+		"rate":  func(l *relay.Limits) { l.PushesPerMinute = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, limit)
+			alpha, beta := w.enrolledPair()
+			alpha.SwitchLANOff()
+			alpha.sendBytes(9000, "reviewer@beta")
+			alpha.tick()
+			pushes := w.relay.pushes()
+			refused := alpha.sendBytes(9000, "reviewer@beta").ID
+			for range 8 {
+				alpha.send(beta, "later")
+				alpha.tick()
+				w.clock.Advance(hostdb.FirstBackoff / 2)
+			}
+			testkit.Equal(t, "pushes, after 0, 5 and 15 s", len(pushes()[refused]), 3)
+		})
+	}
+}
+
+func TestOnlySmallerMailPassesAMessageThatDoesNotFit(t *testing.T) {
+	for name, c := range map[string]struct {
+		size  int
+		limit func(*relay.Limits)
+	}{
+		"sender share": {9000, func(l *relay.Limits) { l.MaxSenderBytes = 70_000 }},
+		"queue bytes":  {1000, func(l *relay.Limits) { l.MaxQueueBytes = 9500 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, c.limit)
+			alpha, beta := w.enrolledPair()
+			alpha.SwitchLANOff()
+			send := func(size int) string {
+				defer alpha.syncAll()
+				return alpha.sendBytes(size, "reviewer@beta").ID
+			}
+			first, second, refused := send(c.size), send(c.size), send(c.size)
+			testkit.Contains(t, "cause", alpha.rowError(refused), name)
+			small := send(10)
+			beta.syncAll()
+			beta.wantArrivals([]string{first, second, small})
+
+			equal, half := send(c.size), send(c.size/2)
+			testkit.Contains(t, "cause of the wait", alpha.rowError(equal), name)
+			beta.syncAll()
+			alpha.syncAfterBackoff()
+			beta.syncAll()
+			beta.wantArrivals([]string{first, second, small, half, refused, equal})
+		})
+	}
 }
 
 func TestMessageLargerThanTheQuotaBlocksNothing(t *testing.T) {
@@ -104,10 +221,30 @@ func TestMessageLargerThanTheQuotaBlocksNothing(t *testing.T) {
 	small := alpha.sendMany(beta, 1)
 	alpha.sendBytes(30_000, "reviewer@beta")
 	alpha.syncAll()
+	w.clock.Advance(hostdb.FirstBackoff)
+	w.relay.on("POST", itemsPath, refusing(503, "")) // another cause does not give it its place back
+	testkit.Equal(t, "failed retries", alpha.tick().Relay.Failed, 1)
+	w.relay.intercept(nil)
 	small = append(small, alpha.send(beta, "after it"))
 	alpha.syncAll()
 	beta.syncAll()
 	beta.wantArrivals(small)
+}
+
+func TestFailedPushOfOldMailDelaysNewMailOnlyBriefly(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.enrolledPair()
+	alpha.SwitchLANOff()
+	old := alpha.send(beta, "old")
+	alpha.sql("UPDATE outbox SET attempts = 20")
+	w.relay.on("POST", itemsPath, refusing(503, ""))
+	alpha.tick()
+	w.relay.intercept(nil)
+	stop := alpha.send(beta, "stop")
+	w.clock.Advance(maxPushBackoff - hostdb.FirstBackoff)
+	alpha.syncAfterBackoff()
+	beta.syncAll()
+	beta.wantArrivals([]string{old, stop})
 }
 
 func TestPassingFailureKeepsTheOrder(t *testing.T) {
@@ -135,7 +272,7 @@ func TestPassingFailureKeepsTheOrder(t *testing.T) {
 			testkit.Contains(t, "cause", alpha.rowError(deploy), c.name)
 			w.relay.intercept(nil)
 			stop := alpha.send(beta, "stop")
-			alpha.syncAll()
+			alpha.syncAfterBackoff()
 			beta.syncAll()
 			beta.wantArrivals([]string{deploy, stop})
 		})

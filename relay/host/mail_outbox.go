@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -14,16 +15,18 @@ import (
 // outboxRow is a row of the outbox: one message for one host.
 type outboxRow struct {
 	msg, hostID string
-	repush      bool  // a relay accepted it before; its deadline is in relay_sent
-	failedAlone bool  // the last attempt ended with hostdb.FaultItem
-	behind      bool  // it must wait for mail that is not in its batch
-	size        int64 // size of the sealed message, or of the stored one until it is sealed
+	repush      bool         // a relay accepted it before; its deadline is in relay_sent
+	lastFault   hostdb.Fault // of the last attempt
+	behind      bool         // it must wait for mail that is not in its batch
+	size        int64        // size of the sealed message, or of the stored one until it is sealed
+	overQuota   []blocker    // the peer's mail outside the batch that only smaller mail may pass
+	waitsFor    string       // the earlier message because of which it was not pushed
 	attempt
 }
 
 func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 	r := outboxRow{hostID: hostID}
-	err := scan(&r.msg, &r.repush, &r.failedAlone, &r.size, &r.attempts, &r.lastHour, &r.early)
+	err := scan(&r.msg, &r.repush, &r.lastFault, &r.size, &r.attempts, &r.lastHour, &r.early)
 	r.skipLAN = r.repush
 	return r, err
 }
@@ -31,6 +34,28 @@ func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error {
 	r.setRelayError(f, reason)
 	return hostdb.SetOutboxError(t, r.msg, r.hostID, reason)
+}
+
+// maxPushBackoff limits the backoff after a failed or rate-limited push. Those causes usually end
+// soon, and all of the peer's later mail waits too.
+const maxPushBackoff = 5 * time.Minute
+
+// postpone schedules the row's retry. cause is why the LAN did not deliver it.
+func (r outboxRow) postpone(t *tx, cause error) error {
+	f, reason := r.combinedFailure(cause)
+	if r.waitsFor != "" && f == r.fault {
+		return hostdb.PostponeBehind(t, r.msg, r.hostID, r.waitsFor, f)
+	}
+	// A message that was too large must not start to hold up smaller mail. The two exceptions
+	// are harmless, because their backoff ends as soon as there is a relay.
+	if r.lastFault.IsAboutSize() && f.DelaysLaterMail() && f != hostdb.FaultSession && f != hostdb.FaultNoRoute {
+		f = r.lastFault
+	}
+	wait := hostdb.RetryDelay(r.attempts)
+	if f == hostdb.FaultPush || f == hostdb.FaultRate {
+		wait = min(wait, maxPushBackoff)
+	}
+	return hostdb.PostponeMail(t, r.msg, r.hostID, wait, f, reason)
 }
 
 // markUndelivered ends a route as undelivered and alerts the sender. relayState is the
@@ -103,18 +128,9 @@ var errUnreadable = errors.New("cannot read the message from host.db")
 // confirmed or its peer was removed. Callers must skip it.
 var errNotQueued = errors.New("the message is no longer queued")
 
-// isWaiting reports whether the row's message should still be sent.
-func (r outboxRow) isWaiting(t *tx) (bool, error) {
-	queued, err := hostdb.InOutbox(t, r.msg, r.hostID)
-	if err != nil || queued || !r.early {
-		return queued, err
-	}
-	return hostdb.IsOnItsWay(t, r.msg, r.hostID)
-}
-
 // load is loadEnvelope for a row that is about to be sent. It may return errNotQueued.
 func (r outboxRow) load(t *tx) (wire.Envelope, error) {
-	if queued, err := r.isWaiting(t); err != nil || !queued {
+	if queued, err := hostdb.InOutbox(t, r.msg, r.hostID); err != nil || !queued {
 		return wire.Envelope{}, cmp.Or(err, errNotQueued)
 	}
 	return loadEnvelope(t, r.msg)
@@ -139,7 +155,7 @@ func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
 type attempt struct {
 	attempts   int    // attempts made before this tick
 	lastHour   bool   // the row is in the last hour before it expires
-	early      bool   // it is not due, but must go before mail that is
+	early      bool   // it is not due; only the LAN may take it, ahead of mail that is
 	skipLAN    bool   // a relay accepted the message before, or carried the one that the receipt is for
 	relayError string // why the relay did not accept it
 	fault      hostdb.Fault
@@ -153,7 +169,7 @@ func (a *attempt) combinedFailure(cause error) (hostdb.Fault, string) {
 	switch off := errors.Is(cause, errLANOff); {
 	case errors.Is(cause, errUnreadable), errors.Is(cause, errSeal):
 		return hostdb.FaultMessage, cause.Error()
-	case off && a.relayError != "":
+	case errors.Is(cause, errRelayOnly), off && a.relayError != "":
 		return a.fault, a.relayError
 	case off:
 		return hostdb.FaultNoRoute, cause.Error() + ", and no relay is set"

@@ -225,12 +225,12 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	three := alpha.send(beta, "three")
 	r = alpha.tick()
 	testkit.Equal(t, "three: accepted by the relay", r.Relay.Accepted, 0)
-	testkit.Equal(t, "three: sent over the LAN, after the unconfirmed two", r.LAN.Sent, 3)
+	testkit.Equal(t, "three: sent over the LAN", r.LAN.Sent, 1)
 	testkit.Equal(t, "three: at the relay", alpha.sentState(three), "")
-	testkit.Equal(t, "two: at the relay", alpha.sentState(two), "settled")
-	testkit.Equal(t, "inbox", beta.inbox(), 3)
+	testkit.Equal(t, "two: at the relay", alpha.sentState(two), "relay-accepted")
+	testkit.Equal(t, "inbox", beta.inbox(), 1)
 	testkit.Equal(t, "relay holds", w.relay.queued(beta), 2)
-	testkit.Equal(t, "copies from the relay", beta.tick().Relay.Duplicates, 2)
+	testkit.Equal(t, "received from the relay", beta.tick().Relay.Received, 2)
 }
 
 // An unreadable stored message does not block other mail, and is eventually reported as

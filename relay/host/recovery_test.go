@@ -209,6 +209,9 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	w.relay.Stop()
 	beta.lanUp.Store(true)
 	testkit.Equal(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
+	testkit.Equal(t, "LAN deliveries while the relay is set", alpha.tick().LAN, LANReport{})
+	alpha.Host.opts.RelayURL = ""
+	testkit.NoError(t, alpha.reloadSettings(t.Context()))
 
 	other := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])

@@ -26,7 +26,6 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	newEpoch := ""
 	err = ps.db.Write(ctx, func(t *tx) error {
 		reached := map[string]bool{}
-		retried := map[string]string{} // each peer's last message that was accepted after a failure
 		for i, p := range batch {
 			epoch, err := ps.applyResult(t, p, resultAt(results, i), own, &done)
 			if err != nil {
@@ -37,14 +36,6 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 			}
 			if epoch != "" {
 				reached[p.peer.HostID] = true
-			}
-			if epoch != "" && p.mail != nil && p.attempts > 0 {
-				retried[p.peer.HostID] = p.mail.msg
-			}
-		}
-		for hostID, msg := range retried {
-			if err := hostdb.RetryNextInLine(t, hostID, msg); err != nil {
-				return err
 			}
 		}
 		return hostdb.RetryRefusedByPeer(t, reached)
@@ -148,11 +139,11 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 		return recordConflict(t, ps.session, it)
 	}
 	if it.fault == hostdb.FaultQuota {
-		willFit, err := ps.willFitQuota(t, it, refusal)
+		anySize, err := ps.refusesAnySize(t, it, refusal)
 		if err != nil {
 			return err
 		}
-		if !willFit {
+		if !anySize {
 			it.fault = hostdb.FaultQuotaSize
 		}
 	}
@@ -160,18 +151,24 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 	return recordRelayError(t, it.mail, it.fault, it.relayError)
 }
 
-// willFitQuota reports whether a message that a quota refused should fit once the peer has
-// fetched its mail. An operator may have set a lower quota than the published one, so a large
-// message is expected to fit only if this host's earlier mail is taking up space.
-func (ps *pusher) willFitQuota(t *tx, it outgoingItem, refusal string) (bool, error) {
-	countsItems := strings.HasPrefix(refusal, "quota:queue depth") || strings.HasPrefix(refusal, "quota:owner queue depth")
+// refusesAnySize reports whether a quota refused a message only for the number of items, so that
+// a smaller one would not fit either.
+func (ps *pusher) refusesAnySize(t *tx, it outgoingItem, refusal string) (bool, error) {
 	switch {
 	case int64(len(it.item.Wire)) > ps.quotaBytes:
 		return false, nil
-	case countsItems, it.jsonSize() <= smallRequest:
+	case strings.HasPrefix(refusal, "quota:queue depth"), strings.HasPrefix(refusal, "quota:owner queue depth"):
 		return true, nil
+	case !strings.HasPrefix(refusal, "quota:sender share"), ps.shareItems <= 0:
+		return false, nil
 	}
-	return hostdb.FirstIsAtRelay(t, it.peer.HostID)
+	// The relay does not say whether the share has run out of items or of bytes.
+	if full, counted := ps.shareFull[it.peer.HostID]; counted {
+		return full, nil
+	}
+	full, err := hostdb.RelayHasAtLeast(t, it.peer.HostID, ps.shareItems)
+	ps.shareFull[it.peer.HostID] = full
+	return full, err
 }
 
 // recordConflict handles a relay that accepted this message earlier with other bytes:
@@ -180,6 +177,7 @@ func (ps *pusher) willFitQuota(t *tx, it outgoingItem, refusal string) (bool, er
 // end as unconfirmed, but not as undelivered. It stays in the outbox, since a
 // rejection is not signed.
 func recordConflict(t *tx, s *session, it outgoingItem) error {
+	it.mail.repush = true
 	c := s.relayCopy(it)
 	c.Deadline = t.Now + (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds()
 	if err := c.SaveConflict(t); err != nil {

@@ -49,11 +49,12 @@ func (it outgoingItem) timeoutFault() hostdb.Fault {
 // pusher is the state of one pass's pushes.
 type pusher struct {
 	*session
-	report  *RelayReport
-	encKeys map[string]encKeyLookup // each peer is looked up once
-	blocked blockedPeers
-	until   time.Time
-	limit   int64 // maximum bytes in one request
+	report    *RelayReport
+	encKeys   map[string]encKeyLookup // each peer is looked up once
+	shareFull map[string]bool         // by peer, whether this host has reached max_sender_items
+	blocked   blockedPeers
+	until     time.Time
+	limit     int64 // maximum bytes in one request
 }
 
 // maxBudgetWait is the longest that a daemon's pass waits for the budget before a request.
@@ -79,7 +80,7 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 	if err != nil {
 		return err
 	}
-	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, blocked: blockedPeers{},
+	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, shareFull: map[string]bool{}, blocked: blockedPeers{},
 		until: s.now().Add(maxPassDuration), limit: currentSize(l.Push, s.now(), maxPushBytes)}
 	orderFairly(items)
 	var failures []error
@@ -220,7 +221,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 func orderFairly(items []outgoingItem) {
 	turn, next := map[*outboxRow]int64{}, map[*hostdb.Peer]int64{} // receipts have turn 0, and follow the mail in items
 	for _, p := range items {
-		if p.mail != nil && p.mail.failedAlone && p.mail.size > smallRequest {
+		if p.mail != nil && p.mail.lastFault == hostdb.FaultItem && p.mail.size > smallRequest {
 			turn[p.mail] = hostdb.MaxDue + p.mail.size
 		} else if p.mail != nil {
 			turn[p.mail] = next[p.peer]
@@ -256,6 +257,10 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 		}
 		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.limits.MaxItemBytes {
 			p.setRelayError(hostdb.FaultItemSize, describeOversize(n, ps.limits.MaxItemBytes))
+		}
+		if p.mail != nil && p.relayError == "" {
+			p.mail.size = int64(len(p.item.Wire))
+			ps.blocked.applyToSealed(p.mail)
 		}
 		if p.relayError != "" {
 			ps.report.Failed++

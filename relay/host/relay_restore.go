@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -20,7 +21,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	}, func(t *tx) error {
 		changed, err := hostdb.HasRun(t)
 		if err == nil && changed {
-			err = hostdb.StartOver(t, url)
+			err = errors.Join(hostdb.StartOver(t, url), hostdb.RetryOfflinePeers(t))
 		}
 		if err != nil {
 			return err

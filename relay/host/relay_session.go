@@ -29,6 +29,7 @@ type session struct {
 	version    string
 	limits     relayclient.Limits
 	quotaBytes int64 // the most that may wait for one peer, by the published limits
+	shareItems int64 // the published max_sender_items, or 0
 	features   relayclient.Features
 	v1         bool
 	opened     time.Time
@@ -99,6 +100,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
 	s.version = info.Version
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
+	s.shareItems = info.Served["max_sender_items"]
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err

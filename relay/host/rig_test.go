@@ -169,6 +169,8 @@ type testHost struct {
 	ahead  atomic.Int64 // offset from the world's clock, in milliseconds
 	opts   Options
 	lanSrv *httptest.Server
+
+	watchLAN func(*http.Request) // if set, sees each request that the LAN server handles
 }
 
 // newDB is the host.db of a new home. Copying it is much quicker than calling Init.
@@ -207,6 +209,9 @@ func (w *world) host(name string) *testHost {
 		if !h.lanUp.Load() {
 			hangUp(out)
 			return
+		}
+		if h.watchLAN != nil {
+			h.watchLAN(in)
 		}
 		lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler().ServeHTTP(out, in)
 	}))

@@ -18,6 +18,11 @@ type simMail struct {
 	state      string // last seen state of its route
 	extensions int    // last seen value in its outbox row
 
+	relayed   bool // the sender knows that the relay has accepted it
+	overLAN   bool // it was sent over the LAN before it first arrived
+	overBytes bool // a quota in bytes has refused it
+	overItems bool // a quota in items has refused it
+
 	senderRestored time.Time
 	forgotten      bool // the sender was restored from before it was sent
 	erased         bool // the receiver was restored from before it arrived
@@ -68,7 +73,7 @@ func (s *sim) checkOrder(id string) {
 	}
 	s.ordered++
 	for _, later := range s.mail[i+1:] {
-		if later.from == m.from && m.to.received[later.id] != 0 {
+		if later.from == m.from && m.to.received[later.id] != 0 && !s.mayOvertake(later, m) {
 			s.t.Errorf("step %d: %s was overtaken by %s", s.steps, m, later.id)
 		}
 	}
@@ -147,7 +152,7 @@ func (s *sim) checkNoClone(h *simHost) {
 // The sender's own sleep is not such a fault, unless it kept the recipient from learning the
 // sender's new key and the message has used up its extensions.
 func (s *sim) mayFail(m *simMail, state string) bool {
-	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep)
+	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep, s.quotaEnds)
 	age := s.clock.Now().Sub(m.at)
 	if age >= time.Duration(s.relay.Limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.

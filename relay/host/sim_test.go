@@ -88,6 +88,7 @@ type sim struct {
 	steps  int
 
 	ordered   int // the arrivals whose order was checked
+	quotaEnds int // the step at which a lowered quota is raised again
 	lanWeight int // how often hosts join the LAN
 
 	url       string     // where the relay is now
@@ -141,6 +142,7 @@ func (s *sim) addHost(name string) *simHost {
 	h.opts.RelayURL, h.opts.Transport, h.overrides = "", h, len(s.hosts) == 0
 	h.reopen()
 	h.lanUp.Store(false)
+	h.watchLAN = s.checkLANRequest
 	s.hosts = append(s.hosts, h)
 	return h
 }
@@ -165,6 +167,7 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 	s, out := h.s, httptest.NewRecorder()
 	lost := func() bool { return s.steps < h.lossy && h.losses.IntN(6) == 0 }
 	over := func(n int) bool { return s.steps < h.capped && n > h.maxBody }
+	pushed := s.checkPush(in)
 	switch {
 	case s.steps < h.offline, !s.resolves(in.URL.Host), lost():
 		return nil, errors.New("no route to host")
@@ -174,7 +177,9 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 		served := httptest.NewRequest(in.Method, in.URL.RequestURI(), in.Body)
 		served.Header, served.ContentLength = in.Header, in.ContentLength
 		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, served))
-		if lost() || over(out.Body.Len()) {
+		responseLost := lost() || over(out.Body.Len())
+		s.recordResults(pushed, out, responseLost)
+		if responseLost {
 			return nil, errors.New("connection reset")
 		}
 	}
@@ -184,6 +189,7 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 // step runs a few events with ticks between them, followed by a quiet period.
 func (s *sim) step() {
 	s.steps++
+	s.raiseQuota()
 	for range 4 {
 		s.event(pick(s, s.hosts...))
 		s.tick(pick(s, s.hosts...))
@@ -228,6 +234,7 @@ func (s *sim) tick(h *simHost) {
 	}
 	s.checkArrivals()
 	s.checkVerdicts(h)
+	s.checkNotHeldUp(h)
 	s.checkNoClone(h)
 }
 
@@ -241,6 +248,7 @@ func (s *sim) event(h *simHost) {
 		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
 		{3, fmt.Sprint("loses requests and responses until step ", until), func() { h.lossy = until }},
 		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
+		{3, fmt.Sprint("lowers the relay's quota until step ", until), func() { s.lowerQuota(until) }},
 		{s.lanWeight, "joins the LAN", func() { s.joinLAN(h) }},
 		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
 		{4, "rotates its key", func() { testkit.Must(h.RotateKey(ctx)) }},
@@ -318,6 +326,7 @@ func (h *simHost) restore() {
 	h.restores++
 	for i, m := range h.s.mail {
 		if m.from == h {
+			m.relayed = h.sentState(m.id) != ""
 			m.noticeLost = m.discarded
 			m.senderRestored, m.forgotten = h.s.clock.Now(), m.forgotten || i >= h.saved.mail
 		}
@@ -373,6 +382,8 @@ func (s *sim) heal() {
 func (s *sim) endFaults() {
 	s.logf("the network heals")
 	s.steps++
+	s.quotaEnds = min(s.quotaEnds, s.steps)
+	s.raiseQuota()
 	for _, h := range s.hosts {
 		for _, until := range []*int{&h.asleep, &h.offline, &h.lossy, &h.capped} {
 			*until = min(*until, s.steps)

@@ -13,7 +13,7 @@ const (
 	FaultProxySize Fault = "proxy-size" // 413 for a single item
 	FaultItemSize  Fault = "item-size"  // over the relay's max_item_bytes
 	FaultQuota     Fault = "quota"
-	FaultQuotaSize Fault = "quota-size" // a large message that may not fit even when the peer has fetched its mail
+	FaultQuotaSize Fault = "quota-size" // over a quota that may have space for a smaller message
 	FaultRate      Fault = "rate"
 	FaultTarget    Fault = "target"   // the relay does not know the peer
 	FaultSender    Fault = "sender"   // the peer does not accept this host's key
@@ -21,7 +21,7 @@ const (
 	FaultNoRoute   Fault = "no-route" // the LAN is off and no relay is set
 )
 
-// DelaysLaterMail reports whether the peer's later mail waits for a message with this fault.
+// DelaysLaterMail reports whether all of the peer's later mail waits for a message with this fault.
 // It does not if the fault is the message's own, because that may never end.
 func (f Fault) DelaysLaterMail() bool {
 	switch f {
@@ -29,6 +29,11 @@ func (f Fault) DelaysLaterMail() bool {
 		return false
 	}
 	return true
+}
+
+// IsAboutSize reports whether a message with this fault was too large for a limit.
+func (f Fault) IsAboutSize() bool {
+	return f == FaultItemSize || f == FaultProxySize || f == FaultQuotaSize
 }
 
 // RepeatedFailures is the number of failures in a row that doctor reports.
@@ -69,6 +74,11 @@ func RetrySessionFaults(t *Tx) error {
 // RetryPeer ends the backoff of a peer's messages and receipts.
 func RetryPeer(t *Tx, hostID string) error {
 	return retryNow(t, "fold = ?2", hostID)
+}
+
+// RetryOfflinePeers ends the backoff of the rows that failed only because their peer was not on the LAN.
+func RetryOfflinePeers(t *Tx) error {
+	return retryNow(t, "fault = ?2", string(NoFault))
 }
 
 // RetryAllFaults ends the backoff of every row that has a fault.

@@ -12,6 +12,8 @@ var extraIndexes = map[string]string{
 	"routes_on_their_way": "routes (fold, msg) WHERE " + onItsWay,
 	"outbox_in_line":      "outbox (fold, msg) WHERE " + inLine,
 	"audit_removals":      "audit (id) WHERE " + isRemoval,
+	"outbox_over_quota":   "outbox (fold, msg) WHERE " + overQuota,
+	"outbox_by_state":     "outbox (fold, state, msg)",
 	"messages_by_sender":  "messages (sender) WHERE origin = ''",
 	"messages_by_thread":  "messages (" + threadID + ")",
 	"messages_by_parent":  "messages (" + parentID + ")",

@@ -1,5 +1,7 @@
 package hostdb
 
+import "time"
+
 // A host sends its mail to a peer in the order of the messages' IDs. The queries in this file
 // find the mail that must go before a given message.
 
@@ -10,6 +12,9 @@ const (
 	// inLine matches the outbox rows that later mail must not overtake at the relay. It leaves out
 	// the faults for which DelaysLaterMail is false, and conflicts, which the relay already has.
 	inLine = "fault NOT IN ('item', 'item-size', 'proxy-size', 'quota-size', 'message') AND (state = 'queued' OR attempts = 0 OR fault <> '')"
+
+	// overQuota matches the outbox rows that only smaller mail may overtake at the relay.
+	overQuota = "fault = 'quota-size'"
 )
 
 // LastOnItsWay returns the highest ID of the mail that is on its way to a host, or "".
@@ -17,34 +22,51 @@ func LastOnItsWay(t *Tx, hostID string) (string, error) {
 	return Value[string](t, "SELECT msg FROM routes WHERE fold = ? AND "+onItsWay+" ORDER BY msg DESC LIMIT 1", hostID)
 }
 
-// IsOnItsWay reports whether a message for a host is queued here or at the relay.
-func IsOnItsWay(t *Tx, msg, hostID string) (bool, error) {
-	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND "+onItsWay, msg, hostID)
+// RelayHasAtLeast reports whether a relay has accepted n of the messages that are on their way
+// to a host. It checks only the oldest n+MaxDue.
+func RelayHasAtLeast(t *Tx, hostID string, n int64) (bool, error) {
+	relayed, err := Column[bool](t, `SELECT EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = routes.msg AND s.fold = routes.fold)
+		FROM routes WHERE fold = ? AND `+onItsWay+" ORDER BY msg LIMIT ?", hostID, n+MaxDue)
+	for _, isRelayed := range relayed {
+		if isRelayed {
+			n--
+		}
+	}
+	return n <= 0, err
 }
 
-// FirstIsAtRelay reports whether the relay has the oldest message that is on its way to a host.
-func FirstIsAtRelay(t *Tx, hostID string) (bool, error) {
-	return Value[bool](t, "SELECT state = 'relay-accepted' FROM routes WHERE fold = ? AND "+onItsWay+" ORDER BY msg LIMIT 1", hostID)
-}
-
-// MailOnItsWay returns, in order, the first MaxDue IDs between after and before of the mail that
-// is on its way to a host. It leaves out relayed mail that is older than RedeliverFor.
-func MailOnItsWay(t *Tx, hostID, after, before string) ([]string, error) {
-	return Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND msg > ? AND msg < ? AND "+onItsWay+`
-		AND (state = 'queued' OR (SELECT at FROM messages WHERE id = msg) > ?) ORDER BY msg LIMIT ?`,
-		hostID, after, before, t.Now-RedeliverFor.Milliseconds(), MaxDue)
+// QueuedBetween returns, in order, the first MaxDue IDs between after and before in a host's
+// outbox. It includes mail that a relay has accepted only if withRelayed is set.
+func QueuedBetween(t *Tx, hostID, after, before string, withRelayed bool) ([]string, error) {
+	const between = "SELECT msg FROM outbox WHERE fold = ?1 AND msg > ?2 AND msg < ?3 AND "
+	return Column[string](t, between+"state = 'queued' UNION ALL "+between+"state = 'repush' AND ?4 ORDER BY msg LIMIT ?5",
+		hostID, after, before, withRelayed, MaxDue)
 }
 
 // EachInLine is like MailQueue.EachDueFor for the rows, due or not, that must reach the relay
 // before the message last, or are that message.
 func EachInLine(t *Tx, hostID, last string, more func() bool, take func(scan func(...any) error) error) error {
-	query := "SELECT " + MailQueue.columns + " FROM outbox WHERE fold = ?1 AND msg <= ?3 AND " + inLine + " ORDER BY msg"
-	return eachWhile(t, query, []any{hostID, t.Now, last}, more, take)
+	return eachWhile(t, outboxThrough(inLine), []any{hostID, t.Now, last}, more, take)
 }
 
-// RetryNextInLine ends the backoff of a host's first MaxDue messages after the message with
-// the ID after, which has just got through.
-func RetryNextInLine(t *Tx, hostID, after string) error {
-	return t.Exec(`UPDATE outbox SET next_at = ?2 WHERE +next_at > ?2 AND (msg, fold) IN
-		(SELECT msg, fold FROM outbox WHERE fold = ?1 AND msg > ?3 AND `+inLine+" ORDER BY msg LIMIT ?4)", hostID, t.Now, after, MaxDue)
+// EachOverQuota is like EachInLine for the rows with FaultQuotaSize. It stops one row after a full batch.
+func EachOverQuota(t *Tx, hostID, last string, take func(scan func(...any) error) error) error {
+	return t.Each(outboxThrough(overQuota)+" LIMIT ?4", []any{hostID, t.Now, last, MaxDue + 1}, take)
+}
+
+func outboxThrough(where string) string {
+	return "SELECT " + MailQueue.columns + " FROM outbox WHERE fold = ?1 AND msg <= ?3 AND " + where + " ORDER BY msg"
+}
+
+// PostponeBehind gives a message the retry time and the failure of an earlier one. If that no
+// longer waits with the fault f, the message stays due.
+func PostponeBehind(t *Tx, msg, hostID, earlier string, f Fault) error {
+	var nextAt int64
+	var reason string
+	waits, err := t.Get("SELECT next_at, error FROM outbox WHERE msg = ? AND fold = ? AND fault = ? AND +next_at > ?",
+		[]any{earlier, hostID, string(f), t.Now}, &nextAt, &reason)
+	if err != nil || !waits {
+		return err
+	}
+	return PostponeMail(t, msg, hostID, time.Duration(nextAt-t.Now)*time.Millisecond, f, reason)
 }

@@ -10,11 +10,11 @@ import (
 func TestOrderQueriesUseTheirIndexes(t *testing.T) {
 	checkPlans(t, "routes_on_their_way|outbox_in_line", func(tx *Tx) {
 		testkit.Must(LastOnItsWay(tx, "beta"))
-		testkit.Must(FirstIsAtRelay(tx, "beta"))
-		testkit.Must(MailOnItsWay(tx, "beta", "", "Z"))
+		testkit.Must(RelayHasAtLeast(tx, "beta", 1))
 		testkit.NoError(t, EachInLine(tx, "beta", "Z", nil, nil))
-		testkit.NoError(t, RetryNextInLine(tx, "beta", ""))
 	})
+	checkPlans(t, "outbox_by_state.*outbox_by_state", func(tx *Tx) { testkit.Must(QueuedBetween(tx, "beta", "", "Z", true)) })
+	checkPlans(t, "outbox_over_quota", func(tx *Tx) { testkit.NoError(t, EachOverQuota(tx, "beta", "Z", nil)) })
 }
 
 func TestInLineAgreesWithDelaysLaterMail(t *testing.T) {

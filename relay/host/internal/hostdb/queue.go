@@ -27,7 +27,7 @@ var (
 
 // The queues of outgoing mail and receipts.
 var (
-	MailQueue = newQueue("outbox", `msg, state = 'repush', fault = 'item', coalesce(
+	MailQueue = newQueue("outbox", `msg, state = 'repush', fault, coalesce(
 		(SELECT length(wire) FROM wires w WHERE w.msg = outbox.msg AND w.fold = outbox.fold),
 		(SELECT length(envelope) FROM messages WHERE id = msg))`, "state = 'queued'")
 	ReceiptQueue = newQueue("receipts_out", "msg, recipient, seq, wire, relay", "true")

@@ -1,0 +1,129 @@
+package host
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// This file checks which transport takes a message, and when, by watching the hosts' requests.
+
+// mailIn returns the messages that a request to the given path contains.
+func (s *sim) mailIn(in *http.Request, path string) (mail []*simMail) {
+	if in.Method != http.MethodPost || in.URL.Path != path {
+		return nil
+	}
+	body := testkit.Must(io.ReadAll(in.Body))
+	in.Body = io.NopCloser(bytes.NewReader(body))
+	for _, m := range s.mail {
+		if bytes.Contains(body, []byte(`"`+m.id+`"`)) {
+			mail = append(mail, m)
+		}
+	}
+	return mail
+}
+
+// checkLANRequest fails if mail that the relay accepted is sent over the LAN.
+func (s *sim) checkLANRequest(in *http.Request) {
+	for _, m := range s.mailIn(in, "/v2/envelopes") {
+		if m.relayed {
+			s.t.Errorf("step %d: %s was sent over the LAN after the relay accepted it", s.steps, m)
+		}
+		m.overLAN = m.overLAN || m.to.received[m.id] == 0
+	}
+}
+
+// checkPush returns the messages in a push, and fails if the backoff of one has not ended.
+func (s *sim) checkPush(in *http.Request) []*simMail {
+	pushed := s.mailIn(in, itemsPath)
+	for _, m := range pushed {
+		if left := queryValue[int64](m.from.testHost, "SELECT next_at - ? FROM outbox WHERE msg = ?", s.clock.Now().UnixMilli(), m.id); left > 0 {
+			s.t.Errorf("step %d: %s was pushed %d ms before the end of its backoff", s.steps, m, left)
+		}
+	}
+	return pushed
+}
+
+func (s *sim) recordResults(pushed []*simMail, out *httptest.ResponseRecorder, responseLost bool) {
+	if len(pushed) == 0 || out.Code != http.StatusOK {
+		return
+	}
+	var response pushResponse
+	testkit.NoError(s.t, json.Unmarshal(out.Body.Bytes(), &response))
+	statuses := map[string]string{}
+	for _, r := range response.Results {
+		statuses[r.ItemID] = r.Status
+	}
+	for _, m := range pushed {
+		switch status := statuses[m.id]; {
+		case status == resultAccepted, status == resultDuplicate, status == "rejected:conflict":
+			m.relayed = m.relayed || !responseLost
+		case strings.HasPrefix(status, "rejected:quota:queue bytes"):
+			m.overBytes = true
+		case strings.HasPrefix(status, "rejected:quota:queue depth"):
+			m.overItems = true
+		}
+	}
+}
+
+// anyThrough reports whether m, or an earlier message between the same hosts, matches.
+func (s *sim) anyThrough(m *simMail, matches func(*simMail) bool) bool {
+	return slices.ContainsFunc(s.mail[:slices.Index(s.mail, m)+1], func(other *simMail) bool {
+		return other.from == m.from && other.to == m.to && matches(other)
+	})
+}
+
+// isOverBytes reports whether a quota in bytes has refused m, or earlier mail that is no larger.
+func (s *sim) isOverBytes(m *simMail) bool {
+	return s.anyThrough(m, func(other *simMail) bool { return other.overBytes && len(other.body) <= len(m.body) })
+}
+
+// checkNotHeldUp fails if a message waits for a quota that has refused only larger mail for its size.
+func (s *sim) checkNotHeldUp(h *simHost) {
+	waiting := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, func(t *tx) ([]string, error) {
+		return hostdb.Column[string](t, "SELECT msg FROM outbox WHERE fault IN ('quota', 'quota-size')")
+	}))
+	for _, m := range s.mail {
+		if slices.Contains(waiting, m.id) && !s.isOverBytes(m) && !s.anyThrough(m, func(other *simMail) bool { return other.overItems }) {
+			s.t.Errorf("step %d: %s is held up by larger mail", s.steps, m)
+		}
+	}
+}
+
+// mayOvertake reports whether the rules that this file checks let later arrive before m.
+func (s *sim) mayOvertake(later, m *simMail) bool {
+	if m.relayed && later.overLAN {
+		return true
+	}
+	return len(later.body) < len(m.body) && s.isOverBytes(m)
+}
+
+// lowerQuota leaves space in each queue for a few items, or for one large message and some small ones.
+func (s *sim) lowerQuota(until int) {
+	s.quotaEnds = until
+	if open := openLimits(); s.rand.IntN(3) == 0 {
+		s.setQuota(4, open.MaxQueueBytes)
+	} else {
+		s.setQuota(open.MaxQueueItems, 26_000)
+	}
+}
+
+func (s *sim) raiseQuota() {
+	if open := openLimits(); s.steps == s.quotaEnds {
+		s.setQuota(open.MaxQueueItems, open.MaxQueueBytes)
+	}
+}
+
+func (s *sim) setQuota(items, size int64) {
+	s.logf("  a queue holds %d items and %d bytes", items, size)
+	s.relay.Stop()
+	s.relay.Limits.MaxQueueItems, s.relay.Limits.MaxQueueBytes = items, size
+	s.relay.Start()
+}
