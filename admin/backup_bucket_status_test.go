@@ -76,3 +76,24 @@ func TestSlowListingDoesNotHideANewBackup(t *testing.T) {
 	<-backedUp // on a slow machine, the listing times out first
 	r.wantConditions()
 }
+
+func TestUnreadableManifestIsNotDamage(t *testing.T) {
+	t.Parallel()
+	r, s3 := new(restartableRig), admintest.StartBucket(t)
+	r.rig = newRig(t, withoutSchedules, s3.Use, func(o *admin.Options) { r.options = *o })
+	r.MustRunJob(admin.JobBackup, nil)
+	s3.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if strings.HasSuffix(q.URL.Path, ".db.json") {
+			w.WriteHeader(http.StatusForbidden)
+		} else {
+			next.ServeHTTP(w, q)
+		}
+	})
+	r.restart(s3.Use)
+	for _, want := range []string{"bucket-backup-unreadable", ""} {
+		r.Clock.Advance(5 * time.Second)
+		testkit.Must(r.Backups(t.Context()))
+		r.wantConditions(strings.Fields(want)...)
+		s3.SetFault(nil)
+	}
+}

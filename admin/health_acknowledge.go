@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
@@ -44,7 +45,7 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 	case kind == health.BucketUnset:
 		return l.dismissBucket(ctx, a)
 	case kind != health.RecoveryDegraded:
-		return AcknowledgeResult{}, fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
+		return l.acknowledgeAlerts(ctx, a, kind)
 	}
 	result := AcknowledgeResult{DryRun: a.DryRun}
 	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
@@ -60,4 +61,34 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 	}
 	l.monitor.Wake()
 	return result, nil
+}
+
+// acknowledgeAlerts resolves the open alerts of a kind whose conditions are no longer active.
+// For AlertUnconfirmed, it resolves all that the notice lists.
+func (l *Local) acknowledgeAlerts(ctx context.Context, a AcknowledgeAction, kind *health.Kind) (AcknowledgeResult, error) {
+	s, err := l.runSurvey(ctx, true, checkedJobs...)
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	list := slices.DeleteFunc(s.ledger.ListAbsent(s.listActive()), func(c health.Condition) bool { return c.Kind != kind })
+	errNone := fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
+	if kind == health.AlertUnconfirmed {
+		list = l.monitor.Unconfirmed(s.ledger, s.listActive())
+		errNone = fmt.Errorf("%w: no alert is waiting for a success", ErrNotFound)
+	}
+	if len(list) == 0 {
+		return AcknowledgeResult{}, errNone
+	}
+	err = l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (any, error) {
+		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
+		if err != nil {
+			return nil, err
+		}
+		return acknowledgeLogEntry{h, a.ID, epochs}, monitored{l}.storeAlerts(tx, health.Acknowledge(list, now))
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return AcknowledgeResult{Condition: l.exportCondition(health.DescribeUnconfirmed(list)), DryRun: a.DryRun}, nil
 }

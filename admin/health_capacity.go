@@ -86,7 +86,7 @@ func (s *survey) checkQuotas(list []relay.QuotaUsage) {
 	s.baselines.FullQueues = slices.Sorted(slices.Values(covered))
 	s.add(c)
 	if len(old) > 0 { // a queue just below the threshold does not resolve the alert
-		s.unsettled = append(s.unsettled, c)
+		s.unsettled = append(s.unsettled, c.Kind)
 	}
 }
 

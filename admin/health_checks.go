@@ -26,7 +26,7 @@ type survey struct {
 	live  []liveReplica      // nil on SQLite
 
 	// Only a thorough survey sets these; see health.Survey.
-	unsettled []health.Condition
+	unsettled []*health.Kind
 	ledger    health.Ledger
 	baselines health.Baselines
 
@@ -83,12 +83,13 @@ func (s *survey) run(ctx context.Context) (err error) {
 	s.add(evidenceConditions(s.Status)...)
 	s.checkEvidenceFile(ctx)
 	s.checkCertificate()
-	bucket, found, err := l.backups.BucketStatus(ctx, s.Job(JobBackup), s.lastBackup)
+	bucket, err := l.backups.CheckBucket(ctx, s.Job(JobBackup), s.lastBackup)
 	if err != nil {
 		return err
 	}
-	s.Offsite = cmp.Or(bucket, s.Offsite)
-	s.add(found...)
+	s.Offsite = cmp.Or(bucket.Status, s.Offsite)
+	s.add(bucket.Found...)
+	s.unsettled = append(s.unsettled, bucket.Unsettled...)
 	s.checkIdentity()
 	s.add(l.issuer.listConditions(s.Status)...)
 	s.checkChannels()

@@ -49,7 +49,7 @@ func (s *survey) checkLastRun(j checkedJob) {
 		return
 	}
 	if run.WasStopped() || s.l.wasInterruptedByRestore(j.State) { // it does not show whether an earlier failure has ended
-		s.unsettled = append(s.unsettled, j.failed.If(true))
+		s.unsettled = append(s.unsettled, j.failed)
 		return
 	}
 	c := j.failed.When(fmt.Sprintf("the last %s failed: %s", j.Name, run.Detail))

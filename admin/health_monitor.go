@@ -25,6 +25,14 @@ type Probes struct {
 	Heartbeat func(context.Context) error
 }
 
+// AlertMemory keeps one value, encoded as JSON, outside the store and beyond the end of the process.
+type AlertMemory interface {
+	// Load decodes the last saved value into v, which it leaves unchanged if there is none.
+	Load(v any) error
+	// Save replaces the value.
+	Save(v any) error
+}
+
 // loginChecker is a store whose open connections may outlive its credentials.
 type loginChecker interface {
 	CheckLogin(context.Context) error
@@ -43,7 +51,7 @@ func (l *Local) newMonitor(registry *health.Registry) *health.Monitor {
 		}})
 	}
 	probes = slices.DeleteFunc(probes, func(p health.Probe) bool { return p.Run == nil })
-	return &health.Monitor{Registry: registry, Relay: monitored{l}, Probes: probes, Ping: l.o.Probes.Heartbeat}
+	return &health.Monitor{Registry: registry, Relay: monitored{l}, Probes: probes, Memory: l.o.AlertMemory, Ping: l.o.Probes.Heartbeat}
 }
 
 // reportRun makes the failure of any job a condition until its next success, unless a
@@ -121,6 +129,7 @@ func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 	if s.Issuer != nil && s.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way
 		s.found = slices.DeleteFunc(s.found, func(c health.Condition) bool { return c.Kind == health.IssuerUnusable })
 	}
+	s.checkUnsettled()
 	result := health.Survey{Found: s.found, Unsettled: s.unsettled, Peers: s.listPeerConditions(),
 		Self: m.replicas.id, Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines}
 	for _, p := range s.live {

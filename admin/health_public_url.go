@@ -13,11 +13,16 @@ import (
 // followPublicURL probes the public URL until ctx ends. It is not a probe of the monitor, whose
 // checks would all wait for it on a network that drops such requests.
 func (l *Local) followPublicURL(ctx context.Context) {
-	if !l.o.CheckPublicURL || l.o.PublicURL == "" {
+	if !l.o.CheckPublicURL { // the operator's choice, which also ends an open alert
+		l.monitor.Report(health.PublicURLFailing, "", nil)
+		return
+	}
+	if l.o.PublicURL == "" {
 		return
 	}
 	target := l.targetAt(l.o.PublicURL)
 	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
+	w.IsCopy = l.o.Rehearsal || l.o.ReadOnlyBucket != ""
 	w.Report = func(reached bool, problem error) {
 		l.reachesURL.Store(reached)
 		l.monitor.Report(health.PublicURLFailing, "", problem)

@@ -121,6 +121,9 @@ type Options struct {
 	EnrolmentProblem func() string
 	// Probes are run by RunJobs, along with its own check of the store.
 	Probes Probes
+	// AlertMemory records the alerts that were sent without the store, so that the next process
+	// does not repeat them, and resolves them. It may be nil.
+	AlertMemory AlertMemory
 	// AgreedSettings returns the settings that all replicas must agree on, by name. The
 	// values are stored and shown, so they must not be secret. It may be nil.
 	AgreedSettings func() map[string]string

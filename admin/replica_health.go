@@ -238,7 +238,15 @@ func (s *survey) listConditions() []Condition {
 			}
 		}
 	}
+	if c := health.DescribeUnconfirmed(s.l.monitor.Unconfirmed(s.ledger, s.listActive())); c.Active() {
+		list = append(list, s.l.exportCondition(c))
+	}
 	return list
+}
+
+// listActive returns the conditions of all replicas.
+func (s *survey) listActive() []health.Condition {
+	return slices.Concat(s.found, s.l.monitor.Reported(), s.listPeerConditions())
 }
 
 // listPeerConditions returns the conditions that other replicas report of themselves.

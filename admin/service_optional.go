@@ -95,7 +95,8 @@ type AccountWriter interface {
 // Acknowledger is implemented by a Service with conditions that only the operator can end.
 type Acknowledger interface {
 	// Acknowledge ends a condition and returns it. It returns ErrNotFound if the condition is
-	// not active, and ErrRefused if it ends by itself.
+	// not active, and ErrRefused if it ends by itself. It also resolves the alerts that are still
+	// open for a condition that is no longer active.
 	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
 }
 

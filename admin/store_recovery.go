@@ -34,16 +34,27 @@ func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err 
 	if err != nil || len(restores) == 0 {
 		return c, nil, err
 	}
-	acknowledged, err := readLogEntries[acknowledgeLogEntry](r, opAcknowledge)
+	acknowledged, err := acknowledgedEpochs(r)
 	var losses []string
 	for _, x := range restores {
-		if !slices.ContainsFunc(acknowledged, func(a acknowledgeLogEntry) bool { return slices.Contains(a.Epochs, x.To) }) {
+		if !slices.Contains(acknowledged, x.To) {
 			epochs, losses = append(epochs, x.To), append(losses, x.Degraded...)
 			c = health.RecoveryDegraded.Because("", strings.Join(losses, "; "))
 			c.Since = storeio.Time(x.At)
 		}
 	}
 	return c, epochs, err
+}
+
+// acknowledgedEpochs returns the epochs of the restores that the latest acknowledgements cover.
+func acknowledgedEpochs(r store.Reader) ([]string, error) {
+	entries, err := readLogEntries[acknowledgeLogEntry](r, opAcknowledge)
+	epochs := []string{}
+	for _, e := range entries {
+		epochs = append(epochs, e.Epochs...)
+	}
+	slices.Sort(epochs)
+	return slices.Compact(epochs), err
 }
 
 // readLogEntries decodes the newest recentRestores entries of a kind, newest first.

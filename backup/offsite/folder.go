@@ -115,6 +115,9 @@ type Backup struct {
 	protected bool // its writer may be another running relay
 }
 
+// Unreadable reports whether the bucket did not return the manifest of b, which may be intact.
+func (b Backup) Unreadable() bool { return b.readErr != nil }
+
 // mayBeRestorable reports whether b is a verified backup of this lineage, or could be one.
 func (b Backup) mayBeRestorable() bool {
 	if b.readErr != nil {

@@ -58,6 +58,7 @@ type bucket struct {
 	record   offsite.Stored
 	err      error            // the last sync's error
 	failures int              // consecutive failed syncs
+	synced   bool             // a sync has succeeded in this process
 	unsent   *backup.Manifest // the local backup whose upload failed
 
 	waitEpoch string    // the epoch in which hosts last had to wait for a merge
@@ -231,7 +232,7 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	retryUpload := recovered && b.unsent != nil
 	b.err, b.failures = err, b.failures+1
 	if err == nil {
-		b.failures = 0
+		b.failures, b.synced = 0, true
 	}
 	failures = b.failures
 	b.mu.Unlock()

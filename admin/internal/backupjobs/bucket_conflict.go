@@ -153,7 +153,8 @@ func (b *bucket) pollForRivals(ctx context.Context) (audit bool) {
 func (b *bucket) listInterval() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.rivalRunning {
+	newestUnread := len(b.list) > 0 && b.list[0].Unreadable()
+	if b.rivalRunning || newestUnread {
 		return offsite.PollEvery
 	}
 	return idleListEvery

@@ -25,6 +25,8 @@ type bucketContents struct {
 	Newest  *backup.Entry `json:"newest"`  // the newest of them, without its age
 	Damaged bool          `json:"damaged"` // this store's newest backup is not good
 	Others  bool          `json:"others"`  // another store with this key has backups
+	// Unreadable says why a backup that is newer than Newest could not be read.
+	Unreadable string `json:"unreadable,omitempty"`
 }
 
 // bucketListing is the result of listing the bucket.
@@ -55,7 +57,9 @@ func summariseBackups(list []offsite.Backup, storeCreated time.Time) (c bucketCo
 				b.Age = 0
 				c.Newest = &b.Entry
 			}
-		case c.Newest == nil:
+		case c.Newest == nil && b.Unreadable():
+			c.Unreadable = b.Problem
+		case c.Newest == nil && c.Unreadable == "":
 			c.Damaged = true
 		}
 	}

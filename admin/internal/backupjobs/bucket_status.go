@@ -22,6 +22,7 @@ type bucketView struct {
 	mergeLate    bool   // this process has known of the suspicion for over maxLag
 	earlierStore bool   // the bucket has backups only of another store with this key
 	damaged      bool   // this store's newest backup is not good
+	unreadable   string // see bucketContents
 	rival        offsite.Conflict
 	conflict     string // describes rival, or is empty
 }
@@ -58,6 +59,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	v.late = change.Count > 0 && min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag
 	v.conflict = conflictText(state, now)
+	v.unreadable = contents.Unreadable
 	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil
 }
@@ -99,28 +101,48 @@ func (v bucketView) listConditions() []health.Condition {
 		when(v.conflict != "", health.BucketConflict, v.conflict, "", ""),
 		health.BucketEarlierStore.If(v.earlierStore),
 		health.BucketDamaged.If(v.damaged),
+		when(v.unreadable != "", health.BucketUnreadable, health.BucketUnreadable.Summary, ": "+v.unreadable, seeStatus),
 	}
 }
 
-// BucketStatus returns the state of the bucket and its active conditions, or nil if there is
-// no bucket. backupJob may be nil, and last describes its last success.
-func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State, last LastBackup) (*BucketStatus, []health.Condition, error) {
+// BucketCheck is the result of [Manager.CheckBucket].
+type BucketCheck struct {
+	Status    *BucketStatus // nil without a bucket
+	Found     []health.Condition
+	Unsettled []*health.Kind // see health.Survey
+}
+
+// CheckBucket returns the state of the bucket and its active conditions. backupJob may be nil,
+// and last describes its last success.
+func (m *Manager) CheckBucket(ctx context.Context, backupJob *jobs.State, last LastBackup) (BucketCheck, error) {
 	if m.bucket == nil {
-		return nil, nil, nil
+		return BucketCheck{}, nil
 	}
+	synced := m.bucket.hasSynced() // first, so that the view has the result
 	v, err := m.bucket.readView(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read the state of the bucket: %w", err)
+		return BucketCheck{}, fmt.Errorf("read the state of the bucket: %w", err)
 	}
-	found := health.OnlyActive(v.listConditions())
+	c := BucketCheck{Status: &v.BucketStatus, Found: health.OnlyActive(v.listConditions())}
+	if !synced {
+		c.Unsettled = health.BucketKinds()
+	} else if v.unreadable != "" {
+		c.Unsettled = []*health.Kind{health.BucketDamaged, health.BucketEarlierStore}
+	}
 	idle := backupJob != nil && backupJob.LastOK != nil && backupJob.Running == nil && backupJob.Wanted == ""
-	if !idle || len(found) > 0 || v.CheckedAt.Before(backupJob.LastOK.FinishedAt) {
-		return &v.BucketStatus, found, nil
+	switch {
+	case !idle || len(c.Found) > 0 || v.CheckedAt.Before(backupJob.LastOK.FinishedAt):
+		c.Unsettled = append(c.Unsettled, health.BucketBackupMissing)
+	case v.Backup == nil:
+		c.Found = append(c.Found, health.BucketBackupMissing.When("the bucket has no backup: take one with agentmbx relay backup"))
+	case !last.CoveredBy(v.Backup):
+		c.Found = append(c.Found, health.BucketBackupMissing.If(true))
 	}
-	if v.Backup == nil {
-		found = append(found, health.BucketBackupMissing.When("the bucket has no backup: take one with agentmbx relay backup"))
-	} else if !last.CoveredBy(v.Backup) {
-		found = append(found, health.BucketBackupMissing.If(true))
-	}
-	return &v.BucketStatus, found, nil
+	return c, nil
+}
+
+func (b *bucket) hasSynced() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.synced
 }

@@ -14,18 +14,20 @@ const (
 	// standbyDelay is how long a follower leaves the alert for a failing store to the leader.
 	// Without the store, it cannot know whether the leader has sent it.
 	standbyDelay = 5 * time.Minute
-	// These are how long a process waits for a condition that it has not seen, but whose alert
-	// is open, as after a restart. A reported one returns only when its operation runs again.
-	foundSettleTime    = 30 * time.Second
-	reportedSettleTime = 2 * time.Minute
-	retriedSettleTime  = 6 * time.Minute
+	// settleTime is the least that a process waits for a condition that it has not seen, but whose
+	// alert is open, as after a restart.
+	settleTime = 30 * time.Second
+	// replicaSettleTime replaces it for a reported condition of replicas. The operation may succeed
+	// in one while another, in which it fails, is restarting.
+	replicaSettleTime = 2 * time.Minute
 	// eagerRetryTime is how long an unsent direct alert makes the checks more frequent.
 	eagerRetryTime = 2 * time.Minute
 )
 
 // alerter decides when alerts are raised and resolved. Only Monitor.Check uses it.
 type alerter struct {
-	relay Relay
+	relay    Relay
+	registry *Registry
 
 	stored Ledger // the store's, as last seen
 	direct Ledger // for the alerts that this process sends without the store
@@ -33,6 +35,8 @@ type alerter struct {
 	unsent map[string]store.Alert
 	// absentSince says when the condition of an alert ended. It is zero while that is present.
 	absentSince map[string]time.Time
+	// unconfirmed has the alerts that waited for a success in any process at the last check.
+	unconfirmed map[string]bool
 	// explainedAt says when another condition last explained each current episode.
 	explainedAt map[key]time.Time
 	// outage is the current episode of StoreFailing. The leader may change when it ends, so the
@@ -85,7 +89,7 @@ func (p *plan) isDue(at time.Time) bool {
 }
 
 func (a *alerter) makePlan(s situation) *plan {
-	p := &plan{stored: Update{now: s.now, replica: s.Self}, direct: Update{now: s.now}}
+	p := &plan{stored: Update{now: s.now, replica: s.Self}, direct: Update{now: s.now, replica: s.Self}}
 	blocked := s.blocksAlerts()
 	a.trackEpisodes(s)
 	for _, o := range s.own {
@@ -101,6 +105,10 @@ func (a *alerter) makePlan(s situation) *plan {
 		case !a.stored.IsOpen(o.Condition):
 			p.direct.raise = append(p.direct.raise, o)
 		}
+	}
+	a.planConfirmations(s, p)
+	if !blocked {
+		p.stored.adopt = a.listHandovers()
 	}
 	a.trackAbsence(s)
 	p.direct.resolve = a.listEnded(a.direct, p)
@@ -166,7 +174,7 @@ func (a *alerter) isExplained(s situation, o observation) bool {
 	return slices.ContainsFunc(s.own, func(cause observation) bool {
 		mayBeStuck := o.BlocksAlerts && a.stored.IsOpen(cause.Condition) // in the store, unsent
 		postponed := cause.AlertAt.After(s.now) && !a.isOpen(cause.Condition)
-		wasBrief := !cause.active && cause.lastSeen.Sub(cause.began) < cause.AlertAfter
+		wasBrief := !cause.active && cause.lastSeen.Sub(cause.began) < cause.AlertAfter && !a.isOpen(cause.Condition)
 		if !cause.canCause(o.Kind) || mayBeStuck || postponed || wasBrief {
 			return false
 		}
@@ -181,7 +189,10 @@ func (a *alerter) trackAbsence(s situation) {
 	open := map[string]AlertedEpisode{}
 	for _, l := range []Ledger{a.stored, a.direct} {
 		for key := range l.Alerted {
-			open[key], next[key] = l.Episodes[key], a.endOf(key, l.Episodes[key], s.now)
+			open[key], next[key] = l.Episodes[key], a.endOf(key, l.Episodes[key], s)
+			if len(l.failingIn(key)) > 0 {
+				next[key] = latest(next[key], s.now)
+			}
 		}
 	}
 	for _, o := range s.own { // it may have come and gone between two checks
@@ -189,11 +200,15 @@ func (a *alerter) trackAbsence(s situation) {
 	}
 	present := s.present()
 	for key, e := range open { // a cause may hide its consequence, which has then not ended
-		if slices.ContainsFunc(present, func(c Condition) bool { return c.canCause(Lookup(e.ID)) }) {
+		kind := Lookup(e.ID)
+		if slices.Contains(s.Unsettled, kind) || slices.ContainsFunc(present, func(c Condition) bool { return c.canCause(kind) }) {
 			next[key] = time.Time{}
 		}
 	}
-	for _, c := range slices.Concat(present, s.Unsettled) {
+	for _, kind := range s.Unsettled { // an alert of 0.8.0 has no episode
+		next[kind.If(true).alertKey()] = time.Time{}
+	}
+	for _, c := range present {
 		next[c.alertKey()] = time.Time{}
 	}
 	a.absentSince = next
@@ -215,21 +230,22 @@ func (a *alerter) adoptLedger(last, s Survey) {
 			delete(a.absentSince, key)
 		}
 	}
+	if justStarted {
+		a.inheritAlerts(s.Ledger)
+	}
 	a.stored = s.Ledger
 }
 
 // endOf returns the time from which the absent condition of an open alert counts as ended.
-func (a *alerter) endOf(key string, e AlertedEpisode, now time.Time) time.Time {
+func (a *alerter) endOf(key string, e AlertedEpisode, s situation) time.Time {
 	since, seen := a.absentSince[key]
 	switch {
-	case !seen && Lookup(e.ID).Retried && e.ID != HeartbeatURL.ID: // the heartbeat runs at the start
-		return now.Add(retriedSettleTime)
-	case !seen && e.Reported:
-		return now.Add(reportedSettleTime)
+	case !seen && e.Reported && len(s.Replicas) > 0:
+		return s.now.Add(replicaSettleTime)
 	case !seen:
-		return now.Add(foundSettleTime)
-	case since.IsZero(), since.Sub(now) > retriedSettleTime: // the clock was set back
-		return now
+		return s.now.Add(settleTime)
+	case since.IsZero(), since.Sub(s.now) > replicaSettleTime: // the clock was set back
+		return s.now
 	}
 	return since
 }
@@ -238,10 +254,16 @@ func (a *alerter) endOf(key string, e AlertedEpisode, now time.Time) time.Time {
 func (a *alerter) listEnded(l Ledger, p *plan) (list []endedAlert) {
 	for _, key := range slices.Sorted(maps.Keys(l.Alerted)) {
 		if since := a.absentSince[key]; !since.IsZero() && p.isDue(since.Add(l.Episodes[key].holdTime())) {
-			list = append(list, endedAlert{key, since})
+			list = append(list, endedAlert{key: key, at: since})
 		}
 	}
 	return list
+}
+
+// isSent reports whether every channel has the newest direct message of an alert.
+func (a *alerter) isSent(key string) bool {
+	_, unsent := a.unsent[key]
+	return !unsent
 }
 
 // sendDirect carries out the part of p that does not use the store, and retries what is unsent.

@@ -164,7 +164,7 @@ func TestRestartSoonAfterAnAlertResolvesNothing(t *testing.T) {
 			leader.wait(start)
 			alert := follower.failUntilAlerted(RequestFailing)
 			follower.stop()
-			leader.startRelay(true).wait(reportedSettleTime)
+			leader.startRelay(true).wait(10 * time.Minute)
 			leader.wantMessages(fmt.Sprint("a fault that began after ", start), alert)
 		})
 	}
@@ -183,7 +183,7 @@ func TestRestartResolvesNoAlertThatAnotherReplicaRaised(t *testing.T) {
 			first.Report(RequestFailing, "", nil)
 			first.wait(2 * minPause)
 			second.stop()
-			first.startRelay(second.follower).wait(reportedSettleTime)
+			first.startRelay(second.follower).wait(10 * time.Minute)
 			first.wantMessages("after a restart of the "+restarted, alert)
 		})
 	}

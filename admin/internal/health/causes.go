@@ -26,7 +26,7 @@ var consequences = map[*Kind][]*Kind{
 	IdentityMissing:   {DrillFailed},
 
 	BucketAhead:        {BucketFailing, BucketLag, PublicURLFailing},
-	BucketFailing:      {BucketLag, BucketBackupMissing, BackupFailed, BackupIncomplete, DrillFailed},
+	BucketFailing:      {BucketLag, BucketUnreadable, BucketBackupMissing, BackupFailed, BackupIncomplete, DrillFailed},
 	BucketEarlierStore: {BackupFailed, BackupOverdue},
 	BucketIdentity:     {DrillFailed},
 	BucketUnset:        {NoBucket},

@@ -47,7 +47,7 @@ type Kind struct {
 	// BlocksAlerts means that stored alerts may not be sent while it lasts.
 	BlocksAlerts bool
 	// Expires ends a reported condition that has not recurred for this long. It is for
-	// operations that nothing may try again.
+	// operations that nothing may try again. Its alert stays open.
 	Expires time.Duration
 
 	// HostCaused means that one enrolled host can cause it, so it never stops the heartbeat.
@@ -113,7 +113,8 @@ type Condition struct {
 	// RepeatAt replaces the daily repeat of the alert: it repeats if the last was earlier.
 	RepeatAt time.Time
 
-	lacksNext bool // Cause does not say what to do
+	lacksNext bool   // Cause does not say what to do
+	ledgerKey string // of the alert that it was read from, whose kind this release may not know
 }
 
 // When returns the condition with a cause that includes any advice. It is absent if cause is "".

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -20,7 +21,7 @@ var (
 		Summary: "the relay has run out of file descriptors, so new connections wait", Next: "raise the limit on open files, or limit connections at the proxy"})
 	RequestFailing = declare(Kind{ID: "request-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
-	_ = declare(Kind{ID: "memory-short", Severity: Warning, HostCaused: true,
+	MemoryShort = declare(Kind{ID: "memory-short", Severity: Warning, HostCaused: true,
 		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "docs/reference/memory.md#when-memory-is-short"})
 	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
@@ -142,6 +143,11 @@ func declareBucket(k Kind) *Kind {
 	return declare(k)
 }
 
+// BucketKinds returns the kinds that only a relay with a bucket can check.
+func BucketKinds() []*Kind {
+	return slices.DeleteFunc(Kinds(), func(k *Kind) bool { return !k.Shared || k.Alert != BucketFailing.Alert })
+}
+
 // The bucket.
 var (
 	BucketFailing = declareBucket(Kind{ID: "bucket-failing", AlertSubject: "bucket", AlertAfter: time.Minute,
@@ -156,6 +162,8 @@ var (
 		Summary: "this store started empty, but the bucket has backups of an earlier one", Next: "restore the newest, or run agentmbx relay backup to keep this store"})
 	BucketDamaged = declareBucket(Kind{ID: "bucket-backup-damaged", AlertSubject: "damaged",
 		Summary: "the newest off-site backup is damaged", Next: "check it again with agentmbx relay verify FILE, or take another with agentmbx relay backup"})
+	BucketUnreadable = declareBucket(Kind{ID: "bucket-backup-unreadable", AlertSubject: "unreadable", AlertAfter: afterRetry,
+		Summary: "the newest off-site backup cannot be read, but may be intact", Next: "check the bucket and its permissions; the relay keeps trying"})
 	BucketBackupMissing = declareBucket(Kind{ID: "bucket-backup-missing", AlertSubject: "bucket-backup-missing",
 		Summary: "the bucket lacks the last backup", Next: "run agentmbx relay backup"})
 
@@ -192,13 +200,17 @@ var (
 	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "evidence events are waiting because the last projection failed", Next: "fix the cause; no event is lost"})
 	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
-		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "docs/integrations/evidence.md#recover-a-lost-evidencedb"})
+		Summary: "the evidence file cannot be read, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "docs/integrations/evidence.md#recover-a-lost-evidencedb"})
 	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
 		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test CHANNEL", Docs: "docs/operate/alerts.md#add-a-channel"})
 	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", AlertAfter: promptly,
 		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
 	AlertsToReview = declare(Kind{ID: "alerts-to-review", Severity: Notice, Shared: true, Alert: "summary", AlertAfter: promptly,
 		Summary: "some alerts may not have arrived, and their channels have been notified of that", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
+	// Only the status lists AlertUnconfirmed, so it raises no alert of its own.
+	AlertUnconfirmed = declare(Kind{ID: "alert-unconfirmed", Severity: Notice, Shared: true, Private: true,
+		Summary: "an alert is still open, because what failed has not succeeded since",
+		Next:    "try it again, or run agentmbx relay admin conditions acknowledge alert-unconfirmed", Docs: "docs/operate/alerts.md#when-an-alert-is-resolved"})
 	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", AlertAfter: promptly,
 		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
 	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,

@@ -25,10 +25,11 @@ const (
 // replicas. If that is malformed, it counts as empty, which at worst repeats some alerts.
 //
 // Its maps are keyed by an alert's kind and subject. Its JSON is a stored format, and a
-// replica of 0.8.0 that writes it drops Episodes.
+// replica of 0.8.0 that writes it drops Episodes. One of 0.9.0 drops Failing.
 type Ledger struct {
 	Alerted  map[string]time.Time      `json:"told,omitempty"` // when each open alert was last raised
 	Episodes map[string]AlertedEpisode `json:"episodes,omitempty"`
+	Failing  map[string][]string       `json:"failing,omitempty"` // see failingIn
 	Baselines
 }
 
@@ -70,20 +71,38 @@ func (l Ledger) IsOpen(c Condition) bool {
 	return open
 }
 
+// filter returns a copy of l with the alerts that keep selects.
+func (l Ledger) filter(keep func(key string) bool) Ledger {
+	return Ledger{filterKeys(l.Alerted, keep), filterKeys(l.Episodes, keep), filterKeys(l.Failing, keep), l.Baselines}
+}
+
+func filterKeys[V any](all map[string]V, keep func(string) bool) map[string]V {
+	kept := map[string]V{}
+	for key, v := range all {
+		if keep(key) {
+			kept[key] = v
+		}
+	}
+	return kept
+}
+
 // Update is a change of a Ledger. Applying it twice has no further effect, so replicas that
 // see the same condition raise one alert.
 type Update struct {
 	now       time.Time
 	replica   string // the ID of the one that makes the change
+	adopt     Ledger // alerts that were sent without the store
 	raise     []observation
+	confirm   []confirmation
 	resolve   []endedAlert
 	baselines *Baselines // nil leaves them unchanged
 }
 
 // endedAlert is an open alert whose condition has stayed away for long enough.
 type endedAlert struct {
-	key string
-	at  time.Time // when the condition ended
+	key          string
+	at           time.Time // when the condition ended
+	acknowledged bool      // by the operator, so it needs no success
 }
 
 // Commit applies u to the store's Ledger, and returns the alerts that tx must store with it.
@@ -101,13 +120,18 @@ func (u *Update) Commit(tx store.Tx) ([]store.Alert, error) {
 
 // apply returns the ledger after u, and the alerts that this makes due. It does not change old.
 func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed bool) {
-	next = Ledger{Alerted: map[string]time.Time{}, Episodes: map[string]AlertedEpisode{}, Baselines: old.Baselines}
-	maps.Copy(next.Alerted, old.Alerted)
-	maps.Copy(next.Episodes, old.Episodes)
-	maps.DeleteFunc(next.Episodes, func(key string, e AlertedEpisode) bool {
-		_, open := next.Alerted[key]
-		return !open && u.now.Sub(e.ResolvedAt).Abs() > flapMemory
+	next = old.filter(func(key string) bool {
+		_, open := old.Alerted[key]
+		return open || u.now.Sub(old.Episodes[key].ResolvedAt).Abs() <= flapMemory
 	})
+	for key, at := range u.adopt.Alerted {
+		if _, open := next.Alerted[key]; !open {
+			next.Alerted[key], next.Episodes[key] = at, u.adopt.Episodes[key]
+		}
+	}
+	for _, c := range u.confirm {
+		next.confirm(c)
+	}
 	for _, o := range u.raise {
 		if next.raise(o, u.replica, u.now) {
 			alerts = append(alerts, o.alert(u.now))
@@ -121,7 +145,8 @@ func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed b
 	if u.baselines != nil {
 		next.Baselines = *u.baselines
 	}
-	changed = !maps.Equal(old.Alerted, next.Alerted) || !maps.Equal(old.Episodes, next.Episodes) || !old.Baselines.equal(next.Baselines)
+	changed = !maps.Equal(old.Alerted, next.Alerted) || !maps.Equal(old.Episodes, next.Episodes) ||
+		!maps.EqualFunc(old.Failing, next.Failing, slices.Equal) || !old.Baselines.equal(next.Baselines)
 	return next, alerts, changed
 }
 
@@ -141,6 +166,9 @@ func (l *Ledger) raise(o observation, replica string, now time.Time) (send bool)
 	if !open || !known || worsened {
 		l.Episodes[key] = AlertedEpisode{ID: o.ID, Subject: o.Subject, Since: o.Since, Reported: o.reported, RaisedBy: replica, Returns: e.Returns}
 	}
+	if failing := l.failingIn(key); o.reported && o.ID == l.Episodes[key].ID && !slices.Contains(failing, replica) {
+		l.Failing[key] = append(slices.Clone(failing), replica)
+	}
 	return send
 }
 
@@ -158,9 +186,13 @@ func (c Condition) mustRepeat(last, now time.Time) bool {
 // resolve closes an alert, and returns the message that says so. There is none if the alert is
 // not open, or if an earlier release raised it and its condition has not been seen since.
 func (l *Ledger) resolve(ended endedAlert, now time.Time) (a store.Alert, send bool) {
+	if len(l.failingIn(ended.key)) > 0 && !ended.acknowledged { // it has just failed in another replica
+		return a, false
+	}
 	_, open := l.Alerted[ended.key]
 	e, known := l.Episodes[ended.key]
 	delete(l.Alerted, ended.key)
+	delete(l.Failing, ended.key)
 	if !open || !known {
 		return a, false
 	}
@@ -168,6 +200,9 @@ func (l *Ledger) resolve(ended endedAlert, now time.Time) (a store.Alert, send b
 	l.Episodes[ended.key] = e
 	lasted := max(ended.at.Sub(e.Since), time.Second).Round(time.Second)
 	text := fmt.Sprintf("resolved after %s: %s", display.Duration(lasted), e.condition().Cause)
+	if ended.acknowledged {
+		text = "resolved by the operator's acknowledgement: " + e.condition().Cause
+	}
 	kind, subject, _ := strings.Cut(ended.key, " ")
 	return delivery.Resolved(kind, subject, text, now), true
 }

@@ -19,11 +19,12 @@ const (
 	// MaxAge is how long a check counts as evidence.
 	MaxAge = 3 * CheckEvery
 
-	retryEvery  = 5 * time.Second // between checks while something fails
-	minPause    = time.Second     // between any two checks
-	stepTimeout = 10 * time.Second
-	stepGrace   = 250 * time.Millisecond // for a step to return its own error after the timeout
-	maxUnsaved  = 200                    // changes that wait for the store
+	retryEvery    = 5 * time.Second // between checks while something fails
+	minPause      = time.Second     // between any two checks
+	stepTimeout   = 10 * time.Second
+	memoryTimeout = 2 * time.Second
+	stepGrace     = 250 * time.Millisecond // for a step to return its own error after the timeout
+	maxUnsaved    = 200                    // changes that wait for the store
 )
 
 // Probe tests one part of the relay by using it.
@@ -35,8 +36,8 @@ type Probe struct {
 // Survey is the result of checking the relay's state.
 type Survey struct {
 	Found []Condition
-	// Unsettled lists absent conditions whose open alerts must not be resolved yet.
-	Unsettled []Condition
+	// Unsettled lists the kinds whose absence shows no repair yet, so that their alerts stay open.
+	Unsettled []*Kind
 	// Peers lists the conditions that other replicas report of themselves.
 	Peers []Condition
 	// Replicas has the IDs of the live replicas, and Self that of this process.
@@ -72,6 +73,7 @@ type Monitor struct {
 	*Registry
 	Relay  Relay
 	Probes []Probe
+	Memory Memory // may be nil
 	// Ping, if not nil, is the heartbeat. It is called about every CheckEvery, except while
 	// a condition is critical, or no channel can deliver the alert of a warning.
 	Ping func(context.Context) error
@@ -85,6 +87,7 @@ type Monitor struct {
 	survey             Survey     // the last that succeeded
 	alerter            alerter
 	unsaved            []Change
+	remembered         Ledger // in Memory
 	probedAt, pingedAt time.Time
 }
 
@@ -93,6 +96,7 @@ type Monitor struct {
 func (m *Monitor) Run(ctx context.Context) {
 	m.checking.Lock()
 	m.probedAt = m.now()
+	m.loadDirect(ctx)
 	m.checking.Unlock()
 	m.checkedAt.Store(new(time.Now()))
 	for {
@@ -221,7 +225,7 @@ func (m *Monitor) saveAndAlert(ctx context.Context) (next time.Time) {
 			m.unsaved = append(m.unsaved, c)
 		}
 	}
-	m.alerter.relay = m.Relay
+	m.alerter.relay, m.alerter.registry = m.Relay, m.Registry
 	p := m.alerter.makePlan(m.readSituation())
 	active, changes, update := m.Active(), m.unsaved, &p.stored
 	ledger, _, changed := update.apply(m.alerter.stored)
@@ -237,11 +241,13 @@ func (m *Monitor) saveAndAlert(ctx context.Context) (next time.Time) {
 	m.Report(TaskFailing, "record the relay's conditions", err)
 	if err == nil {
 		m.unsaved, m.alerter.stored = nil, ledger
+		m.alerter.direct = m.alerter.direct.filter(func(key string) bool { return p.stored.adopt.Alerted[key].IsZero() })
 	} else {
 		isOpen := func(o observation) bool { return m.alerter.stored.IsOpen(o.Condition) }
 		p.direct.raise = append(p.direct.raise, slices.DeleteFunc(slices.Clone(p.stored.raise), isOpen)...)
 	}
 	m.alerter.sendDirect(ctx, p)
+	m.saveDirect(ctx)
 	return p.next
 }
 

@@ -165,13 +165,20 @@ func TestGeneratedOutcomes(t *testing.T) {
 			failRate, longestPause := random.Float64(), 1+random.IntN(40_000)
 			began := time.Now()
 			var lastFailure time.Time
-			mustAlert := false
+			mustAlert, hasReturned := false, false
 			for range 60 {
 				var err error
 				if random.Float64() < failRate {
 					err = errUnknown
 					since := time.Since(lastFailure)
-					mustAlert, lastFailure = mustAlert || since >= alertDelay && since < quietTime, time.Now()
+					lasts := len(r.Reported()) > 0
+					if since >= alertDelay && since < quietTime {
+						mustAlert = mustAlert || lasts || hasReturned
+					}
+					if !lasts {
+						hasReturned = since < quietTime
+					}
+					lastFailure = time.Now()
 				}
 				r.Report(JobFailing, "disk", err)
 				if active := len(r.Reported()) > 0; active != (err != nil) {

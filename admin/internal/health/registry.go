@@ -31,10 +31,12 @@ type Registry struct {
 	now  func() time.Time
 	wake chan struct{} // asks the Monitor for a check
 
-	failing atomic.Int64 // active reported conditions; while it is 0, a success needs no lock
+	failing atomic.Int64 // active reported conditions
 
 	mu       sync.Mutex
 	episodes map[key]*episode
+	// succeeded says whether the last outcome of each operation was a success.
+	succeeded map[key]bool
 }
 
 type key struct {
@@ -48,7 +50,7 @@ func (c Condition) key() key { return key{c.Kind, c.Subject} }
 type episode struct {
 	Condition
 	err      error     // the last failure; nil for a condition that a check found
-	began    time.Time // when this process first saw it, which may be after Since
+	began    time.Time // when this process first saw it, or when it first returned
 	lastSeen time.Time // when it last failed or was found
 	failures int       // how often that was
 	ended    time.Time // zero while it is active
@@ -70,7 +72,8 @@ func (e *episode) isOver(now time.Time) bool {
 
 // NewRegistry returns an empty Registry that logs when conditions begin and end.
 func NewRegistry(log *slog.Logger, now func() time.Time) *Registry {
-	return &Registry{log: log, now: func() time.Time { return storeio.Time(now()) }, wake: make(chan struct{}, 1), episodes: map[key]*episode{}}
+	return &Registry{log: log, now: func() time.Time { return storeio.Time(now()) }, wake: make(chan struct{}, 1),
+		episodes: map[key]*episode{}, succeeded: map[key]bool{}}
 }
 
 // Wake makes the Monitor check the relay soon.
@@ -88,24 +91,22 @@ var kindOfSource = map[fault.Source]*Kind{
 
 // Observe is a [fault.Observer].
 func (r *Registry) Observe(source fault.Source, name string, err error) {
-	if err != nil || r.failing.Load() > 0 {
-		r.Report(cmp.Or(kindOfSource[source], Unexpected), name, err)
-	}
+	r.Report(cmp.Or(kindOfSource[source], Unexpected), name, err)
 }
 
 // Report records the outcome of an operation. An error of any kind raises the condition, and
 // nil ends it. Only an interruption, by a shutdown or a change of leader, does neither.
 func (r *Registry) Report(kind *Kind, subject string, err error) {
+	if err == nil {
+		r.recordSuccess(key{kind, subject})
+		return
+	}
 	err = fault.Cause(err)
 	if errors.Is(err, context.Canceled) || errors.Is(err, store.ErrClosed) || errors.Is(err, store.ErrNotLeader) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err == nil {
-		r.end(r.episodes[key{kind, subject}])
-		return
-	}
 	// A database can be unavailable to one route alone, as when a table is locked. A probe that
 	// does not use that table must not end the failure.
 	outage := errors.Is(err, store.ErrUnavailable) && kind != RequestFailing && kind != DatabaseLogin
@@ -113,6 +114,7 @@ func (r *Registry) Report(kind *Kind, subject string, err error) {
 	if kind.FollowsStore && storeFailed {
 		kind, subject = StoreFailing, ""
 	}
+	r.succeeded[key{kind, subject}] = false
 	r.raise(kind.Because(subject, wire.TruncateUTF16(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
 	if e := r.episodes[key{kind: StoreFailing}]; e != nil && e.isActive() && kind.FollowsStore {
 		r.blameStore(r.episodes[key{kind, subject}])
@@ -136,8 +138,10 @@ func (r *Registry) raise(c Condition, err error) {
 	if e == nil || finished {
 		e = &episode{Condition: Condition{Since: cmp.Or(c.Since, now)}, began: now}
 		r.episodes[c.key()] = e
-	} else if begins {
-		e.returned = true
+	} else if begins && !e.returned {
+		// Two failures with a success between them are no outage. Only a fault that keeps
+		// returning counts the time between its failures.
+		e.returned, e.began, e.failures = true, now, 0
 	}
 	c.Since = e.Since
 	if begins {
@@ -258,10 +262,13 @@ func (r *Registry) listActive(include func(*episode) bool) (list []Condition) {
 }
 
 // EndAll ends the reported conditions of some kinds, whose operations this process no longer runs.
+// That is no success, so their alerts stay open.
 func (r *Registry) EndAll(list ...*Kind) {
-	for _, c := range r.Reported() {
-		if slices.Contains(list, c.Kind) {
-			r.Report(c.Kind, c.Subject, nil)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.episodes {
+		if e.err != nil && slices.Contains(list, e.Kind) {
+			r.end(e)
 		}
 	}
 }

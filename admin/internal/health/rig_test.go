@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,8 +60,33 @@ func withRelay(t *testing.T, test func(r *fakeRelay)) {
 }
 
 func (s *fakeStore) startRelay(follower bool) *fakeRelay {
+	return s.startWith(follower, new(jsonMemory))
+}
+
+func (r *fakeRelay) restart() *fakeRelay {
+	r.stop()
+	return r.startWith(r.follower, r.Memory)
+}
+
+// jsonMemory is a Memory that outlasts a fakeRelay.
+type jsonMemory struct{ saved atomic.Pointer[[]byte] }
+
+func (m *jsonMemory) Load(v any) error {
+	if saved := m.saved.Load(); saved != nil {
+		return json.Unmarshal(*saved, v)
+	}
+	return nil
+}
+
+func (m *jsonMemory) Save(v any) error {
+	saved, err := json.Marshal(v)
+	m.saved.Store(&saved)
+	return err
+}
+
+func (s *fakeStore) startWith(follower bool, memory Memory) *fakeRelay {
 	r := &fakeRelay{fakeStore: s, id: rand.Text(), follower: follower}
-	r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r}
+	r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r, Memory: memory}
 	r.Ping = func(context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -142,10 +168,14 @@ func (r *fakeRelay) Save(_ context.Context, active []Condition, changes []Change
 	}
 	r.changes, r.reports[r] = append(r.changes, changes...), active
 	if update != nil {
-		next, alerts, _ := update.apply(r.readLedger())
-		r.ledger, r.stored = testkit.Must(json.Marshal(next)), append(r.stored, alerts...)
+		r.commit(update)
 	}
 	return nil
+}
+
+func (s *fakeStore) commit(update *Update) {
+	next, alerts, _ := update.apply(s.readLedger())
+	s.ledger, s.stored = testkit.Must(json.Marshal(next)), append(s.stored, alerts...)
 }
 
 func (r *fakeRelay) SendDirect(_ context.Context, a store.Alert) bool {

@@ -39,7 +39,11 @@ func TestRunbookIsFresh(t *testing.T) {
 		if k.Docs != "" {
 			id = fmt.Sprintf("[%s](%s)", id, strings.NewReplacer("docs/troubleshoot/", "", "docs/", "../").Replace(k.Docs))
 		}
-		table += fmt.Sprintf("| %s (%s) | %s | %s | `%s` |\n", id, k.Severity, markdown(k.Summary), markdown(k.Next), k.Alert)
+		alert := "`" + k.Alert + "`"
+		if k == AlertUnconfirmed {
+			alert = "none"
+		}
+		table += fmt.Sprintf("| %s (%s) | %s | %s | %s |\n", id, k.Severity, markdown(k.Summary), markdown(k.Next), alert)
 	}
 	old, err := os.ReadFile(runbook)
 	if err != nil {

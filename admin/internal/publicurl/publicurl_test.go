@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -100,8 +101,33 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 	probe("at the start with another URL", 0, errDown, nil)
 	probe("with another URL", time.Hour, errDown, nil)
 
-	testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(clock.Now(), "restore", []byte("{}")) }))
-	start("https://a.example")
-	probe("at the start after a restore", 0, errDown, nil)
-	probe("after a restore", time.Hour, errDown, nil)
+	log := func(ops ...string) {
+		for _, op := range ops {
+			clock.Advance(time.Second)
+			testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(clock.Now(), op, []byte("{}")) }))
+		}
+	}
+	restart := func(when string, isCopy bool, want error) {
+		t.Helper()
+		log("start")
+		start("https://a.example")
+		w.IsCopy = isCopy
+		probe("at the start "+when, 0, errDown, nil)
+		probe(when, time.Hour, errDown, want)
+	}
+	log("restore")
+	restart("in a rehearsal", true, nil)
+	restart("after a recovery", false, errDown)
+
+	saveAsEarlierRelease := func() {
+		old := record{URL: "https://a.example", At: clock.Now()}
+		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, old) }))
+	}
+	saveAsEarlierRelease()
+	log("restore")
+	restart("after a recovery from a backup of 0.9.0", false, errDown)
+	restart("after another restart", false, errDown)
+	saveAsEarlierRelease()
+	log("restore", "start")
+	restart("if 0.9.0 has run without the URL", false, nil)
 }

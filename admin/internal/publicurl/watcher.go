@@ -32,12 +32,16 @@ const stateName = "public-url"
 type record struct {
 	URL string    `json:"url"`
 	At  time.Time `json:"at"`
+	// Lasting is false in a record of 0.9.0, which ignored it after any restore.
+	Lasting bool `json:"lasting,omitempty"`
 }
 
 // Watcher probes a public URL.
 type Watcher struct {
 	URL   string
 	Probe func(context.Context) error
+	// IsCopy marks a rehearsal or a staging copy, for which the URL of the original need not work.
+	IsCopy bool
 	// PeerReaches reports whether the URL works for another replica.
 	PeerReaches func(context.Context) bool
 	// Report gets the result of each probe that counts. A failure that is no problem has no error.
@@ -48,8 +52,9 @@ type Watcher struct {
 
 	began    time.Time // the first probe
 	worked   bool      // for this process
-	recorded bool      // the store knows that it has worked
+	recorded bool      // it has worked for an earlier process
 	loaded   bool      // recorded was read from the store
+	lasting  bool      // see record
 	logged   bool
 }
 
@@ -95,26 +100,35 @@ func (w *Watcher) probeOnce(ctx context.Context) (pause time.Duration) {
 // syncRecord reads the store's record once, and writes it once the URL has worked.
 func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 	if !w.loaded {
-		if w.recorded, err = storeio.View(ctx, w.Store, w.readRecord); err != nil {
+		saved, err := storeio.View(ctx, w.Store, w.readRecord)
+		if err != nil {
 			return err
 		}
-		w.loaded = true
+		w.loaded, w.recorded, w.lasting = true, saved.URL != "", saved.Lasting
 	}
-	if w.worked && !w.recorded {
-		err = w.Store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, record{w.URL, w.Now()}) })
-		w.recorded = err == nil
+	hasWorked := w.worked || w.recorded
+	if hasWorked && !w.lasting {
+		err = w.Store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, record{w.URL, w.Now(), true}) })
+		w.lasting = err == nil
 	}
 	return err
 }
 
-// readRecord reports whether the URL has worked since the store was last restored, which may
-// have been on another network.
-func (w *Watcher) readRecord(r store.Reader) (bool, error) {
+// readRecord returns the store's record, or the zero record if that does not apply to this relay.
+func (w *Watcher) readRecord(r store.Reader) (record, error) {
 	saved, err := storeio.StateJSON[record](r, stateName)
 	if err != nil || saved.URL != w.URL {
-		return false, err
+		return record{}, err
 	}
 	restores, err := r.Log("restore", 0, 1)
-	restoredSince := len(restores) > 0 && restores[0].At.After(saved.At)
-	return err == nil && !restoredSince, err
+	if err != nil || len(restores) == 0 || !restores[0].At.After(saved.At) {
+		return saved, err
+	}
+	// An upgrade must not fail a relay that 0.9.0 restored on a network that cannot reach the URL.
+	starts, err := r.Log("start", 0, 2) // the newest is that of this process
+	ranWithout := !saved.Lasting && len(starts) == 2 && starts[1].At.After(restores[0].At)
+	if w.IsCopy || ranWithout {
+		return record{}, err
+	}
+	return saved, err
 }

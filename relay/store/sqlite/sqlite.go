@@ -271,7 +271,7 @@ func (s *Store) createFile(o Options) error {
 
 // isForeignEntry reports whether e is not a file that a relay creates before its store.
 func isForeignEntry(e os.DirEntry) bool {
-	return !slices.Contains([]string{"relay.key", "relay.lock", claim.FolderName(FileName), "agentmbx.yaml", "lost+found"}, e.Name())
+	return !slices.Contains([]string{"relay.key", "relay.lock", "relay.starts", claim.FolderName(FileName), "agentmbx.yaml", "lost+found"}, e.Name())
 }
 
 // prepareDir creates the store folder. It restricts an existing folder to mode 0700 only if

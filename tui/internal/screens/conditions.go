@@ -46,6 +46,7 @@ func newCondition(c admin.Condition) kit.Screen {
 var acknowledgeWarnings = map[string]string{
 	"recovery-degraded": "This ends the condition. First check the revocations and blocks in Hosts (3).",
 	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
+	"alert-unconfirmed": "This resolves the alerts without a success. The next failure alerts again.",
 	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",
 }
 

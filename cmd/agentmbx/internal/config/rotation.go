@@ -79,7 +79,8 @@ func withoutLogin(url string) string { return loginPart().ReplaceAllString(input
 // Watch reports a file that fails two checks in a row, and its recovery, until ctx ends.
 func (f *SecretFiles) Watch(ctx context.Context, log *slog.Logger) {
 	table := append(new(Settings).Table(), new(EvidenceSettings).Table()...)
-	var previous, reported error
+	var previous error
+	var reported string // even a first success is reported, which resolves the alert of an earlier process
 	for f != nil {
 		select {
 		case <-ctx.Done():
@@ -88,9 +89,9 @@ func (f *SecretFiles) Watch(ctx context.Context, log *slog.Logger) {
 		}
 		err := f.apply(table)
 		isSettled := err == nil || previous != nil // a single failure may be a file that is being replaced
-		if isSettled && fmt.Sprint(err) != fmt.Sprint(reported) {
+		if isSettled && fmt.Sprint(err) != reported {
 			fault.Task(log, "read the secret files", err)
-			reported = err
+			reported = fmt.Sprint(err)
 		}
 		previous = err
 	}

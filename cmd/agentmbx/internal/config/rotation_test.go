@@ -82,13 +82,16 @@ func TestOnlyALastingSecretFailureIsReported(t *testing.T) {
 		for i, step := range []struct {
 			text, want string
 			reports    int
-		}{{"", "first", 0}, {"second", "second", 0}, {"-", "second", 0}, {"-", "second", 1}, {"-", "second", 1}, {"third", "third", 2}} {
+		}{{"", "first", 0}, {"second", "second", 1}, {"-", "second", 1}, {"-", "second", 2}, {"-", "second", 2}, {"third", "third", 3}} {
 			replace(step.text)
 			time.Sleep(secretCheckEvery)
 			synctest.Wait()
 			if got := s.S3.Refresher.Refresh(s.S3).SessionToken; got != step.want || len(reports) != step.reports {
 				t.Fatalf("step %d: got %q and %d reports; want %+v", i, got, len(reports), step)
 			}
+		}
+		if first := <-reports; first != nil {
+			t.Errorf("got %v; want the first success", first)
 		}
 		if began, ended := <-reports, <-reports; !strings.Contains(began.Error(), "AWS_SESSION_TOKEN_FILE") || ended != nil {
 			t.Errorf("got %v, then %v; want the variable, then nil", began, ended)

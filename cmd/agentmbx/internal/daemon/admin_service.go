@@ -60,6 +60,9 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
 		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
 		o.Monitors = func() []string { return lr.monitors.Load().marks }
+		if len(lr.alerts.Channels) > 0 {
+			o.AlertMemory = newAlertFile(lr.configured, "alerts")
+		}
 		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
 		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
 	}

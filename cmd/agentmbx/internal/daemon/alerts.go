@@ -9,9 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -73,56 +71,21 @@ func (lr *liveRelay) recordStop() {
 	}
 }
 
+// exitAlertTimeout limits the alert of a process that ends. The dispatcher gives a send a few more seconds.
+const exitAlertTimeout = time.Second
+
+// currentAlarm returns a startAlarm for the channels in use, which differ from those of the start
+// after a reload and in a staging copy.
+func (lr *liveRelay) currentAlarm() *startAlarm {
+	return newStartAlarm(lr.configured, lr.monitors.Load().alerts, lr.log)
+}
+
 // alertFailure sends an alert for the error that ends the relay.
 func (lr *liveRelay) alertFailure(ctx context.Context, err error) {
-	if marker := newAlertMarker("exit", lr.log); marker.due() {
-		lr.admin.Failed(ctx, err)
-		marker.recordSent()
-	}
-}
-
-// startAlertDelay is how long a start may be retried without an alert.
-const startAlertDelay = 30 * time.Second
-
-// startAlarm sends one alert for a start that keeps failing, when there is no store to keep it in.
-type startAlarm struct {
-	dispatcher *delivery.Dispatcher
-	began      time.Time
-	marker     alertMarker
-	raised     bool // by this process, or by one that it has replaced
-}
-
-const startAlertKind, startAlertSubject = "failing", "start"
-
-func (s *starter) newStartAlarm() *startAlarm {
-	dispatcher := delivery.New(delivery.Options{Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, wire.PublicKey{}), Log: s.log})
-	marker := newAlertMarker("start", s.log)
-	return &startAlarm{dispatcher, time.Now(), marker, !marker.due()}
-}
-
-// raise is called after each failed attempt. why must be safe to show publicly.
-func (a *startAlarm) raise(ctx context.Context, why string) {
-	if time.Since(a.began) < startAlertDelay || !a.marker.due() {
-		return
-	}
-	a.raised = true
-	if a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: startAlertKind, Subject: startAlertSubject, Text: "the relay cannot start: " + why + "; see its log"}) {
-		a.marker.recordSent()
-	}
-}
-
-// resolve is called once the relay serves. If an alert was raised, it returns when every
-// channel has the message that resolves it, or when ctx ends.
-func (a *startAlarm) resolve(ctx context.Context) {
-	if !a.raised {
-		return
-	}
-	resolved := delivery.Resolved(startAlertKind, startAlertSubject, "resolved: the relay has started", time.Now())
-	for !a.dispatcher.SendDirect(ctx, resolved) {
-		if backoff.Sleep(ctx, retryDelay) != nil {
-			return
-		}
-	}
+	alarm := lr.currentAlarm()
+	ctx, cancel := context.WithTimeout(ctx, exitAlertTimeout)
+	defer cancel()
+	alarm.raise(ctx, lr.admin.ExitAlert(err))
 }
 
 // reportKeyMismatch stores an alert about a start with the wrong key. The relay sends it

@@ -62,6 +62,16 @@ func (s *spareFiles) reserve() bool {
 	return true
 }
 
+// confirmReserve reports a success if the descriptors are reserved. The first reserve precedes the
+// health monitor, so it cannot resolve the alert of an earlier process.
+func (s *spareFiles) confirmReserve() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.released.Load() {
+		fault.Report(s.log, fault.Descriptors, "", nil)
+	}
+}
+
 // releaseIfNeeded frees the descriptors if err shows that the process has no others.
 func (s *spareFiles) releaseIfNeeded(err error) (released bool) {
 	if !isOutOfFiles(err) {

@@ -11,7 +11,8 @@ import (
 
 // monitors describes where a relay reports. A reload replaces it as a whole.
 type monitors struct {
-	channels     []string // names
+	channels     []string          // names
+	alerts       delivery.Settings // muted in a rehearsal
 	heartbeatURL string
 	marks        []string // see admin.Options.Monitors
 	rehearsal    bool     // they may be production's, so the relay does not use them
@@ -31,6 +32,7 @@ func (lr *liveRelay) applyMonitors(ctx context.Context, s config.Settings, alert
 		alerts = muteAlerts(alerts)
 		lr.log.Warn("MBX_BACKUP_READ_ONLY is set and the monitors may be production's, so this relay sends no alerts and no heartbeat; if it is a staging copy with its own, set MBX_RELAY_STAGING=true")
 	}
+	m.alerts = alerts
 	lr.dispatcher.SetSettings(alerts)
 	lr.monitors.Store(m)
 }

@@ -29,6 +29,9 @@ func (lr *liveRelay) callSelf(ctx context.Context) error {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	_, err := callURL(ctx, transport, (&url.URL{Scheme: lr.settings.Scheme(), Host: lr.listening.String(), Path: "/healthz"}).String())
 	lr.spare.releaseIfNeeded(err)
+	if err == nil {
+		lr.spare.confirmReserve()
+	}
 	return err
 }
 

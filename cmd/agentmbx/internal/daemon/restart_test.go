@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
-// A relay that waits lets systemd's timeout pass, and the restarts that follow share one alert an hour.
+// A relay that waits lets systemd's timeout pass, and the restarts that follow share one alert.
 func TestWaitingStartUnderSystemd(t *testing.T) {
 	notices, dir := clitest.ListenAsSystemd(t), filepath.Join(t.TempDir(), "not a folder")
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
@@ -33,6 +33,7 @@ func TestWaitingStartUnderSystemd(t *testing.T) {
 			b := &starter{settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 			b.alerts.Channels = []delivery.Channel{channel}
 			ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
+			b.alarm = newStartAlarm(b.settings, b.alerts, log)
 			up, err := b.startWithRetries(ctx)
 			stop()
 			if up != nil || err != nil {
@@ -40,8 +41,8 @@ func TestWaitingStartUnderSystemd(t *testing.T) {
 			}
 		}
 	})
-	if len(channel.texts) != 2 {
-		t.Errorf("got %d alerts in 90 minutes; want 2", len(channel.texts))
+	if len(channel.texts) != 1 {
+		t.Errorf("got %d alerts in 90 minutes; want 1", len(channel.texts))
 	}
 	systemd.Status(log, "end of test")
 	got := notices.Await("end of test")

@@ -55,7 +55,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	return err
 }
 
-func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) error {
+func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) (err error) {
 	s, err := readSettings(reader)
 	if err != nil {
 		return err
@@ -71,14 +71,21 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	for _, warning := range slices.Concat(config.VariableWarnings(), reader.Overrides()) {
 		log.Warn(warning)
 	}
+	alerts, err := alertSettings(s)
+	if err != nil {
+		return err
+	}
+	var up *liveRelay // nil until the relay has started
+	alarm := newStartAlarm(s, alerts, log)
+	defer func() {
+		if up == nil && err != nil && !errors.Is(err, storage.ErrConfigRestored) {
+			alarm.failStart(ctx, s.StoreDir, err)
+		}
+	}()
 	if err := checkPlatform(s, log); err != nil {
 		return err
 	}
 	tcp, err := newAdminServer(s, log)
-	if err != nil {
-		return err
-	}
-	alerts, err := alertSettings(s)
 	if err != nil {
 		return err
 	}
@@ -94,7 +101,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		log.Warn("the relay cannot recover automatically if its volume is lost", "why", warning)
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
-	st := &starter{streams: e, settings: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, output: output, spare: spare,
+	st := &starter{streams: e, settings: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, alarm: alarm, log: log, output: output, spare: spare,
 		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output)}
 	var startWait <-chan struct{}
 	if storage.Locate(s).Shared() {
@@ -115,7 +122,6 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if l != nil {
 		st.address = l.Addr().String()
 	}
-	var up *liveRelay // nil until the relay has started
 	g, ctx := errgroup.WithContext(ctx)
 	if l != nil {
 		g.Go(func() error {

@@ -47,6 +47,7 @@ type starter struct {
 	settings    config.Settings
 	configured  config.Settings // the settings before replicaFolder changed them
 	alerts      delivery.Settings
+	alarm       *startAlarm
 	log         *slog.Logger
 	output      *processLog // has log
 	spare       *spareFiles
@@ -77,8 +78,6 @@ type liveRelay struct {
 
 	projector *embedded.Projector // nil without evidence
 
-	startAlarm *startAlarm
-
 	keySource string     // where the relay key was loaded from
 	info      relay.Info // at the start
 
@@ -104,7 +103,6 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	lastError := ""
 	log, muted := cmdutil.NewMutableLog(s.log) // muted after the first attempt
 	log = s.output.faults.Logger(log)
-	alarm := s.newStartAlarm()
 	// Only the first attempt may outlast systemd's timeout, for a restore or a migration. A
 	// relay that waits for a repair must time out, or "systemctl start" would never return.
 	stopExtending := systemd.ExtendStart(s.log)
@@ -112,8 +110,6 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		up, err := s.startOnce(ctx, log)
 		stopExtending()
 		if err == nil {
-			alarm.marker.reset()
-			up.startAlarm = alarm
 			muted.Store(false)
 			if lastError != "" {
 				log.Info("the start-up error is resolved")
@@ -147,7 +143,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			lastError = withoutDigits(text)
 			s.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", s.address)
 		}
-		alarm.raise(ctx, why)
+		s.alarm.failAttempt(ctx, why)
 		select {
 		case <-ctx.Done():
 			s.log.Info("stopped during start-up")
@@ -360,7 +356,7 @@ func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	g.Go(func() error { return lr.adminServer.serve(ctx, lr.spare) })
 	g.Go(func() error { return lr.admin.RunJobs(ctx) })
 	g.Go(func() error { lr.settings.SecretFiles.Watch(ctx, lr.log); return nil })
-	g.Go(func() error { lr.startAlarm.resolve(ctx); return nil })
+	g.Go(func() error { lr.currentAlarm().resolve(ctx); return nil })
 	systemd.Ready(lr.log) // the listeners are open, so commands wait for the goroutines above
 	lr.reloadOnHangup(ctx)
 	return g.Wait()

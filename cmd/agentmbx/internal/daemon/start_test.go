@@ -98,6 +98,7 @@ func (c *recordingChannel) Send(_ context.Context, _ delivery.Message, _ int, te
 func TestFirstStartOnAFullVolume(t *testing.T) {
 	dir := clitest.SmallVolume(t, 2)
 	clitest.FillVolume(t, filepath.Join(dir, "stuffing"))
+	t.Setenv("TMPDIR", t.TempDir()) // for the record of the alert
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
@@ -107,6 +108,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		b.alerts.Channels = []delivery.Channel{channel}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
+		b.alarm = newStartAlarm(b.settings, b.alerts, log)
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
 			t.Fatalf("got %v, %v; want it to retry until it is stopped", up, err)
 		}
@@ -142,6 +144,7 @@ func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 		b := &starter{settings: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
+		b.alarm = newStartAlarm(b.settings, b.alerts, log)
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
 			t.Fatalf("got %v, %v; want it to retry until it is stopped", up, err)
 		}

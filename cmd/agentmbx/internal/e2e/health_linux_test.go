@@ -156,6 +156,15 @@ var healthFaults = []healthFault{
 		r.serve()
 		return proxy.open
 	}},
+	{name: "proxy that does not return after a restore", condition: "public-url-failing", cause: "connection refused", delay: time.Minute, inject: func(r *watchedRelay) func() {
+		proxy, file := r.serveBehindProxy(), filepath.Join(r.t.TempDir(), "copy.db")
+		r.run("backup", file).want(r.t, 0, "")
+		r.Stop()
+		proxy.close()
+		r.run("restore", file).want(r.t, 0, "")
+		r.serve()
+		return proxy.open
+	}},
 	{name: "unknown heartbeat check", condition: "heartbeat-url-failing", cause: "no such check", delay: time.Minute, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.heartbeats.respondWith("OK (not found)")

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -96,6 +97,15 @@ var ordinaryEvents = []ordinaryEvent{
 		r.process = launch(r.t, r.serveCommand())
 		r.outlastStoreOutage()
 		database.open()
+	}},
+	{name: "a restart loop while the port is taken", alerts: []string{"failing start", "resolved failing start"}, happen: func(r *watchedRelay) {
+		r.useDatabase()
+		other := testkit.Must(net.Listen("tcp", "127.0.0.1:"+r.port))
+		for range 5 {
+			runToEnd(r.t, r.serveCommand()).want(r.t, 1, "address already in use")
+		}
+		testkit.NoError(r.t, other.Close())
+		r.serve()
 	}},
 	{name: "30 s with a read-only database", alerts: storeOutageAlerts, happen: func(r *watchedRelay) {
 		server, name := r.useDatabase()

@@ -48,7 +48,11 @@ func newAcknowledge(e cmdutil.Streams) *cobra.Command {
 		Long: `End the condition recovery-degraded, once you have checked what the restore may have
 lost. End store-replaced to keep the new store, without the earlier one's revocations,
 approvals and queued mail. End bucket-unset to stay without a bucket. Other conditions end
-when their cause is repaired, and cannot be acknowledged.`,
+when their cause is repaired, and cannot be acknowledged while they are active.
+
+An alert stays open until what failed has succeeded, even after a restart. If that will not
+happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
+this notice lists.`,
 		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
 		Args:    cobra.ExactArgs(1),
 	}
