@@ -47,6 +47,10 @@ func (a *alerter) planConfirmations(s situation, p *plan) {
 			if len(failing) == 0 {
 				continue
 			}
+			if slices.Contains(failing, s.Self) { // it takes the place of the processes that have gone
+				isLive := func(id string) bool { return id == s.Self || slices.Contains(s.Replicas, id) }
+				list = append(list, confirmation{alert, slices.DeleteFunc(slices.Clone(failing), isLive)})
+			}
 			succeeded := a.registry.awaitSuccess(operation)
 			absent := !slices.ContainsFunc(present, func(c Condition) bool { return c.key() == operation })
 			switch {

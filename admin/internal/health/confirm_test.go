@@ -86,6 +86,19 @@ func TestReplicasThatRecoverTogetherResolveTheirAlert(t *testing.T) {
 	})
 }
 
+func TestOneSuccessEndsTheFailuresOfSeveralStarts(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		for range 3 {
+			r = r.restart()
+			r.Report(RequestFailing, "push", errUnknown)
+			r.wait(time.Minute)
+		}
+		r.Report(RequestFailing, "push", nil)
+		r.wait(20 * time.Second)
+		r.wantMessages("after one push", "failing request-failing push", "resolved failing request-failing push")
+	})
+}
+
 func TestDirectAlertOutlastsRestarts(t *testing.T) {
 	withRelay(t, func(r *fakeRelay) {
 		r.storeErr = errUnknown
