@@ -88,6 +88,14 @@ func TestStoredLeasesAndAnswers(t *testing.T) {
 	wantNext("leased", "2")
 }
 
+func TestStoredRemovalWithholdsMail(t *testing.T) {
+	t.Parallel()
+	got := listAt(newGroup(t, current).host("ann").json("inbox worker --claim"), "messages")
+	if len(got) != 1 || textAt(got[0], "subject") != "from gone" {
+		t.Errorf("a worker got %v; want only the mail of the host that left", got)
+	}
+}
+
 // The cause of one alert has ended before the upgrade, and that of the other ends after it.
 func TestStoredAlertsAreResolved(t *testing.T) {
 	t.Parallel()
