@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 const maxIdentityFileBytes = 64 << 10
@@ -57,7 +57,7 @@ func recipientWords(s string) (words []string) {
 
 // ReadIdentities reads a file with one age identity per line.
 func ReadIdentities(path string) ([]age.Identity, error) {
-	f, err := os.Open(path) // the operator chose the path, so links and pipes are allowed
+	f, err := safefile.Open(path) // the operator chose the path, so links and pipes are allowed
 	if err != nil {
 		return nil, fmt.Errorf("read the age identities: %w", err)
 	}

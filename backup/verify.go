@@ -17,6 +17,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -170,6 +171,9 @@ func (v *verification) checkFile() error {
 		if suffix == "-shm" || sidecar.Size() > 0 {
 			return v.failInconclusive(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+suffix)
 		}
+	}
+	if safefile.IsLive(st) {
+		return v.failInconclusive(CheckFile, "it belongs to a database that is in use; take a backup with agentmbx relay backup")
 	}
 	if st.Size() == 0 {
 		return v.failCheck(CheckFile, "it is empty")

@@ -89,7 +89,7 @@ func readSmallFile(path string, makePrivate bool) ([]byte, error) {
 			return nil, fmt.Errorf("the relay's key can be read by other users: %w; run chmod 600 on it as its owner", err)
 		}
 	}
-	return os.ReadFile(path)
+	return safefile.Read(path, 4096)
 }
 
 // writeKey writes a key file atomically and durably, because a store is bound to the key next.

@@ -20,7 +20,7 @@ func Read(path string, limit int64) ([]byte, error) {
 	} else if !fi.Mode().IsRegular() { // opening a pipe would block
 		return nil, fmt.Errorf("%s %w", path, ErrNotRegular)
 	}
-	f, err := os.Open(path)
+	f, err := Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -1,5 +1,5 @@
 // Package safefile writes files durably, reads them within a size limit and checks
-// that they are private.
+// that they are private. It never opens a file of a database that this process is using.
 package safefile
 
 import (
@@ -15,7 +15,7 @@ import (
 // Sync flushes a file, or the entries of a directory, to disk. Some network file
 // systems cannot sync a directory; that is not an error.
 func Sync(path string) error {
-	f, err := os.Open(path)
+	f, err := Open(path)
 	if err != nil {
 		return err
 	}

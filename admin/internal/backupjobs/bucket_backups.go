@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -100,7 +101,7 @@ func (b *bucket) noteUpload(manifest backup.Manifest, err error) {
 // uploadBackup sends a backup to the bucket and prunes the older ones there. On success it
 // returns o, the outcome of taking the backup, with that of the upload added.
 func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup.Manifest, o Outcome) (Outcome, error) {
-	file, err := os.Open(manifest.File)
+	file, err := safefile.Open(manifest.File)
 	if err != nil {
 		return Outcome{}, err
 	}

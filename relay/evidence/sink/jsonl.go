@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 const (
@@ -78,7 +79,7 @@ func OpenJSONL(path string, maxSize int64) (*JSONL, error) {
 // resolveLinks returns the file's real path, so that all writers lock the same name. It
 // creates a missing file first, because a dangling link cannot be resolved.
 func resolveLinks(path string) (string, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := safefile.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return "", err
 	}
@@ -103,7 +104,7 @@ func (j *JSONL) loadRecent() error {
 }
 
 func readLines(path string, read func(line []byte, complete bool)) error {
-	f, err := os.Open(path)
+	f, err := safefile.Open(path)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ type lineFile struct {
 // open opens or creates the file. It drops lines that a crash left incomplete, which were
 // never acknowledged. It rejects a non-empty file in which onLine recognises no line.
 func (l *lineFile) open() error {
-	f, err := os.OpenFile(l.path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	f, err := safefile.OpenFile(l.path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (l *lineFile) open() error {
 // rewriteInPlace writes the first n bytes of f over themselves and syncs them. After a failed
 // sync, lines can be read although they are not on disk, and a later sync skips them.
 func (l *lineFile) rewriteInPlace(f *os.File, n int64) error {
-	to, err := os.OpenFile(l.path, os.O_WRONLY, 0) // f only appends
+	to, err := safefile.OpenFile(l.path, os.O_WRONLY, 0) // f only appends
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (l *lineFile) dropTornLines(f *os.File) error {
 		return err
 	}
 	partial := l.path + ".partial"
-	to, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	to, err := safefile.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // chownToFolderOwner gives f, a file or folder that this process created, to the owner of
@@ -57,10 +59,10 @@ func sysStat(st fs.FileInfo) *syscall.Stat_t {
 	return s
 }
 
-// OpenFile is like os.OpenFile. Under root, it gives a new or root-owned file to the
+// OpenFile is like safefile.OpenFile. Under root, it gives a new or root-owned file to the
 // folder's owner.
 func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
-	f, err := os.OpenFile(path, flag, perm)
+	f, err := safefile.OpenFile(path, flag, perm)
 	if err == nil {
 		chownToFolderOwner(f)
 	}

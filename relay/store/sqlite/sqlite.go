@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -81,6 +82,8 @@ type Store struct {
 	space     *diskSpace
 	writer    *writer
 	damage    atomic.Pointer[error]
+
+	unmarkLive func() // see safefile.MarkLive
 
 	hostVersion tables.HostVersion
 
@@ -181,6 +184,9 @@ func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
+		return err
+	}
+	if s.unmarkLive, err = safefile.MarkLive(s.path, s.lock.path); err != nil { // not earlier: an upgrade reads the closed file
 		return err
 	}
 	if err := dbfile.Migrate(s.writer.conn, dbfile.MigrateOptions{Key: o.Key, Now: o.Now, Migrating: o.Migrating}); err != nil {
@@ -364,6 +370,9 @@ func (s *Store) closeAll() error {
 	if s.writer.conn != nil {
 		errs = append(errs, s.writer.conn.Close())
 		s.writer.conn = nil
+	}
+	if s.unmarkLive != nil {
+		s.unmarkLive()
 	}
 	if s.guard != nil {
 		errs = append(errs, s.guard.Release())

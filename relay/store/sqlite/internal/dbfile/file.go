@@ -10,6 +10,7 @@ import (
 	"os"
 	"sync"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -152,7 +153,7 @@ func CheckHeader(path string) error {
 
 // readHeader returns the header of a file that passes CheckHeader. It is zero for an empty file.
 func readHeader(path string) (h [100]byte, err error) {
-	f, err := os.Open(path) // safe: the caller holds the lock, and no connection is open yet
+	f, err := safefile.Open(path)
 	if err != nil {
 		return h, owner.Explain(err)
 	}

@@ -1,0 +1,104 @@
+package safefile
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+)
+
+// Closing any descriptor of a file drops all of the process's POSIX locks on it, including
+// SQLite's. Another process could then reset the WAL and lose commits. The locks belong to
+// the process, so the list of live databases does too.
+var live struct {
+	sync.Mutex
+	databases []*liveDatabase
+	unclosed  []*os.File // see OpenFile
+}
+
+type liveDatabase struct {
+	file      fs.FileInfo
+	sideFiles []string // by path, because SQLite creates and removes them as needed
+}
+
+var errLive = errors.New("it belongs to a database that is in use: choose another file")
+
+// MarkLive makes this package refuse to open the SQLite database at path, its side files and
+// lockFiles, under any name. Call unmark after closing the database.
+func MarkLive(path string, lockFiles ...string) (unmark func(), err error) {
+	path, err = filepath.EvalSymlinks(path) // SQLite puts the side files beside a link's target
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	db := &liveDatabase{file, append([]string{path + "-wal", path + "-shm", path + "-journal"}, lockFiles...)}
+	live.Lock()
+	defer live.Unlock()
+	live.databases = append(live.databases, db)
+	return func() {
+		live.Lock()
+		defer live.Unlock()
+		live.databases = slices.DeleteFunc(live.databases, func(other *liveDatabase) bool { return other == db })
+	}, nil
+}
+
+// IsLive reports whether file is covered by [MarkLive].
+func IsLive(file fs.FileInfo) bool {
+	if !file.Mode().IsRegular() {
+		return false
+	}
+	live.Lock()
+	databases := slices.Clone(live.databases)
+	live.Unlock()
+	return slices.ContainsFunc(databases, func(db *liveDatabase) bool { return db.hasFile(file) })
+}
+
+func (db *liveDatabase) hasFile(file fs.FileInfo) bool {
+	if os.SameFile(db.file, file) {
+		return true
+	}
+	if db.file.Sys().(*syscall.Stat_t).Dev != file.Sys().(*syscall.Stat_t).Dev {
+		return false // without touching the database's device, which may hang
+	}
+	return slices.ContainsFunc(db.sideFiles, func(path string) bool {
+		side, err := os.Stat(path)
+		return err == nil && os.SameFile(side, file)
+	})
+}
+
+// Open is [OpenFile] for reading.
+func Open(path string) (*os.File, error) { return OpenFile(path, os.O_RDONLY, 0) }
+
+// OpenFile is like os.OpenFile, but refuses the files of a live database; see [MarkLive].
+// Use it for any path that comes from a request, a setting or a folder's listing.
+func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
+	if flag&os.O_EXCL != 0 { // never opens an existing file
+		return os.OpenFile(path, flag, perm)
+	}
+	refusal := &fs.PathError{Op: "open", Path: path, Err: errLive}
+	if file, err := os.Stat(path); err == nil && IsLive(file) { // the open reports any error
+		return nil, refusal
+	}
+	f, err := os.OpenFile(path, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	opened, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	if IsLive(opened) {
+		// The path changed after the check. Keep f referenced, or the garbage collector closes it.
+		live.Lock()
+		defer live.Unlock()
+		live.unclosed = append(live.unclosed, f)
+		return nil, refusal
+	}
+	return f, nil
+}
