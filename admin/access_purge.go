@@ -31,6 +31,7 @@ type RemainingBackup struct {
 	Path    string    `json:"path"`
 	TakenAt time.Time `json:"taken_at,omitzero"`
 	// PrunedAfter is the number of further backups after which this one is pruned, or 0 for never.
+	// If there is a schedule, it counts scheduled backups.
 	PrunedAfter int `json:"pruned_after,omitempty"`
 	// Until estimates that time from the backup schedule.
 	Until time.Time `json:"until,omitzero"`
@@ -183,17 +184,17 @@ func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 
 // addBackups adds the backups of one location, which are ordered newest first.
 func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy backupjobs.Policy, now time.Time) {
-	newer := 0
+	rule := backup.Retention{Keep: policy.Keep}
 	for _, e := range list {
 		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
 		checked := e.Verified || !e.FailedAt.IsZero()
 		if e.Ours && e.Receipt.N > 0 && checked {
-			b.PrunedAfter, b.Until = max(policy.Keep-newer, 1), now
-			for n := 0; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
+			b.PrunedAfter, b.Until = rule.Remaining(e.Receipt, policy.Backup.Spec != ""), jobs.NextAfter(policy.Backup.Spec, now)
+			for n := 1; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
 				b.Until = jobs.NextAfter(policy.Backup.Spec, b.Until)
 			}
 			if e.Verified {
-				newer++
+				rule.Count(e.Receipt)
 			}
 		}
 		if !b.TakenAt.After(finished) {

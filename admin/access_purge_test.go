@@ -20,8 +20,9 @@ func TestPurgeNamesTheBackups(t *testing.T) {
 	t.Parallel()
 	r := newRig(t) // it keeps two daily backups
 	r.enrolIn("acme", "a1")
+	testkit.NoError(t, r.Started(t.Context()))
 	backUp := func() {
-		r.Clock.Advance(time.Second)
+		r.Clock.Advance(24 * time.Hour)
 		r.RunJob(admin.JobBackup, nil)
 	}
 	wantBackups := func(want ...string) {
@@ -36,9 +37,9 @@ func TestPurgeNamesTheBackups(t *testing.T) {
 	}
 	backUp()
 	backUp()
-	wantBackups("until about 2026-10-04", "until about 2026-10-03")
+	wantBackups("until about 2026-10-06", "until about 2026-10-05")
 	backUp()
-	wantBackups("until about 2026-10-03")
+	wantBackups("until about 2026-10-06")
 	backUp()
 	wantBackups()
 }

@@ -36,10 +36,11 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	began := f.now()
 	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
 	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
-		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact}
+		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled}
 	defer func() {
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)
+			err = fmt.Errorf("%w%s", err, RemovalNote(job.manifest.Removed))
 		}
 	}()
 	if file == "" {

@@ -28,8 +28,13 @@ type Folder struct {
 	Dir        string          // absolute path of the backup folder
 	StoreDir   string          // absolute path of the store's folder
 	Key        wire.PublicKey  // the relay's public key
-	Keep       int             // number of verified backups to keep
+	Keep       int             // see Retention
 	Recipients []age.Recipient // empty means no encryption
+	// KeepAll removes backups only to free disk space. It is for a command that does not
+	// know how many the relay keeps.
+	KeepAll bool
+	// Unscheduled sets Manifest.Unscheduled in new backups.
+	Unscheduled bool
 	// Redact omits all mail, alerts and alert deliveries from new backups, so that they
 	// can be shared. Restoring such a backup brings none of them back.
 	Redact bool

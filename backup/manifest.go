@@ -32,6 +32,9 @@ type Manifest struct {
 	PlainSHA256 string `json:"plain_sha256,omitempty"`
 	SortBytes   int64  `json:"sort_bytes,omitempty"` // temporary disk space that a verification needs
 	Redacted    bool   `json:"redacted,omitempty"`   // see Folder.Redact
+	// Unscheduled is set unless the backup was due by the schedule; see [Retention]. Manifests
+	// from before 0.10.0 lack it, and so count as scheduled.
+	Unscheduled bool `json:"unscheduled,omitempty"`
 
 	RelayKey    string        `json:"relay_pubkey"`
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires
@@ -52,6 +55,9 @@ type Manifest struct {
 	Warning string `json:"warning,omitempty"`
 	// Offsite is the URL of the uploaded copy. It is set only in the result of a backup job.
 	Offsite string `json:"offsite,omitempty"`
+	// Pruned lists the backups that retention removed afterwards, by path or URL. It is set
+	// only in the result of a backup job.
+	Pruned []string `json:"pruned,omitempty"`
 
 	key wire.PublicKey
 }

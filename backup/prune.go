@@ -85,16 +85,18 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
 		return nil, fmt.Errorf("%w: cannot keep %d backups: MBX_BACKUP_KEEP must be at least 1", ErrRefused, f.Keep)
 	}
+	rule := Retention{Keep: f.Keep, KeepAll: f.KeepAll}
 	rank, ours := 0, 0
 	for _, e := range list {
 		d := Decision{Path: e.Path, N: e.Receipt.N, entry: e}
+		expired, why := rule.Decide(e.Receipt)
 		switch {
 		case !e.Ours:
 			d.Why = e.Problem + ": never pruned"
 		case e.Receipt.N == 0:
 			d.Why = "written to a file that you named: never pruned"
-		case e.isFailed() && rank >= f.Keep:
-			d.Remove, d.Why = true, fmt.Sprintf("failed, and older than the last %d verified", f.Keep)
+		case e.isFailed() && expired:
+			d.Remove, d.Why = true, "failed, and "+why
 		case !e.Verified && e.Receipt.Verified:
 			d.Why = e.Problem + ": kept; check it with agentmbx relay verify FILE"
 			ours++
@@ -104,13 +106,10 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 		default:
 			rank++
 			ours++
-			switch {
-			case rank == 1:
+			rule.Count(e.Receipt)
+			d.Remove, d.Why = expired, why
+			if rank == 1 {
 				d.Why = "newest verified"
-			case rank <= f.Keep:
-				d.Why = fmt.Sprintf("one of the last %d", f.Keep)
-			default:
-				d.Remove, d.Why = true, fmt.Sprintf("older than the last %d verified", f.Keep)
 			}
 		}
 		plan = append(plan, d)

@@ -88,15 +88,23 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 	return done, nil
 }
 
-// pickForEviction selects the backups to remove for d, starting with failed ones and then
-// the oldest. It never selects the newest good one, and selects nothing if there is no
-// good one.
+// pickForEviction selects the backups to remove for d: failed ones, then unscheduled ones,
+// then scheduled ones, each oldest first. It never selects the newest good one, and selects
+// nothing if there is no good one.
 func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
 	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
 	}
-	order := good[1:]
+	var scheduled, unscheduled []Entry
+	for _, e := range good[1:] {
+		if e.Receipt.Unscheduled {
+			unscheduled = append(unscheduled, e)
+		} else {
+			scheduled = append(scheduled, e)
+		}
+	}
+	order := append(scheduled, unscheduled...) // taken from the end
 	for _, e := range list {
 		if e.isFailed() {
 			order = append(order, e)
@@ -170,16 +178,13 @@ func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []strin
 		return nil, short
 	}
 	done, err := f.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed for the next backup")
-	for _, d := range done {
-		removed = append(removed, d.Path)
-	}
 	if err == nil && len(done) == 0 {
 		err = fmt.Errorf("%w; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
 		if replaced := filepath.Join(f.StoreDir, rollbackFolder); sameDevice(replaced, f.Dir) {
 			err = fmt.Errorf("%w; the stores in %s can be removed once you no longer need to undo a restore", err, replaced)
 		}
 	}
-	return removed, err
+	return RemovedPaths(done), err
 }
 
 // freeForSorting removes older backups if neither the store's device nor the folder's has
@@ -195,8 +200,6 @@ func (job *createJob) freeForSorting(ctx context.Context, size int64) error {
 	}
 	missing := size + reservedSpace(disk) - free
 	done, err := job.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
-	for _, d := range done {
-		job.manifest.Removed = append(job.manifest.Removed, d.Path)
-	}
+	job.manifest.Removed = append(job.manifest.Removed, RemovedPaths(done)...)
 	return err
 }

@@ -72,12 +72,12 @@ func TestPlan(t *testing.T) {
 			for n := range int64(9) {
 				f.addFake(t, n+1, nil)
 			}
-		}, []string{"9 keep: newest verified", "8 keep: one of the last 7", "7 keep: one of the last 7", "6 keep: one of the last 7", "5 keep: one of the last 7",
-			"4 keep: one of the last 7", "3 keep: one of the last 7", "2 remove: older than the last 7 verified", "1 remove: older than the last 7 verified"}, nil},
+		}, []string{"9 keep: newest verified", "8 keep: one of the last 7 scheduled", "7 keep: one of the last 7 scheduled", "6 keep: one of the last 7 scheduled", "5 keep: one of the last 7 scheduled",
+			"4 keep: one of the last 7 scheduled", "3 keep: one of the last 7 scheduled", "2 remove: older than the last 7 scheduled", "1 remove: older than the last 7 scheduled"}, nil},
 		{"the number decides, not the clock", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, func(r *Manifest) { r.At = day0.AddDate(10, 0, 0) })
 			f.addFake(t, 2, func(r *Manifest) { r.At = day0.AddDate(-10, 0, 0) })
-		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified"}, nil},
+		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 scheduled"}, nil},
 		{"what does not count takes no place", 2, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
 			f.addFake(t, 2, nil)
@@ -97,12 +97,12 @@ func TestPlan(t *testing.T) {
 			"6 keep: its file is missing: kept; check it with agentmbx relay verify FILE",
 			"5 keep: it has 4 bytes, its manifest says 5: kept; check it with agentmbx relay verify FILE",
 			"4 keep: not verified: kept; check it with agentmbx relay verify FILE",
-			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
+			"3 keep: newest verified", "2 keep: one of the last 2 scheduled", "1 remove: older than the last 2 scheduled"}, nil},
 		{"files of the operator's choosing", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
 			f.addFake(t, 2, nil)
 			f.addFakeAt(t, filepath.Join(f.Dir, "mine.db"), 0, nil)
-		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 verified", "0 keep: written to a file that you named: never pruned"}, nil},
+		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 scheduled", "0 keep: written to a file that you named: never pruned"}, nil},
 		{"numbers that are not those of their names", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
 			f.addFake(t, 2, nil)
@@ -112,7 +112,7 @@ func TestPlan(t *testing.T) {
 		}, []string{
 			"999999999999999 keep: its manifest has the number 999999999999999, which differs from its name: never pruned",
 			"5 keep: its manifest has the number 5, which differs from its name: never pruned",
-			"2 keep: newest verified", "1 remove: older than the last 1 verified",
+			"2 keep: newest verified", "1 remove: older than the last 1 scheduled",
 			"0 keep: its manifest has the number 0, which differs from its name: never pruned"}, nil},
 		{"the newest was overwritten", 2, func(t *testing.T, f *Folder) {
 			for n := range int64(3) {
@@ -123,7 +123,7 @@ func TestPlan(t *testing.T) {
 		}, []string{
 			"5 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
 			"4 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
-			"3 keep: newest verified", "2 keep: one of the last 2", "1 remove: older than the last 2 verified"}, nil},
+			"3 keep: newest verified", "2 keep: one of the last 2 scheduled", "1 remove: older than the last 2 scheduled"}, nil},
 		{"all were overwritten", 1, func(t *testing.T, f *Folder) {
 			backuptest.WriteFile(t, f.addFake(t, 1, nil), make([]byte, 4))
 			backuptest.WriteFile(t, f.addFake(t, 2, nil), make([]byte, 4))

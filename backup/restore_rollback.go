@@ -220,6 +220,7 @@ func (job *restoreJob) pruneRollbacks() error {
 		if err := errors.Join(os.Remove(r.File), os.Remove(r.File+manifestSuffix)); err != nil {
 			return err
 		}
+		job.receipt.Removed = append(job.receipt.Removed, r.File)
 	}
 	return safefile.Sync(filepath.Join(job.StoreDir, rollbackFolder))
 }

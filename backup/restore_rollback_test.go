@@ -80,6 +80,9 @@ func TestRollbacksAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		made = append(made, filepath.Base(r.Rollback))
+		if i := len(made) - keepRollbacks - 1; i >= 0 && !slices.Equal(r.Removed, []string{filepath.Join(dir, rollbackFolder, made[i])}) {
+			t.Errorf("removed: got %q; want %s", r.Removed, made[i])
+		}
 	}
 	var kept []string
 	for _, name := range namesIn(t, filepath.Join(dir, rollbackFolder)) {

@@ -111,6 +111,7 @@ func TestBackupToAFileAcrossVersions(t *testing.T) {
 		s.startRelay()
 		s.binary = b.command.binary
 		s.run("relay backup mine.db")
+		s.run("relay verify mine.db")
 		s.run("relay drill mine.db")
 		s.run("relay admin backups verify", filepath.Join(s.dir, "mine.db"))
 		s.run("relay drill", textAt(s.json("relay backup"), "file"))

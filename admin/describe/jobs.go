@@ -75,6 +75,12 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 		list.add("also omitted", "all mail and receipts, with their subjects, tags and notes")
 		list.add("remains", "metadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log")
 	}
+	for _, path := range m.Removed {
+		list.add("removed", path+" (to free disk space)")
+	}
+	for _, path := range m.Pruned {
+		list.add("removed", path)
+	}
 	list.add("restore with", m.Restore)
 	list.addAs(admin.SeverityWarning, "WARNING", m.Warning)
 	return list

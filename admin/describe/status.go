@@ -177,7 +177,8 @@ func backupNotes(j *jobs.State) string {
 		return ""
 	}
 	notes := strings.Split(j.LastOK.Detail, "; ")[1:] // the first part describes the file
-	return join("; ", slices.DeleteFunc(notes, func(note string) bool { return note == "uploaded and checked" })...)
+	isRoutine := func(note string) bool { return note == "uploaded and checked" || strings.HasPrefix(note, "removed ") }
+	return join("; ", slices.DeleteFunc(notes, isRoutine)...)
 }
 
 func (d Describer) addOffsite(list *Facts, st admin.Status) {
@@ -216,7 +217,7 @@ func (d Describer) addDrill(list *Facts, st admin.Status) {
 	case j.Last == nil:
 	case j.Last.Outcome != store.OutcomeOK:
 		last, severity = j.Last.Outcome+" "+d.age(j.Last.StartedAt), admin.SeverityCritical
-	case strings.HasSuffix(j.Last.Detail, drill.Receipt{Passed: true, Source: drill.FromOffsiteHash}.Verdict()):
+	case strings.Contains(j.Last.Detail, drill.Receipt{Passed: true, Source: drill.FromOffsiteHash}.Verdict()):
 		last = "checked only the off-site hash " + d.age(j.Last.StartedAt)
 	default:
 		last, severity = "passed "+d.age(j.Last.StartedAt), ""

@@ -17,7 +17,7 @@ import (
 
 // Retention selects the backups to keep.
 type Retention struct {
-	Keep         int
+	Keep         int       // see backup.Retention
 	StoreCreated time.Time // only backups of this store are removed
 	// Checked is the name of a backup that was just read back. Any other is downloaded
 	// before older ones are removed in its favour.
@@ -25,6 +25,11 @@ type Retention struct {
 	DryRun  bool
 	// SpareOthers keeps the objects of other writers even if they are abandoned.
 	SpareOthers bool
+	KeepAll     bool // see backup.Folder.KeepAll
+}
+
+func (r Retention) newRule() *backup.Retention {
+	return &backup.Retention{Keep: max(r.Keep, 1), KeepAll: r.KeepAll}
 }
 
 // uploadLifetime is longer than any upload. See [folderScan.isLeftover].
@@ -33,7 +38,7 @@ const uploadLifetime = 24 * time.Hour
 // maxFailedDeletes ends a prune during an outage. A refusal may concern one object, so it does not count.
 const maxFailedDeletes = 3
 
-// Prune keeps the newest good backups of a store and removes its older ones. It removes
+// Prune removes the backups of a store that [backup.Retention] does not keep. It removes
 // another writer's objects only once they are abandoned. It also removes unfinished backups
 // and multipart uploads, so this store must not be uploading. It returns the decisions
 // that it has applied. In an append-only bucket it removes nothing.
@@ -144,13 +149,15 @@ func (s folderScan) isLeftover(name string, began time.Time) bool {
 }
 
 // neededByOthers returns the backups that other writers keep, if they are still running.
-func (s folderScan) neededByOthers(keep int) map[string]bool {
+func (s folderScan) neededByOthers(r Retention) map[string]bool {
 	needed := map[string]bool{}
 	for _, w := range s.otherWriters() {
-		good := 0
+		rule := r.newRule()
 		for _, b := range s.backups {
-			if good < keep && b.Verified && !s.isAbandoned(w.modified) && s.inLineage(w, b.origin) {
-				good, needed[b.Name] = good+1, true
+			expired, _ := rule.Decide(b.Receipt)
+			if !expired && b.Verified && !s.isAbandoned(w.modified) && s.inLineage(w, b.origin) {
+				needed[b.Name] = true
+				rule.Count(b.Receipt)
 			}
 		}
 	}
@@ -159,8 +166,8 @@ func (s folderScan) neededByOthers(keep int) map[string]bool {
 
 // planRetention returns one decision for each backup in s.
 func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) (plan []backup.Decision, err error) {
-	keep, good, newest := max(r.Keep, 1), 0, Backup{}
-	needed := s.neededByOthers(keep)
+	rule, good, newest := r.newRule(), 0, Backup{}
+	needed := s.neededByOthers(*r)
 	for _, b := range s.backups {
 		if f.client.appendOnly {
 			plan = append(plan, backup.Decision{Path: b.Path, N: b.Receipt.N, Why: "MBX_BACKUP_APPEND_ONLY is set: never pruned"})
@@ -171,6 +178,7 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			removable = s.mayChange(b.origin.writer) && !needed[b.Name]
 		}
 		d := backup.Decision{Path: b.Path, N: b.Receipt.N}
+		expired, why := rule.Decide(b.Receipt)
 		switch {
 		case !b.Ours:
 			d.Why = b.Problem + ": never pruned"
@@ -180,10 +188,10 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			d.Remove, d.Why = true, "written by another relay that has not returned"
 		case b.Foreign:
 			d.Why = foreignProblem
-		case good >= keep && !removable:
+		case expired && !removable:
 			d.Why = "kept in case the relay that wrote it returns"
-		case good >= keep:
-			d.Remove, d.Why = true, fmt.Sprintf("older than the last %d verified", keep)
+		case expired:
+			d.Remove, d.Why = true, why
 		case !b.Verified:
 			d.Why = b.Problem
 		default:
@@ -191,7 +199,8 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			if good == 1 {
 				newest = b
 			}
-			d.Why = fmt.Sprintf("one of the last %d", keep)
+			d.Why = why
+			rule.Count(b.Receipt)
 		}
 		if d.Remove && !r.DryRun {
 			if err := f.checkNewest(ctx, newest, r); err != nil {

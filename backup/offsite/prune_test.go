@@ -2,6 +2,8 @@ package offsite
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -80,4 +83,41 @@ func TestListDuringPruning(t *testing.T) {
 	reader := *r
 	reader.Folder = clientOf(r.server).Folder(prefix, r.key.Public())
 	reader.wantVerified(2)
+}
+
+func (r *rig) uploadKind(unscheduled bool) Backup {
+	l, _ := r.local(10)
+	l.Manifest.Unscheduled = unscheduled
+	return testkit.Must(r.Upload(r.Context(), r.key, l, nil))
+}
+
+func TestGeneratedRetention(t *testing.T) {
+	first := newRig(t)
+	first.imitate(bucketRules{versioned: true})
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			r, random, keep := newRelay(t, first.server), rand.New(rand.NewPCG(seed, 0)), int(seed)+1
+			var history backuptest.History
+			for range 10 {
+				unscheduled := random.IntN(5) < 3
+				history.Add(r.uploadKind(unscheduled).Receipt.N, unscheduled)
+				r.prune(keep)
+				r.wantVerified(history.Kept(keep)...)
+				testkit.EqualSlices(t, "old versions", r.hidden(), nil)
+			}
+			testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, KeepAll: true, StoreCreated: created}))
+			r.wantVerified(history.Kept(keep)...)
+		})
+	}
+}
+
+func TestUnscheduledBackupsSpareTheVersionsOfAScheduledOne(t *testing.T) {
+	r := newRig(t)
+	r.imitate(bucketRules{versioned: true})
+	key := r.keyOf(r.uploadKind(false))
+	r.server.Delete(key + manifestSuffix)
+	r.server.Delete(key)
+	r.uploadKind(true)
+	r.prune(1)
+	testkit.EqualSlices(t, "old versions", slices.Compact(slices.Sorted(slices.Values(r.hidden()))), []string{key, key + manifestSuffix})
 }

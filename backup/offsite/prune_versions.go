@@ -11,6 +11,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/backup"
 )
 
 // versionsTimeout limits how long old versions delay a backup. The next prune continues.
@@ -83,8 +85,8 @@ func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) e
 	if err != nil {
 		return err
 	}
-	oldest, newest := s.oldestKept(r)
-	checkNewest := sync.OnceValue(func() error { return f.checkNewest(ctx, newest, &Retention{Checked: r.Checked}) })
+	oldestRecord, good := s.oldestKeptRecord(r), s.goodBackups(r)
+	checkNewest := sync.OnceValue(func() error { return f.checkNewest(ctx, good[0], &Retention{Checked: r.Checked}) })
 	var g errgroup.Group
 	g.SetLimit(maxParallelReads)
 	for name, h := range keys {
@@ -99,10 +101,14 @@ func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) e
 			case strings.HasPrefix(name, writerPrefix):
 				return f.removeIfOurs(ctx, s, r, writerContext, h)
 			case isRecord && recordName().MatchString(record):
-				if ref := parseRecordName(record); ref.n < oldest.Record && ref.store == r.StoreCreated.UnixMilli() {
+				if ref := parseRecordName(record); ref.n < oldestRecord && ref.store == r.StoreCreated.UnixMilli() {
 					return f.removeIfOurs(ctx, s, r, recordContext, h)
 				}
-			case backupName().MatchString(base) && numberOf(base) < oldest.Backup && isManifest == hasManifest:
+			case backupName().MatchString(base) && isManifest == hasManifest:
+				// Unscheduled backups expire first. removeIfOurs reads which kind this one was.
+				if !r.hasExpired(backup.Manifest{N: numberOf(base), Unscheduled: true}, good) {
+					return nil
+				}
 				if err := checkNewest(); err != nil {
 					return err
 				}
@@ -114,22 +120,35 @@ func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) e
 	return g.Wait()
 }
 
-// oldestKept returns the lowest numbers that retention keeps, each 0 while it would keep more
-// than there are, and the newest good backup.
-func (s folderScan) oldestKept(r Retention) (oldest numbers, newest Backup) {
-	good := slices.DeleteFunc(slices.Clone(s.backups), func(b Backup) bool {
+// goodBackups returns the backups that count for retention, newest first.
+func (s folderScan) goodBackups(r Retention) []Backup {
+	return slices.DeleteFunc(slices.Clone(s.backups), func(b Backup) bool {
 		return !b.Verified || b.Foreign || !b.StoreCreated.Equal(r.StoreCreated)
 	})
-	if keep := max(r.Keep, 1); len(good) >= keep {
-		oldest.Backup, newest = good[keep-1].Receipt.N, good[0]
-	}
-	if own := ofStore(s.ownRecords(), r.StoreCreated); len(own) >= keepRecords {
-		oldest.Record = own[0].n
-		for name := range recordsToKeep(own) {
-			oldest.Record = min(oldest.Record, parseRecordName(name).n)
+}
+
+// hasExpired reports whether the good backups that are newer than m replace it.
+func (r Retention) hasExpired(m backup.Manifest, good []Backup) bool {
+	rule := r.newRule()
+	for _, b := range good {
+		if b.Receipt.N > m.N {
+			rule.Count(b.Receipt)
 		}
 	}
-	return oldest, newest
+	expired, _ := rule.Decide(m)
+	return expired
+}
+
+// oldestKeptRecord returns the lowest number of a record that retention keeps, or 0 while it
+// would keep more than there are.
+func (s folderScan) oldestKeptRecord(r Retention) (oldest int64) {
+	if own := ofStore(s.ownRecords(), r.StoreCreated); len(own) >= keepRecords {
+		oldest = own[0].n
+		for name := range recordsToKeep(own) {
+			oldest = min(oldest, parseRecordName(name).n)
+		}
+	}
+	return oldest
 }
 
 // removeIfOurs removes the histories of a deleted document and of the object that it describes,
@@ -145,12 +164,17 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		d, damage := parseSigned[struct {
 			ID, Writer   string    // a marker has the first, and other documents the second
 			StoreCreated time.Time `json:"store_created"`
+			N            int64
+			Unscheduled  bool
 		}](f, signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
 		gone := !known && s.isAbandoned(last.modified) && !s.isCopy() && !s.spareOthers // its marker was pruned
 		ofOtherStore := signedAs == manifestContext && !d.StoreCreated.Equal(r.StoreCreated)
 		if damage != nil || ofOtherStore {
+			return nil
+		}
+		if signedAs == manifestContext && !r.hasExpired(backup.Manifest{N: d.N, Unscheduled: d.Unscheduled}, s.goodBackups(r)) {
 			return nil
 		}
 		if !gone && !s.mayChange(id) {

@@ -61,7 +61,8 @@ func (f *Folder) Upload(ctx context.Context, key wire.PrivateKey, l Local, progr
 		m.N++
 	}
 	at := f.at.join(name)
-	m.File, m.Removed, m.Restore = at.String(), nil, backup.RestoreCommand(at.String(), l.StoreDir, m.Encrypted)
+	m.Removed, m.Pruned = nil, nil
+	m.File, m.Restore = at.String(), backup.RestoreCommand(at.String(), l.StoreDir, m.Encrypted)
 	if err := f.client.putObject(ctx, at, uploadReader{l.File, m.Bytes, progress}); err != nil {
 		return Backup{}, err
 	}

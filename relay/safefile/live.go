@@ -20,8 +20,8 @@ var live struct {
 }
 
 type liveDatabase struct {
-	file      fs.FileInfo
-	sideFiles []string // by path, because SQLite creates and removes them as needed
+	file  fs.FileInfo // the open database, or else its folder
+	paths []string    // checked each time, because these files come and go
 }
 
 var errLive = errors.New("it belongs to a database that is in use: choose another file")
@@ -37,7 +37,24 @@ func MarkLive(path string, lockFiles ...string) (unmark func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	db := &liveDatabase{file, append([]string{path + "-wal", path + "-shm", path + "-journal"}, lockFiles...)}
+	return register(&liveDatabase{file, append(databaseFiles(path), lockFiles...)}), nil
+}
+
+// MarkLiveName is MarkLive for a database that is opened only at times, and need not exist.
+// A read that began while it was closed could otherwise end while it is open.
+func MarkLiveName(path string) (unmark func(), err error) {
+	folder, err := os.Stat(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	return register(&liveDatabase{folder, databaseFiles(path)}), nil
+}
+
+func databaseFiles(path string) []string {
+	return []string{path, path + "-wal", path + "-shm", path + "-journal"}
+}
+
+func register(db *liveDatabase) (unmark func()) {
 	live.Lock()
 	defer live.Unlock()
 	live.databases = append(live.databases, db)
@@ -45,7 +62,7 @@ func MarkLive(path string, lockFiles ...string) (unmark func(), err error) {
 		live.Lock()
 		defer live.Unlock()
 		live.databases = slices.DeleteFunc(live.databases, func(other *liveDatabase) bool { return other == db })
-	}, nil
+	}
 }
 
 // IsLive reports whether file is covered by [MarkLive].
@@ -66,9 +83,9 @@ func (db *liveDatabase) hasFile(file fs.FileInfo) bool {
 	if db.file.Sys().(*syscall.Stat_t).Dev != file.Sys().(*syscall.Stat_t).Dev {
 		return false // without touching the database's device, which may hang
 	}
-	return slices.ContainsFunc(db.sideFiles, func(path string) bool {
-		side, err := os.Stat(path)
-		return err == nil && os.SameFile(side, file)
+	return slices.ContainsFunc(db.paths, func(path string) bool {
+		own, err := os.Stat(path)
+		return err == nil && os.SameFile(own, file)
 	})
 }
 

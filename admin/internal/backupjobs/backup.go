@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -41,7 +42,8 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		manifest, _ := o.result.(backup.Manifest) // zero after a failure
 		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At, plain: a.Plain})
 	}()
-	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
+	p := m.periodOf(ctx, t)
+	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p) }
 	if m.bucket == nil {
 		return m.folder.runExclusive(ctx, take)
 	}
@@ -56,7 +58,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		}
 		manifest = local.result.(backup.Manifest)
 	}
-	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, manifest, local) })
+	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, manifest, p, local) })
 	m.bucket.noteUpload(manifest, err)
 	if err == nil {
 		return o, nil
@@ -64,12 +66,13 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 	if t.AskedBy != jobs.BySchedule && m.Serving.Load() { // the scheduler retries only its own runs
 		err = errors.Join(err, m.bucket.requestBackup(context.WithoutCancel(ctx), "an upload failed"))
 	}
+	o.removed = local.removed
 	return o, fmt.Errorf("the backup is in %s, but not off-site: %w", manifest.File, err)
 }
 
 // backupToFolder takes a backup in the backup folder, which the caller holds, and then
 // prunes the older ones. A confirmed run accepts a folder that has replaced the known one.
-func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
+func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs, p period) (o Outcome, err error) {
 	if a.File != "" {
 		return o, fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
 	}
@@ -83,6 +86,11 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 		}
 		m.Log.Warn("a new backup folder was accepted; backups in the previous one are no longer listed", "dir", target.Dir, "asked_by", t.AskedBy)
 	}
+	due, err := p.isDueIn(ctx, target)
+	if err != nil {
+		return o, err
+	}
+	target.Unscheduled = !due
 	manifest, o, err := m.createBackup(ctx, t, a, target)
 	if err != nil {
 		return o, err
@@ -91,6 +99,8 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	o.detail = filepath.Base(manifest.File) + ": " + o.detail
 	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, manifest))
 	done, err := m.currentFolder().PruneAfter(ctx, manifest)
+	manifest.Pruned = backup.RemovedPaths(done)
+	o.removed = slices.Concat(o.removed, manifest.Pruned)
 	o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
 	if list, err := target.List(ctx); err == nil {
 		manifest.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
@@ -119,6 +129,7 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 		} else {
 			defer m.folder.release()
 		}
+		target.Unscheduled = true
 		manifest, o, err := m.createBackup(ctx, t, a, target)
 		o.detail = manifest.File + ": " + o.detail
 		return o, err
@@ -134,10 +145,11 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 		m.checkAfterBadCopy(ctx, err)
 		return manifest, o, err
 	}
+	o.removed = manifest.Removed
 	if err := t.Check(ctx); err != nil {
 		return manifest, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", manifest.File, err)
 	}
-	o = Outcome{result: manifest, detail: fmt.Sprintf("%d items, %d hosts, %s", manifest.Items, manifest.Enrolments, display.Size(manifest.Bytes))}
+	o.result, o.detail = manifest, fmt.Sprintf("%d items, %d hosts, %s", manifest.Items, manifest.Enrolments, display.Size(manifest.Bytes))
 	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{manifest, t.AskedBy}))
 	return manifest, o, nil
 }

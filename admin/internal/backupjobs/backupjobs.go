@@ -124,6 +124,8 @@ type Outcome struct {
 	result any
 	detail string
 	warned bool // see addWarning
+	// removed lists the backups that the job has removed, even if it then failed.
+	removed []string
 }
 
 // Job adapts a method of [Manager] to jobs.Job.Do. It decodes the arguments strictly.
@@ -139,6 +141,6 @@ func Job[A any](run func(context.Context, *jobs.Task, A) (Outcome, error)) func(
 		}
 		o, err := run(ctx, t, args)
 		t.Result = o.result
-		return o.detail, err
+		return o.detail + backup.RemovalNote(o.removed), withRemoved(err, o.removed)
 	}
 }

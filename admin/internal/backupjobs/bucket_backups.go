@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
@@ -89,6 +90,7 @@ func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Manifes
 
 // noteUpload remembers a backup whose upload failed, for a retry, unless its file is gone.
 func (b *bucket) noteUpload(manifest backup.Manifest, err error) {
+	manifest.Removed, manifest.Pruned = nil, nil // this run has reported them
 	b.mu.Lock()
 	b.unsent = &manifest
 	if err == nil || errors.Is(err, os.ErrNotExist) {
@@ -100,7 +102,7 @@ func (b *bucket) noteUpload(manifest backup.Manifest, err error) {
 
 // uploadBackup sends a backup to the bucket and prunes the older ones there. On success it
 // returns o, the outcome of taking the backup, with that of the upload added.
-func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup.Manifest, o Outcome) (Outcome, error) {
+func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup.Manifest, p period, o Outcome) (Outcome, error) {
 	file, err := safefile.Open(manifest.File)
 	if err != nil {
 		return Outcome{}, err
@@ -117,12 +119,14 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 	if err := t.Check(ctx); err != nil {
 		return Outcome{}, err
 	}
-	sent, err := b.Bucket.Upload(ctx, b.Key, offsite.Local{File: file, Manifest: manifest, StoreDir: b.Folder.StoreDir, StoreCreated: created}, b.throttleProgress(t.Progress))
+	local := offsite.Local{File: file, Manifest: manifest, StoreDir: b.Folder.StoreDir, StoreCreated: created}
+	local.Manifest.Unscheduled = !p.due // the folder's scheduled backup may have failed to upload
+	sent, err := b.Bucket.Upload(ctx, b.Key, local, b.throttleProgress(t.Progress))
 	if err != nil {
 		return Outcome{}, err
 	}
 	manifest.Offsite = sent.Path
-	o.result, o.detail = manifest, o.detail+"; uploaded and checked"
+	o.detail += "; uploaded and checked"
 	o.addWarning(ctx, "the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
 	var done []backup.Decision
 	var notes []string
@@ -131,6 +135,9 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 	} else if err = t.Check(ctx); err == nil {
 		done, notes, err = b.applyRetention(ctx, offsite.Retention{StoreCreated: created, Checked: sent.Name})
 	}
+	pruned := backup.RemovedPaths(done)
+	manifest.Pruned = slices.Concat(manifest.Pruned, pruned)
+	o.result, o.removed = manifest, slices.Concat(o.removed, pruned)
 	o.detail += b.logNotes(notes)
 	o.addWarning(ctx, "older off-site backups could not be removed", errors.Join(err, b.logPrune(ctx, done, t.AskedBy, "after an upload")))
 	_, _ = b.listBackups(ctx, 0) // the audit that follows reports a failure
@@ -140,7 +147,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 // applyRetention prunes the bucket. After a degraded recovery, the operator may still need
 // the objects of another relay.
 func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done []backup.Decision, notes []string, err error) {
-	r.Keep = b.Policy().Keep
+	r.Keep, r.KeepAll = b.Policy().Keep, b.Folder.KeepAll
 	if r.SpareOthers, err = storeio.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
 		return nil, nil, err
 	}

@@ -28,23 +28,23 @@ func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome
 	if a.File != "" {
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
-	run := func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) }
 	o, err := m.folder.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
 		if err := m.Folder.Check(); err != nil {
 			return Outcome{}, err
 		}
 		done, err := m.currentFolder().FreeForDrill(ctx, a.Identity != "" || m.IdentityFile != "" || len(m.Identities) > 0 || m.bucket != nil)
 		m.folder.logEviction(ctx, done, err, t.AskedBy, "before a drill")
+		removed := backup.RemovedPaths(done)
 		if m.bucket != nil {
-			return Outcome{}, nil
+			return Outcome{removed: removed}, nil
 		}
-		return run(ctx)
+		return m.runDrill(ctx, t, a, removed)
 	})
 	if m.bucket == nil {
 		return o, err
 	}
 	// A drill from the bucket works without the folder, and a slow bucket must not hold it.
-	return m.folder.runOnFile(ctx, run)
+	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, o.removed) })
 }
 
 // DrillFile rehearses a restore of a file that the operator has chosen.
@@ -52,7 +52,7 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 	if a.File == "" {
 		return Outcome{}, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
 	}
-	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
+	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, nil) })
 }
 
 // checkDrill makes the checks that a drill starts with, and returns the identities that it uses.
@@ -68,8 +68,10 @@ func (m *Manager) checkDrill(t *jobs.Task, a DrillArgs) ([]age.Identity, error) 
 	return m.readIdentities(t, a.Identity)
 }
 
-// runDrill rehearses a restore and logs the result.
-func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
+// runDrill rehearses a restore and logs the result. removed lists the backups that were
+// removed to free space for it.
+func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs, removed []string) (o Outcome, err error) {
+	o.removed = removed
 	ids, err := m.checkDrill(t, a)
 	if err != nil {
 		return o, err
@@ -91,6 +93,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 	if err != nil {
 		return o, err
 	}
+	r.Removed = removed
 	o.result = r
 	if err := m.appendLog(ctx, "drill", drillLogEntry{r, t.AskedBy}); err != nil {
 		return o, err

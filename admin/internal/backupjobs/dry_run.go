@@ -82,5 +82,8 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 		err = cmp.Or(err, folderErr)
 	}
 	errArgs := m.CheckArgs(a)
-	return fmt.Sprintf("%s and keep the newest %d", effect, f.Keep), cmp.Or(errArgs, err)
+	if !f.KeepAll {
+		effect += fmt.Sprintf(" and keep the newest %d scheduled and %[1]d unscheduled backups", f.Keep)
+	}
+	return effect, cmp.Or(errArgs, err)
 }

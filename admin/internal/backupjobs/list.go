@@ -89,11 +89,15 @@ func (b *bucket) listEntries(ctx context.Context) (entries []backup.Entry, err e
 // Prune removes the backups that retention does not keep, in the folder and in the bucket.
 func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
 	done, err := m.folder.pruneBackups(ctx, dryRun, actor, reason)
-	if err != nil || m.bucket == nil {
+	if err == nil && m.bucket != nil {
+		var more []backup.Decision
+		more, err = m.bucket.pruneBackups(ctx, dryRun, actor, reason)
+		done = append(done, more...)
+	}
+	if dryRun {
 		return done, err
 	}
-	more, err := m.bucket.pruneBackups(ctx, dryRun, actor, reason)
-	return append(done, more...), err
+	return done, withRemoved(err, backup.RemovedPaths(done))
 }
 
 // Download writes the backup at a path or URL from [Manager.List] to w.

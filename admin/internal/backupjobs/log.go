@@ -63,12 +63,7 @@ func (e *env) addEvidence(tx store.Tx, at time.Time, entry any) error {
 
 // logPrune records the backups that a prune has removed, if there are any.
 func (e *env) logPrune(ctx context.Context, done []backup.Decision, actor, reason string) error {
-	var removed []string
-	for _, d := range done {
-		if d.Remove {
-			removed = append(removed, d.Path)
-		}
-	}
+	removed := backup.RemovedPaths(done)
 	if len(removed) == 0 {
 		return nil
 	}

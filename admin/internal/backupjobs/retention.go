@@ -40,6 +40,14 @@ func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err er
 	}
 }
 
+// withRemoved adds the backups that were removed before a failure to err, which may be nil.
+func withRemoved(err error, removed []string) error {
+	if err == nil || len(removed) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w%s", err, backup.RemovalNote(removed))
+}
+
 // maxMailRate is an upper estimate, in bytes a second, of how fast mail fills a disk.
 const maxMailRate = 100 << 20
 

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -68,6 +69,12 @@ func TestSQLiteKeepsOtherLocks(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "evidence.db")
 			open(t, path)
 			openSQLite(t, path).Close()
+			if _, err := safefile.Read(path, 1<<30); err == nil {
+				t.Error("the live database was read as a file")
+			}
+			if _, err := sink.OpenJSONL(path, 1<<20); err == nil {
+				t.Error("the live database was opened as a JSONL sink")
+			}
 			if out, err := testkit.Command(lockChild + "=" + path).Output(); err != nil || string(out) != "true\n" {
 				t.Errorf("another process finds a lock: got %q, %v; want true", out, err)
 			}

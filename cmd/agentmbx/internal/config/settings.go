@@ -35,6 +35,7 @@ type Settings struct {
 	BackupDir                     string
 	BackupSchedule, DrillSchedule string // cron, or "off"
 	BackupKeep                    int
+	KeepAllBackups                bool // see AdoptRetention
 	AgeRecipient                  string
 	AgeIdentity, AgeIdentityFile  string
 	AllowUnencrypted              bool
@@ -47,6 +48,8 @@ type Settings struct {
 	// File is the contents of the configuration file that was read, if any.
 	File     string
 	onVolume string // see Reader.settingsOnVolume
+
+	retentionFrom retentionOrigins
 
 	SecretFiles *SecretFiles // see Current
 
@@ -125,6 +128,7 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 		}
 	}
 	s.Alerts.text, s.Alerts.from = next.Alerts.text, next.Alerts.from
+	s.retentionFrom.Keep = next.retentionFrom.Keep
 	s.File, s.Memory = next.File, next.Memory
 	return s, applied, needRestart
 }

@@ -80,7 +80,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true, agreed: true,
 			doc: "when to take a backup, in UTC by default"},
 		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true, agreed: true,
-			doc: "number of verified backups to keep"},
+			doc: "number of scheduled backups to keep, and of unscheduled ones"},
 		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true, agreed: true,
 			doc: "encrypt backups to these recipients (default those of the age identity, unless unencrypted backups are allowed)"},
 		{Env: []string{"MBX_BACKUP_AGE_IDENTITY"}, value: identities(&s.AgeIdentity), secret: true, noFile: true,

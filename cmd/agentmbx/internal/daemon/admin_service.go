@@ -46,7 +46,8 @@ type servingOptions struct {
 
 // newLocal returns the admin service for a store that this process has open.
 func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
-	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepAll: s.KeepAllBackups,
+		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	var err error
 	if s.AgeRecipient != "" {
 		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {

@@ -74,9 +74,8 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 		if in, err = r.Info(); err == nil {
 			setting, err = offlineEvidence(r, s)
 		}
-		agreed, errAgreed := admin.ReplicaSettings(r)
-		errAdopt := s.Adopt(agreed)
-		return cmp.Or(err, errAgreed, errAdopt)
+		errAdopt := adoptRelaySettings(r, &s)
+		return cmp.Or(err, errAdopt)
 	}); err != nil {
 		return nil, nil, err
 	}

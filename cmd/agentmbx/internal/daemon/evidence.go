@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -70,6 +71,19 @@ func newProjector(s config.Settings, st store.Store, log *slog.Logger) *embedded
 	}
 	o := s.Evidence
 	return embedded.NewProjector(embedded.Options{Store: st, Open: sinkOpener(s), Inside: o.Sink != config.ToClickHouse, Keep: o.Keep, Log: log})
+}
+
+// markSinkLive keeps requests from opening the SQLite sink, also between the projector's passes.
+func markSinkLive(s config.Settings, log *slog.Logger) (unmark func()) {
+	if !serviceEvidence(s).File {
+		return func() {}
+	}
+	unmark, err := safefile.MarkLiveName(filepath.Join(s.StoreDir, evidenceFile))
+	if err != nil {
+		log.Warn("cannot access the folder of the evidence file", "err", err)
+		return func() {}
+	}
+	return unmark
 }
 
 // evidenceFileProblem returns the function for admin.Options.EvidenceProblem.

@@ -47,6 +47,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	lr.current.Store(&s)
 	lr.applyMonitors(context.Background(), s, alerts)
 	lr.describeReload(needRestart)
+	lr.recordRetention(context.Background())
 	return applied, needRestart, nil
 }
 

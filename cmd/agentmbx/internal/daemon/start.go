@@ -283,6 +283,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
 	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	lr.current.Store(&s.configured)
+	lr.recordRetention(ctx)
 	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
 		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings, certificate: s.cert}
 	projector := newProjector(s.settings, st, log)
@@ -328,6 +329,8 @@ func (lr *liveRelay) serveSocket(ctx context.Context) error {
 // run serves until ctx ends. The caller closes the store. l is the listener from
 // listenEarly, which may be nil.
 func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
+	unmarkSink := markSinkLive(lr.settings, lr.log)
+	defer unmarkSink()
 	late := l == nil
 	if late {
 		if l, err = listen(lr.settings); err != nil {

@@ -27,7 +27,9 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile. If another
 backup is running, the command waits for it. A remote relay takes no FILE.
 
-Without FILE, the backup goes into the backup folder, where old backups are pruned.
+Without FILE, the backup goes into the backup folder, where it counts as unscheduled:
+MBX_BACKUP_KEEP applies to those and to scheduled backups separately. The command
+names the old backups that it removes.
 If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
 With FILE, it is written there and never pruned. If FILE is a folder, the backup
 goes into it and is named after the current time. If a running relay cannot write to

@@ -133,10 +133,14 @@ func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
 		Short: "Remove old backups",
-		Long: `Remove all but the newest MBX_BACKUP_KEEP verified backups, and show why each is
-kept or removed. This also happens after every backup. Older backups are also
-removed if the newest could not be drilled or restored for lack of disk space. Only
-this relay's backups are removed, and never the newest verified one.`,
+		Long: `Keep the newest MBX_BACKUP_KEEP scheduled backups and as many unscheduled ones, remove
+the rest, and show why each is kept or removed. An unscheduled backup is also removed
+once MBX_BACKUP_KEEP scheduled ones are newer. This also happens after every backup.
+
+More backups are removed, unscheduled ones first, if the newest could not be drilled
+or restored for lack of disk space. Only this relay's backups are removed, and never
+the newest verified one. On a stopped relay, the command keeps at least as many as the
+relay did, unless you set MBX_BACKUP_KEEP.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}

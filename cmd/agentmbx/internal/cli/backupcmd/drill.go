@@ -175,6 +175,9 @@ func printDrill(e cmdutil.Streams, r drill.Receipt) error {
 	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
 		return err
 	}
+	for _, path := range r.Removed {
+		fmt.Fprintf(e.Out, "removed %s to free disk space\n", cmdutil.Printable(path))
+	}
 	if !r.TakenAt.IsZero() {
 		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.FormatSeconds(r.RPO))
 	}

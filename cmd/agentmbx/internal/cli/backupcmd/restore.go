@@ -120,6 +120,9 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	if r.Rollback != "" {
 		fmt.Fprintf(w, "rollback\t%s, %s\n", cmdutil.Printable(r.Rollback), display.Size(r.RollbackBytes))
 	}
+	for _, path := range r.Removed {
+		fmt.Fprintf(w, "removed\t%s\n", cmdutil.Printable(path))
+	}
 	if r.Undo != "" {
 		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))
 	}
