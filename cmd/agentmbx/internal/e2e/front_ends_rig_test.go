@@ -301,6 +301,13 @@ func withoutLabel(label string) func(string) []string {
 	return func(out string) []string { return everyLine(strings.ReplaceAll("\n"+out, "\n"+label+"  ", "\n")) }
 }
 
+var scriptRow = regexp.MustCompile(`(?m)^(store|epoch)  .*\n`)
+
+// withoutScriptRows leaves out the rows that status and overview do not print to a terminal.
+func withoutScriptRows(facts func(string) []string) func(string) []string {
+	return func(out string) []string { return facts(scriptRow.ReplaceAllString(out, "")) }
+}
+
 var columnGap = regexp.MustCompile(`  +`)
 
 // tableColumns takes these columns of each row of a command's table as a fact.
