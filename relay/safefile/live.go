@@ -15,11 +15,12 @@ import (
 // the process, so the list of live databases does too.
 var live struct {
 	sync.Mutex
-	databases []*liveDatabase
+	databases []*LiveDatabase
 	unclosed  []*os.File // see OpenFile
 }
 
-type liveDatabase struct {
+// LiveDatabase is a database whose files this package refuses to open.
+type LiveDatabase struct {
 	file  fs.FileInfo // the open database, or else its folder
 	paths []string    // checked each time, because these files come and go
 }
@@ -27,9 +28,9 @@ type liveDatabase struct {
 var errLive = errors.New("it belongs to a database that is in use: choose another file")
 
 // MarkLive makes this package refuse to open the SQLite database at path, its side files and
-// lockFiles, under any name. Call unmark after closing the database.
-func MarkLive(path string, lockFiles ...string) (unmark func(), err error) {
-	path, err = filepath.EvalSymlinks(path) // SQLite puts the side files beside a link's target
+// lockFiles, under any name. Call Unmark after closing the database.
+func MarkLive(path string, lockFiles ...string) (*LiveDatabase, error) {
+	path, err := filepath.EvalSymlinks(path) // SQLite puts the side files beside a link's target
 	if err != nil {
 		return nil, err
 	}
@@ -37,32 +38,35 @@ func MarkLive(path string, lockFiles ...string) (unmark func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	return register(&liveDatabase{file, append(databaseFiles(path), lockFiles...)}), nil
+	return register(&LiveDatabase{file, append(databaseFiles(path), lockFiles...)}), nil
 }
 
 // MarkLiveName is MarkLive for a database that is opened only at times, and need not exist.
 // A read that began while it was closed could otherwise end while it is open.
-func MarkLiveName(path string) (unmark func(), err error) {
+func MarkLiveName(path string) (*LiveDatabase, error) {
 	folder, err := os.Stat(filepath.Dir(path))
 	if err != nil {
 		return nil, err
 	}
-	return register(&liveDatabase{folder, databaseFiles(path)}), nil
+	return register(&LiveDatabase{folder, databaseFiles(path)}), nil
 }
 
 func databaseFiles(path string) []string {
 	return []string{path, path + "-wal", path + "-shm", path + "-journal"}
 }
 
-func register(db *liveDatabase) (unmark func()) {
+func register(db *LiveDatabase) *LiveDatabase {
 	live.Lock()
 	defer live.Unlock()
 	live.databases = append(live.databases, db)
-	return func() {
-		live.Lock()
-		defer live.Unlock()
-		live.databases = slices.DeleteFunc(live.databases, func(other *liveDatabase) bool { return other == db })
-	}
+	return db
+}
+
+// Unmark allows the database's files to be opened again. It does nothing if db is nil.
+func (db *LiveDatabase) Unmark() {
+	live.Lock()
+	defer live.Unlock()
+	live.databases = slices.DeleteFunc(live.databases, func(other *LiveDatabase) bool { return other == db })
 }
 
 // IsLive reports whether file is covered by [MarkLive].
@@ -73,10 +77,10 @@ func IsLive(file fs.FileInfo) bool {
 	live.Lock()
 	databases := slices.Clone(live.databases)
 	live.Unlock()
-	return slices.ContainsFunc(databases, func(db *liveDatabase) bool { return db.hasFile(file) })
+	return slices.ContainsFunc(databases, func(db *LiveDatabase) bool { return db.hasFile(file) })
 }
 
-func (db *liveDatabase) hasFile(file fs.FileInfo) bool {
+func (db *LiveDatabase) hasFile(file fs.FileInfo) bool {
 	if os.SameFile(db.file, file) {
 		return true
 	}

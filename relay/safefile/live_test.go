@@ -13,8 +13,8 @@ func TestLiveFilesAreRefusedUntilTheLastUnmark(t *testing.T) {
 	if err := errors.Join(Write(path, nil, false), os.Symlink(path, link)); err != nil {
 		t.Fatal(err)
 	}
-	unmarkFirst, errFirst := MarkLive(path)
-	unmarkLast, errLast := MarkLive(link, path+".lock")
+	first, errFirst := MarkLive(path)
+	last, errLast := MarkLive(link, path+".lock")
 	if err := errors.Join(errFirst, errLast, Write(path+"-wal", nil, false), Write(path+"-shm", nil, false), Write(path+".lock", nil, false)); err != nil {
 		t.Fatal(err)
 	}
@@ -26,8 +26,8 @@ func TestLiveFilesAreRefusedUntilTheLastUnmark(t *testing.T) {
 			}
 		}
 	}
-	unmarkFirst()
+	first.Unmark()
 	wantError(errLive)
-	unmarkLast()
+	last.Unmark()
 	wantError(nil)
 }

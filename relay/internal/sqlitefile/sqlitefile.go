@@ -74,14 +74,14 @@ func OpenURI(path string, q url.Values) (*DB, error) {
 	if err != nil {
 		return nil, errors.Join(err, claimed.Release())
 	}
-	unmarkLive, err := safefile.MarkLive(path)
+	live, err := safefile.MarkLive(path)
 	if err != nil {
 		return nil, errors.Join(err, guard.Release(), claimed.Release())
 	}
 	forget := guard.Require(claimed)
 	release := sync.OnceValue(func() error {
 		defer forget()
-		unmarkLive()
+		live.Unmark()
 		return errors.Join(guard.Release(), claimed.Release())
 	})
 	db, err := sql.Open("sqlite", uri)

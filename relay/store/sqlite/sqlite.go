@@ -82,8 +82,7 @@ type Store struct {
 	space     *diskSpace
 	writer    *writer
 	damage    atomic.Pointer[error]
-
-	unmarkLive func() // see safefile.MarkLive
+	live      *safefile.LiveDatabase
 
 	hostVersion tables.HostVersion
 
@@ -186,7 +185,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
 		return err
 	}
-	if s.unmarkLive, err = safefile.MarkLive(s.path, s.lock.path); err != nil { // not earlier: an upgrade reads the closed file
+	if s.live, err = safefile.MarkLive(s.path, s.lock.path); err != nil { // not earlier: an upgrade reads the closed file
 		return err
 	}
 	if err := dbfile.Migrate(s.writer.conn, dbfile.MigrateOptions{Key: o.Key, Now: o.Now, Migrating: o.Migrating}); err != nil {
@@ -371,9 +370,7 @@ func (s *Store) closeAll() error {
 		errs = append(errs, s.writer.conn.Close())
 		s.writer.conn = nil
 	}
-	if s.unmarkLive != nil {
-		s.unmarkLive()
-	}
+	s.live.Unmark()
 	if s.guard != nil {
 		errs = append(errs, s.guard.Release())
 	}

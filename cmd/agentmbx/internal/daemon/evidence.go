@@ -78,12 +78,12 @@ func markSinkLive(s config.Settings, log *slog.Logger) (unmark func()) {
 	if !serviceEvidence(s).File {
 		return func() {}
 	}
-	unmark, err := safefile.MarkLiveName(filepath.Join(s.StoreDir, evidenceFile))
+	live, err := safefile.MarkLiveName(filepath.Join(s.StoreDir, evidenceFile))
 	if err != nil {
 		log.Warn("cannot access the folder of the evidence file", "err", err)
 		return func() {}
 	}
-	return unmark
+	return live.Unmark
 }
 
 // evidenceFileProblem returns the function for admin.Options.EvidenceProblem.
