@@ -29,10 +29,10 @@ export CGO_ENABLED = 0
 export GOFLAGS := $(strip -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-build bench-turn bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt rules staticcheck check install uninstall install-check release-check vulncheck
+.PHONY: help build run test test-full test-minio integration compat race race-concurrent race-program race-build fuzz alerts torture powercut docs docs-tui dockerfile vet fmt staticcheck rules lint check
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the static binary bin/agentmbx (VERSION=1.2.3 sets its version)
 	$(GO) build -trimpath $(if $(VERSION),-ldflags '-X main.version=$(VERSION)') -o bin/agentmbx ./cmd/agentmbx
@@ -131,137 +131,6 @@ race-build:
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
 
-bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces, accounts, metrics, alerts, evidence
-	$(MAKE) bench-relay
-	$(MAKE) bench-replicas
-	$(MAKE) bench-cluster
-	$(MAKE) bench-host
-	$(MAKE) bench-backup
-	$(MAKE) bench-admin
-	$(MAKE) bench-trace
-	$(MAKE) bench-accounts
-	$(MAKE) bench-metrics
-	$(MAKE) bench-alerts
-	$(MAKE) bench-evidence
-
-# The release that make compat checks against. A shallow clone may not have it.
-RELEASE = $(shell sed -n 's/^const releaseCommit = "\(.......\).*/\1/p' .ci/compat/main_test.go)
-RELEASE_BINARY = $(shell git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null && echo bin/release-$(RELEASE))
-
-# bench-build builds the programs that bench-relay and bench-turn run.
-bench-build: build
-	$(if $(RELEASE_BINARY),$(MAKE) $(RELEASE_BINARY),@echo "git history does not have release $(RELEASE), so it is not measured" >&2)
-	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
-
-bench-relay: bench-build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
-	bin/bench -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
-
-bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS='-only one,wake'; needs PostgreSQL installed)
-	$(GO) run -trimpath ./relay/bench -replicas -bin bin/agentmbx $(BENCH_FLAGS)
-
-bench-cluster: ## measure the database traffic of idle replicas, and the time of a failover (needs PostgreSQL installed)
-	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterIdle -benchtime 1x ./cmd/agentmbx/internal/e2e
-	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterFailover -benchtime 5x ./cmd/agentmbx/internal/e2e
-
-bin/release-%:
-	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \
-		$(GO) -C "$$source" build -trimpath -buildvcs=false -o "$(CURDIR)/$@" ./cmd/agentmbx
-
-bench-check: ## test the benchmark's NATS module
-	$(GO) -C relay/bench/nats test -trimpath -vet=off -count=1 .
-
-NATS_CLI = bin/natscli-v0.5.0/nats
-
-bin/natscli-%/nats:
-	GOBIN="$(CURDIR)/$(@D)" $(GO) install -trimpath github.com/nats-io/natscli/nats@$*
-
-bench-turn: bench-build $(NATS_CLI) ## compare the time from send to inbox with the release and NATS, and count idle wake-ups (BENCH_FLAGS='-only turn,lan')
-	bin/bench -hosts -bin bin/agentmbx -peer-cli $(NATS_CLI) -idle 2m $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
-
-bench-host: bench-turn ## make bench-turn; measure a host's sealing, pushing, pulling and memory use
-	$(GO) test -run '^$$' -bench 'Host(Seal|Open|Row)' ./relay/host
-	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
-
-bench-backup: export MBX_BENCH_MIB ?= 1024
-bench-backup: ## measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
-	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
-	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx/internal/e2e
-
-bench-desk: bench-admin # the released name of this target
-
-bench-admin: ## measure admin lists with a million items, holding a message to many hosts, and drawing a TUI screen
-	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay
-	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
-	$(GO) test -run '^$$' -bench View ./tui
-
-bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
-	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin
-
-bench-accounts: ## measure account tokens, signed requests from an account's host, and the deny list
-	$(GO) test -run '^$$' -bench Verify ./relay/authority/jwks
-	$(GO) test -run '^$$' -bench AccountsHop ./relay
-	$(GO) test -run '^$$' -bench Denied ./relay/store/sqlite
-
-# Installation paths. DESTDIR, for packagers, is prepended to them but not written into any file.
-PREFIX    ?= /usr/local
-BINDIR    ?= $(PREFIX)/bin
-MANDIR    ?= $(PREFIX)/share/man
-DOCDIR    ?= $(PREFIX)/share/doc/agentmbx
-UNITDIR   ?= $(PREFIX)/lib/systemd/system
-USERUNITDIR ?= $(PREFIX)/lib/systemd/user
-BASHDIR   ?= $(PREFIX)/share/bash-completion/completions
-ZSHDIR    ?= $(PREFIX)/share/zsh/site-functions
-FISHDIR   ?= $(PREFIX)/share/fish/vendor_completions.d
-# A systemd unit needs quotes around a path with a space.
-UNITPROGRAM = $(if $(word 2,$(BINDIR)),"$(BINDIR)/agentmbx",$(BINDIR)/agentmbx)
-
-# go is often not on sudo's PATH, so install uses the binary from make build. It rebuilds
-# only if the binary is missing, older than its source, or not the requested VERSION.
-SOURCES = go.mod go.sum $(shell find admin backup cmd railway relay tui ! -path '*/testdata/*' ! -name '*_test.go' \( -name '*.go' -o -name '*.sql' \))
-other_version = $(and $(VERSION),$(filter-out $(VERSION:v%=%),$(word 2,$(shell bin/agentmbx version 2>/dev/null))),build)
-
-.SECONDEXPANSION: # evaluate both variables only for install
-bin/agentmbx: $$(SOURCES)
-	@command -v $(GO) >/dev/null || { echo "bin/agentmbx is missing or older than its source, and $(GO) is not on PATH: run make build as a user who has Go, then make install" >&2; exit 1; }
-	$(MAKE) build
-
-install: bin/agentmbx $$(other_version) ## install program, manual, man pages, completions and systemd units under PREFIX (default /usr/local)
-	umask 022 && mkdir -p "$(DESTDIR)$(BINDIR)" "$(DESTDIR)$(MANDIR)/man1" "$(DESTDIR)$(UNITDIR)" "$(DESTDIR)$(USERUNITDIR)" "$(DESTDIR)$(BASHDIR)" "$(DESTDIR)$(ZSHDIR)" "$(DESTDIR)$(FISHDIR)"
-	install -m 755 bin/agentmbx "$(DESTDIR)$(BINDIR)/agentmbx"
-	.ci/package/manual install "$(DESTDIR)$(DOCDIR)"
-	umask 022 && bin/agentmbx generate man "$(DESTDIR)$(MANDIR)/man1"
-	umask 022 && bin/agentmbx completion bash > "$(DESTDIR)$(BASHDIR)/agentmbx"
-	umask 022 && bin/agentmbx completion zsh > "$(DESTDIR)$(ZSHDIR)/_agentmbx"
-	umask 022 && bin/agentmbx completion fish > "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
-	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx-relay.service > "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
-	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx.service > "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
-
-uninstall: ## remove the installed files; keeps stores, keys and settings
-	rm -f "$(DESTDIR)$(BINDIR)/agentmbx" "$(DESTDIR)$(MANDIR)/man1/agentmbx.1" "$(DESTDIR)$(MANDIR)"/man1/agentmbx-*.1
-	rm -f "$(DESTDIR)$(BASHDIR)/agentmbx" "$(DESTDIR)$(ZSHDIR)/_agentmbx" "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
-	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
-	.ci/package/manual uninstall "$(DESTDIR)$(DOCDIR)"
-
-install-check: ## test make install from a copy of the tree, and go install from a local module proxy
-	@GO=$(GO) .ci/install
-
-release-check: ## check .goreleaser.yaml (needs goreleaser; make integration SUITES=goreleaser installs and runs it)
-	goreleaser check
-
-vulncheck: ## run govulncheck with the Go version of releases (VULNDB=URL selects a database)
-	@GO=$(GO) .ci/vulncheck
-
-bench-metrics: ## measure a scrape of a small and a large store, and the cost of metrics per push
-	$(GO) test -run '^$$' -bench . ./admin/metrics
-
-bench-evidence: ## measure the cost of evidence per push, claims from a small and a large outbox, and projections
-	$(GO) test -run '^$$' -bench PushEvidence -benchtime 5s ./relay/evidence/embedded
-	$(GO) test -run '^$$' -bench 'Claim|Evidence' -benchtime 300x -timeout 30m ./relay/evidence/file ./relay/evidence/postgres ./relay/store/sqlite
-	$(GO) test -run '^$$' -bench Projection -benchtime 1x ./relay/evidence/sink
-
-bench-alerts: ## compare pushes with and without webhooks that hang
-	$(GO) test -run '^$$' -bench DeadChannels -benchtime 300x ./admin
-
 alerts: ## check docs/alerts.yaml and run its tests (needs promtool, from Debian's prometheus package)
 	$(PROMTOOL) check rules docs/alerts.yaml
 	$(PROMTOOL) test rules docs/alerts_test.yaml
@@ -314,3 +183,5 @@ rules: ## check the direction of imports, wording, and the names in documents an
 lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
 
 check: test-full lint race ## run the full tests, lint and the race detector
+
+include .ci/make/bench.mk .ci/make/install.mk

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// releaseCommit is the latest release. The Makefile reads this line.
+// releaseCommit is the latest release. .ci/make/bench.mk reads this line.
 const releaseCommit = "fc46857dbf52144472ac3dde5e889f973e834589"
 
 var earlierCommits = []string{

@@ -20,8 +20,10 @@ var (
 func TestMakeTargets(t *testing.T) {
 	t.Parallel()
 	targets := make(map[string]bool)
-	for _, m := range makeRule.FindAllStringSubmatch(read(t, "Makefile").text, -1) {
-		targets[m[1]] = true
+	for _, f := range readAll(t, isMakefile) {
+		for _, m := range makeRule.FindAllStringSubmatch(f.text, -1) {
+			targets[m[1]] = true
+		}
 	}
 	found := 0
 	for _, p := range readAll(t, isPage) {
@@ -73,7 +75,7 @@ func TestVariables(t *testing.T) {
 	t.Parallel()
 	known := make(map[string]bool)
 	readsVariables := func(name string) bool {
-		if name == "Makefile" || name == ".ci/run" {
+		if isMakefile(name) || name == ".ci/run" {
 			return true
 		}
 		return path.Ext(name) == ".go" && !strings.HasPrefix(name, "docs/")

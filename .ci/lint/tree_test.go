@@ -76,6 +76,8 @@ func isPage(name string) bool {
 	return strings.HasPrefix(name, "docs/") && path.Ext(name) == ".md" && !isTestdata(name)
 }
 
+func isMakefile(name string) bool { return name == "Makefile" || path.Ext(name) == ".mk" }
+
 // isGo reports whether name is a Go file outside testdata and the tool modules.
 func isGo(name string) bool {
 	return path.Ext(name) == ".go" && !strings.HasPrefix(name, ".") && !isTestdata(name)

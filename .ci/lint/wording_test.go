@@ -42,9 +42,11 @@ func TestDocsHaveNoJargon(t *testing.T) {
 			}
 		}
 	}
-	for line := range strings.Lines(read(t, "Makefile").text) {
-		if strings.Contains(line, "## ") && jargon.MatchString(line) {
-			t.Errorf("Makefile: replace %q in the help of %s", jargon.FindString(line), line)
+	for _, f := range readAll(t, isMakefile) {
+		for line := range strings.Lines(f.text) {
+			if strings.Contains(line, "## ") && jargon.MatchString(line) {
+				t.Errorf("%s: replace %q in the help of %s", f.name, jargon.FindString(line), line)
+			}
 		}
 	}
 }
