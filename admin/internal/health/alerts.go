@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -28,6 +29,7 @@ const (
 type alerter struct {
 	relay    Relay
 	registry *Registry
+	repeat   time.Duration // zero means repeatEvery
 
 	stored Ledger // the store's, as last seen
 	direct Ledger // for the alerts that this process sends without the store
@@ -89,7 +91,8 @@ func (p *plan) isDue(at time.Time) bool {
 }
 
 func (a *alerter) makePlan(s situation) *plan {
-	p := &plan{stored: Update{now: s.now, replica: s.Self}, direct: Update{now: s.now, replica: s.Self}}
+	empty := Update{now: s.now, replica: s.Self, repeat: cmp.Or(a.repeat, repeatEvery)}
+	p := &plan{stored: empty, direct: empty}
 	blocked := s.blocksAlerts()
 	a.trackEpisodes(s)
 	for _, o := range s.own {

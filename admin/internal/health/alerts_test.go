@@ -11,14 +11,21 @@ import (
 
 func TestReturnAfterAResolutionAlertsAgain(t *testing.T) {
 	withRelay(t, func(r *fakeRelay) {
+		reminder := 24 * time.Hour
+		if testing.Short() { // a day has 17,280 checks
+			reminder = 30 * time.Minute
+			r.checking.Lock()
+			r.alerter.repeat = reminder
+			r.checking.Unlock()
+		}
 		r.storeErr = errUnknown
 		r.find(30 * time.Second)
 		r.storeErr = nil
 		r.wait(time.Minute)
 		r.wantMessages("a blip", "failing store-failing", "resolved failing store-failing")
 		r.storeErr = errUnknown
-		r.find(24*time.Hour + time.Minute)
-		r.wantMessages("an outage of over a day", "failing store-failing", "failing store-failing")
+		r.find(reminder + time.Minute)
+		r.wantMessages("an outage until the reminder", "failing store-failing", "failing store-failing")
 	})
 }
 

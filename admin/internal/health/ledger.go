@@ -93,6 +93,7 @@ type Update struct {
 	replica   string // the ID of the one that makes the change
 	adopt     Ledger // alerts that were sent without the store
 	raise     []observation
+	repeat    time.Duration // how long after its last message an open alert is raised again
 	confirm   []confirmation
 	resolve   []endedAlert
 	baselines *Baselines // nil leaves them unchanged
@@ -133,7 +134,7 @@ func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed b
 		next.confirm(c)
 	}
 	for _, o := range u.raise {
-		if next.raise(o, u.replica, u.now) {
+		if next.raise(o, u) {
 			alerts = append(alerts, o.alert(u.now))
 		}
 	}
@@ -151,12 +152,12 @@ func (u *Update) apply(old Ledger) (next Ledger, alerts []store.Alert, changed b
 }
 
 // raise records a condition as alerted, and reports whether an alert must be sent for it.
-func (l *Ledger) raise(o observation, replica string, now time.Time) (send bool) {
-	key := o.alertKey()
+func (l *Ledger) raise(o observation, u *Update) (send bool) {
+	key, replica, now := o.alertKey(), u.replica, u.now
 	last, open := l.Alerted[key]
 	e, known := l.Episodes[key]
 	worsened := known && o.Severity == Critical && Lookup(e.ID).Severity != Critical
-	send = !open || worsened || o.mustRepeat(last, now)
+	send = !open || worsened || o.mustRepeat(last, now, u.repeat)
 	if send {
 		l.Alerted[key] = now
 	}
@@ -173,14 +174,14 @@ func (l *Ledger) raise(o observation, replica string, now time.Time) (send bool)
 }
 
 // mustRepeat reports whether an open alert that was last raised at the given time is due again.
-func (c Condition) mustRepeat(last, now time.Time) bool {
+func (c Condition) mustRepeat(last, now time.Time, every time.Duration) bool {
 	switch {
 	case last.Sub(now) > time.Hour: // the clock was set back; less may be another replica's skew
 		return true
 	case !c.RepeatAt.IsZero():
 		return last.Before(c.RepeatAt)
 	}
-	return now.Sub(last) >= repeatEvery
+	return now.Sub(last) >= every
 }
 
 // resolve closes an alert, and returns the message that says so. There is none if the alert is
