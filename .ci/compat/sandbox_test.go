@@ -175,11 +175,12 @@ func (s *sandbox) startEvidence() server {
 // eventually polls another process until try returns nil.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
-	deadline := time.Now().Add(5 * time.Minute)
+	began := time.Now()
 	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
+		if time.Since(began) > 5*time.Minute {
 			t.Fatal(err)
 		}
-		time.Sleep(200 * time.Millisecond)
+		// The pause grows, because most attempts start a program.
+		time.Sleep(min(50*time.Millisecond+time.Since(began)/4, 2*time.Second))
 	}
 }

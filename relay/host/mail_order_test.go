@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -174,6 +175,7 @@ func TestLaterMailDoesNotShortenTheBackoff(t *testing.T) {
 			refused := alpha.sendBytes(9000, "reviewer@beta").ID
 			for range 8 {
 				alpha.send(beta, "later")
+				alpha.relay.budget = pace.New(0) // pacing would wait for a real minute
 				alpha.tick()
 				w.clock.Advance(hostdb.FirstBackoff / 2)
 			}

@@ -28,7 +28,7 @@ func WaitWithin(t testing.TB, limit time.Duration, what string, done func() bool
 			t.Fatalf("timed out waiting until %s", what)
 		}
 		// The pause grows, so that a costly done does not load the machine.
-		time.Sleep(min(time.Millisecond+waited/10, 200*time.Millisecond))
+		time.Sleep(min(time.Millisecond+waited/10, time.Second))
 	}
 }
 
