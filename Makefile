@@ -7,8 +7,11 @@ STORE      ?= ./data
 STATICCHECK = "$(CURDIR)/bin/staticcheck"
 PROMTOOL   ?= promtool
 TEST       = GO=$(GO) .ci/test
+TOOL_TEST  = GO=$(GO) $(GO) -C .ci/testrun run . test -count=1
 CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
-KILL_RUNS  = Crash|Torture
+
+# KINDS selects tests by what they declare, as in KINDS='crash && !slow'. See docs/develop/testing.md.
+KINDS           ?=
 SIZE            ?= short
 TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
@@ -23,16 +26,27 @@ $(error SIZE must be short or full)
 endif
 SHORT = $(if $(filter short,$(SIZE)),-short)
 
+# $(call kinds,EXPR) selects the tests that match both EXPR and KINDS.
+kinds = -kinds '$1$(if $(KINDS), && ($(KINDS)))'
+
 export CGO_ENABLED = 0
 # The compiler is faster without DWARF, which only a debugger needs. All targets use the
 # flag, so that they share the build cache.
 export GOFLAGS := $(strip -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-full test-minio integration compat race race-concurrent race-program race-build fuzz alerts torture powercut docs docs-tui dockerfile vet fmt staticcheck rules lint check
+.PHONY: help help-all build run test test-full test-minio integration compat race race-tests race-concurrent race-program test-build race-build fuzz alerts torture powercut docs docs-tui dockerfile vet vet-macos fmt staticcheck rules lint check
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+EVERYDAY = build run test lint check docs package install race integration torture help-all
+
+help: ## list the everyday targets
+	@for target in $(EVERYDAY); do $(call describe,'$$target'); done
+
+help-all: help ## list all targets, including benchmarks and single checks
+	@echo
+	@$(call describe,[a-z-]+) | grep -v $(EVERYDAY:%=-e '^  make % ')
+
+describe = awk -F ':.*\#\# ' '/^$1:.*\#\# / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the static binary bin/agentmbx (VERSION=1.2.3 sets its version)
 	$(GO) build -trimpath $(if $(VERSION),-ldflags '-X main.version=$(VERSION)') -o bin/agentmbx ./cmd/agentmbx
@@ -42,44 +56,32 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 	bin/agentmbx relay serve --store-dir $(STORE)
 
 # Slow packages start first, so that no processor is idle at the end.
-PACKAGES = ./cmd/agentmbx/internal/e2e ./docs ./relay/host ./relay/store/sqlite ./tui ./relay/evidence/... ./relay/server ./...
+PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./backup ./relay/store/sqlite ./relay ./relay/server ./admin ./docs ./relay/store/postgres ./tui ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 
-# By default, make test leaves out the tests in .ci/slow-tests and all end-to-end tests but
-# the smoke tests. An empty pattern skips nothing.
-ifeq ($(SIZE),short)
-test: export MBX_TEST_SMOKE = 1
-test: export SKIP_PATTERN = ^($(shell grep -o '^Test[A-Za-z0-9_]*' .ci/slow-tests | paste -sd '|' -))$$$(if $(TEST_SKIP),|$(TEST_SKIP))
-test: TEST_MODE = --quick -short
-else
-test: export MBX_TEST_SMOKE =
-test: export SKIP_PATTERN = $(TEST_SKIP)
-endif
-
 # Compilers and short-lived commands cost less on one thread; -cpu gives the tests all
 # processors.
-test: ## run the quick tests of the packages that changed, or with SIZE=full every test afresh; needs only Go
-	GOMAXPROCS=1 $(TEST) --in-memory $(TEST_MODE) -cpu $(CPUS) $(PARALLEL) -skip "$$SKIP_PATTERN" -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) $(PACKAGES)
+test: export SKIP_PATTERN = $(TEST_SKIP)
+test: ## run the quick tests of the packages that changed (SIZE=full: every test, afresh)
+	GOMAXPROCS=1 $(TEST) --in-memory $(if $(SHORT),--quick -short $(call kinds,(!slow || smoke)),-kinds '$(KINDS)') \
+		-cpu $(CPUS) $(PARALLEL) -skip "$$SKIP_PATTERN" -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) $(PACKAGES)
 
 test-full: ## run the tests at full size and on disk; make torture runs the crash tests
-	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
-
-# $(call tests_in,FILES) is a pattern for -run that matches the tests in those files.
-tests_in = ^($(shell grep -ho '^func Test[A-Za-z0-9_]*' $1 | cut -c6- | paste -sd '|' -))$$
+	$(TEST) $(call kinds,!crash) $(PARALLEL) -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
 # These tests run against gofakes3 in the other targets.
 test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
 test-minio: ## run the bucket tests against MinIO (minio on PATH, or MBX_TEST_MINIO); SIZE=full adds the crash tests
 	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
-	$(TEST) --in-memory $(SHORT) -timeout $(TEST_TIMEOUT) ./backup/offsite
-	$(TEST) $(SHORT) $(PARALLEL) -run '$(call tests_in,cmd/agentmbx/internal/e2e/offsite*_test.go)' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
+	$(TEST) --in-memory $(SHORT) -timeout $(FULL_TIMEOUT) ./backup/offsite; code=$$?; \
+	$(TEST) $(call kinds,bucket$(if $(SHORT), && !crash)) $(PARALLEL) -timeout $(FULL_TIMEOUT) ./... && exit $$code
 
-integration: ## install the outside services and test against them (SUITES=NAME picks some; needs apt-get and micromamba)
+integration: ## install outside services and test against them (SUITES=NAME)
 	@GO=$(GO) .ci/integration $(SUITES)
 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
-	$(GO) -C .ci/compat test -count=1 -timeout 30m .
+	$(TEST) --in-memory -C .ci/compat -kinds '$(KINDS)' -timeout 30m ./...
 
 # The race detector instruments every package except these, which took most of the time:
 # SQLite's translated C code, its C library and allocator, scrypt, and Curve25519
@@ -93,40 +95,33 @@ RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory gola
 
 RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 
-# Crash tests inspect the files of a killed process, so they run only without the
-# detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
-# at exit instead of the default 1 s.
-race race-concurrent race-program: export GORACE ?= atexit_sleep_ms=100
-race: race-program ## run every package's tests with -short under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
-	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
+# Crash tests inspect the files of a killed process, so they run only without the detector.
+RACE_KINDS = !crash && !norace
+RACE_TEST  = CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -timeout $(RACE_TIMEOUT)
 
-# race-concurrent runs, with -short, every test of the packages that serve requests or run daemons.
-# Add a package here when it gains such code.
-CONCURRENT_PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./relay ./admin ./relay/server ./cmd/agentmbx/internal/daemon \
-	./admin/api ./admin/jobs ./admin/metrics ./admin/internal/... ./relay/evidence/...
+# The scripts start hundreds of processes, so each waits 0.1 s for race reports at exit
+# instead of the default 1 s.
+race-tests race-concurrent race-program: export GORACE ?= atexit_sleep_ms=100
 
-# Of the other packages, it adds the SQLite store's contract and the tests that start a goroutine.
-OTHER_CONCURRENT = .ci/concurrent relay/store/sqlite/contract_test.go | grep -vE '^($(subst $() ,|,$(CONCURRENT_PACKAGES:%/...=%.*))) '
-OTHER_CONCURRENT_PACKAGES = $(shell $(OTHER_CONCURRENT) | cut -d ' ' -f 1 | sort -u)
+race: race-program race-tests ## run the tests and the program under the race detector (needs a C compiler)
 
-race-concurrent: race-program ## like race, but only the packages and tests of concurrent code, as in CI
-	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
-	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) \
-		-run "^($$($(OTHER_CONCURRENT) | cut -d ' ' -f 2 | paste -sd '|' -))$$" $(OTHER_CONCURRENT_PACKAGES)
+race-tests: ## run every package's tests under the race detector, with -short unless SIZE=full
+	$(RACE_TEST) $(call kinds,$(RACE_KINDS)) $(PACKAGES)
 
-# These end-to-end tests keep relays, replicas and host daemons busy. The detector is in the
-# program that they start, not in the tests.
-RACE_PROGRAM_TESTS = access_model admin_jobs admin_remote evidence first_mail_linux offsite_copies reload replicas_parity serve serve_alerts
-# This one measures the relay's memory, which the detector multiplies.
-RACE_PROGRAM_SKIP = $(KILL_RUNS)|TestSignatureCheckOfHostileBodiesIsBounded
+race-concurrent: race-program ## like race, but only the tests of concurrent code, as in CI
+	$(RACE_TEST) $(call kinds,race && $(RACE_KINDS)) $(PACKAGES)
 
 race-program: ## run end-to-end tests against a build of the program with the race detector
-	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(PARALLEL) -skip '$(RACE_PROGRAM_SKIP)' -timeout $(RACE_TIMEOUT) \
-		-run '$(call tests_in,$(RACE_PROGRAM_TESTS:%=cmd/agentmbx/internal/e2e/%_test.go))' ./cmd/agentmbx/internal/e2e
+	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(call kinds,raceprogram && $(RACE_KINDS)) $(PARALLEL) -timeout $(RACE_TIMEOUT) ./...
 
-# race-build only fills the build cache for race-concurrent.
+# These two only fill the build cache, so that no compiler runs beside the tests on the real clock.
+test-build:
+	$(GO) list -trimpath -export -deps -test -f '' ./... >/dev/null
+	$(GO) list -trimpath -export -deps -test -f '' -tags integration ./... >/dev/null
+
 race-build:
-	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' $(CONCURRENT_PACKAGES) $(OTHER_CONCURRENT_PACKAGES) >/dev/null
+	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' \
+		$$($(GO) -C .ci/testrun run . list race | awk '!/^\.ci|^relay\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
@@ -137,17 +132,17 @@ alerts: ## check docs/alerts.yaml and run its tests (needs promtool, from Debian
 
 torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
-torture: powercut ## make powercut; kill relays, hosts, backups and restores at every step, MBX_TORTURE_ROUNDS times (default 20); simulate MBX_SIM_SEEDS networks (default 1000); run MBX_MODEL_SEEDS access scenarios (default 500) and 200 of routine work
-	$(TEST) -run '$(KILL_RUNS)' -timeout $(TORTURE_TIMEOUT) ./...
+torture: powercut ## run the long crash tests, power cuts and simulations (hours)
+	$(TEST) -kinds crash -timeout $(TORTURE_TIMEOUT) ./...
 	$(TEST) --in-memory -run '^TestSimulation' -timeout 150m ./relay/host
 	MBX_ROUTINE_SEEDS=200 $(TEST) --in-memory -run '^TestRoutineWork' -timeout 90m ./cmd/agentmbx/internal/e2e
 	MBX_MODEL_SEEDS=$(MBX_MODEL_SEEDS) $(TEST) --in-memory -run '^TestAccessModel$$' -timeout 90m ./cmd/agentmbx/internal/e2e
 
 powercut: export MBX_TORTURE_ROUNDS ?= 20
 powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE
-	$(GO) -C .ci/powercut test -trimpath -vet=off -count=1 $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
+	$(TOOL_TEST) -C .ci/powercut $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
 
-docs: docs-tui ## regenerate the command, settings, condition and TUI references, and the README's picture
+docs: docs-tui ## regenerate the references and the README's picture
 	rm -f docs/reference/cli/*.md
 	$(GO) run ./cmd/agentmbx generate cli docs/reference/cli
 	$(GO) run ./cmd/agentmbx generate settings docs/reference/settings.md
@@ -157,7 +152,7 @@ docs-tui: ## regenerate docs/reference/tui.md and the README's picture
 	$(GO) test -run TestDocsAreFresh ./tui -update
 
 dockerfile: ## check railway/Dockerfile with BuildKit's own linter; does not need Docker
-	$(GO) -C .ci/dockerfile test ./...
+	$(TOOL_TEST) -C .ci/dockerfile .
 	$(GO) -C .ci/dockerfile run . ../../railway/Dockerfile
 
 # Files with the race tag hold one constant each, so they are checked on their own.
@@ -168,6 +163,9 @@ vet: ## go vet, also on integration tests, race-only files and the tool modules
 	for file in $(RACE_FILES); do $(GO) vet -trimpath $$file || exit; done
 	for module in $(CI_MODULES); do $(GO) -C $$module vet ./... || exit; done
 
+vet-macos: ## go vet for macOS, which also shows that the tests compile there
+	for module in . $(CI_MODULES); do GOOS=darwin GOARCH=arm64 $(GO) -C $$module vet -trimpath -tags integration ./... || exit; done
+
 fmt: ## fail if gofmt would change a file
 	@out=$$(gofmt -l .); if [ -n "$$out" ]; then echo "run gofmt -w on:"; echo "$$out"; exit 1; fi
 
@@ -177,11 +175,14 @@ staticcheck: ## staticcheck, at the version pinned in .ci/tools
 	for file in $(RACE_FILES); do $(STATICCHECK) -checks inherit,-U1000 $$file || exit; done
 
 # The rules read files outside their module, which Go's test cache does not track.
-rules: ## check the direction of imports, wording, and the names in documents and release files
-	$(GO) -C .ci/lint test -trimpath -vet=off -count=1 .
+rules: ## check the direction of imports, wording, the kinds of tests, and the names in documents and release files
+	$(TOOL_TEST) -C .ci/lint .
+	$(TOOL_TEST) -C .ci/testrun .
 
 lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
 
-check: test-full lint race ## run the full tests, lint and the race detector
+check: ## run the steps of CI that need only Go and a C compiler (.ci/run runs all)
+	$(if $(RELEASE_BINARY),,@echo "git history does not have the releases, so compatibility is not checked" >&2)
+	GO=$(GO) .ci/run lint macos realclock-test realclock-race test race race-program $(if $(RELEASE_BINARY),api upgrade compat)
 
 include .ci/make/bench.mk .ci/make/install.mk

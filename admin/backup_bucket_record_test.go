@@ -196,6 +196,7 @@ func TestRecordRestoresEveryChange(t *testing.T) {
 	testRecordRestoresEveryChange(t, openSQLite)
 }
 
+//test:slow
 func TestReplicasRecordRestoresEveryChange(t *testing.T) {
 	t.Parallel()
 	testRecordRestoresEveryChange(t, openPostgres)

@@ -52,6 +52,7 @@ func TestHungShare(t *testing.T) {
 	testkit.WaitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
 
+//test:slow
 func TestShareWithFixedModes(t *testing.T) {
 	t.Parallel()
 	for _, options := range []string{

@@ -42,6 +42,7 @@ func (r *restartableRig) restart(change func(*admin.Options)) {
 	testkit.NoError(r.T, r.Started(r.T.Context()))
 }
 
+//test:slow
 func TestNewRecipientTakesABackup(t *testing.T) {
 	t.Parallel()
 	r := newRestartableRig(t)

@@ -37,6 +37,8 @@ func TestListsInPages(t *testing.T) {
 
 // Each unchanged row appears on exactly one page, even while other rows are added, removed
 // and reordered.
+//
+//test:slow
 func TestPagingWhileRowsChange(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

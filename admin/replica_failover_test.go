@@ -28,6 +28,8 @@ func (i onRequestIssuer) FetchDenials(ctx context.Context) (string, error) {
 }
 
 // The leader keeps its term through a quick failover, and must not rely on what it did before.
+//
+//test:slow
 func TestReplicasAfterLostCommits(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.Start(t)
@@ -87,6 +89,8 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 
 // A standby that lagged for longer than the lease has only expired entries and claims. They
 // prove nothing about their processes, even if the failover cost the leader no renewal.
+//
+//test:slow realclock
 func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))

@@ -62,6 +62,7 @@ func TestReplicasHandOver(t *testing.T) {
 	}
 }
 
+//test:realclock
 func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
@@ -96,6 +97,7 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 	}
 }
 
+//test:slow realclock
 func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t)
@@ -145,6 +147,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	}
 }
 
+//test:realclock
 func TestReplicasReportMissingLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))

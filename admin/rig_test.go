@@ -1,5 +1,7 @@
 package admin_test
 
+//test:package race
+
 import (
 	"testing"
 

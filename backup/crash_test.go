@@ -123,6 +123,8 @@ func (c crashedFolder) checkSwept(t *testing.T) {
 // TestCrashCreate kills a process at each step of a numbered backup, with and without
 // encryption. The newest verified backup must stay intact, no incomplete backup may be
 // listed, and the next backup must succeed.
+//
+//test:crash
 func TestCrashCreate(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
@@ -183,6 +185,8 @@ func TestCrashCreate(t *testing.T) {
 
 // TestCrashCreateToAFile kills a process at each step of a backup to a named file.
 // Repeating the command must either succeed or find a complete backup.
+//
+//test:slow crash
 func TestCrashCreateToAFile(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
@@ -256,6 +260,8 @@ func wantNoPlaintext(t *testing.T, dir string) {
 }
 
 // TestCrashPrune kills a process at each step of removing the first and the second backup.
+//
+//test:slow crash
 func TestCrashPrune(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
@@ -304,6 +310,8 @@ func TestCrashPrune(t *testing.T) {
 
 // TestCrashVerify kills a process while it verifies an encrypted backup. The sweep must
 // remove the decrypted copy, and the backup must be unchanged.
+//
+//test:slow crash
 func TestCrashVerify(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()

@@ -63,6 +63,8 @@ func killRestore(t *testing.T, dir, file, at string, links bool) {
 
 // A restore that is killed at any step leaves either the old or the new store intact. The
 // sweep removes its temporary files, and the next restore succeeds.
+//
+//test:crash
 func TestCrashRestore(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
@@ -110,6 +112,8 @@ func TestCrashRestore(t *testing.T) {
 }
 
 // If any write runs out of space, either the old or the new store remains intact.
+//
+//test:slow
 func TestRestoreWritesFail(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
@@ -136,6 +140,8 @@ func TestRestoreWritesFail(t *testing.T) {
 
 // An unreadable store is moved to the rollback folder with its side files. After a kill and
 // a sweep, either all of them have moved or none has.
+//
+//test:slow crash
 func TestCrashRestoreSetsAside(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()

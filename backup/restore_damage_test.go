@@ -106,6 +106,8 @@ func (r refusals) readmitted(got revocation.Record) (list []string) {
 }
 
 // No single damaged page readmits a host or revokes a live one.
+//
+//test:slow
 func TestRestoreOverEachDamagedPage(t *testing.T) {
 	t.Parallel()
 	r := manyRefusals(t)

@@ -20,6 +20,8 @@ var restoreSteps = []struct {
 
 // Each step fails twice: once before it runs, and once after it has taken effect. The store
 // must be entirely the old or the new one, and the error must say which.
+//
+//test:slow
 func TestRestoreFaults(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)

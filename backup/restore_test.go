@@ -175,6 +175,8 @@ func TestRestoreRefuses(t *testing.T) {
 
 // A store with another key is never replaced. Replacing an unreadable store, or one that a
 // relay may be serving without the lock, requires Force.
+//
+//test:slow
 func TestRestoreChecksCurrentStore(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)

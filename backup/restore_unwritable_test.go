@@ -38,6 +38,8 @@ var accessErrors = []error{syscall.EIO, syscall.EROFS, syscall.ENOSPC, store.Err
 
 // If the current store cannot be written, the restore merges from a copy and keeps that
 // copy for a rollback.
+//
+//test:slow
 func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
@@ -154,6 +156,8 @@ func unwritableRestoreChild(args []string) error {
 }
 
 // A kill must have the same outcome as a failure of the same step.
+//
+//test:slow crash
 func TestCrashRestoreOverUnwritableStore(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
@@ -175,6 +179,8 @@ func TestCrashRestoreOverUnwritableStore(t *testing.T) {
 
 // Force never replaces a store that could not be read for a reason other than damage. An
 // error in the new file must not cost the current store either.
+//
+//test:slow
 func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)

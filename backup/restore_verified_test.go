@@ -42,6 +42,8 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 }
 
 // Restore verifies its copy of a backup, and must refuse it as Verify refuses the original.
+//
+//test:slow
 func TestRestoreRefusesEachBadFile(t *testing.T) {
 	t.Parallel()
 	s := filledStore(t, t.TempDir())

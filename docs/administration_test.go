@@ -99,12 +99,14 @@ systemctl start agentmbx-relay`},
 	}},
 }
 
+//test:slow
 func TestAdministrationCommands(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "awk", "sed")
 	newSession(t).follow(administration)
 }
 
+//test:slow
 func TestSettingsCommands(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "grep", "base64")

@@ -13,6 +13,8 @@ import (
 
 // TestAgentAuthorsPath follows the guides for an agent's author in reading order. The tutorial finds
 // the home, the daemon and the worker of the first guide, and a relay that is not close by.
+//
+//test:slow
 func TestAgentAuthorsPath(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "grep", "jq", "tr", "mkfifo")

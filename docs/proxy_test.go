@@ -18,6 +18,8 @@ import (
 
 // TestProxies moves mail and receipts between two hosts through real proxies,
 // with the configurations in proxy.md.
+//
+//test:slow
 func TestProxies(t *testing.T) {
 	t.Parallel()
 	configs := map[string][]string{}

@@ -147,6 +147,7 @@ REMOTE=$(railway ssh -- agentmbx relay log --op restore --json | sed -n 's/.*"ro
 	})
 }
 
+//test:slow
 func TestRecoveryCommands(t *testing.T) {
 	t.Parallel()
 	for _, k := range keySetups {
@@ -187,6 +188,7 @@ lose_store`),
 	}
 }
 
+//test:slow
 func TestOffsiteCommands(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]string{
@@ -230,6 +232,8 @@ func TestEveryRecoveryBlockRuns(t *testing.T) {
 }
 
 // An operator's shell continues after a failed command. It must not start the relay with the stolen key.
+//
+//test:slow
 func TestFailedRekeyLeavesRelayStopped(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, section, fault string }{

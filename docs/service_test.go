@@ -110,6 +110,8 @@ func TestSystemdUnit(t *testing.T) {
 }
 
 // TestSystemdTakesTheUnit checks the unit with systemd-analyze, if that is installed.
+//
+//test:slow
 func TestSystemdTakesTheUnit(t *testing.T) {
 	t.Parallel()
 	analyze, err := exec.LookPath("systemd-analyze")

@@ -94,6 +94,7 @@ agentmbx relay admin alerts test ops`},
 	}},
 }
 
+//test:slow
 func TestOperatorsPath(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "darwin" {

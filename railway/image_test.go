@@ -105,6 +105,8 @@ func buildContext(t *testing.T, to string) {
 
 // TestImage builds the program with the Dockerfile's commands and build context. It then
 // runs the program in an otherwise empty chroot, as uid 10001 and with Railway's variables.
+//
+//test:slow
 func TestImage(t *testing.T) {
 	requireRoot(t)
 	src, root := t.TempDir(), t.TempDir()

@@ -212,6 +212,7 @@ func TestPurgeResumes(t *testing.T) {
 	testkit.Equal(t, "log entries", len(r.log("account-purged")), 1)
 }
 
+//test:slow
 func TestRestoreDuringAPurge(t *testing.T) {
 	t.Parallel()
 	for _, source := range restoreSources[:3] {

@@ -217,6 +217,8 @@ func (c *crashLog) parseLine(line string) {
 // discarding items under load. Every accepted item must then be in exactly one state:
 // queued, held, discarded with its notice queued, or pulled and acked. MBX_TORTURE_ROUNDS
 // sets the number of rounds.
+//
+//test:slow crash
 func TestCrashDuringAdminActions(t *testing.T) {
 	t.Parallel()
 	rounds := 3

@@ -13,6 +13,8 @@ import (
 )
 
 // Without Options.Remember, a relay stores no authority, like those before 0.8.0.
+//
+//test:slow
 func TestUpgradeInfersTheAuthority(t *testing.T) {
 	t.Parallel()
 	type step func(*rig)

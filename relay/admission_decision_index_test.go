@@ -102,6 +102,7 @@ func (r *rig) wantDecisions(step string, indexed bool) {
 	}
 }
 
+//test:slow
 func TestDecisionSearchReadsOnlyItsResults(t *testing.T) {
 	t.Parallel()
 	run := func(t *testing.T, a, b *rig) {

@@ -69,6 +69,8 @@ var afterJump = []struct {
 
 // After a jump, nothing is deleted until the relay has run for an hour without a break.
 // Expiry then resumes by itself.
+//
+//test:slow
 func TestClockJumpsPostponeDeletion(t *testing.T) {
 	t.Parallel()
 	for seed := range 48 {

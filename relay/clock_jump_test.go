@@ -79,6 +79,8 @@ func (r *rig) ops() string {
 }
 
 // A sweep after a jump is held if it would expire any item.
+//
+//test:slow
 func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -26,6 +26,8 @@ func newTmpfsRig(t *testing.T) *rig {
 }
 
 // Removing small items writes about as many bytes as they hold, which exceeds the free space.
+//
+//test:slow
 func TestRemovingSmallItemsFromAFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -180,6 +180,8 @@ func TestExpiryFrom(t *testing.T) {
 }
 
 // A sweep runs at most 20 transactions of 500 items, and leaves the rest for the next sweep.
+//
+//test:slow
 func TestSweepBounds(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {

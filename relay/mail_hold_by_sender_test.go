@@ -23,6 +23,7 @@ func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.A
 	return fmt.Sprint(sizes)
 }
 
+//test:slow
 func TestSenderMail(t *testing.T) {
 	t.Parallel()
 	queuesOf := func(n int64) func(*setup) {

@@ -353,6 +353,8 @@ func TestAdminActionsOnAFullDisk(t *testing.T) {
 
 // One call moves at most 8 MiB, but always at least one item. The remaining items keep
 // their order and are not logged. Discard moves no data and has no limit.
+//
+//test:slow
 func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

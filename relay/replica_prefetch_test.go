@@ -19,6 +19,8 @@ import (
 
 // Each request is measured on a relay with empty caches. It is detached, so that nothing
 // else uses its connections.
+//
+//test:slow
 func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	c := newCluster(t)
 	hosted := func(s *setup) { withAccounts(s); s.Observers = []relay.Observer{embedded.Producer{}} }

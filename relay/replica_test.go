@@ -118,6 +118,7 @@ func TestReplicasRotateAStaleEpochOnce(t *testing.T) {
 	testkit.Equal(t, "epoch of the long poll", testkit.Must(result()).Epoch, a.Epoch())
 }
 
+//test:slow
 func TestReplicasRotateTheEpochAfterAFailover(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.Start(t)

@@ -1,5 +1,7 @@
 package relay_test
 
+//test:package race
+
 import (
 	"context"
 	"encoding/json"

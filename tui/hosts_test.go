@@ -34,6 +34,8 @@ func TestEnrolmentsSort(t *testing.T) {
 }
 
 // The sort covers every page, not only the rows that are loaded.
+//
+//test:slow
 func TestEnrolmentsSortAcrossPages(t *testing.T) {
 	t.Parallel()
 	f := newEmptyService()

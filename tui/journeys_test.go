@@ -127,6 +127,8 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 }
 
 // Names with escape sequences are displayed safely in every list, detail screen and dialog.
+//
+//test:slow
 func TestHostileNames(t *testing.T) {
 	t.Parallel()
 	f := newFullService(hostile...)

@@ -4,6 +4,7 @@ import (
 	"testing"
 )
 
+//test:slow
 func TestMarksCoverTheWholeFilteredList(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)

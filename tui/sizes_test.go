@@ -104,6 +104,8 @@ func (s *driver) fits() *driver {
 }
 
 // Every screen, and whatever each of its keys opens, fits every supported size.
+//
+//test:slow
 func TestEveryScreenFits(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)

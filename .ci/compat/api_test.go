@@ -1,5 +1,7 @@
 package compat
 
+//test:file api
+
 import (
 	"go/constant"
 	"go/types"

@@ -97,6 +97,8 @@ func TestStoredRemovalWithholdsMail(t *testing.T) {
 }
 
 // The cause of one alert has ended before the upgrade, and that of the other ends after it.
+//
+//test:realclock
 func TestStoredAlertsAreResolved(t *testing.T) {
 	t.Parallel()
 	d, m := newGroup(t, current), newMonitor(t)

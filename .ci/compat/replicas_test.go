@@ -110,6 +110,8 @@ func (c *cluster) checkHealthy(stage string, leader *replica) {
 
 // TestRollingUpgrade upgrades two replicas one at a time, while both versions serve, lead and
 // write to the bucket.
+//
+//test:realclock
 func TestRollingUpgrade(t *testing.T) {
 	eachRelease(t, releases[v070:], func(t *testing.T, release build) {
 		c := newCluster(t, release)

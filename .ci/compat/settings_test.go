@@ -35,6 +35,8 @@ func TestSettings(t *testing.T) {
 }
 
 // TestVariables also covers the variables that are not relay settings.
+//
+//test:api
 func TestVariables(t *testing.T) {
 	requireKept(t, 50, func(b build) set { return constants(t, b, `^(MBX|IBEX|RAILWAY)(_[A-Z0-9]+)+$`) })
 }

@@ -39,7 +39,7 @@ bin/release-%:
 		$(GO) -C "$$source" build -trimpath -buildvcs=false -o "$(CURDIR)/$@" ./cmd/agentmbx
 
 bench-check: ## test the benchmark's NATS module
-	$(GO) -C relay/bench/nats test -trimpath -vet=off -count=1 .
+	$(TOOL_TEST) -C relay/bench/nats .
 
 NATS_CLI = bin/natscli-v0.5.0/nats
 

@@ -1,5 +1,7 @@
 package api_test
 
+//test:package race
+
 import (
 	"context"
 	"encoding/json"

@@ -43,6 +43,8 @@ func child(dir string) error {
 
 // A process that is killed during a run leaves its lease behind. The next process marks the
 // run as crashed and can run the job again.
+//
+//test:crash
 func TestCrashLeavesALease(t *testing.T) {
 	rounds := 2
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil {

@@ -1,5 +1,7 @@
 package jobs
 
+//test:package race
+
 import (
 	"context"
 	"fmt"

@@ -1,5 +1,7 @@
 package metrics_test
 
+//test:package race
+
 import (
 	"bytes"
 	"context"

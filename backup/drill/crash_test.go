@@ -52,6 +52,8 @@ func (s *site) startDrill(file, stay string) *testkit.Child {
 
 // TestCrashDrill kills a drill at the start and in the middle of each step. The live store
 // must be unchanged, the sweep must remove the drill's files, and the next drill must pass.
+//
+//test:slow crash
 func TestCrashDrill(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	s := newSite(t)

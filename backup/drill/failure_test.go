@@ -15,6 +15,8 @@ import (
 )
 
 // No error at any step marks an intact backup, and a system error is not a failed drill.
+//
+//test:slow
 func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 	s := newSite(t)
 	file, folder := s.backup(), s.folder()

@@ -71,6 +71,7 @@ func (r *rig) hidden() (keys []string) {
 	return keys
 }
 
+//test:slow
 func TestGeneratedBucketRules(t *testing.T) {
 	for seed := range uint64(16) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -29,6 +29,7 @@ func writeUntilClosed(t *testing.T, w io.Writer) {
 	t.Error("the client read 64 MiB")
 }
 
+//test:slow
 func TestListingOverALimitFails(t *testing.T) {
 	r := newRig(t)
 	r.client.versioned.Store(true)

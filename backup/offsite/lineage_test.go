@@ -55,6 +55,7 @@ type model struct {
 	ambiguous bool
 }
 
+//test:slow
 func TestTwoRelaysInOneFolder(t *testing.T) {
 	seeds := 12
 	if testing.Short() {

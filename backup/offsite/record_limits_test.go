@@ -15,6 +15,8 @@ import (
 )
 
 // However much mail is discarded, the record can be uploaded, with every other decision.
+//
+//test:slow
 func TestDiscardedFloodDoesNotFillTheRecord(t *testing.T) {
 	r := newRig(t)
 	revoked := revocation.Policy{Kind: store.PolicyTokenRevoked, Subject: "token", Value: "{}", ChangedAt: created}

@@ -76,6 +76,7 @@ func (two twoRelays) revokeInvite(relay *rig) {
 	testkit.Must(relay.PutRecord(two.Context(), Record{Access: access}, PutOptions{Key: two.key, Now: created}))
 }
 
+//test:slow
 func TestReviewRestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		fromBackup bool

@@ -119,6 +119,7 @@ func (r *rig) writeHistory(random *rand.Rand) (m *memoryMember, newest Backup) {
 	return m, newest
 }
 
+//test:slow
 func TestUnreadableObject(t *testing.T) {
 	t.Parallel()
 	for seed, name := range slices.Sorted(maps.Keys(readFailures)) {

@@ -1,5 +1,7 @@
 package delivery_test
 
+//test:package race
+
 import (
 	"fmt"
 	"os"

@@ -46,6 +46,8 @@ func TestRequestFormat(t *testing.T) {
 
 // A text that is too long for one message is sent in numbered parts, each within the
 // service's limit. Text beyond the last part is replaced by a count.
+//
+//test:slow
 func TestLongTexts(t *testing.T) {
 	t.Parallel()
 	units := func(s string) int { return len(utf16.Encode([]rune(s))) }

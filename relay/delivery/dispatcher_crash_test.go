@@ -75,6 +75,8 @@ func sendUntilKilled(dir, url, at string) error {
 // The process is killed at each step of sending a two-part alert. After a restart, only a
 // delivery that provably was not sent is sent. Any other unfinished one needs review, and
 // keeps its start time and confirmed parts.
+//
+//test:crash
 func TestCrashAtEachBoundary(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

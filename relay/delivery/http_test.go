@@ -21,6 +21,8 @@ import (
 const page = "<!doctype html><html><title>Bad gateway " + marker + "</title></html>"
 
 // Each channel classifies each kind of bad response correctly and sends exactly one request.
+//
+//test:slow
 func TestEveryChannelAgainstEveryMisbehaviour(t *testing.T) {
 	t.Parallel()
 	const sent, doubtful, notSent, fatal = "sent", "doubtful", "not sent", "fatal"
@@ -107,6 +109,8 @@ func resets(w http.ResponseWriter, _ *http.Request) {
 }
 
 // Send returns when its context ends, wherever the server stalls.
+//
+//test:slow
 func TestStalledServer(t *testing.T) {
 	t.Parallel()
 	for _, h := range httpChannels {

@@ -130,6 +130,8 @@ func (s *server) newChannel(t testing.TB) delivery.Channel {
 // The second of three parts fails. A part that provably was not sent is retried, and one
 // that arrived or may have arrived is not, until the operator resends it. This holds with
 // and without a restart and BestEffort.
+//
+//test:slow
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -14,6 +14,8 @@ import (
 )
 
 // In each case something happens while the leader sends the first part of an alert.
+//
+//test:slow
 func TestSharedStoreSends(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

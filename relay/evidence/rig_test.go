@@ -1,5 +1,7 @@
 package evidence_test
 
+//test:package race
+
 import (
 	"context"
 	"encoding/json"

@@ -132,6 +132,7 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.Start()
 }
 
+//test:slow crash
 func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)

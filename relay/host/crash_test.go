@@ -143,6 +143,8 @@ func (r *testRelay) ackedBy(h *testHost) (through int64) {
 
 // A single message is delivered in the same transaction that stores the queue position, so
 // the crash between those two is left to the next test.
+//
+//test:slow crash
 func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -192,6 +194,8 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 
 // Two messages are received in separate transactions. A crash between them leaves the first
 // delivered while the queue position is not yet stored.
+//
+//test:crash
 func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -229,6 +233,8 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 
 // After a crash just before or after a push, the host pushes the same receipt again, and
 // the mail's sender applies it only once.
+//
+//test:slow crash
 func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -257,6 +263,8 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 
 // An interrupted rotation resumes with the key that it had already generated. Mail sealed
 // for the previous key still arrives exactly once.
+//
+//test:slow crash
 func TestCrashWhileKeysRotate(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)

@@ -15,7 +15,6 @@ import (
 // newGroup returns an introducer and two members that have all its lists.
 func newGroup(t *testing.T) (home, ann, bob *testHost) {
 	home = newWorld(t).host("home")
-	home.w.skipScrypt = true
 	ann, bob = home.w.host("ann"), home.w.host("bob")
 	home.introduce(ann, bob)
 	return home, ann, bob
@@ -91,6 +90,7 @@ func TestLinkAlertsComeInBatches(t *testing.T) {
 	testkit.Equal(t, "members", home.count("peers"), 4)
 }
 
+//test:slow
 func TestRemovedMemberStaysOut(t *testing.T) {
 	w := newWorld(t)
 	home, ann, bob := w.host("home"), w.host("ann"), w.host("bob")
@@ -160,6 +160,7 @@ func TestOwnRemovalLasts(t *testing.T) {
 	hasCheck(t, ann.doctor(), LevelInfo, "group", "removed here: bob")
 }
 
+//test:slow
 func TestListLeavesDirectPeersAlone(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	ownCat, cat := home.w.host("cat"), home.w.host("cat")
@@ -189,6 +190,7 @@ func TestTrustIsNotTransitive(t *testing.T) {
 	bob.wantPeers(home, ann)
 }
 
+//test:slow
 func TestPeerOfTwoGroupsStaysUntilBothRemoveIt(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	office := home.w.host("office")
@@ -201,6 +203,7 @@ func TestPeerOfTwoGroupsStaysUntilBothRemoveIt(t *testing.T) {
 	ann.wantPeers(home, office)
 }
 
+//test:slow
 func TestRemovingTheIntroducerStopsItsLists(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	link := home.introduce(ann)
@@ -215,6 +218,7 @@ func TestRemovingTheIntroducerStopsItsLists(t *testing.T) {
 	ann.wantPeers(home, bob)
 }
 
+//test:slow
 func TestRotationsKeepTheGroup(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	cat := home.w.host("cat")
@@ -322,7 +326,6 @@ func TestGroupOfTheLargestSize(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	home := w.host("home")
-	w.skipScrypt = true
 	var last *testHost
 	for _, uses := range []int{wire.MaxLinkUses, wire.MaxLinkUses, 19} {
 		link := home.linkWith(LinkOptions{GroupUses: uses})

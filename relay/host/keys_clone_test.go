@@ -157,6 +157,8 @@ func TestStartingOverIsNoClone(t *testing.T) {
 
 // TestSingleHomeNeverSuspectsAClone runs random events that move or reset a queue's positions,
 // including the operator's actions that TestSimulation leaves out.
+//
+//test:slow
 func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 	seeds := 4
 	if testing.Short() {

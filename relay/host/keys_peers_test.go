@@ -92,6 +92,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 	testkit.Equal(t, "pinned key", testkit.Must(alpha.Peers(t.Context()))[0].Key, beta.Key())
 }
 
+//test:slow
 func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 	for _, known := range []int{0, 2} {
 		t.Run(fmt.Sprint(known, " rotations known"), func(t *testing.T) {

@@ -15,6 +15,7 @@ func (r *testRelay) changeMailOf(h *testHost, op relay.MailOp) relay.MailBatch {
 	return testkit.Must(r.Relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Action{Actor: "ann", Reason: "flood"}))
 }
 
+//test:slow
 func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 	for name, beforeDiscard := range map[string]func(w *world, alpha, beta *testHost){
 		"plain":          func(*world, *testHost, *testHost) {},

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
+//test:slow
 func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, alpha, beta *testHost){
 		"an hour passes":                      func(w *world, _, _ *testHost) { w.clock.Advance(hostdb.FirstResend) },

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
+//test:slow
 func TestUnknownNamesAreReported(t *testing.T) {
 	for _, c := range []struct{ to, states, alert string }{
 		{"reveiwer", "undelivered undelivered", "Undelivered to reveiwer: s"},

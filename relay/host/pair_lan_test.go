@@ -55,6 +55,7 @@ func peersOf(h *testHost) string {
 // ignored.
 func TestPairing(t *testing.T) {
 	w := newWorld(t)
+	w.useScrypt = true
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	at := alpha.startLANServer()
 	token := alpha.token(TokenLife)

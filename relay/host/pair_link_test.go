@@ -82,6 +82,7 @@ func (r *testRelay) slotRows() []string {
 // Both hosts have sender lists that exclude each other, and they are never online together.
 func TestLinkPairsHostsThatTakeTurns(t *testing.T) {
 	w := newWorld(t)
+	w.useScrypt = true
 	home, work, third := w.host("home"), w.host("work"), w.host("third")
 	pair(home, third, false)
 	pair(work, third, false)
@@ -349,6 +350,7 @@ func TestSlotsAreBoundedAndExpire(t *testing.T) {
 	testkit.Equal(t, "rows after the limit", sweepAfter(wire.MaxAhead), 0)
 }
 
+//test:slow
 func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
 	w := newWorld(t)
 	home := w.host("home")

@@ -36,6 +36,7 @@ func (h *testHost) wantRevoked(want bool, alerts int) {
 	testkit.Equal(t, "doctor fails", len(checksOf(h.doctor(), LevelFail, "revoked")) > 0, want)
 }
 
+//test:slow
 func TestPeerLearnsOfARevocation(t *testing.T) {
 	for _, c := range []struct {
 		name    string

@@ -90,6 +90,7 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 	testkit.Equal(t, "beta received", beta.tick().Relay.Received, 1)
 }
 
+//test:slow
 func TestRepushRules(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()

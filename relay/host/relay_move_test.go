@@ -341,6 +341,7 @@ func TestMailFlowsIfTheNewURLCannotBeSaved(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "still uses")
 }
 
+//test:slow crash
 func TestCrashDuringAMove(t *testing.T) {
 	for _, point := range []string{"move:proved", "move:files"} {
 		t.Run(point, func(t *testing.T) {

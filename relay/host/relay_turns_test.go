@@ -90,11 +90,12 @@ func TestRenewalSurvivesAnOlderProcess(t *testing.T) {
 }
 
 // Another process acts after each request of a join in turn. The invite has one use.
+//
+//test:slow
 func TestJoinSurvivesAnotherProcess(t *testing.T) {
 	for name, act := range map[string]func(*testHost){"enrols": (*testHost).connect, "rotates": (*testHost).wantRotationConfirmed} {
 		t.Run(name, func(t *testing.T) {
 			w := newApprovalWorld(t)
-			w.skipScrypt = true
 			home := w.host("home")
 			testkit.Must(home.UseInvite(t.Context(), w.relay.url, w.relay.invite()))
 			for n, more := int32(2), true; more; n++ { // the invite is saved after the first

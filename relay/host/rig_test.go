@@ -1,5 +1,7 @@
 package host
 
+//test:package race
+
 import (
 	"context"
 	"crypto/sha256"
@@ -46,7 +48,7 @@ type world struct {
 	clock *testkit.Clock
 	relay *testRelay
 
-	skipScrypt bool // for tests that use many links
+	useScrypt bool // derive pairing keys as the program does, which is slow
 }
 
 // newWorld creates a world with a running relay, and marks the test as parallel.
@@ -231,9 +233,9 @@ func (h *testHost) open() {
 	h.pairingKey = h.w.pairingKey
 }
 
-// pairingKey is wire.PairingKey, or with -short or skipScrypt a cheap hash.
+// pairingKey is a cheap hash, or with useScrypt wire.PairingKey.
 func (w *world) pairingKey(token string) [32]byte {
-	if w.skipScrypt || testing.Short() {
+	if !w.useScrypt {
 		return sha256.Sum256([]byte(token))
 	}
 	return wire.PairingKey(token)

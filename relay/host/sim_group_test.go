@@ -17,6 +17,8 @@ import (
 // TestSimulationOfGroups joins, removes and replaces a group's members, under the faults of
 // TestSimulation and with its seeds. Removed machines keep running, and keep trying their links.
 // No host may take one back, and in the end all members must agree and reach each other.
+//
+//test:slow
 func TestSimulationOfGroups(t *testing.T) {
 	var mu sync.Mutex
 	outcomes := map[string]int{}
@@ -80,7 +82,6 @@ func (m *simMachine) String() string {
 
 func newGroupSim(s *sim) *groupSim {
 	g := &groupSim{sim: s, byKey: map[wire.PublicKey]*simMachine{}}
-	g.skipScrypt = true
 	g.home = g.addMachine("home", wire.Link{})
 	g.home.setURL()
 	for range 3 {

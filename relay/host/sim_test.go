@@ -25,6 +25,8 @@ import (
 // TestSimulation runs a real relay and three real hosts through random weeks of
 // faults, then heals the network. Every message must have arrived exactly once,
 // in order, and be confirmed, apart from the exceptions in sim_check_test.go.
+//
+//test:slow
 func TestSimulation(t *testing.T) {
 	var mu sync.Mutex
 	sent, ordered, outcomes := 0, 0, map[string]int{}

@@ -43,6 +43,7 @@ func capResponses(limit int) middleware {
 	}
 }
 
+//test:slow
 func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
 	for cause, refuse := range map[string]middleware{"413": refusing(413, "<html>"), "403": refusing(403, ""), "502": refusing(502, ""), "unreachable": requestLost} {
 		t.Run(cause, func(t *testing.T) {

@@ -41,6 +41,8 @@ func (r *rig) rawReply(c *rawClient) (p *reply, closed bool) {
 
 // Far more hosts wait than the server has connections, so their polls must be parked. Each
 // then ends in a random way, and a shutdown ends the rest.
+//
+//test:slow
 func TestGeneratedParkedPolls(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -135,6 +137,7 @@ func withTLS(files certtest.Files) func(*setup) {
 	return func(s *setup) { s.Listener = func(l net.Listener) net.Listener { return tls.NewListener(l, config) } }
 }
 
+//test:slow
 func TestStalledClientsMakeWayForOthers(t *testing.T) {
 	for _, stage := range []string{"silent", "header", "body", "response"} {
 		t.Run(stage, func(t *testing.T) {

@@ -102,6 +102,8 @@ func allocated(f func()) int {
 var inflateAll = flag.Bool("inflate-all", false, "try every inflated value in every field")
 
 // Every field of every route is inflated in turn, with a long string and one other value.
+//
+//test:slow
 func TestInflatedRequests(t *testing.T) {
 	if storetest.RaceDetector {
 		t.Skip("the race detector changes allocations")

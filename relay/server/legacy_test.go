@@ -99,6 +99,7 @@ func TestOnlyAStaleListHidesYou(t *testing.T) {
 	testkit.Equal(t, "state of a forgotten host", s.hasState(h), false)
 }
 
+//test:slow
 func TestLegacyBacklogGetsThrough(t *testing.T) {
 	const large = wire.MaxPlainBody
 	onEachStore(t, nil, func(t *testing.T, s *site) {
@@ -178,6 +179,7 @@ func TestLegacyHostOnASlowLine(t *testing.T) {
 	testkit.Equal(t, "mails received", len(b.received), 10)
 }
 
+//test:slow
 func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
 	fewCalls := func(o *relay.Options) { o.RequireApproval, o.Limits.EnrolPerMinute = true, 6 }
 	onEachStore(t, fewCalls, func(t *testing.T, s *site) {

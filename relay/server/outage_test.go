@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
+//test:slow
 func TestDatabaseOutage(t *testing.T) {
 	t.Parallel()
 	database := postgrestest.Start(t)

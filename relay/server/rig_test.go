@@ -1,5 +1,7 @@
 package server_test
 
+//test:package race
+
 import (
 	"bytes"
 	"cmp"

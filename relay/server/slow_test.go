@@ -42,6 +42,7 @@ func outcome(transport *http.Transport, q *http.Request) string {
 	return fmt.Sprint(res.StatusCode)
 }
 
+//test:slow
 func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 	t.Parallel()
 	for _, buffer := range []int{16 << 10, 3 << 20} {

@@ -52,6 +52,8 @@ func (r *rig) dialSlowReader() net.Conn {
 }
 
 // A container counts socket buffers, also those of parked and closed connections.
+//
+//test:slow
 func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 	const limit, clients = 4, 10
 	for name, tc := range map[string]struct {

@@ -30,6 +30,7 @@ func (s *writeCounter) Update(ctx context.Context, fn func(store.Tx) error) erro
 	return s.Store.Update(ctx, fn)
 }
 
+//test:slow
 func TestRefusedCallersStartNoWrite(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]relay.Options{

@@ -10,6 +10,7 @@ import (
 	"testing"
 )
 
+//test:slow
 func TestNumberRangeMatchesParseFloat(t *testing.T) {
 	t.Parallel()
 	numbers := []string{"0e999", "-0.0e309", "0e309", "1e-320", "1E+308", "1e309", "1e99999999999999999999", "1e-99999999999999999999", firstOverflow, firstOverflow[:308] + "1.999"}

@@ -29,6 +29,7 @@ func checkBase64(t *testing.T, text []byte) {
 	}
 }
 
+//test:slow
 func TestBase64MatchesStandardLibrary(t *testing.T) {
 	var data []byte
 	for size := range 400 {

@@ -1,5 +1,7 @@
 package health
 
+//test:package race
+
 import (
 	"bytes"
 	"context"

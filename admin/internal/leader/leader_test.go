@@ -1,5 +1,7 @@
 package leader
 
+//test:package race
+
 import (
 	"context"
 	"log/slog"

@@ -1,5 +1,7 @@
 package liveness
 
+//test:package race
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,7 @@
 package logtext
 
+//test:package race
+
 import (
 	"encoding/json"
 	"fmt"

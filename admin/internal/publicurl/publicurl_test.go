@@ -1,5 +1,7 @@
 package publicurl
 
+//test:package race
+
 import (
 	"context"
 	"errors"

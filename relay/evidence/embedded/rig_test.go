@@ -1,5 +1,7 @@
 package embedded_test
 
+//test:package race
+
 import (
 	"testing"
 

@@ -87,6 +87,8 @@ func workForEver(path string) error {
 
 // Two processes share one file and are killed repeatedly. No change that either reported as
 // successful may be lost. MBX_TORTURE_ROUNDS sets the number of rounds.
+//
+//test:crash
 func TestCrashKill(t *testing.T) {
 	t.Parallel()
 	rounds := 3

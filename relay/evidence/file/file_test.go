@@ -1,5 +1,7 @@
 package file
 
+//test:package race
+
 import (
 	"bytes"
 	"context"

@@ -33,7 +33,7 @@ var claimTests = []subtest{
 	}},
 	{"a corrupt event is claimed too", func(h *harness) {
 		if h.subject.Spoil == nil {
-			h.Skip("nobody could spoil an event here")
+			h.skipAsNotApplicable("nobody could spoil an event here")
 		}
 		events := h.newEvents(3)
 		h.mustPut(events...)

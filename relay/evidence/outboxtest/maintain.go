@@ -105,7 +105,7 @@ var keepTests = []subtest{
 	{"delivered events are replayed once, in batches", func(h *harness) {
 		o, ok := h.Outbox.(evidence.Replayer)
 		if !ok {
-			h.Skip("nobody replays this outbox")
+			h.skipAsNotApplicable("nobody replays this outbox")
 		}
 		h.putPoisoned(1)
 		events := h.newEvents(6)
@@ -165,7 +165,7 @@ var fenceTests = []subtest{
 	{"touch and tombstone set the state of a session", func(h *harness) {
 		producer, ok := h.Producers.(TouchProducers)
 		if !ok {
-			h.Skip("this outbox knows its sessions")
+			h.skipAsNotApplicable("this outbox knows its sessions")
 		}
 		const long = "s/é 😀"
 		look := func(what string, version int64, expected evidence.Fencing) {

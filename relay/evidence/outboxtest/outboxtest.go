@@ -101,6 +101,14 @@ func start(t *testing.T, open Opener) *harness {
 // Now returns the time of the test's clock.
 func (h *harness) Now() time.Time { return h.clock.Now() }
 
+// skipAsNotApplicable skips a case that this outbox can never run. CI fails for any other
+// case that is always skipped.
+func (h *harness) skipAsNotApplicable(reason string) {
+	h.Helper()
+	h.Attr("not-applicable", reason)
+	h.Skip(reason)
+}
+
 func (h *harness) mustOpen() {
 	h.Helper()
 	var err error

@@ -16,6 +16,8 @@ import (
 
 // Concurrent migrations of two databases succeed on a server that has none of the roles
 // yet, without a superuser.
+//
+//test:slow
 func TestMigrateAtOnce(t *testing.T) {
 	t.Parallel()
 	s := postgrestest.Start(t)
@@ -74,6 +76,8 @@ func TestMigrateAtOnce(t *testing.T) {
 }
 
 // An owner who lacks privileges gets the statements that grant them, and they work.
+//
+//test:slow
 func TestMigrateAdvisesGrants(t *testing.T) {
 	t.Parallel()
 	s := postgrestest.Start(t)

@@ -103,6 +103,8 @@ func TestThreeRelaysShareTheWork(t *testing.T) {
 
 // The server is killed twice under load. Every acknowledged event reaches the sink, and
 // interrupted claims are recovered.
+//
+//test:slow crash
 func TestCrashOfTheServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

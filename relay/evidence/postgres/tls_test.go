@@ -111,6 +111,7 @@ func TestTLSHandshakeErrors(t *testing.T) {
 	wantConnectError(t, dsn+"?sslmode=verify-full&sslrootcert="+expired.file, "certificate is expired")
 }
 
+//test:slow
 func TestTLSErrorsOfTheServer(t *testing.T) {
 	t.Parallel()
 	tomorrow := time.Now().AddDate(0, 0, 1)

@@ -116,6 +116,8 @@ func projectUntil(args []string) error {
 // A relay is killed repeatedly between claiming, writing and recording. The sink ends up
 // with each event once, except those of a deleted session. MBX_TORTURE_ROUNDS sets the
 // number of rounds.
+//
+//test:crash
 func TestCrashProjection(t *testing.T) {
 	for name := range crashSinks {
 		t.Run(name, func(t *testing.T) {
@@ -126,6 +128,7 @@ func TestCrashProjection(t *testing.T) {
 	}
 }
 
+//test:slow crash
 func TestCrashProjectionToClickHouse(t *testing.T) {
 	t.Parallel()
 	server := clickhousetest.Start(t)

@@ -1,5 +1,7 @@
 package sink_test
 
+//test:package race
+
 import (
 	"encoding/json"
 	"fmt"

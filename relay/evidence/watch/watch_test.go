@@ -1,5 +1,7 @@
 package watch
 
+//test:package race
+
 import (
 	"context"
 	"errors"

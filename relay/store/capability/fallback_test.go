@@ -234,6 +234,9 @@ func TestBackendIsReachableThroughATx(t *testing.T) {
 	}
 }
 
+// This test is quick, but needs the optimisation that make test turns off.
+//
+//test:slow
 func TestMethodsDoNotAllocate(t *testing.T) {
 	for _, backend := range []store.Tx{ackedTx{}, &basicTx{}} {
 		inner := lastTx(t, backend).Tx

@@ -90,6 +90,7 @@ func TestUnusableTableIsAProblem(t *testing.T) {
 	}
 }
 
+//test:realclock
 func TestFrozenWriterIsEnded(t *testing.T) {
 	t.Parallel()
 	url := sharedURL(t)
@@ -113,6 +114,8 @@ func TestFrozenWriterIsEnded(t *testing.T) {
 }
 
 // No timeout of the server applies between two statements of one round trip.
+//
+//test:realclock
 func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
 	t.Parallel()
 	url := newDatabase(t, postgrestest.Shared(t)).direct
@@ -233,6 +236,8 @@ func TestLostCommitsAreReportedOnce(t *testing.T) {
 }
 
 // A replica reaches the standby while the primary is down, and must not stay there.
+//
+//test:slow
 func TestReplicaLeavesAStandby(t *testing.T) {
 	t.Parallel()
 	primary, url := ownServer(t)

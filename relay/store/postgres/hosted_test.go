@@ -73,6 +73,7 @@ func TestNeonBranchIsAnotherPlace(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestWithheldFunctions(t *testing.T) {
 	t.Parallel()
 	const raise = `ALTER FUNCTION pg_current_wal_lsn RENAME TO hidden;

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
+//test:slow realclock
 func TestFrozenTransferIsRolledBack(t *testing.T) {
 	t.Parallel()
 	for name, frozenAt := range map[string]string{
@@ -60,6 +61,8 @@ func TestFrozenTransferIsRolledBack(t *testing.T) {
 }
 
 // After an outage, the entry of a running replica has expired.
+//
+//test:realclock
 func TestTransferWaitsForASilentReplica(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, postgrestest.Shared(t))
@@ -89,6 +92,8 @@ func wantLockedBy(t *testing.T, err error, holder *pgconn.PgConn, what string) {
 }
 
 // The write waits for twice lockWait, while the transfer's own session is idle.
+//
+//test:slow realclock
 func TestSlowTransferIsNamedButNotEnded(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, postgrestest.Shared(t))
@@ -105,6 +110,7 @@ func TestSlowTransferIsNamedButNotEnded(t *testing.T) {
 	}
 }
 
+//test:realclock
 func TestAnotherRolesLockIsNamed(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Shared(t)

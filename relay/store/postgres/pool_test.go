@@ -63,6 +63,8 @@ func burst(t *testing.T, s *Store, name string) (accepted []string, err error) {
 }
 
 // No call fails at any limit, and after lost connections the store recovers with all its mail.
+//
+//test:slow
 func TestGeneratedConnectionLimits(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Shared(t)

@@ -1,5 +1,7 @@
 package postgres
 
+//test:package race
+
 import (
 	"context"
 	"log/slog"

@@ -184,6 +184,8 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 }
 
 // Prefetched rows must stay correct through every write that follows them.
+//
+//test:slow
 func TestPrefetchedWritesAgreeWithSQLite(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(storetest.Seed(t), 0))

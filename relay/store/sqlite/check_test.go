@@ -16,6 +16,8 @@ import (
 )
 
 // Other tests rely on Check, so it must detect each kind of fault.
+//
+//test:slow
 func TestCheckFindsFaults(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ name, sql, want string }{

@@ -1,5 +1,7 @@
 package sqlite
 
+//test:file race
+
 import (
 	"testing"
 

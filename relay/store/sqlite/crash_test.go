@@ -159,6 +159,8 @@ type stored struct {
 
 // TestCrashKill repeatedly kills a process that pushes, acks and denies on one store.
 // MBX_TORTURE_ROUNDS sets the number of rounds.
+//
+//test:crash
 func TestCrashKill(t *testing.T) {
 	t.Parallel()
 	rounds := 3

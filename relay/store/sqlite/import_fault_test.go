@@ -11,6 +11,8 @@ import (
 
 // TestImportFaults fails each statement that writes the new store, before and after it
 // runs. The import must leave no files.
+//
+//test:slow
 func TestImportFaults(t *testing.T) {
 	t.Parallel()
 	dir, at, applied := memDir(t), 0, false

@@ -20,6 +20,8 @@ const (
 
 // TestTypeScriptRelayChild is a helper process that imitates a running relay. It writes to
 // its WAL and keeps the store open until it is killed.
+//
+//test:child
 func TestTypeScriptRelayChild(t *testing.T) {
 	file := os.Getenv(tsChild)
 	if file == "" {
@@ -105,6 +107,8 @@ func TestImportOfAStoreThatWasClosed(t *testing.T) {
 var importSteps = []string{"source copied", "begun", "first item", "rows copied", "committed", "checked", "synced", "before rename", "renamed"}
 
 // TestImportChild is a helper process that imports and waits at a given step to be killed.
+//
+//test:child
 func TestImportChild(t *testing.T) {
 	file, rest, ok := strings.Cut(os.Getenv(impChild), "|")
 	if !ok {
@@ -123,6 +127,8 @@ func TestImportChild(t *testing.T) {
 
 // TestCrashImport kills an import at each step. The store must be absent or complete, and
 // the next import must remove the leftovers. Until then, Open must refuse the folder.
+//
+//test:slow crash
 func TestCrashImport(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

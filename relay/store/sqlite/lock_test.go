@@ -18,6 +18,8 @@ import (
 
 // TestLockChild is a helper process. It locks the given folder, prints "locked", and holds
 // the lock until its stdin closes or it is killed.
+//
+//test:child
 func TestLockChild(t *testing.T) {
 	dir := os.Getenv("MBX_LOCK_CHILD_DIR")
 	if dir == "" {

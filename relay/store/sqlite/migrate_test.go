@@ -258,6 +258,8 @@ func TestDenialsOfSchema3(t *testing.T) {
 
 // A migration that fails at any statement leaves the schema that the store had or, once
 // it is committed, the newest. The next start opens either.
+//
+//test:slow
 func TestMigrationFailsWhole(t *testing.T) {
 	t.Parallel()
 	for i, dump := range releasedSchemas(t) {

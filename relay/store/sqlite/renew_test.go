@@ -116,6 +116,8 @@ func TestDamagedAndUnwritable(t *testing.T) {
 }
 
 // Either the backup or the replaced store may have any older schema.
+//
+//test:slow
 func TestMergeOlderSchemas(t *testing.T) {
 	t.Parallel()
 	for _, dump := range releasedSchemas(t) {

@@ -40,6 +40,8 @@ func zeroRoots(t *testing.T, path string, names ...string) {
 }
 
 // The page reader and SQLite agree about a sound store of any schema.
+//
+//test:slow
 func TestSalvageOfASoundStoreMergesTheSame(t *testing.T) {
 	t.Parallel()
 	large := func(tx store.Tx) error { return push(tx, storetest.Mail(key("alpha"), key("gamma"), "large", 50000)) }

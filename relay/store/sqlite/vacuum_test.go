@@ -56,6 +56,7 @@ func pinWAL(t *testing.T, s *Store) (release func()) {
 	}
 }
 
+//test:slow
 func TestFullDiskRecoversAfterAcks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -42,6 +42,8 @@ func everyCommand(t *testing.T, path []string, each func(path []string, c *cobra
 
 // In every admin command, an empty flag value is a usage error. It is never treated as an
 // omitted flag.
+//
+//test:slow
 func TestEmptyFlagsAreRefused(t *testing.T) {
 	t.Parallel()
 	everyAdminCommand(t, func(path []string, c *cobra.Command) {

@@ -66,6 +66,7 @@ func fileErrors(t *testing.T, name string) func(text string) (Settings, error) {
 	}
 }
 
+//test:slow
 func TestDamagedFilesNameTheLineAndNoSecret(t *testing.T) {
 	for name, sample := range map[string]string{
 		"alerts.yaml": alertsSample,

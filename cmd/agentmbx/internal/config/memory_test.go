@@ -52,6 +52,7 @@ func derivedFrom(bytes int64, cert string) Settings {
 	return s
 }
 
+//test:slow
 func TestEveryMemorySizeGivesValidLimits(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for i := range 2000 {

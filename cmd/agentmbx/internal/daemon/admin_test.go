@@ -1,5 +1,7 @@
 package daemon
 
+//test:package race
+
 import (
 	"testing"
 

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file raceprogram
+
 import (
 	"crypto/ecdsa"
 	"crypto/elliptic"

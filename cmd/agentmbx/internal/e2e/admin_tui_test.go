@@ -8,6 +8,8 @@ import (
 )
 
 // With --once, every screen is printed as plain text, whether or not the relay is running.
+//
+//test:smoke
 func TestAdminOnce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -26,6 +26,8 @@ type mail struct {
 // TestCrashDuringPushes kills the relay while eight hosts push to four others, which pull
 // and ack. After each restart, every accepted or retried item must exist exactly once,
 // sequence numbers must only grow, and the epoch must be unchanged.
+//
+//test:smoke crash
 func TestCrashDuringPushes(t *testing.T) {
 	rounds := envInt(t, "MBX_TORTURE_ROUNDS", 3)
 	seed := uint64(envInt(t, "MBX_TORTURE_SEED", int(time.Now().UnixNano()&0x7fffffff)))

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file raceprogram
+
 import (
 	"encoding/json"
 	"fmt"
@@ -49,6 +51,8 @@ func startEvidenceRelay(t *testing.T, env ...string) *process {
 
 // Although the evidence relay is killed repeatedly, every event must appear in the sink
 // exactly once. A graceful stop must leave no event claimed.
+//
+//test:crash
 func TestCrashEvidenceRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

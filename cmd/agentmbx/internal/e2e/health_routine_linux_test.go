@@ -27,6 +27,8 @@ import (
 // still reaches the relay log and the operator's probes.
 //
 // MBX_ROUTINE_SEEDS sets the number of seeds. Every third seed uses PostgreSQL.
+//
+//test:realclock
 func TestRoutineWorkRaisesNoProblem(t *testing.T) {
 	t.Parallel()
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("MBX_ROUTINE_SEEDS"), "1"))

@@ -15,6 +15,8 @@ import (
 // while the three processes are killed and restarted at random, one at a time. In the end,
 // every message that send accepted must be in the other mailbox exactly once, with no work
 // pending.
+//
+//test:crash
 func TestCrashOfHostsAndRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

@@ -117,6 +117,8 @@ func (h *hosted) sessionExpiry(name string) (at time.Time) {
 // TestHostedRelay covers sign-in, enrolment, mail across several sessions, an issuer outage
 // and a revocation. The revocation must end the host's long poll and survive the restore of
 // an older backup.
+//
+//test:realclock
 func TestHostedRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for real timers: see make test-full")

@@ -1,5 +1,8 @@
 package e2e
 
+// Between them, the tests and scripts of the kind smoke use every group of commands.
+//test:package slow race
+
 import (
 	"errors"
 	"fmt"
@@ -22,14 +25,10 @@ func TestMain(m *testing.M) {
 	}})
 }
 
-// suite selects the tests, and removes the program that they built, because testscript.Main never returns.
+// suite removes the program that the tests built, because testscript.Main never returns.
 type suite struct{ *testing.M }
 
 func (s suite) Run() int {
-	if err := selectSmokeTests(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
 	defer testkit.RemoveProgram()
 	return s.M.Run()
 }

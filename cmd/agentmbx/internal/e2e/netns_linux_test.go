@@ -37,6 +37,8 @@ const (
 //
 // The test needs root and network namespaces. Without them it is skipped, or fails if
 // MBX_TEST_NETNS=required.
+//
+//test:realclock
 func TestTwoNetworks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for real timers: see make test-full")

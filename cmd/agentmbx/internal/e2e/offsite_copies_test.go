@@ -1,5 +1,7 @@
 package e2e
 
+//test:file bucket raceprogram
+
 import (
 	"fmt"
 	"net/http"

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file bucket
+
 import (
 	"crypto/rand"
 	"io"
@@ -64,6 +66,8 @@ func (r *bucketRelay) stallAt(n int64, counts func(*http.Request) bool) <-chan s
 }
 
 // The relay is killed at each request of an upload and of the prune after it.
+//
+//test:crash
 func TestCrashDuringUpload(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -108,6 +112,8 @@ func TestCrashDuringUpload(t *testing.T) {
 }
 
 // The relay is killed at each request of its restore.
+//
+//test:crash
 func TestCrashDuringDownload(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file bucket
+
 import (
 	"errors"
 	"fmt"
@@ -24,6 +26,8 @@ var servesOrHolds = regexp.MustCompile(`\nrelay key |cannot start`)
 
 // Real hosts send mail before and after a backup, while the recipient is offline. The relay
 // then loses its folder and must recover with only its environment variables.
+//
+//test:smoke
 func TestLostVolumeEndToEnd(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serve()

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file bucket
+
 import (
 	"fmt"
 	"net/http"

@@ -218,6 +218,8 @@ const rekeyChild = "MBX_REKEY_CHILD" // holds "folder|step"
 
 // TestRekeyChild is the helper process of TestCrashRekey. It rekeys a store and waits at
 // the given step to be killed.
+//
+//test:child
 func TestRekeyChild(t *testing.T) {
 	f := strings.Split(os.Getenv(rekeyChild), "|")
 	if len(f) != 2 {
@@ -234,6 +236,8 @@ func TestRekeyChild(t *testing.T) {
 
 // TestCrashRekey kills a rekey at each of its steps. The next start or rekey must find a
 // matching store and key, and the old key must be kept.
+//
+//test:crash
 func TestCrashRekey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file raceprogram
+
 import (
 	"encoding/json"
 	"fmt"
@@ -184,6 +186,7 @@ func TestPostgresBackupWithoutABucketNamesItsReplica(t *testing.T) {
 	d.run(dir, "relay", "status").want(t, 0, "")
 }
 
+//test:crash
 func TestPostgresCommandsWorkAfterTheLastReplicaCrashed(t *testing.T) {
 	t.Parallel()
 	d, away := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()

@@ -44,6 +44,7 @@ func wantPull(t *testing.T, c *client, p *process, want int) {
 	}
 }
 
+//test:smoke
 func TestRestoreCommand(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
 	db := filepath.Join(dir, "relay.db")

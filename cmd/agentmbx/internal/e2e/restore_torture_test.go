@@ -32,6 +32,8 @@ import (
 //   - A revoked host stays revoked, unless the store was lost and its replacement
 //     lacked the revocation.
 //   - Every remaining backup verifies, and no temporary files remain.
+//
+//test:crash
 func TestTortureRestores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

@@ -1,5 +1,7 @@
 package e2e
 
+//test:file raceprogram
+
 import (
 	"bufio"
 	"bytes"
@@ -25,6 +27,8 @@ import (
 
 // A second relay on the same store waits and logs which process holds the lock. When the
 // first is killed, it takes over with the same epoch.
+//
+//test:smoke
 func TestSecondServeTakesOver(t *testing.T) {
 	dir := t.TempDir()
 	first := serve(t, dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
@@ -48,6 +52,8 @@ func TestSecondServeTakesOver(t *testing.T) {
 }
 
 // A clean stop ends long polls first, exits 0, and leaves no socket behind.
+//
+//test:smoke
 func TestStopsCleanly(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -150,6 +156,8 @@ func TestKeyFromEnvironment(t *testing.T) {
 
 // Operator commands go through the running relay. If none is running, they lock the store
 // and use it directly.
+//
+//test:smoke
 func TestOperatorCommands(t *testing.T) {
 	dir := t.TempDir()
 	if code, _, errw := command(t, nil, "relay", "status", "--store-dir", dir); code != 5 || !strings.Contains(errw, "no relay is running") {
@@ -292,6 +300,8 @@ func TestStatusWithoutSocket(t *testing.T) {
 
 // If its store is deleted or replaced, the relay refuses mail and reports the problem at
 // once. It resumes when the same store is back.
+//
+//test:smoke
 func TestStoreRemovedWhileServing(t *testing.T) {
 	for name, take := range map[string]func(dir string) error{
 		"deleted":          os.RemoveAll,
@@ -375,6 +385,9 @@ func TestKeyFileIsMadePrivate(t *testing.T) {
 
 // The signed payload of a body of quotes has twice its size. That of control characters would
 // have six times, so they are refused first. Concurrent requests must not multiply the memory.
+// The race detector would distort that measurement.
+//
+//test:norace
 func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	p := serve(t, t.TempDir(), "GOGC=", "GOMAXPROCS=") // measure with the runtime's defaults
 	host := newClient("host")

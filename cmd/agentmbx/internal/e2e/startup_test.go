@@ -11,6 +11,8 @@ import (
 )
 
 // Every command pays for package initialisation. Bytes measure it without a clock.
+//
+//test:smoke
 func TestPackageInitAllocatesLittle(t *testing.T) {
 	t.Parallel()
 	const limit = 400 << 10

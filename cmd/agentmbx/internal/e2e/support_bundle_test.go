@@ -45,6 +45,8 @@ func readBundle(t *testing.T, file string) map[string]string {
 }
 
 // Every secret is in use, and its service fails with an error that repeats it.
+//
+//test:smoke
 func TestSupportBundleHasNoSecret(t *testing.T) {
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()

@@ -22,6 +22,7 @@ func (r *fixtureRelay) restore(file string, o RestoreOptions) (receipt backup.Re
 	return receipt, err
 }
 
+//test:slow
 func TestRestoreIntoDatabase(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.migrate(ToPostgres)
@@ -67,6 +68,7 @@ func TestRestoreIntoDatabase(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestConcurrentStartsRestoreOnce(t *testing.T) {
 	r := newFixtureRelay(t)
 	shared := t.TempDir()
@@ -118,6 +120,7 @@ func TestStartRefusesToReplaceALostDatabase(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestRekeyDatabase(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.migrate(ToPostgres)
@@ -172,6 +175,8 @@ func TestStartAfterARestoreTakesNoLock(t *testing.T) {
 }
 
 // Such a restore would not merge the revocations of the relay's real store.
+//
+//test:slow
 func TestRestoreRefusesTheUnusedBackend(t *testing.T) {
 	r := newFixtureRelay(t)
 	withoutURL := *r

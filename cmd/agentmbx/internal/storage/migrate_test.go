@@ -29,6 +29,7 @@ func (r *fixtureRelay) upgradedRows() map[string][]string {
 	return testdb.Rows(r.t, other.path(sqlite.FileName))
 }
 
+//test:slow
 func TestReleaseFixtureSurvivesMigrations(t *testing.T) {
 	r := newFixtureRelay(t)
 	want, original := r.upgradedRows(), r.files()[sqlite.FileName]
@@ -56,6 +57,7 @@ func TestReleaseFixtureSurvivesMigrations(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestMigrateDryRunChangesNothing(t *testing.T) {
 	r := newFixtureRelay(t)
 	for _, to := range []string{ToPostgres, ToSQLite} {
@@ -71,6 +73,7 @@ func TestMigrateDryRunChangesNothing(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestMigrateResumesAfterAnyStep(t *testing.T) {
 	for _, step := range []string{"copied", "renamed", "lost commit"} {
 		t.Run(step, func(t *testing.T) {
@@ -105,6 +108,7 @@ func TestMigrateResumesAfterAnyStep(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestNoEmptyStoreAfterAnInterruptedMigration(t *testing.T) {
 	r, refusal := newFixtureRelay(t), errors.New("refused")
 	refuse := MigrateOptions{To: ToPostgres, Step: func(string) error { return refusal }}
@@ -127,6 +131,7 @@ func TestNoEmptyStoreAfterAnInterruptedMigration(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestMigrateReadsTheWALAndRenewsARecentHeartbeat(t *testing.T) {
 	r := newFixtureRelay(t)
 	recent := func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-5 * time.Minute)) }
@@ -153,6 +158,7 @@ func TestMigrateReadsTheWALAndRenewsARecentHeartbeat(t *testing.T) {
 	}
 }
 
+//test:slow
 func TestMigrateRefusals(t *testing.T) {
 	r := newFixtureRelay(t)
 	other, err := wire.GenerateKey()
@@ -208,6 +214,8 @@ func TestMigrateRefusals(t *testing.T) {
 }
 
 // The file of a run that never committed lacks what the relay has stored since.
+//
+//test:slow
 func TestMigrateDoesNotResumeWithAnOutdatedFile(t *testing.T) {
 	r := newFixtureRelay(t)
 	r.migrate(ToPostgres)

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
+//test:slow
 func TestRekeyRefusesUnreadableRevocations(t *testing.T) {
 	for _, backend := range []string{ToSQLite, ToPostgres} {
 		t.Run(backend, func(t *testing.T) {

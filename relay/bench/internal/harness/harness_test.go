@@ -37,6 +37,7 @@ func relayBinary(t *testing.T) string {
 	return path
 }
 
+//test:slow
 func TestQuickRun(t *testing.T) {
 	binary, profile := relayBinary(t), filepath.Join(t.TempDir(), "cpu.prof")
 	for _, tc := range []struct {

@@ -32,6 +32,7 @@ func (c channelMessenger) Send(_ context.Context, _, _, text string) error {
 func (c channelMessenger) Wait(context.Context, string) ([]byte, error) { return []byte(<-c), nil }
 func (c channelMessenger) Ack(context.Context, string, []byte) error    { return nil }
 
+//test:slow
 func TestQuickHostRun(t *testing.T) {
 	binary := relayBinary(t)
 	idle := "- An idle daemon of earlier wakes "

@@ -1,5 +1,7 @@
 package postgrestest
 
+//test:package race
+
 import (
 	"testing"
 	"time"

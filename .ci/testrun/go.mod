@@ -1,0 +1,3 @@
+module github.com/agentmbx/agentmbx/ci/testrun
+
+go 1.26.0
