@@ -25,6 +25,7 @@ const imageUID = 10001
 // requireRoot skips a test that needs root, or fails it if MBX_TEST_CHROOT is "required".
 func requireRoot(t *testing.T) {
 	t.Helper()
+	testkit.RequireLinux(t, "the image is for Linux")
 	if testkit.RaceDetector {
 		t.Skip("runs other programs, which the race detector does not see: it runs without")
 	}

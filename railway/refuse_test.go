@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
@@ -158,11 +157,8 @@ func TestRefuseNotWritable(t *testing.T) {
 		}
 		return
 	}
-	p, dir := volumeOf(t)
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_RDONLY, ""); err != nil {
-		t.Skipf("needs the right to mount: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(dir, 0) })
+	dir := testkit.ReadOnlyVolume(t)
+	p := railway.Platform{Volume: dir, VolumeName: "relay-volume"}
 	if !railway.InspectFolder(dir).Mount {
 		t.Error("got a folder; want it to be a mount")
 	}

@@ -3,8 +3,6 @@ package relay_test
 import (
 	"errors"
 	"fmt"
-	"os"
-	"syscall"
 	"testing"
 	"time"
 
@@ -13,15 +11,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // newTmpfsRig returns a rig on a real 16 MiB file system.
 func newTmpfsRig(t *testing.T) *rig {
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16m"); err != nil {
-		t.Skipf("uid %d cannot mount a small file system: %v", os.Geteuid(), err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	dir := testkit.SmallVolume(t, 16)
 	return newRig(t, func(s *setup) { s.Dir, s.Free = dir, safefile.Space })
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/bench/internal/harness"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -16,6 +17,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestNATSStoresWhatItAcknowledges(t *testing.T) {
+	testkit.RequireLinux(t, "the benchmark reads /proc")
 	var out bytes.Buffer
 	args := []string{"-quick", "-json", "-only", "one,batch,lone", "-dir", t.TempDir()}
 	if err := harness.Run(t.Context(), args, &out, t.Output(), peers...); err != nil {

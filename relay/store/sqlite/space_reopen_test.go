@@ -6,13 +6,14 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // On a full disk, a series of commands that each open the store and drop an item must keep
 // working. Each must reuse the WAL space that the previous one took.
 func TestFullDeviceOpenedAgainAndAgain(t *testing.T) {
 	t.Parallel()
-	dir := smallDisk(t, 16)
+	dir := testkit.SmallVolume(t, 16)
 	o := testOptions(dir)
 	o.Free = nil
 	s := mustOpen(t, o)

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func acking(target string, through int64) func(store.Tx) error {
@@ -214,24 +215,6 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	}
 }
 
-// smallDisk mounts a file system of the given size and returns its path.
-func smallDisk(t *testing.T, mib int) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system")
-	}
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%dm", mib)); err != nil {
-		t.Skipf("no small file system: mount: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Errorf("unmount: %v", err)
-		}
-	})
-	return dir
-}
-
 // fill appends to a file until the disk is completely full.
 func fill(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -270,7 +253,7 @@ func TestFullDevice(t *testing.T) {
 }
 
 func fullDevice(t *testing.T, fillAfter int) {
-	disk := smallDisk(t, 32)
+	disk := testkit.SmallVolume(t, 32)
 	ballast := filepath.Join(disk, "ballast")
 	o := testOptions(filepath.Join(disk, "store"))
 	o.Free = nil // measure the real disk
@@ -433,7 +416,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 // Without the reserve, opening on a full disk fails with one line that names the file.
 func TestOpenReportsAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := smallDisk(t, 8)
+	disk := testkit.SmallVolume(t, 8)
 	o := testOptions(filepath.Join(disk, "store"))
 	o.Free = nil
 	s, err := Open(t.Context(), o)

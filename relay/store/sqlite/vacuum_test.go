@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func sizeOf(t *testing.T, s *Store) store.Size {
@@ -75,7 +76,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			disk := smallDisk(t, 16)
+			disk := testkit.SmallVolume(t, 16)
 			o := testOptions(filepath.Join(disk, "store"))
 			o.Free = nil
 			if c.imported {
@@ -154,7 +155,7 @@ func TestCopyHasNoFreePages(t *testing.T) {
 	if z := sizeOf(t, s); z.Reusable < 6<<20 {
 		t.Fatalf("got %+v; want the acked mail counted as reusable", z)
 	}
-	path := filepath.Join(smallDisk(t, 3), "copy.db") // too small for the free pages
+	path := filepath.Join(testkit.SmallVolume(t, 3), "copy.db") // too small for the free pages
 	if err := s.Copy(t.Context(), path, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}

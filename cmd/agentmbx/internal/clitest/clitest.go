@@ -3,7 +3,6 @@ package clitest
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -20,25 +19,6 @@ func WantEmptyDir(t *testing.T, dir string) {
 	for _, e := range entries {
 		t.Errorf("left behind: %s", filepath.Join(dir, e.Name()))
 	}
-}
-
-// SmallVolume mounts a tmpfs of mib MiB and returns its path. It skips the test if it
-// cannot mount one.
-func SmallVolume(t *testing.T, mib int) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system")
-	}
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%dm", mib)); err != nil {
-		t.Skipf("no small file system: mount: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Errorf("unmount: %v", err)
-		}
-	})
-	return dir
 }
 
 // FillVolume appends to the file at path until its volume is completely full.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestContextErrors(t *testing.T) {
@@ -52,7 +53,7 @@ func TestConcurrentContextUpdates(t *testing.T) {
 }
 
 func TestContextsSurviveAFullDisk(t *testing.T) {
-	dir := clitest.SmallVolume(t, 1)
+	dir := testkit.SmallVolume(t, 1)
 	t.Setenv("XDG_CONFIG_HOME", dir)
 	use := func(name string) error {
 		return UpdateContexts(t.Context(), false, func(cs *Contexts) error { cs.Current = name; return nil })

@@ -27,6 +27,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,7 +97,7 @@ func (c *recordingChannel) Send(_ context.Context, _ delivery.Message, _ int, te
 // A full disk is logged once, although each attempt's error names a different temporary file.
 // It also sends one alert, although there is no store yet.
 func TestFirstStartOnAFullVolume(t *testing.T) {
-	dir := clitest.SmallVolume(t, 2)
+	dir := testkit.SmallVolume(t, 2)
 	clitest.FillVolume(t, filepath.Join(dir, "stuffing"))
 	t.Setenv("TMPDIR", t.TempDir()) // for the record of the alert
 	synctest.Test(t, func(t *testing.T) {

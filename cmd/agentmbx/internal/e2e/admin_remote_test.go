@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // newToken runs `relay admin token` and returns the token's file and hash.
@@ -74,6 +75,7 @@ var adminAddressLine = regexp.MustCompile(`desk +(https?://\S+) \((.*)\)`)
 
 // A remote client with a token can use the admin API over TLS, and job runs record its address.
 func TestRemoteAdminAPI(t *testing.T) {
+	testkit.RequireLinux(t, "Go ignores SSL_CERT_FILE on macOS")
 	t.Parallel()
 	full, fullHash := newToken(t)
 	reading, readingHash := newToken(t)

@@ -45,7 +45,7 @@ var healthFaults = []healthFault{
 		return repair
 	}},
 	{name: "full disk", condition: "store-full", cause: "new mail is refused", alert: "store-full", inject: func(r *watchedRelay) func() {
-		volume := clitest.SmallVolume(r.t, 32)
+		volume := testkit.SmallVolume(r.t, 32)
 		r.dir = filepath.Join(volume, "store")
 		r.serveHosts()
 		clitest.FillVolume(r.t, filepath.Join(volume, "stuffing"))

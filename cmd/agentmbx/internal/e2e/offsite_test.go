@@ -20,7 +20,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -218,7 +217,7 @@ func TestDownloadBackup(t *testing.T) {
 // The volume has enough space to restore a backup, but not to hold a downloaded copy as well.
 func TestBucketOnATightVolume(t *testing.T) {
 	r := newBucketRelay(t, largeQueues)
-	r.dir = clitest.SmallVolume(t, 152) // about four times the store
+	r.dir = testkit.SmallVolume(t, 152) // about four times the store
 	r.env = append(r.env, "MBX_RELAY_DIR="+r.dir)
 	r.serveHosts()
 	items := r.fill()

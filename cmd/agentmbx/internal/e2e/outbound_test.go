@@ -26,6 +26,7 @@ type outside struct {
 }
 
 func newOutside(t *testing.T) *outside {
+	testkit.RequireLinux(t, "Go ignores SSL_CERT_FILE on macOS")
 	o := &outside{cert: certtest.New(t)}
 	keys := jwkstest.Set(jwkstest.NewKey("EdDSA", "one"))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

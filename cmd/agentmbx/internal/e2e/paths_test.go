@@ -106,7 +106,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 
 func TestBackupToAFullFolderLeavesNothing(t *testing.T) {
 	t.Parallel()
-	dir, mine := t.TempDir(), clitest.SmallVolume(t, 1)
+	dir, mine := t.TempDir(), testkit.SmallVolume(t, 1)
 	serveInNamespace(t, "mount -t tmpfs tmpfs "+mine, dir)
 	stuffing := filepath.Join(mine, "stuffing")
 	clitest.FillVolume(t, stuffing)

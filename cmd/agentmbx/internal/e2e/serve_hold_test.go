@@ -27,7 +27,7 @@ func (p *process) awaitHold() (base string) {
 // serves pulls and acks. A starting relay gives the reason in /readyz. Both recover once
 // space is freed.
 func TestFullVolume(t *testing.T) {
-	dir := clitest.SmallVolume(t, 16)
+	dir := testkit.SmallVolume(t, 16)
 	stuffing := filepath.Join(dir, "stuffing")
 	p := serve(t, dir)
 	key := relayKey(t, p.url)

@@ -28,7 +28,10 @@ func newTmux(t *testing.T, w, h int, env []string, args ...string) *tmux {
 		}
 		t.Skipf("needs tmux to type into a terminal and to read it: %v", err)
 	}
-	m := &tmux{t, filepath.Join(t.TempDir(), "tmux.sock")}
+	dir, err := os.MkdirTemp("", "tmux") // t.TempDir may be too long for a socket's path
+	testkit.NoError(t, err)
+	t.Cleanup(func() { testkit.NoError(t, os.RemoveAll(dir)) })
+	m := &tmux{t, filepath.Join(dir, "tmux.sock")}
 	var words []string
 	for _, a := range append(append([]string{"env"}, env...), args...) {
 		words = append(words, "'"+strings.ReplaceAll(a, "'", `'\''`)+"'")

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -39,6 +40,7 @@ func relayBinary(t *testing.T) string {
 
 //test:slow
 func TestQuickRun(t *testing.T) {
+	testkit.RequireLinux(t, "the benchmark reads /proc")
 	binary, profile := relayBinary(t), filepath.Join(t.TempDir(), "cpu.prof")
 	for _, tc := range []struct {
 		name  string
@@ -148,6 +150,7 @@ func replayed(name string, samples ...sample) entry {
 }
 
 func TestTableHasMediansOfSameRoundRatios(t *testing.T) {
+	testkit.RequireLinux(t, "the benchmark reads /proc")
 	at := func(rate float64) sample {
 		return sample{rate: rate, p50: 1, p99: rate / 100, serverCPU: 30, clientCPU: 4, acknowledged: 1, stored: 1}
 	}
