@@ -220,7 +220,7 @@ func (c *churn) round(tx store.Tx) error {
 // a store leave none in its free pages or in pages that mail reused.
 func TestDeletedAlertsAreErased(t *testing.T) {
 	t.Parallel()
-	s := mustOpen(t, testOptions(memDir(t)))
+	s := mustOpen(t, testOptions(t.TempDir()))
 	seed := storetest.Seed(t)
 	c := &churn{rnd: rand.New(rand.NewPCG(seed, 1))}
 	rounds := 200

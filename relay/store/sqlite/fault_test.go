@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,16 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
-
-// memDir returns a temporary folder, in memory if possible, for tests that need no real disk.
-func memDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "mbx-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
 
 // openWithoutWriter opens a store and stops its writer, so that the test can form groups
 // and serve them on its own goroutine.
@@ -109,7 +98,7 @@ func TestFaults(t *testing.T) {
 		t.Run(op.name, func(t *testing.T) {
 			t.Parallel()
 			f := &injector{}
-			o := testOptions(memDir(t))
+			o := testOptions(t.TempDir())
 			o.fault = f.hook
 			table := faultTable{t: t, s: openWithoutWriter(t, o), f: f, op: op.run, fails: op.fails, offset: i % 10, expected: map[string]string{}}
 			table.run(i == 0)

@@ -15,7 +15,7 @@ import (
 func TestCallsThatWaitShareACommit(t *testing.T) {
 	t.Parallel()
 	f := &injector{}
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.fault = f.hook
 	s := openWithoutWriter(t, o)
 	var calls []func(store.Tx) error
@@ -124,7 +124,7 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := openWithoutWriter(t, testOptions(memDir(t)))
+			s := openWithoutWriter(t, testOptions(t.TempDir()))
 			if err := s.serveAll(enrol("acme"))[0]; err != nil {
 				t.Fatal(err)
 			}
@@ -152,7 +152,7 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 // If a commit's outcome is unknown and the database cannot be reopened, calls fail until it can.
 func TestStoreThatCannotBeReopened(t *testing.T) {
 	t.Parallel()
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	var s *Store
 	away := false
 	o.fault = func(query string, done bool) error {
@@ -215,7 +215,7 @@ func TestPanicInAViewReachesItsCaller(t *testing.T) {
 // Failed closures do not use up the group's allowance of disk space.
 func TestFailedClosureReleasesItsSpace(t *testing.T) {
 	t.Parallel()
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.Free = func(string) (free, size int64, err error) { return 150 << 10, 1 << 20, nil } // 98 KiB for new mail, including the WAL
 	s := openWithoutWriter(t, o)
 	mail := func(id string, err error) func(store.Tx) error {

@@ -114,7 +114,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(storetest.Seed(t), 0))
 	for range 4 { // revoked keys stay revoked, so start again now and then
-		s := openVersionedWithoutWriter(t, testOptions(memDir(t)))
+		s := openVersionedWithoutWriter(t, testOptions(t.TempDir()))
 		view := func(lookups func(hostReader, time.Time) string, at time.Time) (text string) {
 			if err := s.View(t.Context(), func(r store.Reader) error { text = lookups(r.(hostReader), at); return nil }); err != nil {
 				t.Fatal(err)
@@ -165,7 +165,7 @@ func mustUpdate(t *testing.T, s *Store, fn func(*tx) error) {
 
 func TestHostVersion(t *testing.T) {
 	t.Parallel()
-	s := mustOpen(t, testOptions(memDir(t)))
+	s := mustOpen(t, testOptions(t.TempDir()))
 	first, _ := s.HostVersion()
 	mustUpdate(t, s, func(x *tx) error {
 		err := x.PutEnrolment(store.Enrolment{Key: cacheKeys[0], Name: "a", Account: "acme", AuthorizedBy: "jwks", EnrolledAt: faultTime})
@@ -197,7 +197,7 @@ func TestHostVersion(t *testing.T) {
 func TestHostVersionIsStableAfterAFailedVacuum(t *testing.T) {
 	t.Parallel()
 	failed := false
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.fault = func(query string, _ bool) error {
 		if !strings.HasPrefix(query, "PRAGMA incremental_vacuum") {
 			return nil
@@ -216,7 +216,7 @@ func TestHostVersionIsStableAfterAFailedVacuum(t *testing.T) {
 
 func TestDenialLookupAtTheZeroTimeIsNotCached(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(memDir(t))), func(x *tx) error {
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
 		fp := cacheKeys[0].Fingerprint()
 		if err := x.AddDenial(store.Denial{HostFP: fp, Source: "operator", AddedAt: faultTime}); err != nil {
 			return err
@@ -229,7 +229,7 @@ func TestDenialLookupAtTheZeroTimeIsNotCached(t *testing.T) {
 
 func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(memDir(t))), func(x *tx) error {
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
 		err := x.SetPolicy(store.Policy{Kind: "quota", Value: []byte("1"), ChangedAt: faultTime})
 		for range 2 {
 			p, _ := x.Policy("quota", "")
@@ -245,7 +245,7 @@ func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 // tables.ChangesHosts reads only the text of a statement, so no write may have indirect effects.
 func TestSchemaHasNoTriggersOrForeignKeys(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(memDir(t))), func(x *tx) error {
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
 		return x.Conn.Query(func(r row) error { t.Errorf("%s has a trigger or a foreign key", r.Text(0)); return nil },
 			`SELECT tbl_name FROM sqlite_schema WHERE type = 'trigger'
 			UNION SELECT s.name FROM sqlite_schema s, pragma_foreign_key_list(s.name) WHERE s.type = 'table'`)
@@ -254,7 +254,7 @@ func TestSchemaHasNoTriggersOrForeignKeys(t *testing.T) {
 
 func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 	t.Parallel()
-	s := mustOpen(t, testOptions(memDir(t)))
+	s := mustOpen(t, testOptions(t.TempDir()))
 	var queries []string
 	mustUpdate(t, s, func(x *tx) error {
 		x.Conn.Fault = func(query string, _ bool) error { queries = append(queries, query); return nil }

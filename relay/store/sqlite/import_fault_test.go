@@ -15,7 +15,7 @@ import (
 //test:slow
 func TestImportFaults(t *testing.T) {
 	t.Parallel()
-	dir, at, applied := memDir(t), 0, false
+	dir, at, applied := t.TempDir(), 0, false
 	o := importOptions(t, filepath.Join(fixtureDir, "relay.db"), dir)
 	o.Lock = mustLock(t, dir)
 	defer mustRelease(t, o.Lock)

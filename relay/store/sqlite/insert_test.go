@@ -24,7 +24,7 @@ func insertMail(id string, size int) func(store.Tx) error {
 // Large items bypass the buffer, and the caller overwrites its slice after each insert.
 func TestBufferedInsertsAreStored(t *testing.T) {
 	t.Parallel()
-	s := openWithoutWriter(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	const full = tables.BufferedRows
 	for _, n := range []int{1, 2, 3, 40, 41, 42, 41 + full - 1, 41 + full, 41 + 2*full + 1} {
 		target := key(fmt.Sprint("t", n))
@@ -66,7 +66,7 @@ func TestBufferedInsertsAreStored(t *testing.T) {
 
 func TestACallSeesTheBufferedItemsOfItsGroup(t *testing.T) {
 	t.Parallel()
-	s := openWithoutWriter(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	var acked int64
 	errs := s.serveAll(insertMail("a", 100), insertMail("b", 100), func(tx store.Tx) error {
 		head, err := tx.Head(key("t"))
@@ -84,7 +84,7 @@ func TestABadBufferedItemFailsOnlyItsCall(t *testing.T) {
 	t.Parallel()
 	read := func(tx store.Tx) error { return tx.Page(key("t"), 0, 1, func(store.Item) bool { return true }) }
 	for name, next := range map[string]func(store.Tx) error{"at the commit": func(store.Tx) error { return nil }, "in a later call": read} {
-		s := openWithoutWriter(t, testOptions(memDir(t)))
+		s := openWithoutWriter(t, testOptions(t.TempDir()))
 		errs := s.serveAll(insertMail("a", 100), insertMail("a", 100), next, insertMail("b", 100))
 		if errs[1] == nil || errors.Join(errs[0], errs[2], errs[3]) != nil {
 			t.Errorf("%s: got %v; want only the duplicate to fail", name, errs)
@@ -97,7 +97,7 @@ func TestABadBufferedItemFailsOnlyItsCall(t *testing.T) {
 
 func TestBufferedItemsEndWithARollback(t *testing.T) {
 	t.Parallel()
-	s := openWithoutWriter(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	failed := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]
 	err := s.serveAll(insertMail("b", 100))[0]
 	if got := queued(t, s, "t"); !errors.Is(failed, errOwn) || err != nil || !slices.Equal(got, []string{"b"}) {
@@ -108,7 +108,7 @@ func TestBufferedItemsEndWithARollback(t *testing.T) {
 func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 	t.Parallel()
 	for free, want := range map[int64]bool{4 * ampleSpace: true, ampleSpace / 2: false} {
-		o := testOptions(memDir(t))
+		o := testOptions(t.TempDir())
 		o.Free = func(string) (int64, int64, error) { return free, 8 * ampleSpace, nil }
 		s, err := Open(t.Context(), o)
 		if err != nil {
@@ -129,7 +129,7 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 
 func TestRolledBackMailKeepsTheHostVersion(t *testing.T) {
 	t.Parallel()
-	s := openWithoutWriter(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	s.writer.conn.MakeWriter(&s.hostVersion)
 	before, _ := s.HostVersion()
 	err := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]

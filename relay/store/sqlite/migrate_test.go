@@ -29,7 +29,7 @@ func releasedSchemas(t *testing.T) []string {
 // restoreDump creates a store from a dump, in a new folder.
 func restoreDump(t *testing.T, dump string) (dir string) {
 	t.Helper()
-	dir = memDir(t)
+	dir = t.TempDir()
 	c, err := dbfile.Open(filepath.Join(dir, FileName), "rwc", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func TestPagesAndStatementsPerCommit(t *testing.T) {
 	const queues, depth, group, commits = 16, 250, 8, 30
 	const maxPages, maxStatements = 27, 30
 	f := &injector{}
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.fault = f.hook
 	o.Free = func(string) (int64, int64, error) { return 1 << 30, 1 << 30, nil } // for a WAL of full length
 	s := openWithoutWriter(t, o)

@@ -10,7 +10,7 @@ import (
 // A refusal must not depend on a write that was rolled back and never stored.
 func TestRefusedCallRunsAgainAfterARollback(t *testing.T) {
 	t.Parallel()
-	s := openWithoutWriter(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	runs := 0
 	errs := s.serveAll(
 		func(tx store.Tx) error {

@@ -132,7 +132,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64
 	free.Store(1 << 40)
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.Free = func(string) (int64, int64, error) { return free.Load(), 1 << 20, nil }
 	s := openWithoutWriter(t, o)
 	for _, id := range []string{"1", "2", "3", "4"} {

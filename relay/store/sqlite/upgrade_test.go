@@ -29,7 +29,7 @@ func storeWithWAL(t *testing.T, dump, query string) (dir string) {
 		t.Fatal(err)
 	}
 	_, err = c.Exec(query)
-	dir = memDir(t)
+	dir = t.TempDir()
 	for _, suffix := range []string{"", "-wal"} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, FileName+suffix), readFile(t, from+suffix), 0o600))
 	}
@@ -56,7 +56,7 @@ func wantCopyOf(t *testing.T, data []byte, schema int, before map[string]rowsOf)
 	if sealed, whole := seal.Verify(); !sealed || !whole {
 		t.Errorf("got checksum present %v, right %v; want both", sealed, whole)
 	}
-	dir := memDir(t)
+	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, FileName), data, 0o600); err != nil {
 		t.Fatal(err)
 	}

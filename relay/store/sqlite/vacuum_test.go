@@ -143,7 +143,7 @@ func execFile(t *testing.T, dir string, statements ...string) {
 
 func TestCopyHasNoFreePages(t *testing.T) {
 	t.Parallel()
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.Free = func(string) (int64, int64, error) { return 1 << 40, 1 << 20, nil }
 	s := mustOpen(t, o)
 	for i := range 9 {
@@ -174,7 +174,7 @@ func TestCopyHasNoFreePages(t *testing.T) {
 // Readers that overlap keep SQLite's automatic checkpoint from ever resetting the WAL.
 func TestWALStaysBoundedUnderOverlappingReaders(t *testing.T) {
 	t.Parallel()
-	o := testOptions(memDir(t))
+	o := testOptions(t.TempDir())
 	o.Free = func(string) (int64, int64, error) { return 1 << 40, 1 << 20, nil }
 	// The reader holds a snapshot through every commit and ends while the writer waits.
 	var release func()
