@@ -93,7 +93,7 @@ echo "$DOCS_CHANNEL" >>"$settings"`},
 ID=01JH0K3V5M8Q2R7T9W4X6Y1Z0A
 systemctl stop agentmbx-relay
 "$DOCS_SQL" "$DOCS_ROOT/var/lib/agentmbx-relay/relay.db" "INSERT INTO deliveries (id, channel, recipient, kind, subject, alerts, state, created_at, started_at, attempts, parts, confirmed, error, mark, asked, text)
-	VALUES ('$ID', 'ops', '#ops', 'crashed', '', 1, 'sending', 1800000000000, 1800000000000, 1, 1, 0, '', '', 0, 'the relay was killed');
+	VALUES ('$ID', 'ops', '#ops', 'crashed', '', 1, 'sending', $(date +%s)000, $(date +%s)000, 1, 1, 0, '', '', 0, 'the relay was killed');
 	UPDATE totals SET value = value + 1 WHERE name = 'sending deliveries'"
 systemctl start agentmbx-relay`},
 	}},
@@ -114,6 +114,7 @@ func TestSettingsCommands(t *testing.T) {
 	firstExample := func(name string) string { return s.local(read(t, name).blocks[0].text) }
 	s.env = append(s.env,
 		"DOCS_RECEIVER="+countRequests(t, new(atomic.Int32)), // for Slack and the heartbeat service
+		"DOCS_BACKUP_SCHEDULE=",                              // the example sets it
 		"DOCS_SETTINGS="+firstExample("docs/operate/configuration.md"),
 		"DOCS_CHANNEL="+firstExample("docs/operate/alerts.md"))
 	s.follow(relaySettings)

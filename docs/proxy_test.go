@@ -112,7 +112,7 @@ func (r proxyRig) write(name, text string) (path string) {
 
 func (r proxyRig) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env = r.dir, []string{"HOME=" + r.dir}
+	cmd.Dir, cmd.Env = r.dir, append(testkit.DistantSchedules(), "HOME="+r.dir)
 	return cmd
 }
 

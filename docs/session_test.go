@@ -103,11 +103,13 @@ func newSession(t *testing.T) *session {
 		"--timeout 1m", "--timeout 5m",
 		"7374", port[0], "7375", port[1],
 	)
+	backupSchedule, drillSchedule := testkit.DistantCron()
 	s.env = []string{
 		"PATH=" + stubs + string(os.PathListSeparator) + os.Getenv("PATH"),
 		"HOME=" + filepath.Join(dir, "home"), "TMPDIR=" + filepath.Join(dir, "tmp"), "LC_ALL=C",
 		"MBX_RELAY_PORT=" + port[0],
-		"MBX_RELAY_CHECK_PUBLIC_URL=false", // the examples' URLs are not on loopback
+		"MBX_RELAY_CHECK_PUBLIC_URL=false",                                               // the examples' URLs are not on loopback
+		"DOCS_BACKUP_SCHEDULE=" + backupSchedule, "DOCS_DRILL_SCHEDULE=" + drillSchedule, // for relay serve only, because relay init would save them
 		"DOCS_BINARY=" + testkit.Program(t), "DOCS_ROOT=" + dir, "DOCS_TREE=" + tree, "DOCS_STUBS=" + stubs,
 		"DOCS_STATE=" + filepath.Join(dir, "state"), "DOCS_SQL=" + os.Args[0], "DOCS_PORT=" + port[0], "DOCS_HOSTED_PORT=" + port[2], "DOCS_LAN_PORT=" + port[3],
 	}

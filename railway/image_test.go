@@ -135,6 +135,7 @@ func TestImage(t *testing.T) {
 		"RAILWAY_VOLUME_MOUNT_PATH=/data", "RAILWAY_VOLUME_NAME=relay-volume", "RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_RELAY_KEY=" + key.Seed(),
 		"MBX_RELAY_CHECK_PUBLIC_URL=false",
 	}
+	env = append(env, testkit.DistantSchedules()...)
 	inImage := func(ctx context.Context, args ...string) (*exec.Cmd, *bytes.Buffer) {
 		cmd := exec.CommandContext(ctx, "/agentmbx", args...)
 		cmd.Env, cmd.Dir = env, "/"

@@ -90,6 +90,7 @@ func (d *deployment) keepOnlyTheSavedFile() {
 	check(d.t, os.RemoveAll(dir))
 	check(d.t, os.Mkdir(dir, 0o700))
 	check(d.t, os.WriteFile(filepath.Join(dir, "agentmbx.env"), []byte(saved), 0o600))
+	d.turnSchedulesOff()
 }
 
 // migrateWithTheRelease has 0.8.0 move the store to a new database.

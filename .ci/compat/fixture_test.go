@@ -32,6 +32,7 @@ func digest(data string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(
 
 func unpack(t *testing.T, b build, dir string) *fixture {
 	f := &fixture{sandbox: newSandbox(t, b), expected: decode(t, readFile(t, dir, "expected.json"))}
+	f.env = append(f.env, "MBX_BACKUP_SCHEDULE=", "MBX_DRILL_SCHEDULE=") // its settings file turns them off
 	f.expect("archive_sha256", digest(readFile(t, dir, "data.tar.gz")))
 	check(t, tool(dir, "tar", "-xzf", "data.tar.gz", "-C", f.dir))
 	check(t, json.Unmarshal([]byte(readFile(t, f.dir, "client-keys.json")), &f.keys))
@@ -43,6 +44,12 @@ func newFixture(t *testing.T, b build) *fixture {
 	f := unpack(t, b, fixture060)
 	f.redirectAlerts()
 	return f
+}
+
+// turnSchedulesOff is for a fixture without a settings file that does so. Its age would
+// otherwise decide which jobs run at the start, and which are reported as overdue.
+func (f *fixture) turnSchedulesOff() {
+	f.env = append(f.env, "MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off")
 }
 
 // redirectAlerts overrides the stored settings, which send alerts to a port that the test does not own.

@@ -10,6 +10,7 @@ import (
 // newGroup unpacks the 0.9.0 fixture, a deployment without a bucket.
 func newGroup(t *testing.T, b build) *deployment {
 	d := &deployment{fixture: unpack(t, b, fixture090)}
+	d.turnSchedulesOff()
 	d.startProxy()
 	return d
 }

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // A sandbox runs one build in a temporary directory, with only the variables in env.
@@ -124,7 +126,9 @@ func (s *sandbox) start(address *regexp.Regexp, line string, args ...string) ser
 }
 
 func (s *sandbox) startRelay(args ...string) server {
-	relay := s.start(relayAddress, "relay serve --bind 127.0.0.1 --port 0", args...)
+	scheduled := *s
+	scheduled.env = slices.Concat(testkit.DistantSchedules(), s.env)
+	relay := scheduled.start(relayAddress, "relay serve --bind 127.0.0.1 --port 0", args...)
 	eventually(s.t, func() error {
 		if status, body := relay.call("GET /readyz", ""); status != http.StatusOK {
 			return fmt.Errorf("the relay is not ready: %s", body)

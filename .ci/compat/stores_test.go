@@ -54,6 +54,7 @@ func (f *fixture) loseVolume() {
 	f.env = append(f.env, "MBX_RELAY_KEY="+strings.TrimSpace(readFile(f.t, f.dir, "relay/relay.key")))
 	check(f.t, os.RemoveAll(filepath.Join(f.dir, "relay")))
 	check(f.t, os.Mkdir(filepath.Join(f.dir, "relay"), 0o700))
+	f.turnSchedulesOff()
 }
 
 // backends maps each section of the 0.7.0 fixture's expected.json to a function that

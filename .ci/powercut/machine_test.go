@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // waitLimit limits every wait. Only a broken program reaches it.
@@ -46,6 +48,7 @@ func newMachine(t testing.TB) *machine {
 		m.env = append(m.env, "MBX_RELAY_LIMIT_"+limit+"=10000")
 	}
 	m.env = append(m.env, "MBX_RELAY_LIMIT_MAX_SENDER_BYTES=50MiB")
+	m.env = append(m.env, testkit.DistantSchedules()...)
 	m.boot(newDisk())
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -64,6 +64,7 @@ func (d *demo) startChild(ctx context.Context, name, ready string, args ...strin
 // configured on this machine.
 func (d *demo) childEnv() []string {
 	env := []string{"HOME=" + d.dir, "MBX_LOG_FORMAT=text"}
+	env = append(env, "MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off") // the demo takes its own backup
 	for _, name := range []string{"TMPDIR", "TEMP", "TMP", "SYSTEMROOT"} {
 		if v, ok := os.LookupEnv(name); ok {
 			env = append(env, name+"="+v)

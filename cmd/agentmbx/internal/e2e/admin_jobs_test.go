@@ -70,7 +70,7 @@ func TestAdminJobs(t *testing.T) {
 		t.Errorf("the last backup that went well: got %+v; want run %d", last, run.ID)
 	}
 	code, out, _ = runOnStore(t, dir, "relay", "admin", "jobs")
-	for _, want := range []string{"JOB", "17 3 * * *", "every 30s", "backup", " ok "} {
+	for _, want := range []string{"JOB", backupSchedule, "every 30s", "backup", " ok "} {
 		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("jobs: got code %d, %q; want %q in it", code, out, want)
 		}

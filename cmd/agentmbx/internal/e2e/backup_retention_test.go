@@ -10,7 +10,7 @@ import (
 
 func TestCommandKeepsWhatTheRelayWould(t *testing.T) {
 	t.Parallel()
-	c := serveConfigured(t, "backup: {schedule: 'off'}")
+	c := serveConfigured(t, "backup: {schedule: 'off'}", "MBX_BACKUP_SCHEDULE=")
 	c.reload("backup: {schedule: 'off', keep: 8}", "backup.keep", "")
 	first := decode[backup.Manifest](t, runProgram(t, nil, "relay", "backup", "--json", "--store-dir", c.dir))
 	c.Stop()

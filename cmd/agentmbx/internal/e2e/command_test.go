@@ -18,12 +18,24 @@ import (
 func plainProgram(t testing.TB, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(testkit.Program(t), args...)
-	cmd.Env = slices.Concat(os.Environ(), []string{checkPublicURL + "=false"}, env)
+	cmd.Env = slices.Concat(os.Environ(), []string{checkPublicURL + "=false"}, schedulesFor(args), env)
 	return cmd
+}
+
+// schedulesFor returns the variables that keep a relay's scheduled jobs out of a test. Other
+// commands get none, because relay init would save them.
+func schedulesFor(args []string) []string {
+	if !slices.Contains(args, "serve") {
+		return nil
+	}
+	return testkit.DistantSchedules()
 }
 
 // checkPublicURL is off unless a test sets it, because most public URLs are not on loopback.
 const checkPublicURL = "MBX_RELAY_CHECK_PUBLIC_URL"
+
+// The schedules of a relay whose test sets none.
+var backupSchedule, drillSchedule = testkit.DistantCron()
 
 var highRateLimits = []string{"MBX_RELAY_LIMIT_PUSHES_PER_MINUTE=1000000", "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}
 

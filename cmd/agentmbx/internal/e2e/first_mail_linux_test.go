@@ -18,7 +18,7 @@ import (
 )
 
 // machine runs commands as a user of a fresh machine would: in an empty home folder, with
-// no variables, and in its own network namespace unless netns is "".
+// no variables but a relay's schedules, and in its own network namespace unless netns is "".
 type machine struct {
 	t           *testing.T
 	netns, home string
@@ -27,6 +27,7 @@ type machine struct {
 func (m machine) command(args ...string) *exec.Cmd {
 	cmd := programIn(m.t, m.netns, args...)
 	cmd.Dir, cmd.Env = m.home, []string{"HOME=" + m.home, "PATH=" + os.Getenv("PATH")}
+	cmd.Env = append(cmd.Env, schedulesFor(args)...)
 	return cmd
 }
 

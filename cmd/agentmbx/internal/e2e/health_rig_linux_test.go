@@ -50,9 +50,6 @@ func newWatchedRelay(t *testing.T) *watchedRelay {
 	r.alertGate, r.heartbeatGate = serveBehindGate(t, r.alerts), serveBehindGate(t, r.heartbeats)
 	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"http://%s/alerts"}`, r.alertGate.address)
 	r.env = []string{"MBX_RELAY_KEY=" + key.Seed(), "MBX_HEARTBEAT_URL=http://" + r.heartbeatGate.address + "/secret-ping"}
-	// The default schedules would start a job during any test that runs at their time of day.
-	hour := time.Now().UTC().Add(12 * time.Hour).Hour()
-	r.env = append(r.env, fmt.Sprintf("MBX_BACKUP_SCHEDULE=17 %d * * *", hour), fmt.Sprintf("MBX_DRILL_SCHEDULE=43 %d * * 0", hour))
 	return r
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -52,6 +53,8 @@ func TestScripts(t *testing.T) {
 				env.Setenv(name, os.Getenv(name))
 			}
 			env.Setenv(checkPublicURL, "false")
+			env.Vars = append(env.Vars, testkit.DistantSchedules()...)
+			env.Setenv("future_year", strconv.Itoa(time.Now().Year()+10))
 			env.Values[testKey{}] = env.T()
 			env.Setenv("port", quietPort(t)) // for a process that restarts
 			return nil

@@ -177,7 +177,7 @@ func TestFailingBucket(t *testing.T) {
 }
 
 func TestStoreInUseGetsItsFirstOffsiteBackupAtOnce(t *testing.T) {
-	r := newBucketRelay(t, "MBX_BACKUP_SCHEDULE=0 0 29 2 *")
+	r := newBucketRelay(t, "MBX_BACKUP_SCHEDULE="+backupSchedule)
 	r.serveHosts("MBX_BACKUP_URL=", "MBX_RELAY_RESTORE_IF_EMPTY=false")
 	r.Stop()
 	r.serve()

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,7 +29,7 @@ func serveInNamespace(t *testing.T, mounts, dir string, env ...string) *process 
 		t.Skipf("no mount namespace: %v: %s", err, out)
 	}
 	cmd := exec.Command("unshare", flags, "sh", "-ec", mounts+`; exec "$@"`, "sh", testkit.Program(t), "relay", "serve", "--store-dir", dir, "--port", "0")
-	cmd.Env = append(os.Environ(), env...)
+	cmd.Env = slices.Concat(os.Environ(), testkit.DistantSchedules(), env)
 	return startRelay(t, cmd).awaitServing()
 }
 

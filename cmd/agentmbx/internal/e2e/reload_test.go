@@ -31,11 +31,11 @@ type configured struct {
 	dir string
 }
 
-func serveConfigured(t *testing.T, yaml string) configured {
+func serveConfigured(t *testing.T, yaml string, env ...string) configured {
 	t.Helper()
 	c := configured{&process{t: t}, t.TempDir()}
 	c.write("agentmbx.yaml", yaml)
-	c.process = serve(t, c.dir)
+	c.process = serve(t, c.dir, env...)
 	return c
 }
 
@@ -91,7 +91,8 @@ func wantResponse(t *testing.T, url, token string, status int, text string) {
 
 func TestReloadSettings(t *testing.T) {
 	t.Parallel()
-	c := serveConfigured(t, "")
+	c := serveConfigured(t, fmt.Sprintf("backup: {schedule: %q}\ndrill: {schedule: %q}", backupSchedule, drillSchedule),
+		"MBX_BACKUP_SCHEDULE=", "MBX_DRILL_SCHEDULE=")
 	const changed = "limits: {retention_days: 1}\nbackup: {schedule: '@yearly', keep: 3}\ndrill: {schedule: '@monthly'}\n"
 	c.reload(changed+"trust_proxy: xff", "backup.keep backup.schedule drill.schedule limits.retention_days", "trust_proxy")
 	wantSubstrings(t, c.command(0, "config", "reload"), "applied: none\nneeds a restart: trust_proxy\n")

@@ -36,7 +36,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 	t.Parallel()
 	hook := httptest.NewServer(&webhook{status: http.StatusOK})
 	t.Cleanup(hook.Close)
-	env := append(s3test.Start(t).Env(), "MBX_BACKUP_URL="+bucketURL, "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String(), "MBX_BACKUP_SCHEDULE=0 5 1 1 *",
+	env := append(s3test.Start(t).Env(), "MBX_BACKUP_URL="+bucketURL, "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String(), "MBX_BACKUP_SCHEDULE=@every 48h",
 		fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL))
 	d, leaderDir, followerDir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir()
 	leader := d.serve(leaderDir, env...)

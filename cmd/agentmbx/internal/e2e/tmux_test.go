@@ -113,7 +113,7 @@ func TestScreensInATerminal(t *testing.T) {
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
 		t.Errorf("got no colour in\n%s", s)
 	}
-	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Hosts]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
+	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Hosts]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups]"}, 6: {"[6 Jobs]", backupSchedule}, 7: {"[7 Log]"}} {
 		if want != nil {
 			m.keys(strconv.Itoa(i))
 			m.awaitText(want...)

@@ -71,6 +71,7 @@ func (b *bench) startServer(ctx context.Context, name, binary string, env ...str
 
 // serveRelay runs "relay serve" with the settings in env.
 func (b *bench) serveRelay(ctx context.Context, name, binary string, env []string) (*process, error) {
+	env = append([]string{"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off"}, env...) // either job would distort a round
 	return b.startProcess(ctx, name, b.newDir(), env, binary, "relay", "serve", "--port", "0", "--store-dir", b.newDir())
 }
 
