@@ -2,6 +2,7 @@
 // inject faults.
 //
 // The server is gofakes3. If MBX_TEST_MINIO names a MinIO program, it is that instead.
+// A MinIO serves one test at a time, and stops when the test binary ends, even if that is killed.
 package s3test
 
 import (
@@ -9,16 +10,13 @@ import (
 	"context"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -44,15 +42,17 @@ type Server struct {
 
 	t     testing.TB
 	fault atomic.Pointer[Fault]
+	// interrupted means that the proxy got no response to a write, which may still take effect.
+	interrupted atomic.Bool
 }
 
-// Start starts a server that ends with the test.
+// Start returns a server that only this test uses, until it ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{t: t}
 	var address string
 	if program := os.Getenv("MBX_TEST_MINIO"); program != "" {
-		address = startMinIO(t, program)
+		address = s.borrowMinIO(program)
 	} else {
 		fake := httptest.NewServer(checkAccessKey(gofakes3.New(s3mem.New()).Server()))
 		t.Cleanup(fake.Close)
@@ -65,6 +65,12 @@ func Start(t testing.TB) *Server {
 
 	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
 	next.ErrorLog = log.New(io.Discard, "", 0)
+	next.ErrorHandler = func(w http.ResponseWriter, r *http.Request, _ error) {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			s.interrupted.Store(true)
+		}
+		w.WriteHeader(http.StatusBadGateway)
+	}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if fault := s.fault.Load(); fault != nil && *fault != nil {
 			(*fault)(w, r, next)
@@ -89,42 +95,6 @@ func checkAccessKey(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-func startMinIO(t testing.TB, program string) (address string) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address = l.Addr().String()
-	_ = l.Close()
-	var output bytes.Buffer
-	cmd := exec.Command(program, "server", "--quiet", "--address", address, t.TempDir())
-	cmd.Env = []string{"HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH"), "MINIO_ROOT_USER=" + AccessKeyID, "MINIO_ROOT_PASSWORD=" + SecretAccessKey,
-		"MINIO_SITE_REGION=" + Region, "MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"}
-	cmd.Stdout, cmd.Stderr = &output, &output
-	if err := cmd.Start(); err != nil {
-		t.Fatalf("MBX_TEST_MINIO: %v", err)
-	}
-	ended := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(ended) }()
-	t.Cleanup(func() { _ = cmd.Process.Kill(); <-ended })
-	for timeout := time.After(time.Minute); ; {
-		if res, err := http.Get("http://" + address + "/minio/health/cluster"); err == nil {
-			_ = res.Body.Close()
-			if res.StatusCode == http.StatusOK {
-				return address
-			}
-		}
-		select {
-		case <-ended:
-			t.Fatalf("MinIO exited: %s", &output)
-		case <-timeout:
-			t.Fatal("MinIO did not start")
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
 }
 
 func (s *Server) check(err error) {
