@@ -14,9 +14,9 @@ import (
 
 const bucketURL = "s3://" + s3test.Bucket + "/relay"
 
-// newDatabase starts a PostgreSQL server with an empty database.
+// newDatabase creates an empty database on the tests' PostgreSQL server.
 func newDatabase(t *testing.T) (server *postgrestest.Server, dsn string) {
-	server = postgrestest.Start(t)
+	server = postgrestest.Shared(t)
 	_, dsn, err := server.OwnedDatabase(t.Context())
 	check(t, err)
 	return server, dsn

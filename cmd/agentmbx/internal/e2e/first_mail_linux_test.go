@@ -54,7 +54,7 @@ func onEachPrivateRelay(t *testing.T, test func(t *testing.T, n *networks, serve
 			return server
 		},
 		"replicas": func(t *testing.T, netns string) machine {
-			_, dsn, err := postgrestest.Start(t).OwnedDatabase(t.Context())
+			_, dsn, err := postgrestest.Shared(t).OwnedDatabase(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
