@@ -1,28 +1,17 @@
 # GoReleaser builds a release from a tag: see docs/CONTRIBUTING.md. `make release-check`
 # validates this file, and the tests in .ci/lint check that the files it names exist.
+# `make package` builds the same .deb from builds and nfpms: see .ci/package/main.go.
 version: 2
 project_name: agentmbx
 
 env:
   - GOTOOLCHAIN=go1.26.12 # the same as in railway/Dockerfile
-  - PACKAGE_MAINTAINER=The agentmbx authors <agentmbx@users.noreply.github.com>
 
 before:
   hooks:
     - go mod verify
     - make vulncheck
-    # Man pages and completions are the same on every platform, so a local build generates them.
-    - make build VERSION={{ .Version }}
-    - bin/agentmbx generate man dist-files/man1
-    - sh -c 'mkdir -p dist-files/completions && for s in bash zsh fish powershell; do bin/agentmbx completion $s > dist-files/completions/agentmbx.$s || exit 1; done'
-    # Packages put the program in /usr/bin and have compressed man pages.
-    - sh -c 'mkdir -p dist-files/units && for u in agentmbx agentmbx-relay; do sed s,/usr/local/bin/,/usr/bin/, docs/install/$u.service > dist-files/units/$u.service || exit 1; done'
-    - sh -c 'rm -rf dist-files/man1.gz && cp -R dist-files/man1 dist-files/man1.gz && gzip -9n dist-files/man1.gz/*'
-    - sh -c 'mkdir -p dist-files/doc && gzip -9n < docs/CHANGELOG.md > dist-files/doc/CHANGELOG.md.gz'
-    - .ci/package/write-changelog {{ .Version }} "{{ .Env.PACKAGE_MAINTAINER }}" dist-files/doc/changelog
-    - sh -c 'rm -rf dist-files/manual && .ci/package/manual install dist-files/manual'
-    # Packages record the times of these folders, and the same commit must make the same bytes.
-    - find dist-files/manual -exec touch -d {{ .CommitDate }} {} +
+    - .ci/package/prepare {{ .Version }} {{ .CommitDate }}
 
 builds:
   - id: agentmbx
@@ -78,8 +67,8 @@ nfpms:
       agentmbx runs as a host, which keeps the mailboxes of one machine, or as a
       relay, which queues encrypted mail until its recipient is online.
       The package includes a systemd unit for each, and starts neither.
-    homepage: https://github.com/agentmbx/agentmbx
-    maintainer: "{{ .Env.PACKAGE_MAINTAINER }}"
+    # Debian requires an address, and the project has none. Nobody can register a name in .invalid.
+    maintainer: The agentmbx authors <nobody@example.invalid>
     license: Apache-2.0
     section: net
     bindir: /usr/bin
@@ -154,8 +143,6 @@ changelog:
   disable: true # see docs/CHANGELOG.md
 
 release:
-  github:
-    owner: agentmbx
-    name: agentmbx
+  disable: true # see "Publishing" in docs/CONTRIBUTING.md
   draft: true # review it before publishing
   prerelease: auto

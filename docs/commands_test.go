@@ -15,7 +15,7 @@ import (
 // replaced lists every program that these tests imitate with a script in testdata/bin. All
 // other programs are real.
 var replaced = []struct{ what, by, why string }{
-	{"go", "the binary that the test built; a run of all tests is left out", "`make test` runs this test"},
+	{"go", "the binary that the test built, and a package that only names its commit; a run of all tests is left out", "`make test` runs this test"},
 	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback, the service's files in a temporary folder", "half a minute; tests run beside each other"},
 	{"apt", "a file that marks the service as installed", "a test cannot install packages"},
 	{"systemctl", "background processes: the relay with its unit's environment file, and Caddy", "a test has no service manager"},

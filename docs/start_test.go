@@ -63,9 +63,12 @@ func startDelayingProxy(t *testing.T, port string) string {
 // operatorsPath follows the guides in docs/start on one relay.
 var operatorsPath = []procedure{
 	{page: "docs/start/relay.md", scenes: []scene{
-		{"1. Install", "the reader has downloaded a release", `
-touch agentmbx_1_amd64.deb
-sha256sum agentmbx_1_amd64.deb >checksums.txt`},
+		{"1. Install", "the reader has a clone", `
+commit() { git -C "$DOCS_ROOT/origin" -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m "$1"; }
+git init -q "$DOCS_ROOT/origin"
+commit first
+git clone -q "$DOCS_ROOT/origin" clone
+mv clone/.git .`},
 		{"3. Create the relay", "the secrets are given without a terminal", `
 echo "$DOCS_ALERT_URL" >alert-url
 agentmbx() {
@@ -88,7 +91,8 @@ grep -qF '(the off-site copy)' "$DOCS_ROOT"/out/command-*
 until [[ $(agentmbx relay status) == *"revocations up to date"* ]]; do sleep 0.1; done
 systemctl stop agentmbx-relay
 rm -r "$DOCS_ROOT/var/lib/agentmbx-relay" "$DOCS_ROOT/etc/agentmbx/relay.env"`},
-		{"Upgrade", "the stolen host is still revoked, and the alert channel works", `
+		{"Upgrade", "the stolen host is still revoked, the alert channel works, and there is a new version", `
+commit second
 [[ $(agentmbx relay admin hosts list --state revoked) == *laptop* ]]
 agentmbx relay admin alerts test ops`},
 	}},
@@ -100,7 +104,7 @@ func TestOperatorsPath(t *testing.T) {
 	if runtime.GOOS == "darwin" {
 		t.Skip("the hosts must trust Caddy's test authority through SSL_CERT_FILE, which Go ignores on macOS")
 	}
-	requireProgram(t, "bash", "caddy", "curl", "grep", "install", "sha256sum")
+	requireProgram(t, "bash", "caddy", "curl", "git", "grep", "install", "make")
 	var alerts, heartbeats atomic.Int32
 	s := newSession(t)
 	proxy := "127.0.0.1:" + freePorts(t, 1)[0]
@@ -109,6 +113,7 @@ func TestOperatorsPath(t *testing.T) {
 		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL,
 		"https://monitor.example", countRequests(t, &heartbeats))
 	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts))
+	s.afterwards = `git -C "$DOCS_ROOT/origin" rev-parse HEAD | cmp - "$DOCS_STATE/installed.deb"`
 	s.follow(operatorsPath)
 	if alerts.Load() == 0 || heartbeats.Load() == 0 {
 		t.Errorf("got %d alerts and %d heartbeats; want both", alerts.Load(), heartbeats.Load())

@@ -31,7 +31,11 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(read(t, ".goreleaser.yaml").text), &c); err != nil {
 		t.Fatal(err)
 	}
-	hooks := strings.Join(c.Before.Hooks, "\n")
+	const prepare = ".ci/package/prepare"
+	if !strings.Contains(strings.Join(c.Before.Hooks, "\n"), prepare) {
+		t.Errorf("no hook runs %s", prepare)
+	}
+	hooks := read(t, prepare).text
 	set := regexp.MustCompile(`-X main\.([a-zA-Z]+)=`)
 	if len(c.Builds) == 0 || len(c.Archives) == 0 {
 		t.Fatalf("got %d builds, %d archives; want some", len(c.Builds), len(c.Archives))
@@ -117,11 +121,17 @@ func TestOneReleaseToolchain(t *testing.T) {
 	if want := "GOTOOLCHAIN=go" + image[1]; !slices.Contains(release.Env, want) {
 		t.Errorf(".goreleaser.yaml: got env %q; want %s, as in railway/Dockerfile", release.Env, want)
 	}
+	if want := "https://go.dev/dl/go" + image[1] + "."; !strings.Contains(read(t, "docs/deploy/install.md").text, want) {
+		t.Errorf("docs/deploy/install.md does not install Go %s, as in railway/Dockerfile", image[1])
+	}
 	if !slices.Contains(release.Before.Hooks, "make vulncheck") {
 		t.Error(".goreleaser.yaml does not run make vulncheck")
 	}
-	if line := regexp.MustCompile(`(?m)^(toolchain |go \d+\.\d+\.[1-9]).*`).FindString(read(t, "go.mod").text); line != "" {
-		t.Errorf("go.mod has %q; want make test to work with any patch release", line)
+	needsPatch := regexp.MustCompile(`(?m)^(toolchain |go \d+\.\d+\.[1-9]).*`)
+	for _, name := range []string{"go.mod", ".ci/package/go.mod"} {
+		if line := needsPatch.FindString(read(t, name).text); line != "" {
+			t.Errorf("%s has %q; want make test and make package to work with any patch release", name, line)
+		}
 	}
 }
 

@@ -1,6 +1,12 @@
 # Installation, packages and releases. The Makefile includes this file.
 
-.PHONY: install uninstall install-check release-check vulncheck
+.PHONY: package install uninstall install-check release-check vulncheck
+
+# GOARCH selects the package's processor, but the tool that builds it runs on this machine.
+package: ## build the Debian package in dist (GOARCH=amd64 or arm64 selects the processor)
+	@$(GO) list -m >/dev/null || { echo "make package needs Go $$(sed -n 's/^go //p' go.mod) or newer: see docs/deploy/install.md" >&2; exit 1; }
+	@GO=$(GO) GOOS=$$($(GO) env GOHOSTOS) GOARCH=$$($(GO) env GOHOSTARCH) \
+		$(GO) -C .ci/package run -trimpath . -root ../.. -arch "$$($(GO) env GOARCH)" -version "$(VERSION)"
 
 # Installation paths. DESTDIR, for packagers, is prepended to them but not written into any file.
 PREFIX    ?= /usr/local

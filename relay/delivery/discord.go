@@ -24,8 +24,9 @@ func (s *discordSettings) newChannel(name string, o ChannelOptions) (Channel, er
 	u.RawQuery = q.Encode()
 	// Whether a colon is escaped depends on what follows it, so count each as escaped.
 	size := func(s string) int { return wire.UTF16Len(discordEscape.Replace(s)) + strings.Count(s, ":") }
-	// Discord blocks requests whose User-Agent does not have this form.
-	agent := "DiscordBot (https://github.com/agentmbx/agentmbx, " + cmp.Or(o.Version, "0.0.0") + ")"
+	// Discord may block a request whose User-Agent is not "DiscordBot (URL, VERSION)". The project
+	// has no URL, so it gives its name.
+	agent := "DiscordBot (agentmbx, " + cmp.Or(o.Version, "0.0.0") + ")"
 	p := newHTTPChannel(name, u, discordMaxLength-headingReserve-1, size, o)
 	p.parseResponse = parseDiscordResponse
 	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {

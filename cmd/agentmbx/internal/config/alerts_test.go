@@ -110,7 +110,7 @@ func TestDiscordUserAgentHasTheVersion(t *testing.T) {
 	if err := s.Channels[0].Send(t.Context(), delivery.Message{}, 0, "text"); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := <-agents, "DiscordBot (https://github.com/agentmbx/agentmbx, "+cmdutil.Version+")"; got != want {
+	if got, want := <-agents, "DiscordBot (agentmbx, "+cmdutil.Version+")"; got != want {
 		t.Errorf("got %q; want %q", got, want)
 	}
 }
