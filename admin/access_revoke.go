@@ -86,22 +86,34 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 	var listing, contacts []wire.PublicKey
 	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
 	for _, k := range keys {
-		targets, errListed := capability.ReaderOf(snap.Reader).ListedBy(k)
-		own, errOwn := snap.SenderList(k)
+		targets, err := capability.ReaderOf(snap.Reader).ListedBy(k)
+		if err != nil {
+			return nil, err
+		}
+		own, err := snap.SenderList(k)
+		if err := translateNotFound(err, nil); err != nil {
+			return nil, err
+		}
 		listing, contacts = append(listing, targets...), append(contacts, own.Senders...)
-		errOwn = translateNotFound(errOwn, nil)
-		errSent := snap.SharesOf(k, wire.PublicKey{}, addContact)
-		errReceived := snap.Shares(k, wire.PublicKey{}, addContact)
-		if err := cmp.Or(errListed, errOwn, errSent, errReceived); err != nil {
+		if err := snap.SharesOf(k, wire.PublicKey{}, addContact); err != nil {
+			return nil, err
+		}
+		if err := snap.Shares(k, wire.PublicKey{}, addContact); err != nil {
 			return nil, err
 		}
 	}
 	peers := []Host{}
 	for i, k := range slices.Concat(listing, contacts) {
-		h, errHost := snap.currentHost(k)
-		e, errEnrolment := snap.findEnrolment(h.Key)
-		_, hasList, errList := snap.SenderCount(h.Key)
-		if err := cmp.Or(errHost, errEnrolment, errList); err != nil {
+		h, err := snap.currentHost(k)
+		if err != nil {
+			return nil, err
+		}
+		e, err := snap.findEnrolment(h.Key)
+		if err != nil {
+			return nil, err
+		}
+		_, hasList, err := snap.SenderCount(h.Key)
+		if err != nil {
 			return nil, err
 		}
 		trusts := i < len(listing) || !hasList

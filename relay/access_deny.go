@@ -230,15 +230,8 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, act Action) (was sto
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
 	}
 	err = r.runAdminAction(ctx, "unblock", act, func(tx *txn, entry *actionEntry) (bool, error) {
-		was = store.Denial{}
-		err := tx.Denials("", id+1, func(next store.Denial) bool { was = next; return false })
-		if err == nil && !ref.matches(was) {
-			err = store.ErrNotFound
-		}
-		if err == nil {
-			err = tx.RemoveDenial(id)
-		}
-		if err != nil {
+		var err error
+		if was, err = tx.removeMatchingDenial(ref); err != nil {
 			return false, fmt.Errorf("denial %d: %w", id, err)
 		}
 		e := Effect{Kind: Undenied, At: entry.at}
@@ -255,6 +248,18 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, act Action) (was sto
 		return store.Denial{}, err
 	}
 	return was, nil
+}
+
+// removeMatchingDenial removes and returns the denial that ref names, or returns store.ErrNotFound.
+func (tx *txn) removeMatchingDenial(ref DenialRef) (store.Denial, error) {
+	var found store.Denial
+	if err := tx.Denials("", ref.ID+1, func(next store.Denial) bool { found = next; return false }); err != nil {
+		return store.Denial{}, err
+	}
+	if !ref.matches(found) {
+		return store.Denial{}, store.ErrNotFound
+	}
+	return found, tx.RemoveDenial(ref.ID)
 }
 
 var (
@@ -353,10 +358,13 @@ func checkDenyList(v store.Reader, source string, list DenyList) error {
 		return err
 	}
 	newest, err := v.NewestDenyList(source)
-	if err == nil && list.IAT.Before(newest.IAT) {
+	if err != nil {
+		return ignoreNotFound(err)
+	}
+	if list.IAT.Before(newest.IAT) {
 		return errListOlder
 	}
-	return ignoreNotFound(err)
+	return nil
 }
 
 // addIssuerDenial adds an issuer's denial. If the host has rotated, it also denies the

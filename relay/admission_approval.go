@@ -142,27 +142,36 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 			return err
 		}
 		by, err := admittedBy(v, key, q.Host)
-		if err == nil && by == "" && r.Shared() {
-			stored, err = readPending(v)
+		if err != nil || by != "" {
+			return err
 		}
-		if err == nil && by == "" {
-			_, _, err = r.presentedInvite(v, key, q.Proof)
+		if r.Shared() {
+			if stored, err = readPending(v); err != nil {
+				return err
+			}
 		}
+		_, _, err = r.presentedInvite(v, key, q.Proof)
 		return err
 	})
-	if err == nil {
-		err = r.commitEnrolment(ctx, q, key, g, challenge)
-	}
-	if isWaiting(err) {
+	refuse := func(err error) error {
+		if !isWaiting(err) {
+			return storeError(err)
+		}
 		r.pending.recordRequest(pendingHost{Key: key, Name: q.Host, Address: q.Addr, Approved: decided.Name}, r.now())
 		listed := func(h pendingHost) bool { return h.Key == key && h.Approved == decided.Name && !h.isExpired(r.now()) }
 		if !slices.ContainsFunc(stored, listed) { // a replica's next heartbeat stores a retry
 			r.pending.saveChanges(ctx)
 		}
-	} else if err == nil {
-		r.pending.removeHosts(key)
+		return storeError(err)
 	}
-	return storeError(err)
+	if err != nil {
+		return refuse(err)
+	}
+	if err := r.commitEnrolment(ctx, q, key, g, challenge); err != nil {
+		return refuse(err)
+	}
+	r.pending.removeHosts(key)
+	return nil
 }
 
 // enrolAdmitted enrols a host and counts the use of its invite, if it needs one. It reads
@@ -360,7 +369,10 @@ func (tx *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 		// The decision is about a name that the host does not have yet.
 	case enrolled:
 		reviewed, err := tx.endReview(key)
-		if err == nil && was.State == "" && tx.r.enrolmentMode() == EnrolByApproval { // approveEnrolled has not reached it
+		if err != nil {
+			return Decision{}, err
+		}
+		if was.State == "" && tx.r.enrolmentMode() == EnrolByApproval { // approveEnrolled has not reached it
 			a.Name = e.Name
 			reviewed, err = true, tx.setPolicy(store.PolicyAdmission, key.String(), a)
 		}
@@ -396,8 +408,9 @@ func hasApprovals(v store.Reader) (found bool, err error) {
 		found = a.State == StateApproved
 		return !found && read < MaxItems
 	})
-	if err == nil && !found {
-		err = listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
+	if err != nil || found {
+		return found, err
 	}
+	err = listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
 	return found, err
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -158,21 +157,27 @@ func (tx *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAc
 	list := make([]Outcome, len(refs))
 	moved := int64(0)
 	indexes := sortedIndexes(refs)
+	itemFailed := func(i int, err error) error {
+		return fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
+	}
 	for n, i := range indexes {
 		o := &list[i]
 		o.ItemRef = refs[i]
 		it, err := action.find(tx, o)
-		if err == nil && o.Problem == "" {
-			if action.moves && moved > 0 && moved+it.Size > MaxActionBytes {
-				for _, i := range indexes[n:] {
-					list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
-				}
-				break
-			}
-			err = action.apply(tx, entry.at, o, it)
-		}
 		if err != nil {
-			return nil, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
+			return nil, itemFailed(i, err)
+		}
+		if o.Problem != "" {
+			continue
+		}
+		if action.moves && moved > 0 && moved+it.Size > MaxActionBytes {
+			for _, i := range indexes[n:] {
+				list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
+			}
+			break
+		}
+		if err := action.apply(tx, entry.at, o, it); err != nil {
+			return nil, itemFailed(i, err)
 		}
 		if o.Problem != "" {
 			continue
@@ -221,11 +226,11 @@ func (tx *txn) findQueuedItem(o *Outcome) (store.Item, error) {
 	if err == nil && it.ID == o.ID {
 		return it, nil
 	}
-	if err == nil || errors.Is(err, store.ErrNotFound) {
-		var held store.HeldItem
-		held, err = tx.HeldItem(o.Target, o.Seq)
-		o.setMissing(held.ID, ProblemHeld)
+	if ignoreNotFound(err) != nil {
+		return it, err
 	}
+	held, err := tx.HeldItem(o.Target, o.Seq)
+	o.setMissing(held.ID, ProblemHeld)
 	return it, ignoreNotFound(err)
 }
 
@@ -236,11 +241,11 @@ func (tx *txn) findHeldItem(o *Outcome) (store.Item, error) {
 		held.Held = true
 		return held.Item, nil
 	}
-	if err == nil || errors.Is(err, store.ErrNotFound) {
-		var it store.Item
-		it, err = tx.Item(o.Target, o.Seq)
-		o.setMissing(it.ID, ProblemNotHeld)
+	if ignoreNotFound(err) != nil {
+		return held.Item, err
 	}
+	it, err := tx.Item(o.Target, o.Seq)
+	o.setMissing(it.ID, ProblemNotHeld)
 	return held.Item, ignoreNotFound(err)
 }
 

@@ -71,8 +71,11 @@ type newestRun struct {
 
 func readNewest(rd store.Reader, job string) (newestRun, error) {
 	rows, err := rd.Runs(job, 0, 1)
-	if err != nil || len(rows) == 0 {
-		return newestRun{read: err == nil}, err
+	if err != nil {
+		return newestRun{}, err
+	}
+	if len(rows) == 0 {
+		return newestRun{read: true}, nil
 	}
 	return newestRun{true, rows[0].ID, rows[0].Outcome == ""}, nil
 }
@@ -162,8 +165,10 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 		if newest, err = r.refreshHistory(rd, r.jobs); err != nil {
 			return err
 		}
-		abandoned, expired, err = r.findAbandoned(rd, newest)
-		if err == nil && dueErr == nil && r.o.Idle != nil {
+		if abandoned, expired, err = r.findAbandoned(rd, newest); err != nil {
+			return err
+		}
+		if dueErr == nil && r.o.Idle != nil {
 			idle, err = r.o.Idle(rd)
 		}
 		return err
@@ -225,11 +230,13 @@ func (r *Runner) recordAbandoned(ctx context.Context, list []*job, wall time.Tim
 	for _, j := range list {
 		var ended *Run
 		err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) { ended, err = r.takeOver(tx, j, wall, true); return err })
-		if err == nil {
-			r.notifyEnded(ended)
-		} else if !errors.Is(err, store.ErrRunning) && !errors.Is(err, store.ErrNotLeader) {
+		if errors.Is(err, store.ErrRunning) || errors.Is(err, store.ErrNotLeader) {
+			continue
+		}
+		if err != nil {
 			return fmt.Errorf("record the crash of a run of %s: %w", j.Name, err)
 		}
+		r.notifyEnded(ended)
 	}
 	return nil
 }
@@ -292,10 +299,13 @@ func (r *Runner) admitRun(tx store.Tx, l *localRun) (*Run, error) {
 		return r.takeOver(tx, l.job, l.task.Started, l.attempts.Steady(l.epoch))
 	}
 	newest, err := readNewest(tx, l.job.Name)
-	if err == nil && newest != l.dueRows {
-		err = errOutdated
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	if newest != l.dueRows {
+		return nil, errOutdated
+	}
+	return nil, nil
 }
 
 // runScheduled executes a leader's run, unless its start cannot be recorded: without a
@@ -306,9 +316,9 @@ func (r *Runner) runScheduled(l *localRun) {
 	if l.ctx.Err() == nil && !errors.Is(err, errOutdated) && !errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrRunning) {
 		fault.Task(r.log, "record the start of a job", err)
 	}
-	if err == nil {
-		r.executeRun(l)
+	if err != nil {
+		r.discardRun(l, err)
 		return
 	}
-	r.discardRun(l, err)
+	r.executeRun(l)
 }

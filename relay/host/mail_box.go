@@ -106,10 +106,13 @@ func positionAfter(t *tx, mailbox, id string) (int64, error) {
 		return 0, nil
 	}
 	n, found, err := hostdb.PositionOf(t, mailbox, id)
-	if err == nil && !found {
-		err = fmt.Errorf("%s: %w", display.Line(id), ErrNoMessage)
+	if err != nil {
+		return 0, err
 	}
-	return n, err
+	if !found {
+		return 0, fmt.Errorf("%s: %w", display.Line(id), ErrNoMessage)
+	}
+	return n, nil
 }
 
 // Read returns a message from a mailbox, including its body, and marks it as read.
@@ -138,11 +141,15 @@ func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did s
 		return Message{}, false, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
 	err = h.db.WriteIf(ctx, func(t *tx) (needed bool, err error) {
-		m, _, err = loadDelivery(t, mailbox, id)
-		if err == nil && state == StateRead { // an unreadable message can still be acked
-			err = m.checkReadable()
+		if m, _, err = loadDelivery(t, mailbox, id); err != nil {
+			return false, err
 		}
-		return stateRank[state] > stateRank[m.State], err
+		if state == StateRead { // an unreadable message can still be acked
+			if err := m.checkReadable(); err != nil {
+				return false, err
+			}
+		}
+		return stateRank[state] > stateRank[m.State], nil
 	}, func(t *tx) (err error) {
 		m, changed, err = h.advanceDelivery(t, mailbox, id, state, note, did)
 		return err
@@ -179,23 +186,31 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 		return m, false, err
 	}
 	m.State, m.Note, m.Did = state, note, did
-	err = hostdb.SetDeliveryState(t, id, mailbox, state, note, did)
-	if err == nil {
-		err = hostdb.MarkMailboxUsed(t, mailbox)
+	if err := hostdb.SetDeliveryState(t, id, mailbox, state, note, did); err != nil {
+		return m, false, err
 	}
-	if err == nil && state == StateAcked {
+	if err := hostdb.MarkMailboxUsed(t, mailbox); err != nil {
+		return m, false, err
+	}
+	if state == StateAcked {
 		m.LeasedUntil, m.Claims = time.Time{}, 0
-		err = hostdb.LeaseOn(id, mailbox).Delete(t)
+		if err := hostdb.LeaseOn(id, mailbox).Delete(t); err != nil {
+			return m, false, err
+		}
 	}
-	needsReceipt := origin != ""
-	if err == nil && needsReceipt {
-		needsReceipt, err = isSenderPaired(t, m, origin)
+	if origin == "" {
+		return m, true, nil
 	}
-	if err == nil && needsReceipt {
-		err = h.queueReceipt(t, id, origin, wire.Receipt{
-			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
-		}, mailbox, false)
+	paired, err := isSenderPaired(t, m, origin)
+	if err != nil {
+		return m, false, err
 	}
+	if !paired {
+		return m, true, nil
+	}
+	err = h.queueReceipt(t, id, origin, wire.Receipt{
+		Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
+	}, mailbox, false)
 	return m, err == nil, err
 }
 

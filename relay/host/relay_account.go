@@ -186,23 +186,8 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 	}
 	now := s.now()
 	expired = stored.Expired(now.UnixMilli(), state)
-	cred, err = s.transport.fetchCredential(ctx, s.url)
-	if err != nil && ctx.Err() != nil {
-		return expired, nil, ctx.Err()
-	}
-	if err == nil && cred != nil && stored.Ends > 0 && cred.token.Expires.UnixMilli() <= stored.Ends && !now.Before(cred.token.Expires) {
-		err = fmt.Errorf("%s still returns the token that expired at %s", cred.kind, wire.FormatTime(cred.token.Expires))
-	}
+	cred, err = s.presentNewToken(ctx, stored, now)
 	var failure *relayError
-	if err == nil {
-		err = s.answerChallenge(ctx, cred)
-	} else {
-		failure = &relayError{state: hostdb.RelayNoToken, detail: err.Error()}
-		if !errors.Is(err, account.ErrWaiting) {
-			failure.wait = account.MinFetchInterval
-		}
-		err = failure
-	}
 	if !errors.As(err, &failure) || failure == errKeyRotated {
 		return expired, cred, err
 	}
@@ -216,6 +201,30 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		return expired, nil, saveErr
 	}
 	return expired, nil, err
+}
+
+// presentNewToken fetches a token and enrols with it. stored is the previous session.
+func (s *session) presentNewToken(ctx context.Context, stored hostdb.Session, now time.Time) (*credential, error) {
+	cred, err := s.transport.fetchCredential(ctx, s.url)
+	if err != nil && ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if err != nil {
+		return nil, noTokenError(err)
+	}
+	if cred != nil && stored.Ends > 0 && cred.token.Expires.UnixMilli() <= stored.Ends && !now.Before(cred.token.Expires) {
+		return nil, noTokenError(fmt.Errorf("%s still returns the token that expired at %s", cred.kind, wire.FormatTime(cred.token.Expires)))
+	}
+	return cred, s.answerChallenge(ctx, cred)
+}
+
+// noTokenError is the failure of an enrolment that has no usable token.
+func noTokenError(cause error) error {
+	failure := &relayError{state: hostdb.RelayNoToken, detail: cause.Error()}
+	if !errors.Is(cause, account.ErrWaiting) {
+		failure.wait = account.MinFetchInterval
+	}
+	return failure
 }
 
 // renewToken presents a new token to the relay shortly before the current one expires. The
@@ -303,8 +312,11 @@ func (h *Host) Logout(ctx context.Context) error {
 // account.ErrNoRecord if the host is not signed in.
 func (h *Host) AccountRelay() (string, error) {
 	r, err := account.ReadRecord(h.opts.Home)
-	if err == nil && r.Resources.Relay == "" {
-		err = fmt.Errorf("the issuer %s did not provide a relay: run agentmbx relay set URL", r.Base)
+	if err != nil {
+		return "", err
 	}
-	return r.Resources.Relay, err
+	if r.Resources.Relay == "" {
+		return "", fmt.Errorf("the issuer %s did not provide a relay: run agentmbx relay set URL", r.Base)
+	}
+	return r.Resources.Relay, nil
 }

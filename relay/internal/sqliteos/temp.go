@@ -35,6 +35,8 @@ var (
 	objects sync.Map // *vfs and *tempFile, by their address in SQLite's memory
 )
 
+var errRegister = errors.New("register the SQLite VFS for temporary files")
+
 // registerVFS returns the name of a VFS for dirs. parent is "" for the default VFS.
 func registerVFS(parent string, dirs []string) (string, error) {
 	mu.Lock()
@@ -48,24 +50,31 @@ func registerVFS(parent string, dirs []string) (string, error) {
 	var parentName uintptr
 	name := fmt.Sprint("scratch-", len(names))
 	ownName, err := libc.CString(name)
-	if err == nil && parent != "" {
-		parentName, err = libc.CString(parent)
+	if err != nil {
+		return "", errors.Join(errRegister, err)
+	}
+	if parent != "" {
+		if parentName, err = libc.CString(parent); err != nil {
+			return "", errors.Join(errRegister, err)
+		}
 		defer libc.Xfree(tls, parentName)
 	}
 	if methods == 0 {
 		methods = sqlitec.Alloc(tls, tempMethods())
 	}
 	base := sqlite3.Xsqlite3_vfs_find(tls, parentName)
-	if err == nil && methods != 0 && base != 0 {
-		v := *sqlitec.At[sqlite3.Tsqlite3_vfs](base)
-		v.FzName, v.FxOpen = ownName, sqlitec.ToC(openFile)
-		if p := sqlitec.Alloc(tls, v); p != 0 && sqlite3.Xsqlite3_vfs_register(tls, p, 0) == sqlite3.SQLITE_OK {
-			objects.Store(p, &scratchVFS{base, dirs})
-			names[key] = name
-			return name, nil
-		}
+	if methods == 0 || base == 0 {
+		return "", errRegister
 	}
-	return "", errors.Join(errors.New("register the SQLite VFS for temporary files"), err)
+	v := *sqlitec.At[sqlite3.Tsqlite3_vfs](base)
+	v.FzName, v.FxOpen = ownName, sqlitec.ToC(openFile)
+	p := sqlitec.Alloc(tls, v)
+	if p == 0 || sqlite3.Xsqlite3_vfs_register(tls, p, 0) != sqlite3.SQLITE_OK {
+		return "", errRegister
+	}
+	objects.Store(p, &scratchVFS{base, dirs})
+	names[key] = name
+	return name, nil
 }
 
 func lookUp[T any](p uintptr) *T {
@@ -124,24 +133,35 @@ func (t *tempFile) moveToNextDir(size int64) int32 {
 	for len(t.dirs) > 0 {
 		dir := t.dirs[0]
 		t.dirs = t.dirs[1:]
-		f, err := createUnnamed(dir)
-		if err == nil && !hasFreeSpace(dir, size+spaceCheckBytes) {
-			err = syscall.ENOSPC
-		}
-		if err == nil && t.file != nil {
-			_, err = io.Copy(f, io.NewSectionReader(t.file, 0, t.size))
-		}
-		if err == nil {
-			f, t.file, t.dir, t.allowed = t.file, f, dir, size+spaceCheckBytes
-		}
-		_ = f.Close() // the old or the unusable file, if any; its content is not needed
+		err := t.moveTo(dir, size+spaceCheckBytes)
 		if err == nil {
 			return sqlite3.SQLITE_OK
-		} else if isFull(err) {
+		}
+		if isFull(err) {
 			rc = sqlite3.SQLITE_FULL
 		}
 	}
 	return rc
+}
+
+// moveTo copies the file to dir, if that has size bytes free.
+func (t *tempFile) moveTo(dir string, size int64) error {
+	f, err := createUnnamed(dir)
+	defer func() { _ = f.Close() }() // the old or the unusable file, if any; its content is not needed
+	if err != nil {
+		return err
+	}
+	if !hasFreeSpace(dir, size) {
+		return syscall.ENOSPC
+	}
+	if t.file != nil {
+		if _, err := io.Copy(f, io.NewSectionReader(t.file, 0, t.size)); err != nil {
+			return err
+		}
+	}
+	f, t.file = t.file, f
+	t.dir, t.allowed = dir, size
+	return nil
 }
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

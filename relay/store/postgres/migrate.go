@@ -60,9 +60,10 @@ func prepareStore(ctx context.Context, c *pgx.Conn, o Options) error {
 	checking, cancel := context.WithTimeout(ctx, roundTripTimeout)
 	defer cancel()
 	err := inTransaction(checking, c, beginSnapshot, func() (err error) {
-		if err = checkServer(checking, c, o); err == nil {
-			version, err = checkStore(checking, c, o)
+		if err := checkServer(checking, c, o); err != nil {
+			return err
 		}
+		version, err = checkStore(checking, c, o)
 		return err
 	})
 	if err != nil || version == len(migrations) {
@@ -177,19 +178,22 @@ func createSchema(ctx context.Context, c *pgx.Conn) error {
 	}
 	// The operator may have created the schema for a role that cannot.
 	found, err := schemaExists(ctx, c, schema)
-	if err == nil && !found {
-		_, err = c.Exec(ctx, "CREATE SCHEMA "+schema)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = c.PgConn().Exec(ctx, migrations[0]).Close()
+	if !found {
+		if _, err := c.Exec(ctx, "CREATE SCHEMA "+schema); err != nil {
+			return err
+		}
 	}
-	var server serverIdentity
-	if err == nil {
-		server, err = identifyServer(ctx, c)
+	if err := c.PgConn().Exec(ctx, migrations[0]).Close(); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = c.Exec(ctx, "INSERT INTO writer (version, commits, stamp, hosts_stamp, server) VALUES (1, 0, $1, $2, $3)", rand.Int64(), rand.Int64(), server.id)
+	server, err := identifyServer(ctx, c)
+	if err != nil {
+		return err
 	}
+	_, err = c.Exec(ctx, "INSERT INTO writer (version, commits, stamp, hosts_stamp, server) VALUES (1, 0, $1, $2, $3)", rand.Int64(), rand.Int64(), server.id)
 	if err != nil {
 		return err
 	}
@@ -198,11 +202,15 @@ func createSchema(ctx context.Context, c *pgx.Conn) error {
 
 // applyMigrations runs the steps after a version. Its first statement takes the write lock.
 func applyMigrations(ctx context.Context, c *pgx.Conn, version int) error {
-	_, err := c.Exec(ctx, "UPDATE writer SET version = $1", len(migrations))
-	for ; err == nil && version < len(migrations); version++ {
-		err = c.PgConn().Exec(ctx, migrations[version]).Close()
+	if _, err := c.Exec(ctx, "UPDATE writer SET version = $1", len(migrations)); err != nil {
+		return err
 	}
-	return err
+	for ; version < len(migrations); version++ {
+		if err := c.PgConn().Exec(ctx, migrations[version]).Close(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // initMeta binds a new store to its key. schema_version is that of its backups.
