@@ -49,7 +49,9 @@ type beatIndex struct {
 	listedAt time.Time
 }
 
-// mergeInto replaces each marker in a listing of f with its writer's highest beat, unless that is older.
+// mergeInto brings the markers in objects, a listing of f, up to date. An append-only bucket may
+// refuse to overwrite writer-ID, so putMarker stores later beats under beats/. Each writer's highest
+// one replaces writer-ID in the listing, unless writer-ID was overwritten after it.
 func (b *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) ([]object, error) {
 	if !slices.ContainsFunc(objects, func(o object) bool { return o.name == beatFolder+"/" }) {
 		return objects, nil

@@ -5,6 +5,11 @@ import (
 	"slices"
 )
 
+// A store that returns to service may lack restrictions that another relay with its key added
+// meanwhile. wasReplaced, missedRestrictions and rollbackPassesOver each detect one way to miss
+// that relay's records, and lacksRestriction decides whether those records matter. The package
+// comment defines the terms, and has an example under "A return".
+
 // wasReplaced reports whether a successor may have added restrictions while this store was stopped
 // or could not reach the bucket. Call it before the next beat, which turns a successor into a copy.
 func (f *Folder) wasReplaced(ctx context.Context, s folderScan) bool {

@@ -29,8 +29,9 @@ func refuses(p revocation.Policy) bool {
 	return p.Kind == store.PolicyAdmission && value.State == store.AdmissionRejected
 }
 
-// onlyAuthority returns what a new store inherits from an earlier one that the operator has left
-// behind: starting empty does not open a private relay.
+// onlyAuthority reduces a record to the policy that says who may enrol. If the operator starts an
+// empty store although the bucket has an earlier store's records, the new store merges only this
+// part of them. Without it, a private relay would come back open to any host.
 func onlyAuthority(a Access) Access {
 	return Access{V: a.V, StoreCreated: a.StoreCreated,
 		Policies: slices.DeleteFunc(a.Policies, func(p revocation.Policy) bool { return p.Kind != store.PolicyAuthority })}

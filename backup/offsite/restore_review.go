@@ -119,7 +119,9 @@ func (s folderScan) restoredPosition() (backupNumber int64, lastSeen time.Time) 
 	return backupNumber, w.modified
 }
 
-// movedFrom reports whether w left the lineage of other with the latest store, not with a backup.
+// movedFrom reports whether w branched from other's lineage by a move: it began with the volume or
+// database of their newest common ancestor. A writer that began with a backup is more likely to be
+// a test copy, so a recovery does not treat it as the replacement.
 func (w writer) movedFrom(other writer) bool {
 	for _, a := range slices.Backward(w.Ancestors) {
 		if indexOf(other.Ancestors, a.ID) >= 0 {

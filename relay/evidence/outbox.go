@@ -43,9 +43,10 @@ type Outcome struct {
 	Reason      string
 }
 
-// MaxAhead is the furthest in the future that a claim or retry time can be, unless the clock
-// was set back. It equals the longest Backoff, and the clocks of relays are assumed to
-// differ by less.
+// MaxAhead is how far in the future an event's claim or retry time may be. After the clock is set
+// back, such times would delay events until it caught up, so Outbox.Recover resets any that are
+// further ahead. MaxAhead equals the longest Backoff. The clocks of relays that share an outbox
+// are assumed to differ by less.
 const MaxAhead = maxBackoff
 
 // Fencing is the result of looking up a fence's resource.

@@ -118,8 +118,9 @@ func (p *projection) checkFences(ctx context.Context) {
 	}
 }
 
-// writeRows passes rows to the sink in one call. Rows that a FencedSink accepts are delivered.
-// Those that another sink accepts still need their fences checked again.
+// writeRows passes rows to the sink in one call. A row's resource may have been deleted since
+// checkFences. A FencedSink checks that as it writes, so the rows that it accepts are delivered.
+// With any other sink, they stay undecided until their fences have been checked again.
 func (p *projection) writeRows(ctx context.Context, indexes []int) (err error) {
 	var found map[int]Fencing
 	var failed map[int]error

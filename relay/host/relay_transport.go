@@ -30,8 +30,11 @@ type relayTransport struct {
 
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
-	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
 	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
+
+	// unreachable is set if the last pass could not reach the relay. The dispatcher then stops
+	// counting on the relay to carry mail. A pass in which only a push failed does not set it.
+	unreachable atomic.Bool
 
 	offered   atomic.Pointer[string]         // what syncOffers last published
 	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited

@@ -144,8 +144,9 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 	return o, nil
 }
 
-// applyRetention prunes the bucket. After a degraded recovery, the operator may still need
-// the objects of another relay.
+// applyRetention prunes the bucket. A degraded recovery may have passed over another relay with
+// this key, whose backups and revocations then exist only in the bucket. Other relays' objects are
+// therefore kept while the recovery counts as degraded.
 func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done []backup.Decision, notes []string, err error) {
 	r.Keep, r.KeepAll = b.Policy().Keep, b.Folder.KeepAll
 	if r.SpareOthers, err = storeio.View(ctx, b.Store, b.RecoveryDegraded); err != nil {

@@ -98,7 +98,9 @@ func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing buc
 	return bucketListing{Contents: summariseBackups(b.list, storeCreated), At: b.listedAt}, sync, nil
 }
 
-// publishListing stores a listing of the bucket. Only the leader stores an unchanged one.
+// publishListing saves a summary of the bucket's backups in a shared store, so that all replicas
+// report the same status. The leader always saves it, which updates the time of the last check.
+// A follower saves it only if the backups have changed.
 func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, began time.Time) error {
 	if b.Leader == nil {
 		return nil

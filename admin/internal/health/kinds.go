@@ -6,7 +6,9 @@ import (
 	"time"
 )
 
-// The kinds without a name are those of relay.Findings, which Lookup finds by ID.
+// This file declares every kind of condition. Package relay cannot import it, so relay.Findings
+// reports conditions by ID, and Lookup finds their kinds. Those kinds need no variable, and are
+// assigned to _.
 //
 // To add a condition, declare it here, and either return it from a check in the relay's
 // status or pass it to Registry.Report. Then run make docs.

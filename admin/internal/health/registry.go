@@ -303,7 +303,7 @@ func (r *Registry) sorted() []*episode {
 // Change is the beginning or the end of a condition.
 type Change struct {
 	Condition
-	Ended time.Time // zero for a beginning
+	Ended time.Time // when the condition ended, or zero if this change reports that it began
 }
 
 // takeChanges returns the changes since its last call, and forgets the episodes that are

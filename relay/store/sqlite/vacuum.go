@@ -10,8 +10,11 @@ import (
 
 const (
 	vacuumPages = 16          // pages per step, which then costs about as much as a push
-	minVacuum   = 128 << 10   // fewer free bytes than this wait for Maintain
 	vacuumRetry = time.Second // between attempts while the disk is low or a step is blocked
+
+	// When the disk is nearly full, the writer returns free pages to the file system without
+	// waiting for Maintain, but only if they add up to more than minVacuum bytes.
+	minVacuum = 128 << 10
 )
 
 // Maintain checkpoints the WAL and returns free pages to the file system. It works

@@ -145,8 +145,10 @@ func (p pager[T]) applyRefresh(page admin.Page[T]) pager[T] {
 	for i, r := range p.rows {
 		at[p.id(r)] = i
 	}
+	// Rows may have come or gone since they were loaded, so positions in page and p.rows differ.
+	// Find the last row of page that p.rows also has: the old rows continue after it.
 	lastKept, known := -1, len(page.Items) == 0
-	for i := len(page.Items) - 1; i >= 0 && !known; i-- { // find the last reread row that was already loaded
+	for i := len(page.Items) - 1; i >= 0 && !known; i-- {
 		var index int
 		if index, known = at[p.id(page.Items[i])]; known {
 			lastKept = index

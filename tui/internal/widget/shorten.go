@@ -24,7 +24,9 @@ func Shorten(name string, others []string, w int) string {
 	}
 	runes := []rune(name)
 	ends := []int{len(runes) - 1, 0}
-	var forks []int // where the name first differs from each name that would look the same
+	// An excerpt such as "build…01" may fit other names too. forks collects the position at which
+	// name first differs from each of those, and the next excerpt keeps these positions.
+	var forks []int
 	for {
 		short, known := excerpt(runes, slices.Concat(forks, ends), w), len(forks)
 		for _, other := range others {

@@ -147,10 +147,12 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 	return d, requireFound(ok, err)
 }
 
-// updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
-// has one. An empty outcome means that the item was not dropped. A damaged item has no
-// row, nor has the second of two items with one ID that a rotation brought together.
-// The row may be under another key of the sender.
+// updateDedup records in an item's dedup row that the item was released under a new seq, or was
+// dropped with an outcome. The outcome is empty for a release. If the sender has rotated its key,
+// the row may be under another of its keys, so those are tried too.
+//
+// It reports whether it found the row. A damaged item has none. If a host used two keys, a
+// rotation can also merge two items with one ID into a queue, and only the first keeps its row.
 func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
 	follow := func(sender wire.PublicKey) (bool, error) {
 		n, err := t.Conn.Exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+ByDedupKey+" AND seq = ?",

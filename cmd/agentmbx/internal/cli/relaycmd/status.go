@@ -169,8 +169,10 @@ func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([
 	return own, nil
 }
 
-// addOwnProblems adds the conditions of the relay on the admin socket if they include a problem,
-// and reports whether they do.
+// addOwnProblems covers a status that came from the database or could not be read. Such a status
+// may lack a problem that only the relay on this machine knows. own is what that relay reported on
+// its admin socket. If own has a problem, addOwnProblems adds own to o, marks o as unhealthy and
+// returns true.
 func (o *StatusOutput) addOwnProblems(own []admin.Condition) bool {
 	if len(admin.ProblemsOf(own)) == 0 {
 		return false
