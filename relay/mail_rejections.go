@@ -82,15 +82,18 @@ func (r *Relay) RecordOversizedPush(from Candidate) {
 	r.recordRejections(Caller{from.Enrolment}, []preparedItem{{}}, []pushOutcome{rejectedOutcome(errRequestSize, wire.PublicKey{})})
 }
 
-// maxRecordedTargets limits the targets that one request records. Further items count
-// without a target.
-const maxRecordedTargets = 512
+// One request can name thousands of targets. To bound the entries that it adds, its rejected items
+// are recorded in less detail as the count of their targets grows.
+const (
+	maxRecordedTargets = 512  // above this count, an item is recorded once, without a target
+	maxTracedTargets   = 1024 // from this count on, it only adds to the totals, and has no entry by ID
+)
 
 // recordRejections counts the rejected items of a request: once against each target at
 // fault, and by ID for every target.
 func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []pushOutcome) {
 	var list []Rejection
-	budget := maxRecordedTargets
+	targetCount := 0
 	for i, o := range outcomes {
 		if o.refusal == nil {
 			continue
@@ -101,8 +104,9 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 		if !wire.ValidItemID(id) || len(id) > wire.MaxItemID { // no envelope or receipt has an ID of more bytes
 			id = ""
 		}
-		budget -= max(len(targets), 1)
-		if budget < 0 || len(targets) == 0 {
+		targetCount += max(len(targets), 1)
+		omitTargets := targetCount > maxRecordedTargets
+		if omitTargets || len(targets) == 0 {
 			targets = []preparedTarget{{}}
 		}
 		for n, t := range targets {
@@ -112,12 +116,12 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 			x.Target, x.TargetName = t.key, t.name
 			total, item := x, x
 			total.LastID, item.ItemID = id, id
-			if o.cause.IsZero() || o.cause == t.key || budget < 0 {
+			if o.cause.IsZero() || o.cause == t.key || omitTargets {
 				list = append(list, total)
 			} else {
 				item.Cause = o.cause
 			}
-			if id != "" && budget > -maxRecordedTargets {
+			if id != "" && targetCount < maxTracedTargets {
 				list = append(list, item)
 			}
 		}

@@ -26,11 +26,11 @@ type BackupArgs struct {
 
 // CheckArgs rejects arguments of JobBackup that do not suit the bucket's configuration.
 func (m *Manager) CheckArgs(a BackupArgs) error {
-	if m.bucket == nil && a.TakeOver {
+	if m.bucketWorker == nil && a.TakeOver {
 		return fmt.Errorf("%w: this relay writes to no bucket, so there is nothing to take over: check MBX_BACKUP_URL and MBX_BACKUP_READ_ONLY", errkind.ErrBadRequest)
 	}
-	if m.bucket != nil && a.Plain {
-		return m.bucket.checkUpload(false)
+	if m.bucketWorker != nil && a.Plain {
+		return m.bucketWorker.checkUpload(false)
 	}
 	return nil
 }
@@ -44,27 +44,29 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 	}()
 	p := m.periodOf(ctx, t)
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p) }
-	if m.bucket == nil {
-		return m.folder.runExclusive(ctx, take)
+	if m.bucketWorker == nil {
+		return m.folderWorker.runExclusive(ctx, take)
 	}
-	if err := m.bucket.prepareUpload(ctx, t, a); err != nil {
+	if err := m.bucketWorker.prepareUpload(ctx, t, a); err != nil {
 		return Outcome{}, err
 	}
-	manifest, retry := m.bucket.unsentBackup(ctx, t)
+	manifest, retry := m.bucketWorker.unsentBackup(ctx, t)
 	local := Outcome{detail: filepath.Base(manifest.File)}
 	if !retry {
-		if local, err = m.folder.runExclusive(ctx, take); err != nil {
+		if local, err = m.folderWorker.runExclusive(ctx, take); err != nil {
 			return local, err
 		}
 		manifest = local.result.(backup.Manifest)
 	}
-	o, err = m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.bucket.uploadBackup(ctx, t, manifest, p, local) })
-	m.bucket.noteUpload(manifest, err)
+	o, err = m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) {
+		return m.bucketWorker.uploadBackup(ctx, t, manifest, p, local)
+	})
+	m.bucketWorker.noteUpload(manifest, err)
 	if err == nil {
 		return o, nil
 	}
 	if t.AskedBy != jobs.BySchedule && m.Serving.Load() { // the scheduler retries only its own runs
-		err = errors.Join(err, m.bucket.requestBackup(context.WithoutCancel(ctx), "an upload failed"))
+		err = errors.Join(err, m.bucketWorker.requestBackup(context.WithoutCancel(ctx), "an upload failed"))
 	}
 	o.removed = local.removed
 	return o, fmt.Errorf("the backup is in %s, but not off-site: %w", manifest.File, err)
@@ -95,7 +97,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	if err != nil {
 		return o, err
 	}
-	m.folder.markAsKnown()
+	m.folderWorker.markAsKnown()
 	o.detail = filepath.Base(manifest.File) + ": " + o.detail
 	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, manifest))
 	done, err := m.currentFolder().PruneAfter(ctx, manifest)
@@ -103,7 +105,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	o.removed = slices.Concat(o.removed, manifest.Pruned)
 	o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
 	if list, err := target.List(ctx); err == nil {
-		manifest.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
+		manifest.Warning = m.folderWorker.shortfallProblem(m.folderWorker.measureShortfall(list))
 	}
 	o.result = manifest
 	if manifest.Warning != "" {
@@ -114,7 +116,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 
 // BackupFile takes a backup to a file that the operator has chosen.
 func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (Outcome, error) {
-	return m.folder.runOnFile(ctx, func(ctx context.Context) (o Outcome, err error) {
+	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (o Outcome, err error) {
 		if !filepath.IsAbs(a.File) {
 			return o, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
 		}
@@ -122,12 +124,12 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 		if err != nil {
 			return o, err
 		}
-		if m.folder.checkReady(ctx) != nil { // a broken folder may be why the operator chose a file
+		if m.folderWorker.checkReady(ctx) != nil { // a broken folder may be why the operator chose a file
 			target = target.InStore()
-		} else if err := m.folder.acquire(ctx); err != nil {
+		} else if err := m.folderWorker.acquire(ctx); err != nil {
 			return o, err
 		} else {
-			defer m.folder.release()
+			defer m.folderWorker.release()
 		}
 		target.Unscheduled = true
 		manifest, o, err := m.createBackup(ctx, t, a, target)

@@ -73,19 +73,19 @@ type Options struct {
 // Manager runs the backup jobs of one store. It is safe for concurrent use.
 type Manager struct {
 	*env
-	folder *folder
-	bucket *bucket                    // nil if backups are only local
-	last   atomic.Pointer[LastBackup] // the result of this process's last run of JobBackup
+	folderWorker *folder                    // monitors Options.Folder, and serialises the work in it
+	bucketWorker *bucket                    // keeps Options.Bucket in sync; nil if backups are only local
+	last         atomic.Pointer[LastBackup] // the result of this process's last run of JobBackup
 }
 
 // New returns a Manager. It performs no I/O.
 func New(o Options) *Manager {
 	e := &env{Options: o}
 	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
-	m := &Manager{env: e, folder: &folder{env: e, lock: semaphore.NewWeighted(1)}}
+	m := &Manager{env: e, folderWorker: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
 		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded, o.Monitors}, o.Key)
-		m.bucket = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1)}
+		m.bucketWorker = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1)}
 	}
 	return m
 }
@@ -94,9 +94,9 @@ func New(o Options) *Manager {
 // call [Manager.Lead].
 func (m *Manager) Run(ctx context.Context) {
 	var group sync.WaitGroup
-	group.Go(func() { m.folder.checkAtStart(ctx) })
+	group.Go(func() { m.folderWorker.checkAtStart(ctx) })
 	if m.Leader == nil {
-		group.Go(func() { m.folder.guardSpace(ctx) })
+		group.Go(func() { m.folderWorker.guardSpace(ctx) })
 		group.Go(func() { m.Lead(ctx) })
 	}
 	group.Wait()
@@ -107,16 +107,16 @@ func (m *Manager) Lead(ctx context.Context) {
 	if err := m.followRecipients(ctx); ctx.Err() == nil {
 		fault.Task(m.Log, "check whether the age recipient has changed", err)
 	}
-	if m.bucket != nil {
-		m.bucket.keepInSync(ctx)
+	if m.bucketWorker != nil {
+		m.bucketWorker.keepInSync(ctx)
 	}
 }
 
 // Begin removes temporary files and tests the backup folder; see admin.Local.Begin.
-func (m *Manager) Begin() { m.folder.beginCleanup() }
+func (m *Manager) Begin() { m.folderWorker.beginCleanup() }
 
 // Close waits briefly for the work that Begin started.
-func (m *Manager) Close() { m.folder.awaitCleanup(m.FolderTimeout) }
+func (m *Manager) Close() { m.folderWorker.awaitCleanup(m.FolderTimeout) }
 
 // Outcome is the result of a job. Jobs return it instead of writing to their task,
 // because a job that hangs is abandoned and may finish later.

@@ -80,7 +80,7 @@ func (b *bucket) requestAudit() {
 
 // BeginTerm forgets the bucket's failures, because other leaders may have fixed them.
 func (m *Manager) BeginTerm() {
-	if b := m.bucket; b != nil {
+	if b := m.bucketWorker; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.err, b.failures, b.unsent, b.record, b.checkedIn, b.uploaded = nil, 0, nil, offsite.Stored{}, false, uploadedChanges{}
@@ -155,17 +155,17 @@ func (b *bucket) needsCheckIn(sinceLast time.Duration) bool {
 
 // FlushRevocations uploads pending revocations; see admin.Local.FlushRevocations.
 func (m *Manager) FlushRevocations(ctx context.Context) error {
-	if m.bucket == nil {
+	if m.bucketWorker == nil {
 		return nil
 	}
 	if change, err := storeio.View(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
 		return err
 	}
 	flush := func(ctx context.Context) error {
-		if err := m.bucket.uploadChanges(ctx); !errors.Is(err, offsite.ErrNeedsFullRecord) {
+		if err := m.bucketWorker.uploadChanges(ctx); !errors.Is(err, offsite.ErrNeedsFullRecord) {
 			return err
 		}
-		return m.bucket.reconcileRecord(ctx)
+		return m.bucketWorker.reconcileRecord(ctx)
 	}
 	if m.Leader != nil {
 		return m.Leader.IfLeaderless(ctx, flush)

@@ -35,8 +35,8 @@ func (m bucketMember) Monitors() []string {
 
 // PublishMonitors makes the relay rewrite its marker in the bucket soon.
 func (m *Manager) PublishMonitors() {
-	if m.bucket != nil {
-		m.bucket.requestAudit()
+	if m.bucketWorker != nil {
+		m.bucketWorker.requestAudit()
 	}
 }
 

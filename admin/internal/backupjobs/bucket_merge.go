@@ -98,7 +98,7 @@ func (m *Manager) MergeAtStart(ctx context.Context, replaced, readOnly bool) err
 		suspicion = cmp.Or(suspicion, "the bucket has a record that it has not seen")
 		download, cancel := context.WithTimeout(ctx, startMergeTimeout)
 		defer cancel()
-		err = m.bucket.mergeRecord(download)
+		err = m.bucketWorker.mergeRecord(download)
 	}
 	switch {
 	case err == nil:

@@ -115,11 +115,11 @@ type BucketCheck struct {
 // CheckBucket returns the state of the bucket and its active conditions. backupJob may be nil,
 // and last describes its last success.
 func (m *Manager) CheckBucket(ctx context.Context, backupJob *jobs.State, last LastBackup) (BucketCheck, error) {
-	if m.bucket == nil {
+	if m.bucketWorker == nil {
 		return BucketCheck{}, nil
 	}
-	synced := m.bucket.hasSynced() // first, so that the view has the result
-	v, err := m.bucket.readView(ctx)
+	synced := m.bucketWorker.hasSynced() // first, so that the view has the result
+	v, err := m.bucketWorker.readView(ctx)
 	if err != nil {
 		return BucketCheck{}, fmt.Errorf("read the state of the bucket: %w", err)
 	}

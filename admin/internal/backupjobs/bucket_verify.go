@@ -51,7 +51,7 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 	if b.Foreign {
 		return drill.Receipt{}, fmt.Errorf("%w: another relay with this key wrote %s: drill it on that relay", errkind.ErrBadRequest, b.Path)
 	}
-	for _, e := range m.folder.scanNow(ctx, m.FolderTimeout).list {
+	for _, e := range m.folderWorker.scanNow(ctx, m.FolderTimeout).list {
 		if e.Verified && e.Receipt.SHA256 == b.Receipt.SHA256 {
 			o.File = e.Path
 		}
@@ -69,16 +69,16 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 
 // markOffsite records the result of a verification in the bucket.
 func (m *Manager) markOffsite(ctx context.Context, b offsite.Backup, r backup.Report, verifyErr error) {
-	err := m.bucket.acquire(ctx)
+	err := m.bucketWorker.acquire(ctx)
 	if err == nil {
-		defer m.bucket.release()
+		defer m.bucketWorker.release()
 		err = m.Bucket.Mark(ctx, m.Key, b, r, verifyErr)
 	}
 	if err == nil {
-		_, err = m.bucket.listBackups(ctx, 0)
+		_, err = m.bucketWorker.listBackups(ctx, 0)
 	}
 	if err != nil && ctx.Err() == nil {
 		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "backup", b.Path, "err", err)
 	}
-	m.bucket.requestAudit()
+	m.bucketWorker.requestAudit()
 }

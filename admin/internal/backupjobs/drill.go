@@ -28,23 +28,23 @@ func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome
 	if a.File != "" {
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
-	o, err := m.folder.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
+	o, err := m.folderWorker.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
 		if err := m.Folder.Check(); err != nil {
 			return Outcome{}, err
 		}
-		done, err := m.currentFolder().FreeForDrill(ctx, a.Identity != "" || m.IdentityFile != "" || len(m.Identities) > 0 || m.bucket != nil)
-		m.folder.logEviction(ctx, done, err, t.AskedBy, "before a drill")
+		done, err := m.currentFolder().FreeForDrill(ctx, a.Identity != "" || m.IdentityFile != "" || len(m.Identities) > 0 || m.bucketWorker != nil)
+		m.folderWorker.logEviction(ctx, done, err, t.AskedBy, "before a drill")
 		removed := backup.RemovedPaths(done)
-		if m.bucket != nil {
+		if m.bucketWorker != nil {
 			return Outcome{removed: removed}, nil
 		}
 		return m.runDrill(ctx, t, a, removed)
 	})
-	if m.bucket == nil {
+	if m.bucketWorker == nil {
 		return o, err
 	}
 	// A drill from the bucket works without the folder, and a slow bucket must not hold it.
-	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, o.removed) })
+	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, o.removed) })
 }
 
 // DrillFile rehearses a restore of a file that the operator has chosen.
@@ -52,7 +52,7 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 	if a.File == "" {
 		return Outcome{}, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
 	}
-	return m.folder.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, nil) })
+	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, nil) })
 }
 
 // checkDrill makes the checks that a drill starts with, and returns the identities that it uses.
@@ -78,7 +78,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs, remov
 	}
 	opts := drill.Options{Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
 	var r drill.Receipt
-	newestInBucket := a.File == "" && m.bucket != nil
+	newestInBucket := a.File == "" && m.bucketWorker != nil
 	remote := newestInBucket || offsite.IsURL(a.File)
 	if remote {
 		r, err = m.drillOffsite(ctx, a.File, opts)

@@ -43,7 +43,7 @@ func (m *Manager) planDrill(ctx context.Context, q jobs.Request) (effect string,
 	if err != nil {
 		return "", err
 	}
-	if m.bucket != nil {
+	if m.bucketWorker != nil {
 		if _, err = m.findOffsite(ctx, ""); errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w: %w", errkind.ErrNotFound, err)
 		}
@@ -73,9 +73,9 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 		return effect + cmp.Or(a.File, f.StoreDir), err
 	}
 	effect += f.Dir
-	if m.bucket != nil {
+	if m.bucketWorker != nil {
 		effect += ", upload it"
-		errUpload := m.bucket.checkUpload(encrypted)
+		errUpload := m.bucketWorker.checkUpload(encrypted)
 		err = cmp.Or(err, errUpload)
 	}
 	if folderErr := f.CheckDestination(""); !newFolder || !errors.Is(folderErr, backup.ErrFolderGone) {

@@ -50,8 +50,8 @@ func (m *Manager) SetPolicy(backupSchedule, drillSchedule string, keep int) {
 // SetConfigFile replaces the configuration file that is kept with encrypted backups.
 func (m *Manager) SetConfigFile(file []byte) {
 	m.config.Store(&file)
-	if m.bucket != nil {
-		m.bucket.requestAudit()
+	if m.bucketWorker != nil {
+		m.bucketWorker.requestAudit()
 	}
 }
 

@@ -25,11 +25,11 @@ type FolderStatus struct {
 // FolderStatus returns the state of the backup folder. If scan is set, it scans the folder
 // first, for at most about FolderTimeout.
 func (m *Manager) FolderStatus(ctx context.Context, scan bool) FolderStatus {
-	v := m.folder.lastView()
+	v := m.folderWorker.lastView()
 	if scan {
-		v = m.folder.scanNow(ctx, m.FolderTimeout)
+		v = m.folderWorker.scanNow(ctx, m.FolderTimeout)
 	}
-	return FolderStatus{v.list, v.listed, health.OnlyActive(append(failedBackups(v.list), m.folder.checkCondition(v)))}
+	return FolderStatus{v.list, v.listed, health.OnlyActive(append(failedBackups(v.list), m.folderWorker.checkCondition(v)))}
 }
 
 // NewestVerified returns the first verified backup in list, or nil.
@@ -44,18 +44,18 @@ func NewestVerified(list []backup.Entry) *backup.Entry {
 
 // List returns the backups in the folder, then those in the bucket; see admin.Local.Backups.
 func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
-	v := m.folder.scanNow(ctx, listTimeouts*m.FolderTimeout)
+	v := m.folderWorker.scanNow(ctx, listTimeouts*m.FolderTimeout)
 	switch {
-	case v.err != nil && m.bucket == nil:
+	case v.err != nil && m.bucketWorker == nil:
 		return nil, v.err
 	case v.err != nil:
 		v.list = []backup.Entry{{Path: m.Folder.Dir, Ours: true, Problem: v.err.Error()}}
-	case m.bucket == nil:
+	case m.bucketWorker == nil:
 		return v.list, nil
 	}
-	list, err := m.bucket.listRecent(ctx)
+	list, err := m.bucketWorker.listRecent(ctx)
 	if err != nil {
-		m.bucket.requestAudit()
+		m.bucketWorker.requestAudit()
 		return append(v.list, backup.Entry{Path: m.Bucket.URL(), Ours: true, Problem: err.Error()}), nil
 	}
 	return append(v.list, offsite.Entries(list, m.now())...), nil
@@ -65,11 +65,11 @@ func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
 // it sets Entry.Ours only on backups of the current store, because retention never removes
 // an earlier store's backups.
 func (m *Manager) EachLocation(ctx context.Context, visit func([]backup.Entry, error)) {
-	local := m.folder.scanNow(ctx, listTimeouts*m.FolderTimeout)
+	local := m.folderWorker.scanNow(ctx, listTimeouts*m.FolderTimeout)
 	visit(local.list, local.err)
 	visit(m.Folder.UpgradeCopies())
-	if m.bucket != nil {
-		visit(m.bucket.listEntries(ctx))
+	if m.bucketWorker != nil {
+		visit(m.bucketWorker.listEntries(ctx))
 	}
 }
 
@@ -88,10 +88,10 @@ func (b *bucket) listEntries(ctx context.Context) (entries []backup.Entry, err e
 
 // Prune removes the backups that retention does not keep, in the folder and in the bucket.
 func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
-	done, err := m.folder.pruneBackups(ctx, dryRun, actor, reason)
-	if err == nil && m.bucket != nil {
+	done, err := m.folderWorker.pruneBackups(ctx, dryRun, actor, reason)
+	if err == nil && m.bucketWorker != nil {
 		var more []backup.Decision
-		more, err = m.bucket.pruneBackups(ctx, dryRun, actor, reason)
+		more, err = m.bucketWorker.pruneBackups(ctx, dryRun, actor, reason)
 		done = append(done, more...)
 	}
 	if dryRun {

@@ -89,7 +89,7 @@ func (m *Manager) CheckRecipients(r store.Reader, j jobs.State) (health.Conditio
 // new backups in the bucket. It reads the identity's file only if readFile is set.
 func (m *Manager) CheckIdentity(readFile bool) health.Condition {
 	switch {
-	case m.bucket == nil || len(m.Folder.Recipients) == 0:
+	case m.bucketWorker == nil || len(m.Folder.Recipients) == 0:
 		return health.BucketIdentity.If(false)
 	case m.IdentityFile == "" && len(m.Identities) == 0:
 		return health.IdentityMissing.If(m.NeedsIdentity) // otherwise the operator keeps it elsewhere

@@ -36,6 +36,28 @@ const (
 	codeDuplicateKey       = "23505"
 	codeDiskFull           = "53100"
 	codeLockNotAvailable   = "55P03"
+	codeNoFunction         = "42883"
+	codeWrongObjectState   = "55000"
+	codeIdleTimeout        = "25P03" // idle_in_transaction_session_timeout
+	codeTransactionTimeout = "25P04"
+)
+
+// SQLSTATE classes, which are the first two characters of a code.
+const (
+	classConnection       = "08"
+	classUnsupported      = "0A"
+	classBadData          = "22"
+	classTransactionState = "25"
+	classAuthorisation    = "28"
+	classNoDatabase       = "3D"
+	classRollback         = "40"
+	classSyntaxOrAccess   = "42"
+	classResources        = "53"
+	classObjectState      = "55"
+	classIntervention     = "57" // such as a shutdown or a cancelled statement
+	classSystem           = "58"
+	classSnapshot         = "72"
+	classPLpgSQL          = "P0"
 )
 
 var (
@@ -82,15 +104,16 @@ func translateError(err error) error {
 		return fmt.Errorf("%w: free some space on the database server", store.ErrFull)
 	case pg.Code == codeNoTable, pg.Code == codeNoSchema:
 		return errGone
-	case connecting && hasPrefix(pg.Code, "28", "3D", "42", "22"):
+	case connecting && hasPrefix(pg.Code, classAuthorisation, classNoDatabase, classSyntaxOrAccess, classBadData):
 		return tables.Tag(fmt.Errorf("%w: %w", ErrRejected, explained), store.ErrUnavailable)
 	case pg.Code == codeNoPrivilege:
 		return tables.Tag(fmt.Errorf("%w: %s", ErrRejected, missingPrivilege(pg)), store.ErrUnavailable)
-	case !connecting && hasPrefix(pg.Code, "0A", "42883", "55000", "P0") && functionOf(pg) != "":
+	case !connecting && hasPrefix(pg.Code, classUnsupported, codeNoFunction, codeWrongObjectState, classPLpgSQL) && functionOf(pg) != "":
 		return tables.Tag(fmt.Errorf("%w: the server refuses the function %s (SQLSTATE %s): see its log", ErrRejected, functionOf(pg), pg.Code), store.ErrUnavailable)
 	case connecting, pg.Routine == "", pg.SeverityUnlocalized == "FATAL": // only a pooler or proxy names no routine
 		return temporary
-	case hasPrefix(pg.Code, "08", "25P03", "25P04", "40", "53", "55", "57", "58", "72"):
+	case hasPrefix(pg.Code, classConnection, codeIdleTimeout, codeTransactionTimeout, classRollback,
+		classResources, classObjectState, classIntervention, classSystem, classSnapshot):
 		return temporary
 	}
 	return fmt.Errorf("%w%s", explained, errorSubject(pg))

@@ -63,7 +63,8 @@ func tryStatement(ctx context.Context, c *pgx.Conn, query string) error {
 // Services differ in the code that they use, so it rules out the other causes.
 func isWithheld(err error) bool {
 	pg := serverError(err)
-	return pg != nil && pg.SeverityUnlocalized == "ERROR" && pg.Routine != "" && !hasPrefix(pg.Code, "08", "25", "40", "53", "57", codeLockNotAvailable, codeNoTable)
+	return pg != nil && pg.SeverityUnlocalized == "ERROR" && pg.Routine != "" &&
+		!hasPrefix(pg.Code, classConnection, classTransactionState, classRollback, classResources, classIntervention, codeLockNotAvailable, codeNoTable)
 }
 
 // completeIDs fills the withheld parts of each ID from the other. The results differ only

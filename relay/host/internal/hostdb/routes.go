@@ -5,6 +5,23 @@ import (
 	"time"
 )
 
+// A route is the progress of one message to one host. Four columns of routes hold its state:
+//
+//   - state is the latest step; host.Route lists the values.
+//   - resend_at is NULL until the host accepts the message over the LAN. It is then the time at
+//     which to send it again if no receipt arrives, or 0 once resends have ended. It stays set
+//     when a resend changes state, so it shows that the host may have the message.
+//   - unknown lists the recipients for which the host reported no mailbox.
+//   - error is the cause of a failure. Its first word marks a route that was [Stopped] on purpose.
+//
+// These SQL conditions on the route r name the combinations.
+const (
+	neverHandedOver     = "r.resend_at IS NULL"
+	endedWithoutReceipt = "(r.state IN ('undelivered', 'unconfirmed') OR (r.state = 'handed-over' AND r.resend_at = 0))"
+	noUnknownRecipient  = "r.unknown = ''"
+	notStopped          = Stopped + " = ''"
+)
+
 // WaitingRoute is a route that can be cancelled or sent again.
 type WaitingRoute struct {
 	ID, HostID, Host, Sender, Subject, Stage string
@@ -28,7 +45,7 @@ func waitingRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 			WHEN w.msg IS NOT NULL OR p.addr <> '' AND p.enc_key IS NOT NULL OR EXISTS (SELECT 1 FROM relays WHERE key IS NULL AND enrolled <> '') THEN 'attempted'
 			ELSE 'unsent' END
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) LEFT JOIN wires w USING (msg, fold) JOIN messages m ON m.id = r.msg
-		WHERE r.state IN ('queued', 'relay-accepted') AND r.resend_at IS NULL AND `+where+" ORDER BY m.n, r.fold", args...)
+		WHERE r.state IN ('queued', 'relay-accepted') AND `+neverHandedOver+" AND "+where+" ORDER BY m.n, r.fold", args...)
 }
 
 // AllFailed returns the routes that QueueAgain accepts, oldest first.
@@ -40,9 +57,9 @@ func AllFailed(t *Tx) ([]WaitingRoute, error) { return failedRoutes(t, "true") }
 func failedRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 	return queryRoutes(t, `SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, iif(s.msg IS NOT NULL, 'relay-accepted', 'attempted')
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) JOIN messages m ON m.id = r.msg
-		WHERE (r.state IN ('undelivered', 'unconfirmed') OR r.state = 'handed-over' AND r.resend_at = 0)
-		AND (r.at <= p.paired_at OR s.msg IS NULL AND r.resend_at IS NULL)
-		AND r.unknown = '' AND `+Stopped+" = '' AND "+where+" ORDER BY m.n, r.fold", args...)
+		WHERE `+endedWithoutReceipt+`
+		AND (r.at <= p.paired_at OR (s.msg IS NULL AND `+neverHandedOver+`))
+		AND `+noUnknownRecipient+" AND "+notStopped+" AND "+where+" ORDER BY m.n, r.fold", args...)
 }
 
 // QueueAgain puts a failed route back in the outbox and returns it. If the route is not one of
