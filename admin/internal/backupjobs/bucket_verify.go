@@ -22,8 +22,11 @@ func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backu
 			return offsite.Backup{}, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
 		}
 		folder, name, err := m.Bucket.Client().Resolve(ctx, at, m.Folder.Key)
+		if err != nil {
+			return offsite.Backup{}, fmt.Errorf("look up %s: %w", at, err)
+		}
 		source = name
-		if err != nil || folder.URL() != m.Bucket.URL() {
+		if folder.URL() != m.Bucket.URL() {
 			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, m.Bucket.URL())
 		}
 	}
