@@ -32,8 +32,8 @@ type relayTransport struct {
 	triedRelay   atomic.Bool // this process has tried to open a session
 	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
 
-	// unreachable is set if the last pass could not reach the relay. The dispatcher then stops
-	// counting on the relay to carry mail. A pass in which only a push failed does not set it.
+	// unreachable is set if the last pass could not reach the relay. The dispatcher then gives
+	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
 	unreachable atomic.Bool
 
 	offered   atomic.Pointer[string]         // what syncOffers last published

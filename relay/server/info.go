@@ -2,8 +2,9 @@ package server
 
 import (
 	"errors"
-	"net/http"
-	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,8 +25,7 @@ func (c *call) handleInfo() error {
 	if in.Move != nil && c.authenticated {
 		c.relay.RecordURL(c.ctx, c.caller, in.Move, c.usedURL())
 	}
-	c.sendResponse(http.StatusOK, appendInfo(make([]byte, 0, 1024), in))
-	return nil
+	return c.sendMarshalled(marshalInfo(in))
 }
 
 // isRefusal reports whether err is the client's fault rather than a failure of the relay.
@@ -37,63 +37,82 @@ func isRefusal(err error) bool {
 	return errors.As(err, &e) && e.Kind != relay.Unavailable
 }
 
-func appendInfo(b []byte, in relay.Info) []byte {
-	b = wire.AppendString(append(b, `{"v":2,"relay_pubkey":`...), in.Key.String())
-	b = wire.AppendString(append(b, `,"epoch":`...), in.Epoch)
-	b = wire.AppendString(append(b, `,"version":`...), in.Version)
-	b = append(b, `,"limits":`...)
-	sep := byte('{')
-	for _, f := range relay.LimitFields(&in.Limits) {
+// infoResponse is the body of GET /v2/relay/info.
+type infoResponse struct {
+	V        int          `json:"v"`
+	Key      string       `json:"relay_pubkey"`
+	Epoch    string       `json:"epoch"`
+	Version  string       `json:"version"`
+	Limits   servedLimits `json:"limits"`
+	Features []string     `json:"features"`
+	// This is outside Limits, because released versions of agentmbx bench refuse a load over any of those.
+	PushesPerMinute int64          `json:"pushes_per_minute"`
+	Move            jsontext.Value `json:"move,omitzero"`
+	You             *callerInfo    `json:"you,omitzero"`
+}
+
+type callerInfo struct {
+	Host         string      `json:"host"`
+	Key          string      `json:"pubkey"`
+	HeadSeq      int64       `json:"head_seq"`
+	AckedThrough int64       `json:"acked_through"`
+	Ad           *encKeyInfo `json:"enc_ad"`
+}
+
+// encKeyInfo has null for a key that the host has not published.
+type encKeyInfo struct {
+	EncPub *string `json:"enc_pub"`
+	Exp    *string `json:"exp"`
+	V1     *string `json:"v1"`
+}
+
+func marshalInfo(in relay.Info) ([]byte, error) {
+	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
+		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute}
+	if in.Features.Rotations {
+		r.Features = append(r.Features, "rotations")
+	}
+	if in.Features.Redeliver {
+		r.Features = append(r.Features, "redeliver")
+	}
+	if in.Move != nil {
+		r.Move = in.Move.Signed
+	}
+	if y := in.You; y != nil {
+		r.You = &callerInfo{Host: y.Host, Key: y.Key.String(), HeadSeq: y.HeadSeq, AckedThrough: y.AckedThrough, Ad: newEncKeyInfo(y.Ad)}
+	}
+	return json.Marshal(r, jsontext.AllowInvalidUTF8(true))
+}
+
+func newEncKeyInfo(ad *relay.EncKeyInfo) *encKeyInfo {
+	if ad == nil {
+		return nil
+	}
+	var info encKeyInfo
+	if ad.EncPub != "" {
+		exp := wire.FormatTime(ad.Exp)
+		info.EncPub, info.Exp = &ad.EncPub, &exp
+	}
+	if ad.V1 != "" {
+		info.V1 = &ad.V1
+	}
+	return &info
+}
+
+// servedLimits encodes the limits that hosts may see as an object, in the order of their declaration.
+type servedLimits []relay.LimitField
+
+func (l servedLimits) MarshalJSONTo(enc *jsontext.Encoder) error {
+	tokens := []jsontext.Token{jsontext.BeginObject}
+	for _, f := range l {
 		if f.Served {
-			b = append(wire.AppendString(append(b, sep), f.Name), ':')
-			b, sep = appendInt(b, *f.Value), ','
+			tokens = append(tokens, jsontext.String(f.Name), jsontext.Int(*f.Value))
 		}
 	}
-	b = appendFeatures(append(b, `},"features":`...), in.Features)
-	// This is outside limits, because released versions of agentmbx bench refuse a load over any of those.
-	b = appendInt(append(b, `,"pushes_per_minute":`...), in.Limits.PushesPerMinute)
-	if in.Move != nil {
-		b = append(append(b, `,"move":`...), in.Move.Signed...)
+	for _, token := range append(tokens, jsontext.EndObject) {
+		if err := enc.WriteToken(token); err != nil {
+			return err
+		}
 	}
-	if in.You != nil {
-		b = appendYou(append(b, `,"you":`...), in.You)
-	}
-	return append(b, '}')
-}
-
-func appendFeatures(b []byte, f relay.Features) []byte {
-	var names []string
-	if f.Rotations {
-		names = append(names, `"rotations"`)
-	}
-	if f.Redeliver {
-		names = append(names, `"redeliver"`)
-	}
-	return append(b, "["+strings.Join(names, ",")+"]"...)
-}
-
-func appendYou(b []byte, y *relay.You) []byte {
-	b = wire.AppendString(append(b, `{"host":`...), y.Host)
-	b = wire.AppendString(append(b, `,"pubkey":`...), y.Key.String())
-	b = appendInt(append(b, `,"head_seq":`...), y.HeadSeq)
-	b = appendInt(append(b, `,"acked_through":`...), y.AckedThrough)
-	b = append(b, `,"enc_ad":`...)
-	if y.Ad == nil {
-		return append(b, `null}`...)
-	}
-	exp := ""
-	if y.Ad.EncPub != "" {
-		exp = wire.FormatTime(y.Ad.Exp)
-	}
-	b = appendOrNull(append(b, `{"enc_pub":`...), y.Ad.EncPub)
-	b = appendOrNull(append(b, `,"exp":`...), exp)
-	b = appendOrNull(append(b, `,"v1":`...), y.Ad.V1)
-	return append(b, `}}`...)
-}
-
-func appendOrNull(b []byte, s string) []byte {
-	if s == "" {
-		return append(b, `null`...)
-	}
-	return wire.AppendString(b, s)
+	return nil
 }

@@ -19,6 +19,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// rekeyPreview is what `relay rekey --dry-run --json` prints.
+type rekeyPreview struct {
+	DryRun    bool   `json:"dry_run"`
+	From      string `json:"from"`
+	KeySource string `json:"key_source"`
+	Notices   int64  `json:"notices"`
+	To        string `json:"to"` // empty if the key would be generated
+}
+
 func NewRekey(e cmdutil.Streams) *cobra.Command {
 	var o storage.RekeyOptions
 	cmd := &cobra.Command{
@@ -59,7 +68,7 @@ The next start takes a new backup.`,
 		}
 		r, err := storage.Rekey(ctx, e, s, o)
 		if o.DryRun {
-			return cmdutil.Lines(map[string]any{"dry_run": true, "from": r.From, "to": r.To, "key_source": r.KeySource, "notices": r.Notices},
+			return cmdutil.Lines(rekeyPreview{DryRun: true, From: r.From, KeySource: r.KeySource, Notices: r.Notices, To: r.To},
 				fmt.Sprintf("would replace the relay key %s of %s with %s (in %s)", r.From, cmdutil.RelayName(cmd), cmp.Or(r.To, "a generated key"), r.KeySource),
 				"would start a new epoch and sign "+display.Plural(r.Notices, "expiry notice")+" again; every host would have to confirm the new key"), err
 		}
