@@ -18,7 +18,7 @@ var ErrDateOrder = errors.New("the order of day and month is ambiguous: use YYYY
 var (
 	errTime    = errors.New("expected a time such as 2026-12-01 or 2026-12-01T09:30:00Z")
 	errZone    = errors.New("the time zone is ambiguous: use UTC or an offset such as +01:00")
-	errNoDate  = errors.New("the day is missing: put a date before the time, as in 2026-12-01 22:00")
+	errNoDate  = errors.New("the day is missing: put a date before the time, as in YYYY-MM-DD 22:00")
 	errWeekday = errors.New("the weekday does not match the date: correct or remove it")
 
 	yearLast = lazyregexp.New(`^\d\d?[-/.] ?\d\d?[-/.] ?\d\d`)
@@ -39,31 +39,35 @@ func Time(s string) (time.Time, error) { return parseTime(s, time.Time{}) }
 // Past parses a [Time], in which the date may be "today" or "yesterday", or a duration
 // before now, such as "12h" or "2 days ago".
 func Past(s string, now time.Time) (time.Time, error) {
-	return parseRelative(strings.TrimSuffix(Trim(s), " ago"), now, -1, "an age")
+	t, err := parseRelative(strings.TrimSuffix(Trim(s), " ago"), now, -1)
+	if errors.Is(err, errTime) {
+		return time.Time{}, fmt.Errorf("%w, or an age such as 24h or 7d", err)
+	}
+	return t, err
 }
 
 // Future parses a [Time], in which the date may be "today" or "tomorrow", or a duration
 // after now, such as "12h" or "in 2 days". The result must be later than now.
 func Future(s string, now time.Time) (time.Time, error) {
-	t, err := parseRelative(strings.TrimPrefix(Trim(s), "in "), now, 1, "a duration")
+	t, err := parseRelative(strings.TrimPrefix(Trim(s), "in "), now, 1)
+	if errors.Is(err, errTime) { // its examples are in the past
+		day := now.UTC().AddDate(0, 0, 7).Format(time.DateOnly)
+		return time.Time{}, fmt.Errorf("expected a time such as %s or %sT09:30:00Z, or a duration such as 24h or 7d", day, day)
+	}
 	if err == nil && !t.After(now) {
 		return time.Time{}, errors.New("must be in the future")
 	}
 	return t, err
 }
 
-func parseRelative(s string, now time.Time, sign time.Duration, noun string) (time.Time, error) {
+func parseRelative(s string, now time.Time, sign time.Duration) (time.Time, error) {
 	if strings.EqualFold(s, "now") {
 		return now, nil
 	}
 	if d, err := Duration(s, 0); err == nil && d >= 0 {
 		return now.Add(sign * d), nil
 	}
-	t, err := parseTime(s, now)
-	if errors.Is(err, errTime) {
-		err = fmt.Errorf("%w, or %s such as 24h or 7d", err, noun)
-	}
-	return t, err
+	return parseTime(s, now)
 }
 
 // Clock parses a time of day such as 22:00 or 10pm, and returns the time since midnight.

@@ -1,6 +1,7 @@
 package input
 
 import (
+	"regexp"
 	"testing"
 	"time"
 )
@@ -68,4 +69,22 @@ func FuzzTime(f *testing.F) {
 			t.Errorf("%q: got %v, %v; want %v", s, got, err, want)
 		}
 	})
+}
+
+func TestSuggestedTimesAreAccepted(t *testing.T) {
+	example := regexp.MustCompile(`\d[^ ,]*`)
+	for _, year := range []int{2027, 2100} {
+		now := time.Date(year, 12, 31, 23, 59, 0, 0, time.UTC)
+		for _, parse := range []func(string, time.Time) (time.Time, error){Past, Future} {
+			_, hint := parse("soon", now)
+			if hint == nil || !example.MatchString(hint.Error()) {
+				t.Fatalf("got %v; want an error with examples", hint)
+			}
+			for _, text := range example.FindAllString(hint.Error(), -1) {
+				if _, err := parse(text, now); err != nil {
+					t.Errorf("in %d, the suggestion %s is refused: %v", year, text, err)
+				}
+			}
+		}
+	}
 }

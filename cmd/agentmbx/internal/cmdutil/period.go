@@ -11,7 +11,7 @@ import (
 
 // BindSince adds --since to a command. rows completes "only ... from this time on".
 func BindSince(cmd *cobra.Command, rows string, since *time.Time) {
-	bindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or 2027-01-05 22:00 (UTC)", since)
+	bindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or YYYY-MM-DD HH:MM (UTC)", since)
 }
 
 // BindPeriod adds --since and --until to a command.

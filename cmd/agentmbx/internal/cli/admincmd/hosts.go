@@ -101,7 +101,7 @@ host has sent, in every queue and under its former keys too. If the command fail
 partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin hosts block laptop --for 24h --reason "flooding" --yes
   agentmbx relay admin hosts block laptop --discard --reason "mail loop"
-  agentmbx relay admin hosts block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
+  agentmbx relay admin hosts block laptop --until "tomorrow 09:00" --reason "on leave" --yes`,
 		Args: hostsArg,
 	}
 	f := cmdutil.BindAction(cmd, true)
@@ -143,7 +143,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 // the returned time stays zero.
 func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
 	length := cmdutil.Word.Flag(cmd, "for", "", "end the "+noun+" after this `duration`, such as 90m, 24h or 7d")
-	until := cmd.Flags().String("until", "", "end the "+noun+" at this `time`, such as 2027-01-01 09:30 (UTC unless it has an offset)")
+	until := cmd.Flags().String("until", "", "end the "+noun+" at this `time`, such as tomorrow 09:00 or YYYY-MM-DD HH:MM (UTC unless it has an offset)")
 	cmd.MarkFlagsMutuallyExclusive("for", "until")
 	end := new(time.Time)
 	cmdutil.Check(cmd, func([]string) error {

@@ -18,7 +18,7 @@ The log keeps the last 1000 entries of each kind, and filters search all of them
 --follow prints the last entries oldest first, then new ones as they are written, also
 across restarts of the relay. With --json it prints one object per line.`,
 		Example: `  agentmbx relay admin log --since 12h
-  agentmbx relay admin log --since "2027-01-05 22:00" --until "2027-01-06 06:00" --all
+  agentmbx relay admin log --since "yesterday 22:00" --until "today 06:00" --all
   agentmbx relay admin log --actor token:deploy --host laptop
   agentmbx relay admin log --op hold --json
   agentmbx relay admin log --follow`,

@@ -21,7 +21,7 @@ removed. They become pending, and a relay projects them before new events. The s
 shows each event once. An event becomes poison if its session has since been deleted
 or has a new version.`,
 		Example: `  agentmbx evidence replay --file evidence.db
-  agentmbx evidence replay --since 2026-12-01T09:30:00Z --yes`,
+  agentmbx evidence replay --since "yesterday 09:30" --yes`,
 	}
 	f := &cmdutil.ActionFlags{NoDryRun: true}
 	since := cmd.Flags().String("since", "", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d")
