@@ -47,6 +47,38 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 	}
 }
 
+func TestConnectionOptionsAreDescribedOnce(t *testing.T) {
+	pages := map[string]string{}
+	var markdown strings.Builder
+	for _, p := range cliPages() {
+		pages[p.Name] = string(p.Text)
+		markdown.Write(p.Text)
+	}
+	for _, p := range manPages() {
+		pages[p.Name] = string(p.Text)
+	}
+	status, _, err := docsRoot().Find([]string{"relay", "status"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"ca-file", "config", "context", "store-dir", "token-file", "url"} {
+		_, usage := pflag.UnquoteUsage(status.Flag(name))
+		if n := strings.Count(markdown.String(), "| "+usage+" |"); n != 1 {
+			t.Errorf("--%s: got %d descriptions; want 1", name, n)
+		}
+	}
+	for name, want := range map[string]string{
+		"README.md":                     "PEM file of the private CA",
+		"agentmbx-relay-status.1":       "PEM file of the private CA",
+		"agentmbx-relay-rekey.md":       "(README.md#connection-options): `--config`, `--context`, `--store-dir`.",
+		"agentmbx-relay-context-add.md": "| `--url URL` |", // it has another meaning there
+	} {
+		if !strings.Contains(pages[name], want) {
+			t.Errorf("%s lacks %q", name, want)
+		}
+	}
+}
+
 func TestEveryFlagHasUsage(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
