@@ -27,7 +27,7 @@ func TestEnrolmentsSort(t *testing.T) {
 	r.resize(minWidth, minHeight)
 	r.showTab(atHosts).inOrder("alpha", "bravo", "charlie").press("S").inOrder("reversed", "charlie", "bravo", "alpha")
 	r.press("s").inOrder("last seen", "bravo", "charlie", "alpha")
-	r.press("s").sees("QUEUED").inOrder("charlie", "bravo", "alpha")
+	r.press("s").sees("ITEMS").inOrder("charlie", "bravo", "alpha")
 	r.press("s").sees("ENROLLED").inOrder("alpha", "charlie", "bravo")
 	r.enrol("delta")
 	r.advance(time.Second).inOrder("alpha", "delta", "charlie")

@@ -33,7 +33,7 @@ func alertsSpec(state string) kit.ListSpec[admin.Delivery] {
 			{Title: "STATE"},
 			{Title: "CHANNEL", IsName: true, Min: 12},
 			{Title: "KIND", Drop: 1},
-			{Title: "TRIES", AlignRight: true, Drop: 3},
+			{Title: "TRIED", AlignRight: true, Drop: 3},
 			{Title: "TEXT", IsText: true},
 			{Title: "ERROR", IsText: true, Drop: 2},
 			{Title: "ID", Drop: 4},
@@ -41,7 +41,7 @@ func alertsSpec(state string) kit.ListSpec[admin.Delivery] {
 		Row: func(e kit.Env, d admin.Delivery) widget.Row {
 			text, _, _ := strings.Cut(d.Text, "\n")
 			return widget.Row{Alarm: describe.AlertAdvice(d) != "",
-				Cells: []string{e.Age(d.CreatedAt), d.State, d.Channel, d.Kind, display.Count(d.Attempts), text, d.Error, d.ID}}
+				Cells: []string{e.Age(d.CreatedAt), d.State, d.Channel, d.Kind, e.Ago(d.StartedAt), text, d.Error, d.ID}}
 		},
 		Grammar: kit.Grammar{Fields: []string{"kind"}, Kinds: alertStates[1:]},
 		Fetch:   func(e kit.Env, q kit.Query) kit.Fetch[admin.Delivery] { return fetchAlerts(e, cmp.Or(q.Kind, state)) },

@@ -27,7 +27,7 @@ func newBackups() kit.Screen {
 		Columns: []widget.Column{
 			{Title: "TAKEN", AlignRight: true},
 			{Title: "STATUS"},
-			{Title: "SIZE", AlignRight: true},
+			{Title: "BYTES", AlignRight: true},
 			{Title: "ITEMS", AlignRight: true, Drop: 1},
 			{Title: "HOSTS", AlignRight: true, Drop: 2},
 			{Title: "FILE", KeepEnd: true},

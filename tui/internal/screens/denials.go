@@ -30,7 +30,7 @@ func denialsSpec(all bool) kit.ListSpec[admin.Denial] {
 			{Title: "HOST OR CLIENT", IsName: true},
 			{Title: "BY", Drop: 1},
 			{Title: "ADDED", AlignRight: true, Drop: 2},
-			{Title: "ENDS", AlignRight: true},
+			{Title: "UNTIL", AlignRight: true},
 			{Title: "REASON", IsText: true},
 		},
 		ID:            func(n admin.Denial) string { return fmt.Sprint(n.ID) },

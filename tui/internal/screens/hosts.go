@@ -26,12 +26,12 @@ type hostsView struct {
 var hostColumns = []widget.Column{
 	{Title: "HOST", IsName: true},
 	{Title: "STATE"},
-	{Title: "QUEUED", AlignRight: true, Drop: 1},
+	{Title: "ITEMS", AlignRight: true, Drop: 1},
 	{Title: "LAST SEEN", AlignRight: true},
 	{Title: "FINGERPRINT", Drop: 2},
 	{Title: "ACCOUNT", Drop: 3, IsName: true},
 	{Title: "ORG", Drop: 6, IsName: true},
-	{Title: "SIZE", AlignRight: true, Drop: 4},
+	{Title: "BYTES", AlignRight: true, Drop: 4},
 	{Title: "ENROLLED", AlignRight: true, Drop: 5},
 }
 
@@ -42,7 +42,7 @@ var hostOrders = []struct {
 }{
 	{"name", "HOST", byHostName},
 	{"last seen, longest ago first", "LAST SEEN", func(a, b admin.Enrolment) int { return a.LastSeen.Compare(b.LastSeen) }},
-	{"queued items, most first", "QUEUED", func(a, b admin.Enrolment) int { return cmp.Compare(b.Items, a.Items) }},
+	{"queued items, most first", "ITEMS", func(a, b admin.Enrolment) int { return cmp.Compare(b.Items, a.Items) }},
 	{"enrolment, newest first", "ENROLLED", func(a, b admin.Enrolment) int { return b.EnrolledAt.Compare(a.EnrolledAt) }},
 	{"state", "STATE", func(a, b admin.Enrolment) int { return cmp.Compare(describe.HostState(a), describe.HostState(b)) }},
 	{"account", "ACCOUNT", func(a, b admin.Enrolment) int { return cmp.Compare(a.Account, b.Account) }},

@@ -29,7 +29,7 @@ func newItems(title string, target, sender admin.Host) kit.Screen {
 			{Title: "FROM", IsName: true},
 			{Title: "AGE", AlignRight: true},
 			{Title: "KIND"},
-			{Title: "SIZE", AlignRight: true, Drop: 1},
+			{Title: "BYTES", AlignRight: true, Drop: 1},
 			{Title: "EXPIRES", AlignRight: true, Drop: 3},
 			{Title: "ID", IsName: true, Min: 26, Drop: 2},
 		},

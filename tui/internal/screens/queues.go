@@ -23,11 +23,11 @@ func queuesSpec(order store.QueueOrder) kit.ListSpec[admin.Queue] {
 	return kit.ListSpec[admin.Queue]{
 		Title: "Queues", Caption: queueOrders[order], Empty: empty, ID: queueID, Row: queueRow, Open: openQueue,
 		Columns: []widget.Column{
-			{Title: "TARGET", IsName: true},
+			{Title: "HOST", IsName: true},
 			{Title: "STATE"},
 			{Title: "ITEMS", AlignRight: true},
 			{Title: "HELD", AlignRight: true, Drop: 1},
-			{Title: "SIZE", AlignRight: true, Drop: 2},
+			{Title: "BYTES", AlignRight: true, Drop: 2},
 			{Title: "OLDEST", AlignRight: true},
 			{Title: "FINGERPRINT", Drop: 3},
 			{Title: "ACCOUNT", Drop: 4, IsName: true},

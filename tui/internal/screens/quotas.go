@@ -24,7 +24,7 @@ func newQuotas(host string) kit.Screen {
 		Title: "Quotas", Caption: "custom quotas (*), nearly full queues and defaults", ID: quotaID, Row: quotaRow, Facts: quotaFacts,
 		Columns: []widget.Column{
 			{Title: "KIND"}, {Title: "NAME", IsName: true, Min: 32}, {Title: "FINGERPRINT", Drop: 1},
-			{Title: "ITEMS", AlignRight: true}, {Title: "SIZE", AlignRight: true}, {Title: "USED", AlignRight: true},
+			{Title: "ITEMS", AlignRight: true}, {Title: "BYTES", AlignRight: true}, {Title: "USED", AlignRight: true},
 		},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[relay.QuotaUsage] {
 			return kit.OnePage(func(ctx context.Context) ([]relay.QuotaUsage, error) {

@@ -51,7 +51,7 @@ func newSenders(title string, target admin.Host, toItems kit.Effect) kit.Screen 
 	return kit.NewList(kit.ListSpec[senderRow]{
 		Title: title, Caption: "senders by item count, including held items", Empty: "the queue is empty", Summary: queueSummary(target),
 		Columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "STATE"}, {Title: "ITEMS", AlignRight: true},
-			{Title: "SIZE", AlignRight: true, Drop: 1}, {Title: "FINGERPRINT", Drop: 2}},
+			{Title: "BYTES", AlignRight: true, Drop: 1}, {Title: "FINGERPRINT", Drop: 2}},
 		ID: func(s senderRow) string { return s.Sender.Key.String() },
 		Row: func(_ kit.Env, s senderRow) widget.Row {
 			return widget.Row{Alarm: s.state == admin.StateBlocked, Cells: []string{hostName(s.Sender), s.state, display.Count(s.Items), display.Size(s.Bytes), s.Sender.Fingerprint}}

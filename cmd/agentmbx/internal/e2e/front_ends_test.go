@@ -53,7 +53,7 @@ func TestFrontEndsAgree(t *testing.T) {
 	}{
 		{"host details", describingJob{command: "admin hosts show laptop", keys: keystrokes{{"", ":laptop\r"}}, facts: everyLine, about: key("laptop")}},
 		{"blocked host details", describingJob{command: "admin hosts show denied", keys: keystrokes{{"", ":denied\r"}}, facts: everyLine, about: "until it is removed"}},
-		{"alert details", describingJob{command: "admin alerts show unconfirmed", keys: keystrokes{{"", ":alerts\r"}, {"TRIES", ""}, {"disk-low", "\r"}},
+		{"alert details", describingJob{command: "admin alerts show unconfirmed", keys: keystrokes{{"", ":alerts\r"}, {"TRIED", ""}, {"disk-low", "\r"}},
 			facts: withoutLabel("text"), about: "free some space"}},
 		{"item details", describingJob{command: "admin items show" + w.tui.itemArgs(t, queued), keys: keystrokes{{"", ":laptop\r"}, {hostLoaded, "\r"}, {queued, "\r"}},
 			facts: everyLine, about: queued}},
