@@ -58,9 +58,6 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// keyMismatchState names the state row that holds the last keyMismatch.
-const keyMismatchState = "key-mismatch"
-
 // keyMismatch is a start that was refused because of a wrong key.
 type keyMismatch struct {
 	Fingerprint string    `json:"fingerprint"`
@@ -72,12 +69,12 @@ type keyMismatch struct {
 func RecordKeyMismatch(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
 	event := keyMismatch{given.Fingerprint(), storeio.Time(now)}
 	return st.Update(ctx, func(tx store.Tx) error {
-		last, err := storeio.StateJSON[keyMismatch](tx, keyMismatchState)
+		last, err := storeio.StateJSON[keyMismatch](tx, store.StateKeyMismatch)
 		repeated := last.Fingerprint == event.Fingerprint && event.At.Sub(last.At).Abs() < 24*time.Hour
 		if err != nil || repeated {
 			return err
 		}
-		if err := storeio.SetStateJSON(tx, keyMismatchState, event); err != nil {
+		if err := storeio.SetStateJSON(tx, store.StateKeyMismatch, event); err != nil {
 			return err
 		}
 		return tx.AddAlert(store.Alert{At: event.At, Kind: alertKeyMismatch, Subject: event.Fingerprint,

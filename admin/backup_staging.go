@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	// stagingState names the state row that holds a stagingRecord.
-	stagingState = "staging-copy"
 	// noMonitors is the mark of a relay that has no monitors.
 	noMonitors = "none"
 	// monitorsTimeout limits how long a failing bucket delays IsStagingCopy.
@@ -67,7 +65,7 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	}
 	record := stagingRecord{marksOrNone(monitors), fmt.Sprintf("%x", sha256.Sum256(state))}
 	staging, err := storeio.View(ctx, l.store, func(r store.Reader) (bool, error) {
-		saved, err := storeio.StateJSON[stagingRecord](r, stagingState)
+		saved, err := storeio.StateJSON[stagingRecord](r, store.StateStagingCopy)
 		if err != nil || saved.Writer == record.Writer {
 			return sharesMark(saved.Monitors, record.Monitors), err
 		}
@@ -87,7 +85,7 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	case !staging:
 		return false, listErr
 	}
-	err = l.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stagingState, record) })
+	err = l.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, store.StateStagingCopy, record) })
 	return staging, errors.Join(listErr, err)
 }
 

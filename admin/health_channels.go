@@ -81,17 +81,13 @@ func describeUnresolved(counts map[string]int64, since time.Time) string {
 	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), display.Time(since))
 }
 
-// notifiedState names the state row that has, by channel, when the newest unresolved delivery
-// that the channel was notified of ended.
-const notifiedState = "alerts-notified"
-
 // recentUnresolved is how many deliveries of each state readUnnotified reads.
 const recentUnresolved = 20
 
 // readUnnotified returns the channels with unresolved deliveries that they were not notified
 // of, and when the newest of those ended.
 func readUnnotified(r store.Reader) (map[string]time.Time, error) {
-	notified, err := storeio.StateJSON[map[string]time.Time](r, notifiedState)
+	notified, err := storeio.StateJSON[map[string]time.Time](r, store.StateAlertsNotified)
 	if err != nil {
 		return nil, err
 	}
@@ -170,13 +166,13 @@ func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp
 
 func (l *Local) recordNotified(ctx context.Context, channel string, through time.Time) error {
 	return l.store.Update(ctx, func(tx store.Tx) error {
-		earlier, err := storeio.StateJSON[map[string]time.Time](tx, notifiedState)
+		earlier, err := storeio.StateJSON[map[string]time.Time](tx, store.StateAlertsNotified)
 		if err != nil {
 			return err
 		}
 		notified := map[string]time.Time{}
 		maps.Copy(notified, earlier)
 		notified[channel] = through
-		return storeio.SetStateJSON(tx, notifiedState, notified)
+		return storeio.SetStateJSON(tx, store.StateAlertsNotified, notified)
 	})
 }

@@ -102,17 +102,14 @@ func unlessExplained(err error) error {
 // monitored implements [health.Relay].
 type monitored struct{ *Local }
 
-// probeState names the state row that the probe writes and reads.
-const probeState = "probe"
-
 func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 	if err := m.store.Update(ctx, func(tx store.Tx) error {
 		storeio.MarkRoutine(tx)
-		return storeio.SetStateJSON(tx, probeState, m.now())
+		return storeio.SetStateJSON(tx, store.StateProbe, m.now())
 	}); err != nil {
 		return false, err
 	}
-	if _, err := storeio.View(ctx, m.store, func(r store.Reader) ([]byte, error) { return r.State(probeState) }); err != nil {
+	if _, err := storeio.View(ctx, m.store, func(r store.Reader) ([]byte, error) { return r.State(store.StateProbe) }); err != nil {
 		return false, err
 	}
 	size, err := m.o.Store.Size(ctx)

@@ -53,10 +53,6 @@ func (s *survey) checkIdentity() {
 
 func (l *Local) hasBucket() bool { return l.o.Offsite != nil || l.o.ReadOnlyBucket != "" }
 
-// dismissedBucketState names the state row with the result of readBucketUse at the time that
-// the operator chose to stay without a bucket.
-const dismissedBucketState = "bucket-dismissed"
-
 // readBucketUse returns a digest that changes whenever the store uses a bucket. It returns "" if
 // the relay neither has used nor expects one, or if the operator has dismissed it since.
 func (l *Local) readBucketUse(r store.Reader) (string, error) {
@@ -66,7 +62,7 @@ func (l *Local) readBucketUse(r store.Reader) (string, error) {
 		return "", err
 	}
 	digest := fmt.Sprintf("%x", sha256.Sum256(state))
-	dismissed, err := storeio.StateJSON[string](r, dismissedBucketState)
+	dismissed, err := storeio.StateJSON[string](r, store.StateBucketDismissed)
 	if err != nil || dismissed == digest {
 		return "", err
 	}
@@ -83,7 +79,7 @@ func (l *Local) dismissBucket(ctx context.Context, a AcknowledgeAction) (Acknowl
 		if use == "" || l.hasBucket() {
 			return nil, fmt.Errorf("%w: the relay has not lost a bucket", ErrNotFound)
 		}
-		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, dismissedBucketState, use)
+		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, store.StateBucketDismissed, use)
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

@@ -12,10 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// servingState names the state row that exists while a relay serves the store.
-const servingState = "serving"
-
-// servingRecord is the value of the servingState row.
+// servingRecord is the value of the store.StateServing row.
 type servingRecord struct {
 	Since   time.Time `json:"since"`
 	Version string    `json:"version"`
@@ -51,7 +48,7 @@ func (l *Local) Started(ctx context.Context) error {
 		if err := l.logSelf(tx, "start"); err != nil {
 			return err
 		}
-		return storeio.SetStateJSON(tx, servingState, servingRecord{Since: now, Version: l.o.Version})
+		return storeio.SetStateJSON(tx, store.StateServing, servingRecord{Since: now, Version: l.o.Version})
 	})
 }
 
@@ -61,7 +58,9 @@ func (l *Local) Stopped(ctx context.Context) error {
 		logged := l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
 		return errors.Join(logged, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}
-	err := l.store.Update(ctx, func(tx store.Tx) error { return errors.Join(tx.SetState(servingState, nil), l.logSelf(tx, "stop")) })
+	err := l.store.Update(ctx, func(tx store.Tx) error {
+		return errors.Join(tx.SetState(store.StateServing, nil), l.logSelf(tx, "stop"))
+	})
 	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
@@ -84,7 +83,7 @@ func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
 // describeCrash returns the alert text for a previous relay process that did not stop
 // cleanly, or "" if it did.
 func describeCrash(r store.Reader) (string, error) {
-	was, err := storeio.StateJSON[*servingRecord](r, servingState)
+	was, err := storeio.StateJSON[*servingRecord](r, store.StateServing)
 	if was == nil {
 		return "", err
 	}

@@ -40,9 +40,6 @@ func BackupTraces(list []backup.Entry) (traces []StoreTrace) {
 	return traces
 }
 
-// originState names the state row that holds a storeOrigin.
-const originState = "store-origin"
-
 // establishedAge is the age at which a store of an earlier release counts as accepted.
 const establishedAge = time.Hour
 
@@ -57,7 +54,7 @@ type storeOrigin struct {
 
 // readOrigin returns the zero value if the store has no record of its own.
 func readOrigin(r store.Reader, created time.Time) (storeOrigin, error) {
-	o, err := storeio.StateJSON[storeOrigin](r, originState)
+	o, err := storeio.StateJSON[storeOrigin](r, store.StateStoreOrigin)
 	if o.Created != created.UnixMilli() {
 		return storeOrigin{}, err
 	}
@@ -123,7 +120,7 @@ func (l *Local) updateOrigin(ctx context.Context) error {
 			if err := plan(tx); err != nil {
 				return err
 			}
-			return storeio.SetStateJSON(tx, originState, next)
+			return storeio.SetStateJSON(tx, store.StateStoreOrigin, next)
 		})
 	}
 	if !slices.ContainsFunc(l.origin.served, func(t StoreTrace) bool { return t.At.Equal(in.CreatedAt) }) {
@@ -225,7 +222,7 @@ func (l *Local) acceptStore(ctx context.Context, a AcknowledgeAction) (Acknowled
 			return nil, fmt.Errorf("%w: no new store is waiting to be accepted", ErrNotFound)
 		}
 		result.Condition = l.exportCondition(c)
-		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, originState, storeOrigin{Created: o.Created, Accepted: true})
+		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, store.StateStoreOrigin, storeOrigin{Created: o.Created, Accepted: true})
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

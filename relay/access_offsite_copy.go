@@ -6,13 +6,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// accessState names the state row that holds an AccessChange.
-const accessState = "access-change"
 
 // AccessChange counts the revocations, denials, key rotations and policy changes that
 // have not been copied off-site. It is stored in the transaction that makes them.
@@ -24,7 +22,7 @@ type AccessChange struct {
 // maxListedChanges is how many pending changes have their subjects listed.
 const maxListedChanges = 64
 
-// pendingAccess is the value of the accessState row.
+// pendingAccess is the value of the staterow.AccessChange row.
 type pendingAccess struct {
 	AccessChange
 	// Subjects has one entry for each of the latest changes, oldest first. Earlier releases
@@ -33,7 +31,7 @@ type pendingAccess struct {
 }
 
 func readPendingAccess(r store.Reader) (a pendingAccess, err error) {
-	b, err := r.State(accessState)
+	b, err := r.State(staterow.AccessChange)
 	if errors.Is(err, store.ErrNotFound) {
 		return a, nil
 	}
@@ -66,7 +64,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 			return err
 		}
 		if a.Count <= copied.Count {
-			return tx.SetState(accessState, nil)
+			return tx.SetState(staterow.AccessChange, nil)
 		}
 		a.Count, a.Since = a.Count-copied.Count, at
 		return a.save(tx)
@@ -75,7 +73,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 
 func (p pendingAccess) save(tx store.Tx) error {
 	p.Subjects = p.Subjects[max(len(p.Subjects)-int(min(p.Count, maxListedChanges)), 0):]
-	return storeio.SetStateJSON(tx, accessState, p)
+	return storeio.SetStateJSON(tx, staterow.AccessChange, p)
 }
 
 // countAccessChange counts an access change for each subject. Without a subject, it counts one

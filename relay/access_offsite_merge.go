@@ -7,27 +7,24 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
-
-// mergeState names the state row that marks a store that may have gone back in time, until
-// the off-site record is merged into it. Its value is the reason.
-const mergeState = "awaiting-merge"
 
 var errAwaitingMerge = newError(Unavailable, "BUSY", "the relay must check its revocations before it serves hosts; try again")
 
 // AwaitingMerge returns why the store may lack revocations that are off-site, or "".
 func AwaitingMerge(r store.Reader) (reason string, err error) {
-	return storeio.StateJSON[string](r, mergeState)
+	return storeio.StateJSON[string](r, staterow.AwaitingMerge)
 }
 
 // SetAwaitingMerge marks the store until [Relay.MergeAccess], or removes the mark if reason is "".
 func SetAwaitingMerge(tx store.Tx, reason string) error {
 	if reason == "" {
-		return tx.SetState(mergeState, nil)
+		return tx.SetState(staterow.AwaitingMerge, nil)
 	}
-	return storeio.SetStateJSON(tx, mergeState, reason)
+	return storeio.SetStateJSON(tx, staterow.AwaitingMerge, reason)
 }
 
 // checkMerged refuses all hosts while the relay is suspended or the store is marked; see

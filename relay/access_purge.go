@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -22,8 +23,6 @@ import (
 const (
 	// policyPurging exists from the start of a purge to its end.
 	policyPurging = "purging"
-	// purgeState is followed by an account and names the state row of its purgeCursor.
-	purgeState = "purge:"
 	// purgeBatchesPerCall is how many transactions one call of ContinuePurge runs.
 	purgeBatchesPerCall = 20
 )
@@ -83,7 +82,7 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 	if err != nil {
 		return cur, err
 	}
-	b, err := storeio.State(v, purgeState+account)
+	b, err := storeio.State(v, staterow.PurgeCursor+account)
 	if err != nil {
 		return cur, err
 	}
@@ -187,7 +186,7 @@ func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (sta
 		}
 		s.Block = &AccountBlock{Since: entry.at, Actor: act.Actor, Reason: "it was removed from this relay"}
 		s.Purge = &Purge{StartedAt: entry.at, Actor: act.Actor, Reason: act.Reason}
-		if err := tx.SetState(purgeState+account, nil); err != nil {
+		if err := tx.SetState(staterow.PurgeCursor+account, nil); err != nil {
 			return false, err
 		}
 		if err := tx.setPolicy(policyPurging, accountPrefix+account, struct{}{}); err != nil {
@@ -246,13 +245,13 @@ func (p *purger) runBatch(tx *txn) (finished bool, err error) {
 	if p.Stage == len(purgeStages) {
 		return true, p.recordResult()
 	}
-	return false, storeio.SetStateJSON(tx, purgeState+p.account, p.purgeCursor)
+	return false, storeio.SetStateJSON(tx, staterow.PurgeCursor+p.account, p.purgeCursor)
 }
 
 // recordResult marks the purge as finished and logs it. It runs in the transaction that
 // unmarks the last key.
 func (p *purger) recordResult() error {
-	if err := p.SetState(purgeState+p.account, nil); err != nil {
+	if err := p.SetState(staterow.PurgeCursor+p.account, nil); err != nil {
 		return err
 	}
 	s, err := ReadAccountState(p.txn, p.account)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -273,7 +274,7 @@ func (p *purger) removeMetadata() (bool, error) {
 	keys = keys[:min(len(keys), limit)]
 	for _, key := range keys {
 		errRecords := p.removeHostRecords(key)
-		errSlots := p.saveSlots(pairingPrefix+key.String(), nil)
+		errSlots := p.saveSlots(staterow.Pairing+key.String(), nil)
 		if err := cmp.Or(errRecords, errSlots); err != nil {
 			return false, err
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -70,7 +71,7 @@ func subjectOfToken(secret string) string {
 	return tokenSubject + hex.EncodeToString(sum[:])
 }
 
-func (t AdminToken) useState() string { return "token-used " + t.ID }
+func (t AdminToken) useState() string { return staterow.TokenUsed + t.ID }
 
 func describeToken(v store.Reader, subject string, g TokenGrant, now time.Time) (AdminToken, error) {
 	t := AdminToken{ID: fmt.Sprintf("%.12s", strings.TrimPrefix(subject, tokenSubject)), TokenGrant: g, State: TokenActive, subject: subject}

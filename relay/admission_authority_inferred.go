@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,7 +17,7 @@ func inferAuthority(v store.Reader) (StoredAuthority, error) {
 	keys, err := storeio.StateJSON[struct { // written by package jwks
 		Issuer    string    `json:"issuer"`
 		FetchedAt time.Time `json:"fetched_at"`
-	}](v, "jwks")
+	}](v, staterow.IssuerKeys)
 	if err != nil {
 		return StoredAuthority{}, err
 	}

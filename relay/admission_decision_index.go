@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -16,12 +17,8 @@ import (
 // State rows index the approved and rejected keys that have not enrolled, so that admin
 // commands need not read the approvals of enrolled hosts. Access never depends on the index.
 // Readers verify each entry, and read all decisions while the index is incomplete.
-const (
-	decisionRows     = "decided/" // followed by a search term, "/" and a key
-	decisionIndexRow = "decided-index"
-)
 
-// decisionIndex is the value of decisionIndexRow.
+// decisionIndex is the value of staterow.DecisionIndex.
 type decisionIndex struct {
 	// Version is the epoch and the IDs of the last approval and rejection in the relay log.
 	// Restores and earlier releases do not update the index, but they change one of these.
@@ -35,7 +32,7 @@ func readDecisionIndex(v store.Reader) (decisionIndex, error) {
 	in, err := v.Info()
 	approvals, errApprovals := v.Log("approve", 0, 1)
 	rejections, errRejections := v.Log("reject", 0, 1)
-	index, errIndex := storeio.StateJSON[decisionIndex](v, decisionIndexRow)
+	index, errIndex := storeio.StateJSON[decisionIndex](v, staterow.DecisionIndex)
 	version := in.Epoch
 	for _, entry := range append(approvals, rejections...) {
 		version += fmt.Sprint("/", entry.ID)
@@ -55,7 +52,7 @@ func (tx *txn) logDecision(entry actionEntry) error {
 	}
 	next, errRead := readDecisionIndex(tx)
 	index.Version = next.Version
-	errSave := storeio.SetStateJSON(tx, decisionIndexRow, index)
+	errSave := storeio.SetStateJSON(tx, staterow.DecisionIndex, index)
 	return cmp.Or(errRead, errSave)
 }
 
@@ -74,7 +71,7 @@ func (tx *txn) setIndexed(key wire.PublicKey, indexed bool) error {
 		value = []byte("true")
 	}
 	for _, term := range a.joinRequest(key).searchTerms() {
-		errRow := tx.SetState(decisionRows+term+"/"+key.String(), value)
+		errRow := tx.SetState(staterow.Decision+term+"/"+key.String(), value)
 		err = cmp.Or(err, errRow)
 	}
 	return err
@@ -111,7 +108,7 @@ func canIndexDecisions(v store.Reader) bool {
 // listIndexed calls each for the decisions that the index lists under a term, unless their
 // keys have enrolled. more is false if each returned false.
 func listIndexed(v store.Reader, term string, after wire.PublicKey, each func(JoinRequest) bool) (more bool, err error) {
-	prefix := decisionRows + term + "/"
+	prefix := staterow.Decision + term + "/"
 	cursor := prefix + keyCursor(after)
 	for {
 		names, err := capability.ReaderOf(v).StateNames(prefix, cursor, MaxItems)
@@ -156,7 +153,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 			return nil
 		}
 		if index.After.IsZero() {
-			old, err = capability.ReaderOf(v).StateNames(decisionRows, decisionRows, r.batchSize(MaxItems))
+			old, err = capability.ReaderOf(v).StateNames(staterow.Decision, staterow.Decision, r.batchSize(MaxItems))
 			if err != nil || len(old) == r.batchSize(MaxItems) {
 				return err
 			}
@@ -192,7 +189,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 			more = false
 			next.After = wire.PublicKey{} // the key may be purged later
 		}
-		errs = append(errs, storeio.SetStateJSON(tx, decisionIndexRow, next))
+		errs = append(errs, storeio.SetStateJSON(tx, staterow.DecisionIndex, next))
 		return cmp.Or(errs...)
 	})
 	return more && err == nil, err

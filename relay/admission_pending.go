@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -19,11 +20,10 @@ import (
 // Anyone can add to the pending list, so it is kept in memory and copied to the store
 // at a bounded rate. A host that is missing from the copy is listed again when it retries.
 const (
-	maxPending      = 500
-	pendingLife     = 24 * time.Hour // since the host's last request
-	pendingSaves    = 30             // per minute
-	pendingRefresh  = time.Hour      // how old a stored request time may get
-	pendingStateRow = "pending-hosts"
+	maxPending     = 500
+	pendingLife    = 24 * time.Hour // since the host's last request
+	pendingSaves   = 30             // per minute
+	pendingRefresh = time.Hour      // how old a stored request time may get
 )
 
 // pendingHost is an entry of the pending list. Its JSON is a stored format.
@@ -130,7 +130,7 @@ func (p *pendingList) saveChanges(ctx context.Context) {
 		if !tx.Room() {
 			return store.ErrFull
 		}
-		return storeio.SetStateJSON(tx, pendingStateRow, hosts)
+		return storeio.SetStateJSON(tx, staterow.PendingHosts, hosts)
 	})
 	fault.Task(p.r.log, "save the pending hosts", err)
 	if err != nil {
@@ -142,7 +142,7 @@ func (p *pendingList) saveChanges(ctx context.Context) {
 
 // readPending reads the stored list. A malformed one counts as empty.
 func readPending(v store.Reader) ([]pendingHost, error) {
-	return storeio.StateJSON[[]pendingHost](v, pendingStateRow)
+	return storeio.StateJSON[[]pendingHost](v, staterow.PendingHosts)
 }
 
 func (p *pendingList) loadStored(v store.Reader) error {
@@ -300,5 +300,5 @@ func (tx *txn) editPending(edit func(*pendingList)) (err error) {
 	if !stored.dirty {
 		return nil
 	}
-	return storeio.SetStateJSON(tx, pendingStateRow, stored.hosts)
+	return storeio.SetStateJSON(tx, staterow.PendingHosts, stored.hosts)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -14,8 +15,6 @@ import (
 // An AgentMBX 0.5.x host neither republishes its sender list after a restore nor splits a
 // push that is too large. The relay makes it do both by changing the info that it gets.
 const (
-	legacyStateRow = "legacy-host/" // followed by a key
-
 	// smallBatchLife must exceed a 0.5.x host's longest retry backoff, which is an hour.
 	smallBatchLife = 2 * time.Hour
 	// maxAskDoublings limits the wait between two requests for a sender list to 18 hours.
@@ -56,7 +55,7 @@ func (s legacyState) shouldAskForList(epoch string, now time.Time) bool {
 }
 
 func readLegacyState(v store.Reader, key wire.PublicKey) (legacyState, error) {
-	return storeio.StateJSON[legacyState](v, legacyStateRow+key.String())
+	return storeio.StateJSON[legacyState](v, staterow.LegacyHost+key.String())
 }
 
 func (r *Relay) viewLegacyState(ctx context.Context, key wire.PublicKey) (legacyState, error) {
@@ -75,20 +74,20 @@ func (tx *txn) editLegacyState(key wire.PublicKey, edit func(*legacyState)) erro
 		return err
 	}
 	edit(&s)
-	return storeio.SetStateJSON(tx, legacyStateRow+key.String(), s)
+	return storeio.SetStateJSON(tx, staterow.LegacyHost+key.String(), s)
 }
 
 func (tx *txn) removeLegacyState(key wire.PublicKey) error {
-	return tx.SetState(legacyStateRow+key.String(), nil)
+	return tx.SetState(staterow.LegacyHost+key.String(), nil)
 }
 
 // moveLegacyState gives a rotated host's state to its new key.
 func (tx *txn) moveLegacyState(from, to wire.PublicKey) error {
-	value, err := storeio.State(tx, legacyStateRow+from.String())
+	value, err := storeio.State(tx, staterow.LegacyHost+from.String())
 	if value == nil {
 		return err
 	}
-	errCopy := tx.SetState(legacyStateRow+to.String(), value)
+	errCopy := tx.SetState(staterow.LegacyHost+to.String(), value)
 	errRemove := tx.removeLegacyState(from)
 	return cmp.Or(errCopy, errRemove)
 }

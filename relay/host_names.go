@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -12,14 +13,10 @@ import (
 
 // A rename overwrites the name in an enrolment, so state rows keep the former names, in
 // both directions. The enrolment of a rotated key keeps its last name itself.
-const (
-	formerNamesRow = "former-names/" // followed by a key
-	renamedKeysRow = "renamed-keys/" // followed by a folded name
 
-	// maxFormerNames bounds both kinds of row. A full row never drops an entry, so that a
-	// thief cannot push out the name that the operator knows.
-	maxFormerNames = 100
-)
+// maxFormerNames bounds both kinds of row. A full row never drops an entry, so that a
+// thief cannot push out the name that the operator knows.
+const maxFormerNames = 100
 
 // resolveName returns the only live host with a name or, if there are several, the one in
 // the caller's verified account, as v1 requires. A name with more than Limits.PerName hosts
@@ -51,12 +48,12 @@ func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, am
 // FormerNames returns the names that a key had before it was renamed, oldest first and in
 // lower case.
 func FormerNames(v store.Reader, key wire.PublicKey) ([]string, error) {
-	return storeio.StateJSON[[]string](v, formerNamesRow+key.String())
+	return storeio.StateJSON[[]string](v, staterow.FormerNames+key.String())
 }
 
 // RenamedKeys returns the keys that had a name before they were renamed.
 func RenamedKeys(v store.Reader, name string) ([]wire.PublicKey, error) {
-	return storeio.StateJSON[[]wire.PublicKey](v, renamedKeysRow+wire.FoldName(name))
+	return storeio.StateJSON[[]wire.PublicKey](v, staterow.RenamedKeys+wire.FoldName(name))
 }
 
 // nameWasUsed reports whether an enrolled or revoked key has or had a name.
@@ -87,10 +84,10 @@ func (tx *txn) recordRename(was store.Enrolment, newName string) error {
 	case !tx.Room():
 		return store.ErrFull
 	}
-	if err := storeio.SetStateJSON(tx, formerNamesRow+was.Key.String(), append(names, name)); err != nil {
+	if err := storeio.SetStateJSON(tx, staterow.FormerNames+was.Key.String(), append(names, name)); err != nil {
 		return err
 	}
-	return tx.addKeyToRow(renamedKeysRow+name, was.Key)
+	return tx.addKeyToRow(staterow.RenamedKeys+name, was.Key)
 }
 
 // addKeyToRow adds a key to a state row that lists the keys with some name.
@@ -121,9 +118,9 @@ func (tx *txn) removeFormerNames(key wire.PublicKey) error {
 		return err
 	}
 	for _, name := range names {
-		if err := tx.removeKeyFromRow(renamedKeysRow+name, key); err != nil {
+		if err := tx.removeKeyFromRow(staterow.RenamedKeys+name, key); err != nil {
 			return err
 		}
 	}
-	return tx.SetState(formerNamesRow+key.String(), nil)
+	return tx.SetState(staterow.FormerNames+key.String(), nil)
 }

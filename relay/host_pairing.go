@@ -8,16 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// pairingPrefix and a host's key name the state row that holds the host's pairing slots.
-// Both hosts repeat their messages until the pairing ends, so a restore or a rotation need
-// not preserve the row.
-const pairingPrefix = "pairing "
 
 var (
 	errBadSlot     = newError(BadRequest, "BAD_PAIRING", fmt.Sprintf("a pairing message is malformed, or there are more than %d", wire.MaxPairSlots))
@@ -133,7 +129,7 @@ func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, sl
 	if err != nil || !allowed {
 		return "", nil, cmp.Or[error](err, errLinkUnknown)
 	}
-	name = pairingPrefix + owner.String()
+	name = staterow.Pairing + owner.String()
 	slots, err = storeio.StateJSON[[]wire.PairSlot](v, name)
 	return name, slots, err
 }
@@ -182,9 +178,9 @@ func (tx *txn) saveSlots(name string, slots []wire.PairSlot) error {
 
 // pruneSlots removes the pairing slots that have ended, also those of hosts that never return.
 func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
-	for after := pairingPrefix; ; {
+	for after := staterow.Pairing; ; {
 		names, err := storeio.View(ctx, r.store, func(v store.Reader) ([]string, error) {
-			return capability.ReaderOf(v).StateNames(pairingPrefix, after, lowSpaceBatch)
+			return capability.ReaderOf(v).StateNames(staterow.Pairing, after, lowSpaceBatch)
 		})
 		if errors.Is(err, capability.ErrUnsupported) { // such a store has no slots
 			return nil

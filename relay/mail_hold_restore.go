@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -54,16 +55,13 @@ func (tx *txn) recordWithheld(e Effect) error {
 	return nil
 }
 
-// withheldState names the state row that is set once RecordEarlierHolds has finished.
-const withheldState = "withheld-recorded"
-
 // RecordEarlierHolds stores the holds and discards in the relay log as store.PolicyWithheld, which
 // earlier releases did not. It does so once for a store.
 func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
 	var actions []holdlog.Action
 	var done []byte
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
-		if done, err = storeio.State(v, withheldState); done != nil || err != nil {
+		if done, err = storeio.State(v, staterow.HoldsRecorded); done != nil || err != nil {
 			return err
 		}
 		actions, err = replayHoldLog(v, r.now())
@@ -77,7 +75,7 @@ func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.update(ctx, func(tx *txn) error { return storeio.SetStateJSON(tx, withheldState, true) })
+	return r.update(ctx, func(tx *txn) error { return storeio.SetStateJSON(tx, staterow.HoldsRecorded, true) })
 }
 
 // loggedEffects has the effect of each kind of log entry that package holdlog reads.

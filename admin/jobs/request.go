@@ -24,7 +24,7 @@ func MarkDue(tx store.Tx, job, why string) error {
 	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why})
 }
 
-func requestStateName(job string) string { return "job-wanted:" + job }
+func requestStateName(job string) string { return store.StateJobRequest + job }
 
 func writeRequest(tx store.Tx, job string, request runRequest) error {
 	return storeio.SetStateJSON(tx, requestStateName(job), request)

@@ -8,23 +8,21 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
-
-// copiedState names the state row that records when the store was reported to be a copy.
-const copiedState = "copied"
 
 // MarkStoreReplaced records the operator's statement that the store was replaced by an older copy. Its
 // pending alerts may already have been sent, so the next pass marks them for review before
 // it sends anything.
 func MarkStoreReplaced(tx store.Tx, at time.Time) error {
-	return storeio.SetStateJSON(tx, copiedState, at.Truncate(time.Millisecond)) // alert times have this precision
+	return storeio.SetStateJSON(tx, staterow.Copied, at.Truncate(time.Millisecond)) // alert times have this precision
 }
 
 // copiedAt returns the time that MarkStoreReplaced recorded, or store.ErrNotFound.
 func copiedAt(r store.Reader) (at time.Time, err error) {
-	b, err := r.State(copiedState)
+	b, err := r.State(staterow.Copied)
 	if err == nil {
 		err = json.Unmarshal(b, &at)
 	}
@@ -76,5 +74,5 @@ func (dp *Dispatcher) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err er
 			return len(due), err
 		}
 	}
-	return 0, tx.SetState(copiedState, nil)
+	return 0, tx.SetState(staterow.Copied, nil)
 }

@@ -4,15 +4,17 @@ import (
 	"encoding/json"
 	"errors"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 )
 
 // Names in the state table that protect stored data from a wrong clock.
 const (
 	// StateClockJump exists from a clock jump until the relay trusts the clock again.
-	StateClockJump = "clock"
+	StateClockJump = staterow.ClockJump
 	// StateLastServed is the heartbeat that [AdvanceHeartbeat] replaced. A starting relay
 	// checks the clock against it and then removes it.
-	StateLastServed = "last_served"
+	StateLastServed = staterow.LastServed
 )
 
 // ClockSuspected reports whether a clock jump is recorded. Until it is cleared, jobs must

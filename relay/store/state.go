@@ -1,5 +1,7 @@
 package store
 
+import "github.com/agentmbx/agentmbx/relay/internal/staterow"
+
 // StateHasPolicies names a state value that is computed, not stored. A backend with
 // policies should return JSON true for it while any policy exists, and otherwise
 // ErrNotFound. Every wrapper forwards Reader.State, so the relay can use it to detect one
@@ -9,7 +11,28 @@ const StateHasPolicies = "has_policies"
 // StateBackupsEncrypted names the state row that exists if the store requires encrypted
 // backups. The requirement therefore survives a lost configuration file, and applies to
 // commands that lack the relay's settings.
-const StateBackupsEncrypted = "backups_encrypted"
+const StateBackupsEncrypted = staterow.BackupsEncrypted
+
+// Names of the state rows that the admin service, backups and the daemon use. A backend stores
+// them like any other. They are described in relay/internal/staterow.
+const (
+	StateAlertLedger      = staterow.AlertLedger
+	StateAlertsNotified   = staterow.AlertsNotified
+	StateBackupRecipients = staterow.BackupRecipients
+	StateBackupRetention  = staterow.BackupRetention
+	StateBackupWarnings   = staterow.BackupWarnings
+	StateBadBackups       = staterow.BadBackups
+	StateBucketDismissed  = staterow.BucketDismissed
+	StateJobRequest       = staterow.JobRequest
+	StateKeyMismatch      = staterow.KeyMismatch
+	StateOffsiteMerged    = staterow.OffsiteMerged
+	StateOffsiteWriter    = staterow.OffsiteWriter
+	StateProbe            = staterow.Probe
+	StatePublicURL        = staterow.PublicURL
+	StateServing          = staterow.Serving
+	StateStagingCopy      = staterow.StagingCopy
+	StateStoreOrigin      = staterow.StoreOrigin
+)
 
 // StateLister finds the names of values that SetState stored.
 type StateLister interface {

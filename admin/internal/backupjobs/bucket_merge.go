@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// mergedState names the state row that holds a mergedRecord.
-	mergedState = "offsite-merged"
 	// These limit how long a failing bucket delays a start.
 	startListTimeout  = 3 * time.Second
 	startMergeTimeout = time.Minute
@@ -42,13 +40,13 @@ func (b *bucket) saveMerged(ctx context.Context, name, epoch string) error {
 		if err != nil || in.Epoch != epoch {
 			return err
 		}
-		return storeio.SetStateJSON(tx, mergedState, mergedRecord{b.Bucket.URL(), name, database})
+		return storeio.SetStateJSON(tx, store.StateOffsiteMerged, mergedRecord{b.Bucket.URL(), name, database})
 	})
 }
 
 // readMerged returns the name that saveMerged stored for this bucket, or "".
 func (b *bucket) readMerged(r store.Reader) (string, error) {
-	merged, err := storeio.StateJSON[mergedRecord](r, mergedState)
+	merged, err := storeio.StateJSON[mergedRecord](r, store.StateOffsiteMerged)
 	if merged.URL != b.Bucket.URL() {
 		return "", err
 	}
@@ -122,7 +120,7 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 		writer, writerErr := storeio.State(r, offsite.StateName)
 		database, databaseErr := databaseIdentity(r)
 		marked, markErr := relay.AwaitingMerge(r)
-		merged, err = storeio.StateJSON[mergedRecord](r, mergedState)
+		merged, err = storeio.StateJSON[mergedRecord](r, store.StateOffsiteMerged)
 		usedBucket := writer != nil
 		keyIsOlder := replaced || marked == startedEmpty
 		switch {

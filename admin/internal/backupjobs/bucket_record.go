@@ -95,7 +95,7 @@ func (b *bucket) reconcileRecord(ctx context.Context) error {
 	// Merge first if hosts are waiting, or if the upload would leave earlier records behind.
 	mergeFirst, err := storeio.View(ctx, b.Store, func(r store.Reader) (bool, error) {
 		reason, markErr := relay.AwaitingMerge(r)
-		merged, err := storeio.State(r, mergedState)
+		merged, err := storeio.State(r, store.StateOffsiteMerged)
 		firstUpload := b.NewStore && merged == nil
 		return reason != "" || firstUpload, cmp.Or(markErr, err)
 	})

@@ -28,10 +28,7 @@ func failedBackups(list []backup.Entry) (found []health.Condition) {
 	return found
 }
 
-// legacyFailuresState is the row in which earlier versions kept failed backups, by file name.
-const legacyFailuresState = "bad-backups"
-
-// legacyFailure is one entry of that row, in its released format.
+// legacyFailure is one entry of store.StateBadBackups, in its released format.
 type legacyFailure struct {
 	SHA256 string    `json:"sha256"`
 	At     time.Time `json:"at"`
@@ -41,7 +38,7 @@ type legacyFailure struct {
 // migrateFailures moves the failures of the backups in list from that row to the folder.
 func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error {
 	failures, err := storeio.View(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
-		return storeio.StateJSON[map[string]legacyFailure](r, legacyFailuresState)
+		return storeio.StateJSON[map[string]legacyFailure](r, store.StateBadBackups)
 	})
 	if err != nil {
 		return err
@@ -58,5 +55,5 @@ func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error
 	if !moved { // this may be a command with another folder
 		return nil
 	}
-	return f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(legacyFailuresState, nil) })
+	return f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBadBackups, nil) })
 }

@@ -20,9 +20,6 @@ import (
 
 // This file checks that the relay's current keys could decrypt its newest backup.
 
-// recipientsState names the state row with the recipientsDigest of the last regular backup.
-const recipientsState = "backup-recipients"
-
 const (
 	noRecipients        = "none"
 	whyRecipientChanged = "the age recipient has changed"
@@ -46,7 +43,7 @@ func (e *env) recipientsDigest() string {
 }
 
 func (e *env) saveRecipients(tx store.Tx) error {
-	return storeio.SetStateJSON(tx, recipientsState, e.recipientsDigest())
+	return storeio.SetStateJSON(tx, store.StateBackupRecipients, e.recipientsDigest())
 }
 
 // followRecipients asks for a backup if the last one has other recipients than the next would.
@@ -71,7 +68,7 @@ func (m *Manager) followRecipients(ctx context.Context) error {
 }
 
 func readRecipients(r store.Reader) (string, error) {
-	return storeio.StateJSON[string](r, recipientsState)
+	return storeio.StateJSON[string](r, store.StateBackupRecipients)
 }
 
 // CheckRecipients returns the condition that the last backup is encrypted to other recipients

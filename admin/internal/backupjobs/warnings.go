@@ -12,12 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-const (
-	warningsState = "backup-warnings"
-	// releasedMarker is how releases without warningsState marked a warning in a run's
-	// detail. It is stored data, so it must not change with the wording of addWarning.
-	releasedMarker = "; WARNING: "
-)
+// releasedMarker is how releases without store.StateBackupWarnings marked a warning in a run's
+// detail. It is stored data, so it must not change with the wording of addWarning.
+const releasedMarker = "; WARNING: "
 
 // LastBackup describes the last successful run of JobBackup.
 type LastBackup struct {
@@ -33,7 +30,7 @@ func (b LastBackup) CoveredBy(e *backup.Entry) bool {
 	return e != nil && !e.Receipt.At.Before(b.TakenAt)
 }
 
-// lastBackupRecord is the value of the warningsState row.
+// lastBackupRecord is the value of the store.StateBackupWarnings row.
 type lastBackupRecord struct {
 	Run       int64     `json:"run"`
 	StartedAt time.Time `json:"started_at"`
@@ -65,12 +62,12 @@ func (m *Manager) RecordRun(tx store.Tx, run jobs.Run) error {
 			return err
 		}
 	}
-	return storeio.SetStateJSON(tx, warningsState, lastBackupRecord{run.ID, run.StartedAt, *last})
+	return storeio.SetStateJSON(tx, store.StateBackupWarnings, lastBackupRecord{run.ID, run.StartedAt, *last})
 }
 
 // ReadLastBackup describes the backup of the last successful run of JobBackup.
 func ReadLastBackup(r store.Reader, run jobs.Run) (LastBackup, error) {
-	record, err := storeio.StateJSON[lastBackupRecord](r, warningsState)
+	record, err := storeio.StateJSON[lastBackupRecord](r, store.StateBackupWarnings)
 	if record.Run == run.ID && record.StartedAt.Equal(run.StartedAt) {
 		return record.LastBackup, err
 	}

@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	ledgerState = "alarm" // names the state row
 	repeatEvery = 24 * time.Hour
 	// flapMemory is how long a resolved alert makes the next episode count as a return.
 	flapMemory = 6 * time.Hour
@@ -63,7 +62,9 @@ func (b Baselines) equal(other Baselines) bool {
 }
 
 // ReadLedger returns the store's Ledger.
-func ReadLedger(r store.Reader) (Ledger, error) { return storeio.StateJSON[Ledger](r, ledgerState) }
+func ReadLedger(r store.Reader) (Ledger, error) {
+	return storeio.StateJSON[Ledger](r, store.StateAlertLedger)
+}
 
 // IsOpen reports whether the alert of c has been raised and not resolved.
 func (l Ledger) IsOpen(c Condition) bool {
@@ -116,7 +117,7 @@ func (u *Update) Commit(tx store.Tx) ([]store.Alert, error) {
 	if !changed {
 		return nil, nil
 	}
-	return alerts, storeio.SetStateJSON(tx, ledgerState, next)
+	return alerts, storeio.SetStateJSON(tx, store.StateAlertLedger, next)
 }
 
 // apply returns the ledger after u, and the alerts that this makes due. It does not change old.

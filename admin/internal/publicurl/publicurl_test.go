@@ -123,7 +123,7 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 
 	saveAsEarlierRelease := func() {
 		old := record{URL: "https://a.example", At: clock.Now()}
-		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, old) }))
+		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return storeio.SetStateJSON(tx, store.StatePublicURL, old) }))
 	}
 	saveAsEarlierRelease()
 	log("restore")

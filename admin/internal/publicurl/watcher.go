@@ -25,9 +25,6 @@ const (
 	startGrace = time.Minute
 )
 
-// stateName names the state row that holds a record.
-const stateName = "public-url"
-
 // record says that a URL has reached the relay.
 type record struct {
 	URL string    `json:"url"`
@@ -108,7 +105,9 @@ func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 	}
 	hasWorked := w.worked || w.recorded
 	if hasWorked && !w.lasting {
-		err = w.Store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, record{w.URL, w.Now(), true}) })
+		err = w.Store.Update(ctx, func(tx store.Tx) error {
+			return storeio.SetStateJSON(tx, store.StatePublicURL, record{w.URL, w.Now(), true})
+		})
 		w.lasting = err == nil
 	}
 	return err
@@ -116,7 +115,7 @@ func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 
 // readRecord returns the store's record, or the zero record if that does not apply to this relay.
 func (w *Watcher) readRecord(r store.Reader) (record, error) {
-	saved, err := storeio.StateJSON[record](r, stateName)
+	saved, err := storeio.StateJSON[record](r, store.StatePublicURL)
 	if err != nil || saved.URL != w.URL {
 		return record{}, err
 	}

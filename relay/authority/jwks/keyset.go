@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -23,7 +24,6 @@ const (
 	usableFor    = time.Hour   // measured from the last successful fetch
 	missInterval = time.Minute // the minimum time between fetches for unknown key IDs
 	maxClockSkew = time.Minute // a set dated further in the future is not used
-	stateName    = "jwks"      // the name of the state row in the store
 )
 
 // keySet caches the issuer's keys. A token with a known key never waits while the set is
@@ -218,13 +218,13 @@ func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discov
 	for _, kid := range slices.Sorted(maps.Keys(keys)) {
 		row.Keys = append(row.Keys, keys[kid].jwk)
 	}
-	return s.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, row) })
+	return s.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, staterow.IssuerKeys, row) })
 }
 
 // loadKeys loads the saved set. It ignores one that is unreadable or belongs to another
 // issuer or URL.
 func (s *keySet) loadKeys(ctx context.Context) error {
-	b, err := storeio.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
+	b, err := storeio.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(staterow.IssuerKeys) })
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

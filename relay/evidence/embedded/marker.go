@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -25,9 +26,6 @@ type fileSink interface {
 	RemoveTombstone(ctx context.Context, session string) error
 }
 
-// markerState names the state row that holds a marker.
-const markerState = "evidence-marker"
-
 // marker is the last event that was seen in the sink's file. If the file has neither that
 // event nor its tombstone, and the event has not expired, then the file was deleted,
 // emptied or replaced. No crash can cause that: the marker is stored after the event.
@@ -40,7 +38,7 @@ type marker struct {
 }
 
 func storedMarker(r store.Reader) (m marker, err error) {
-	value, err := r.State(markerState)
+	value, err := r.State(staterow.EvidenceMarker)
 	if errors.Is(err, store.ErrNotFound) {
 		return m, nil
 	}
@@ -50,7 +48,7 @@ func storedMarker(r store.Reader) (m marker, err error) {
 	return m, err
 }
 
-func (m marker) save(tx store.Tx) error { return storeio.SetStateJSON(tx, markerState, m) }
+func (m marker) save(tx store.Tx) error { return storeio.SetStateJSON(tx, staterow.EvidenceMarker, m) }
 
 // currentMarker returns the stored marker. If there is none yet, it uses the newest event
 // that was delivered under the current setting.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -15,8 +16,6 @@ import (
 const (
 	maxRefusals          = 200
 	maxRefusalsPerSender = 10
-
-	refusalsState = "refused-pushes" // the state row that holds a refusalList
 )
 
 // MaxText is the number of characters that are kept of an item ID or a reason.
@@ -42,7 +41,7 @@ type refusalList struct {
 
 // readRefusals returns the stored list. A malformed one counts as empty.
 func readRefusals(v store.Reader) (refusalList, error) {
-	s, err := storeio.StateJSON[refusalList](v, refusalsState)
+	s, err := storeio.StateJSON[refusalList](v, staterow.Refusals)
 	if len(s.List) > maxRefusals {
 		return refusalList{}, err
 	}
@@ -147,7 +146,7 @@ func (l *RefusalLog) MoveStored(tx store.Tx, from, to wire.PublicKey) error {
 	if err != nil || !s.moveSender(from, to) {
 		return err
 	}
-	return storeio.SetStateJSON(tx, refusalsState, s)
+	return storeio.SetStateJSON(tx, staterow.Refusals, s)
 }
 
 // RefusalSnapshot is a copy of the refusals in memory.
@@ -169,7 +168,7 @@ func (s RefusalSnapshot) Save(tx store.Tx) error {
 	if !s.unsaved {
 		return nil
 	}
-	return storeio.SetStateJSON(tx, refusalsState, s.list)
+	return storeio.SetStateJSON(tx, staterow.Refusals, s.list)
 }
 
 // MarkSaved records that the transaction that saved s has committed.
@@ -210,7 +209,7 @@ func (l *RefusalLog) Remove(chosen func(Refusal) bool, dry bool, inTx func(remov
 		if len(removed) == 0 {
 			return nil, nil
 		}
-		return removed, storeio.SetStateJSON(tx, refusalsState, s)
+		return removed, storeio.SetStateJSON(tx, staterow.Refusals, s)
 	})
 	if err != nil {
 		return 0, err
@@ -250,7 +249,7 @@ func (l *RefusalLog) Merge(ctx context.Context) error {
 				return err
 			}
 			s.mergeList(list)
-			return storeio.SetStateJSON(tx, refusalsState, s)
+			return storeio.SetStateJSON(tx, staterow.Refusals, s)
 		},
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -120,7 +121,7 @@ func (s *rejectionShard) mergeList(list []Rejection) {
 	}
 }
 
-func shardName(i int) string { return fmt.Sprintf("rejections-%02d", i) }
+func shardName(i int) string { return staterow.Rejections + fmt.Sprintf("%02d", i) }
 
 func shardOf(sender wire.PublicKey) int { return int(sender[0] % rejectionShards) }
 

@@ -7,17 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-const (
-	// maxPendingSamples bounds the samples in memory while the store refuses writes.
-	maxPendingSamples = 2880 // one day, at one sample per heartbeat
-	// statsCursorState names the state row that holds a statsCursor.
-	statsCursorState = "stats-cursor"
-)
+// maxPendingSamples bounds the samples in memory while the store refuses writes.
+const maxPendingSamples = 2880 // one day, at one sample per heartbeat
 
 // statsCursor identifies the last sample in the rollups. It is written with them, so
 // a commit of unknown outcome can be repeated without counting anything twice.
@@ -93,9 +90,9 @@ func samplesAfter(n int64, list []Sample) []Sample {
 // readCursor returns the number of this process's last sample in the rollups, or 0.
 func (h *History) readCursor(v store.Reader) (int64, error) {
 	if h.Env.Shared {
-		return h.Env.readCursor(v, statsCursorState)
+		return h.Env.readCursor(v, staterow.StatsCursor)
 	}
-	c, err := storeio.StateJSON[statsCursor](v, statsCursorState)
+	c, err := storeio.StateJSON[statsCursor](v, staterow.StatsCursor)
 	if c.Process != h.Env.Process {
 		return 0, err
 	}
@@ -104,9 +101,9 @@ func (h *History) readCursor(v store.Reader) (int64, error) {
 
 func (h *History) putCursor(tx store.Tx, n int64) error {
 	if h.Env.Shared {
-		return h.Env.putCursor(tx, statsCursorState, n)
+		return h.Env.putCursor(tx, staterow.StatsCursor, n)
 	}
-	return storeio.SetStateJSON(tx, statsCursorState, statsCursor{h.Env.Process, n})
+	return storeio.SetStateJSON(tx, staterow.StatsCursor, statsCursor{h.Env.Process, n})
 }
 
 // Record takes a sample and adds it to the rollups. Samples that cannot be stored are kept

@@ -13,6 +13,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
@@ -116,7 +117,7 @@ func RevocationRecordOf(ctx context.Context, src dump.Source) (rec revocation.Re
 	err = readPart(ctx, src, map[string]string{
 		"meta": "", "rotations": "", "published_rotations": "", "deny": "", "deny_lists": "", "policies": "", dump.Sequences: "",
 		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
-		"state":      "name = '" + tables.StateLifted + "'",
+		"state":      "name = '" + staterow.LiftedDenials + "'",
 		"ops":        "op = 'rekey'",
 	}, func(r reader) (err error) { rec, err = revrecord.Read(r); return err })
 	return rec, err
@@ -130,7 +131,7 @@ func InfoOf(ctx context.Context, src dump.Source) (in store.Info, err error) {
 
 // RestoredPathsOf is [RestoredPaths] for src.
 func RestoredPathsOf(ctx context.Context, src dump.Source) (paths map[string]time.Time, err error) {
-	err = readPart(ctx, src, map[string]string{"state": "name = '" + dbfile.StateRestoredPaths + "'"},
+	err = readPart(ctx, src, map[string]string{"state": "name = '" + staterow.RestoredPaths + "'"},
 		func(r reader) (err error) { paths, err = dbfile.RestoredPaths(r); return err })
 	return paths, err
 }

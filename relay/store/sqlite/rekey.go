@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -55,7 +56,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 			func() error { return rekey.Bind(t, from, to, &result) },
 			func() error { return t.SetEpoch(result.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
-			func() error { return t.SetJSON(dbfile.StateJobRequest+"backup", "a rekey") }, // existing backups have the old key
+			func() error { return t.SetJSON(staterow.JobRequest+"backup", "a rekey") }, // existing backups have the old key
 		); err != nil {
 			return err
 		}

@@ -10,20 +10,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// retentionState names the state row with the config.Retention of the last relay that
-// started or reloaded.
-const retentionState = "backup-retention"
-
-// recordRetention updates retentionState. A full disk must not prevent a start or a reload,
+// recordRetention updates store.StateBackupRetention. A full disk must not prevent a start or a reload,
 // so a failure is only logged.
 func (lr *liveRelay) recordRetention(ctx context.Context) {
 	current := lr.current.Load().Retention()
 	err := storeio.Record(ctx, lr.store, func(tx store.Tx) error {
-		stored, err := storeio.StateJSON[config.Retention](tx, retentionState)
+		stored, err := storeio.StateJSON[config.Retention](tx, store.StateBackupRetention)
 		if err != nil || stored == current {
 			return err
 		}
-		return storeio.SetStateJSON(tx, retentionState, current)
+		return storeio.SetStateJSON(tx, store.StateBackupRetention, current)
 	})
 	if err != nil {
 		lr.log.Warn("cannot record backup.keep in the store; until the next reload or start, set it for commands on the stopped relay", "err", err)
@@ -34,7 +30,7 @@ func (lr *liveRelay) recordRetention(ctx context.Context) {
 func adoptRelaySettings(r store.Reader, s *config.Settings) error {
 	agreed, errAgreed := admin.ReplicaSettings(r)
 	errAdopt := s.Adopt(agreed)
-	retention, err := storeio.StateJSON[config.Retention](r, retentionState)
+	retention, err := storeio.StateJSON[config.Retention](r, store.StateBackupRetention)
 	if retention.Keep == 0 && agreed != nil { // replicas of an earlier release
 		retention = config.Retention{Keep: s.BackupKeep, AppendOnly: agreed["MBX_BACKUP_APPEND_ONLY"] == "true"}
 	}

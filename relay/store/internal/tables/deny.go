@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -140,17 +141,13 @@ type Tombstone struct {
 	Digest string `json:"digest"`
 }
 
-const (
-	// StateLifted names the state entry that holds the tombstones.
-	StateLifted = "lifted_denials"
-	// KeepLifted bounds the tombstones. Without one, a merge keeps the denial.
-	KeepLifted = 1000
-)
+// KeepLifted bounds the tombstones. Without one, a merge keeps the denial.
+const KeepLifted = 1000
 
 // LiftedDenials returns the tombstones, oldest first. A list that cannot be
 // decoded counts as empty, so that it never prevents an unblock or a restore.
 func (r Reader) LiftedDenials() (list []Tombstone, err error) {
-	value, err := r.State(StateLifted)
+	value, err := r.State(staterow.LiftedDenials)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return nil, err
 	}
@@ -171,7 +168,7 @@ func (t *Tx) AddLifted(more ...Tombstone) error {
 			list = append(list, l)
 		}
 	}
-	return t.SetJSON(StateLifted, list[max(len(list)-KeepLifted, 0):])
+	return t.SetJSON(staterow.LiftedDenials, list[max(len(list)-KeepLifted, 0):])
 }
 
 // RemoveDenial deletes a denial and stores its tombstone.

@@ -6,20 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-// Names of the state rows that a restore uses.
-const (
-	StateRestoredPaths = "restored_paths" // path -> time
-	StateIssuerKeys    = "jwks"           // the issuer's keys; a restore must not bring back a withdrawn one
-	StateJobRequest    = "job-wanted:"    // followed by a job name: run it regardless of its schedule
-)
-
 // RestoredPaths returns the paths that MBX_RELAY_RESTORE_FROM restored, with their times.
 func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
-	value, err := r.State(StateRestoredPaths)
+	value, err := r.State(staterow.RestoredPaths)
 	if errors.Is(err, store.ErrNotFound) {
 		return map[string]time.Time{}, nil
 	}
@@ -29,7 +23,7 @@ func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
 	return DecodeRestoredPaths(value)
 }
 
-// DecodeRestoredPaths parses the value of StateRestoredPaths.
+// DecodeRestoredPaths parses the value of staterow.RestoredPaths.
 func DecodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	if err := json.Unmarshal(value, &paths); err != nil || paths == nil {
 		return nil, tables.Tag(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), tables.ErrDamaged)

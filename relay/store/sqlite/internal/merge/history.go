@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // descendsFromBackup reports whether the replaced store is a continuation of the backup. It
@@ -154,38 +153,6 @@ func (m *merger) markCrashed(r *store.Run) {
 func (m *merger) endOpenRuns() error {
 	return m.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
 		m.opts.At, store.OutcomeCrashed, crashedDetail)
-}
-
-// mergeState copies the replaced store's state rows, which are the newer. It drops the
-// backup's clock-jump state, job requests and issuer keys. It keeps the restored paths of
-// both stores, so that none is restored twice.
-func (m *merger) mergeState() error {
-	inBackup, err := dbfile.RestoredPaths(m.tx.Reader)
-	if err != nil {
-		return tables.Tag(err, errBackup)
-	}
-	inReplaced, err := dbfile.RestoredPaths(m.replaced)
-	if err != nil {
-		return err
-	}
-	for path, at := range inReplaced {
-		if _, ok := inBackup[path]; !ok {
-			m.result.RestoredPaths++
-		}
-		inBackup[path] = at
-	}
-	if err := m.tx.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, dbfile.StateIssuerKeys, len(dbfile.StateJobRequest), dbfile.StateJobRequest); err != nil {
-		return err
-	}
-	if err := m.replaced.Conn.Query(func(r tables.Row) error {
-		return m.tx.SetState(r.Text(0), []byte(r.Text(1)))
-	}, "SELECT name, value FROM state WHERE name <> ?", tables.StateLifted); err != nil {
-		return err
-	}
-	if len(inBackup) == 0 {
-		return nil
-	}
-	return m.tx.SetJSON(dbfile.StateRestoredPaths, inBackup)
 }
 
 // mergeRollups merges the history of the replaced store. Where both stores have a period,

@@ -199,7 +199,9 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(6, "evidence", m.mergeEvidence),
 		m.stepSince(8, "rollups", m.mergeRollups),
 		m.stepSince(2, "runs", m.mergeRuns),
-		m.stepSince(2, "state", m.mergeState),
+		[]revrecord.Step{{What: "state", Merge: m.dropOutdatedState}},
+		m.stepSince(2, "state", m.mergeRestoredPaths),
+		m.stepSince(2, "state", m.copyState),
 		m.stepSince(1, "log", m.mergeLog),
 		m.record.LogSteps(),
 	)
@@ -325,26 +327,6 @@ func (m *merger) attributeError(err error) error {
 		return err
 	}
 	return tables.Tag(tables.Tag(err, tables.ErrDamaged), ErrReplaced)
-}
-
-// setInitialState writes the state rows that a restored store starts with.
-func (m *merger) setInitialState() error {
-	if m.opts.Consume != "" {
-		paths, err := dbfile.RestoredPaths(m.tx.Reader)
-		if err != nil {
-			return err
-		}
-		paths[m.opts.Consume] = m.opts.At.UTC()
-		if err := m.tx.SetJSON(dbfile.StateRestoredPaths, paths); err != nil {
-			return err
-		}
-	}
-	if m.replacedSchema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
-		if err := m.tx.SetState(dbfile.StateIssuerKeys, nil); err != nil {
-			return err
-		}
-	}
-	return m.tx.SetJSON(dbfile.StateJobRequest+"backup", "a restore")
 }
 
 // reportRestore reads the final totals and lets the caller record the restore.

@@ -14,6 +14,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
@@ -216,7 +217,7 @@ func isConsistentRow(table string, v tables.Row) bool {
 	case "sqlite_sequence":
 		return len(v) == 2 && v.Int(1) <= tables.MaxDenialID
 	case "state":
-		if len(v) == 2 && v.Text(0) == dbfile.StateRestoredPaths {
+		if len(v) == 2 && v.Text(0) == staterow.RestoredPaths {
 			_, err := dbfile.DecodeRestoredPaths([]byte(v.Text(1)))
 			return err == nil
 		}

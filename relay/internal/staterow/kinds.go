@@ -1,0 +1,168 @@
+// Package staterow declares every kind of row in a store's state table. Each kind has a constant,
+// whose comment describes its JSON value, and a line in [Kinds], which says what happens to it.
+// Package store exports the names that the other trees use.
+//
+// Names and values are stored formats, which older releases must still read.
+package staterow
+
+// Kinds lists every kind of row. Restores and redacted backups take their rules from it.
+var Kinds = []Kind{
+	// name, release, restore, purge, redaction, malformed value
+	{AwaitingMerge, "0.8.0", Newest, Keep, Keep, Strict},
+	{StoreOrigin, "0.9.0", Newest, Keep, Keep, Strict},
+	{AccessChange, "0.7.0", Newest, Keep, Keep, Strict},
+	{IssuerKeys, "0.6.0", NeverBackup, Keep, Keep, Strict},
+	{PendingHosts, "0.7.0", Newest, Remove, Keep, Strict},
+	{LiftedDenials, "0.7.0", Union, Keep, Keep, AsMissing},
+	{OffsiteMerged, "0.8.0", NewestIfIntact, Keep, Keep, AsMissing},
+	{HoldsRecorded, "0.8.0", Newest, Keep, Keep, AsSet},
+
+	{Decision, "0.8.0", Newest, Remove, Keep, AsSet},
+	{DecisionIndex, "0.8.0", Newest, Keep, Keep, AsMissing},
+	{FormerNames, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{RenamedKeys, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{LegacyHost, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{Pairing, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{PurgeCursor, "0.7.0", Newest, Remove, Keep, AsMissing},
+	{Refusals, "0.6.0", Newest, Remove, Keep, AsMissing},
+	{Rejections, "0.7.0", Newest, Remove, Keep, AsMissing},
+
+	{BackupsEncrypted, "0.6.0", Newest, Keep, Keep, AsSet},
+	{BackupRecipients, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{BackupRetention, "0.10.0", Newest, Keep, Keep, AsMissing},
+	{BackupWarnings, "0.8.0", Newest, Keep, Keep, AsMissing},
+	{BadBackups, "0.6.0", Newest, Keep, Keep, AsMissing},
+	{BucketDismissed, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{ConfigFile, "0.7.0", Extract, Keep, Remove, Fails},
+	{OffsiteWriter, "0.8.0", Newest, Keep, Keep, AsMissing},
+	{RestoredPaths, "0.6.0", Union, Keep, Keep, Fails},
+	{StagingCopy, "0.10.0", Newest, Keep, Keep, AsMissing},
+
+	{AlertLedger, "0.6.0", Newest, Keep, Keep, AsMissing},
+	{AlertsNotified, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{Copied, "0.6.0", Newest, Keep, Keep, Fails},
+	{KeyMismatch, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{Probe, "0.8.0", Newest, Keep, Keep, AsSet},
+	{PublicURL, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{Serving, "0.6.0", Newest, Keep, Keep, AsMissing},
+
+	{ClockJump, "0.6.0", Replaced, Keep, Keep, AsSet},
+	{LastServed, "0.8.0", Newest, Keep, Keep, AsSet},
+	{EvidenceMarker, "0.7.0", Newest, Keep, Keep, AsSet},
+	{JobRequest, "0.6.0", Replaced, Keep, Keep, AsSet},
+	{StatsCursor, "0.7.0", Newest, Keep, Keep, AsMissing},
+	{TokenUsed, "0.8.0", Newest, Keep, Keep, AsMissing},
+}
+
+// Rows that decide who is served.
+const (
+	// AwaitingMerge is a string that says why the store may lack the bucket's revocations. A relay
+	// that writes to a bucket refuses hosts while the row exists. A merge removes it.
+	AwaitingMerge = "awaiting-merge"
+	// StoreOrigin is an admin.storeOrigin. If it is malformed, or says that the store has replaced
+	// another, hosts are refused until the operator acknowledges store-replaced.
+	StoreOrigin = "store-origin"
+	// AccessChange is a relay.pendingAccess: the changes that the bucket lacks. A malformed one causes
+	// a full upload.
+	AccessChange = "access-change"
+	// IssuerKeys is a jwks.savedKeySet. A restore must not bring back a withdrawn key. In a store
+	// without a stored authority, even a malformed row shows that hosts need accounts, so a restore of
+	// such a store keeps the issuer's name.
+	IssuerKeys = "jwks"
+	// PendingHosts is a list of relay.pendingHost, or null if that is empty. In a store without a
+	// stored authority, even a malformed one is a sign that hosts need approval.
+	PendingHosts = "pending-hosts"
+	// LiftedDenials is a list of tables.Tombstone. Without it, a merge keeps the denials.
+	LiftedDenials = "lifted_denials"
+	// OffsiteMerged is a backupjobs.mergedRecord, which lets a start skip the bucket's record.
+	OffsiteMerged = "offsite-merged"
+	// HoldsRecorded is true once the holds in the relay log are stored as policies.
+	HoldsRecorded = "withheld-recorded"
+)
+
+// Rows about hosts and accounts.
+const (
+	// Decision is followed by a search term, "/" and a key, and is true. These rows index the approved
+	// and rejected keys, and are rebuilt after a restore.
+	Decision = "decided/"
+	// DecisionIndex is a relay.decisionIndex: whether the Decision rows are complete.
+	DecisionIndex = "decided-index"
+	// FormerNames is followed by a key, and lists the names that it had.
+	FormerNames = "former-names/"
+	// RenamedKeys is followed by a folded name, and lists the keys that had it.
+	RenamedKeys = "renamed-keys/"
+	// LegacyHost is followed by a key, and is a relay.legacyState.
+	LegacyHost = "legacy-host/"
+	// Pairing is followed by a key, and is a list of wire.PairSlot. Both hosts repeat their messages
+	// until the pairing ends, so a restore or a rotation need not preserve it.
+	Pairing = "pairing "
+	// PurgeCursor is followed by an account, and is a relay.purgeCursor.
+	PurgeCursor = "purge:"
+	// Refusals is a telemetry.refusalList.
+	Refusals = "refused-pushes"
+	// Rejections is followed by a shard's two digits, and is a list of telemetry.Rejection.
+	Rejections = "rejections-"
+)
+
+// Rows about backups and the bucket.
+const (
+	// BackupsEncrypted is true if the store requires encrypted backups.
+	BackupsEncrypted = "backups_encrypted"
+	// BackupRecipients is a digest of the last regular backup's recipients.
+	BackupRecipients = "backup-recipients"
+	// BackupRetention is the config.Retention of the last relay that started or reloaded.
+	BackupRetention = "backup-retention"
+	// BackupWarnings is a backupjobs.lastBackupRecord.
+	BackupWarnings = "backup-warnings"
+	// BadBackups maps file names to backupjobs.legacyFailure. Only releases before 0.8.0 write it.
+	BadBackups = "bad-backups"
+	// BucketDismissed is the result of admin.readBucketUse when the operator chose to have no bucket.
+	BucketDismissed = "bucket-dismissed"
+	// ConfigFile is the settings file in base64. Only a backup has it.
+	ConfigFile = "config-file"
+	// OffsiteWriter is an offsite.membership. Without it, the store is a new writer to the bucket.
+	OffsiteWriter = "offsite-writer"
+	// RestoredPaths maps the paths that MBX_RELAY_RESTORE_FROM restored to their times. A restore
+	// treats a store with a malformed one as damaged.
+	RestoredPaths = "restored_paths"
+	// StagingCopy is an admin.stagingRecord.
+	StagingCopy = "staging-copy"
+)
+
+// Rows about health and alerts.
+const (
+	// AlertLedger is a health.Ledger: the kinds and subjects of the open alerts, without their text.
+	// 0.9.0 added "episodes", and 0.10.0 "failing".
+	AlertLedger = "alarm"
+	// AlertsNotified maps each channel to the end of the newest unresolved delivery that it was
+	// notified of.
+	AlertsNotified = "alerts-notified"
+	// Copied is when the store was reported to be a copy. No alert is sent until the pending ones are
+	// marked for review.
+	Copied = "copied"
+	// KeyMismatch is the last admin.keyMismatch.
+	KeyMismatch = "key-mismatch"
+	// Probe is when the health monitor last tested a write.
+	Probe = "probe"
+	// PublicURL is a publicurl.record. 0.10.0 added "lasting".
+	PublicURL = "public-url"
+	// Serving is an admin.servingRecord. It exists while a relay serves an SQLite store.
+	Serving = "serving"
+)
+
+// Rows about the clock and background work.
+const (
+	// ClockJump is a relay.clockJump. Nothing is deleted by age while it exists.
+	ClockJump = "clock"
+	// LastServed is the heartbeat that a command replaced. A malformed one counts as a clock jump.
+	LastServed = "last_served"
+	// EvidenceMarker is an embedded.marker. A malformed one means that the sink has lost events.
+	EvidenceMarker = "evidence-marker"
+	// JobRequest is followed by a job's name, and is a jobs.runRequest or only its reason. A restore
+	// adds one for a backup.
+	JobRequest = "job-wanted:"
+	// StatsCursor is a telemetry.statsCursor.
+	StatsCursor = "stats-cursor"
+	// TokenUsed is followed by an admin token's ID, and is when that was last used.
+	TokenUsed = "token-used "
+)
