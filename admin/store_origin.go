@@ -52,13 +52,24 @@ type storeOrigin struct {
 	Evidence string `json:"evidence,omitempty"` // of an earlier store; "" once it is accepted
 }
 
-// readOrigin returns the zero value if the store has no record of its own.
+// malformedOrigin is the evidence that takes the place of a record that cannot be decoded.
+const malformedOrigin = "this is assumed because the state row " + store.StateStoreOrigin + " is malformed, which a restore does not repair"
+
+// readOrigin returns the zero value if the store has no record of its own. A malformed record may
+// have held evidence, so it refuses hosts until the operator accepts the store.
 func readOrigin(r store.Reader, created time.Time) (storeOrigin, error) {
-	o, err := storeio.StateJSON[storeOrigin](r, store.StateStoreOrigin)
-	if o.Created != created.UnixMilli() {
+	value, err := storeio.State(r, store.StateStoreOrigin)
+	if err != nil || value == nil {
 		return storeOrigin{}, err
 	}
-	return o, err
+	var o storeOrigin
+	switch decoded := json.Unmarshal(value, &o) == nil; {
+	case decoded && o.Created == created.UnixMilli():
+		return o, nil
+	case decoded && o.Created != 0: // the record of another store
+		return storeOrigin{}, nil
+	}
+	return storeOrigin{Created: created.UnixMilli(), Evidence: malformedOrigin}, nil
 }
 
 func (o storeOrigin) condition() health.Condition {

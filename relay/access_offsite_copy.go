@@ -35,10 +35,13 @@ func readPendingAccess(r store.Reader) (a pendingAccess, err error) {
 	if errors.Is(err, store.ErrNotFound) {
 		return a, nil
 	}
-	if err == nil && json.Unmarshal(b, &a) != nil {
+	if err != nil {
+		return a, err
+	}
+	if json.Unmarshal(b, &a) != nil || a.Count < 1 {
 		a = pendingAccess{AccessChange: AccessChange{Count: 1}} // a malformed row counts as one change, which forces a new copy
 	}
-	return a, err
+	return a, nil
 }
 
 // PendingAccessChange returns the changes that have not been copied off-site, or the

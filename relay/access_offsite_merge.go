@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,9 +15,19 @@ import (
 
 var errAwaitingMerge = newError(Unavailable, "BUSY", "the relay must check its revocations before it serves hosts; try again")
 
+// MalformedMergeMark is the reason that [AwaitingMerge] returns for a mark that it cannot decode.
+const MalformedMergeMark = "its state row " + staterow.AwaitingMerge + " is malformed"
+
 // AwaitingMerge returns why the store may lack revocations that are off-site, or "".
 func AwaitingMerge(r store.Reader) (reason string, err error) {
-	return storeio.StateJSON[string](r, staterow.AwaitingMerge)
+	value, err := storeio.State(r, staterow.AwaitingMerge)
+	if err != nil || value == nil {
+		return "", err
+	}
+	if json.Unmarshal(value, &reason) != nil || reason == "" {
+		return MalformedMergeMark, nil
+	}
+	return reason, nil
 }
 
 // SetAwaitingMerge marks the store until [Relay.MergeAccess], or removes the mark if reason is "".
@@ -25,6 +36,15 @@ func SetAwaitingMerge(tx store.Tx, reason string) error {
 		return tx.SetState(staterow.AwaitingMerge, nil)
 	}
 	return storeio.SetStateJSON(tx, staterow.AwaitingMerge, reason)
+}
+
+// markUnlessMarked is like SetAwaitingMerge, but keeps an earlier reason, on which the next start
+// may depend.
+func markUnlessMarked(tx store.Tx, reason string) error {
+	if earlier, err := AwaitingMerge(tx); err != nil || earlier != "" {
+		return err
+	}
+	return SetAwaitingMerge(tx, reason)
 }
 
 // checkMerged refuses all hosts while the relay is suspended or the store is marked; see

@@ -272,6 +272,11 @@ func (p *purger) removeMetadata() (bool, error) {
 	}
 	done := len(keys) <= limit
 	keys = keys[:min(len(keys), limit)]
+	// A host may have asked for approval before the relay required accounts.
+	p.r.pending.removeHosts(keys...)
+	if err := p.editPending(func(stored *pendingList) { stored.removeHosts(keys...) }); err != nil {
+		return false, err
+	}
 	for _, key := range keys {
 		errRecords := p.removeHostRecords(key)
 		errSlots := p.saveSlots(staterow.Pairing+key.String(), nil)

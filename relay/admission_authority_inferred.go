@@ -14,14 +14,15 @@ import (
 // inferAuthority returns the authority of a store that has none stored. Releases before 0.8.0
 // stored none, so the relay may be open, or private with a lost setting. In doubt it is private.
 func inferAuthority(v store.Reader) (StoredAuthority, error) {
-	keys, err := storeio.StateJSON[struct { // written by package jwks
-		Issuer    string    `json:"issuer"`
-		FetchedAt time.Time `json:"fetched_at"`
-	}](v, staterow.IssuerKeys)
+	saved, err := storeio.State(v, staterow.IssuerKeys)
 	if err != nil {
 		return StoredAuthority{}, err
 	}
-	if keys.Issuer != "" {
+	if saved != nil {
+		keys, ok := staterow.DecodeIssuer(saved)
+		if !ok {
+			return StoredAuthority{Name: AuthorityJWKS, Serial: 1, Inferred: true}, nil
+		}
 		if open, err := wasOpenSince(v, keys.FetchedAt); !open {
 			return StoredAuthority{Name: AuthorityJWKS, Issuer: keys.Issuer, Serial: 1, Inferred: true}, err
 		}
@@ -42,11 +43,14 @@ func inferAuthority(v store.Reader) (StoredAuthority, error) {
 // findApprovalUse looks for signs of approval mode. enforced means that a host was admitted in
 // that mode. prepared covers what an open relay may have too, such as an unused invite.
 func findApprovalUse(v store.Reader) (enforced, prepared bool, err error) {
-	pending, err := readPending(v)
+	saved, err := storeio.State(v, staterow.PendingHosts)
 	if err != nil {
 		return false, false, err
 	}
-	prepared = len(pending) > 0
+	if saved != nil {
+		var pending []pendingHost
+		prepared = json.Unmarshal(saved, &pending) != nil || len(pending) > 0
+	}
 	err = listPolicies(v, store.PolicyInvite, "", func(_ string, i store.Invite) bool {
 		prepared, enforced = true, i.Uses > 0
 		return !enforced

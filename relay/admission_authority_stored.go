@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -46,6 +47,8 @@ func (a StoredAuthority) String() string {
 	switch {
 	case a.Name == AuthorityHostKey:
 		return "host-key (open: any host that can reach the relay may enrol)"
+	case a.Name == AuthorityJWKS && a.Inferred && a.Issuer == "":
+		return fmt.Sprintf("%s (issuer unknown, because the state row %s is malformed)", a.Name, staterow.IssuerKeys)
 	case a.DenyList:
 		return fmt.Sprintf("%s (issuer %s, with its deny list)", a.Name, a.Issuer)
 	case a.Issuer != "":

@@ -82,7 +82,7 @@ func (tx *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, e
 	}
 	rewoundWhileRunning := actor == actorDatabase && tx.r.heartbeat.Load() != 0
 	if tx.r.detached || rewoundWhileRunning { // in other cases, the start has checked the store
-		if err := SetAwaitingMerge(tx, "its epoch was rotated by "+actor); err != nil {
+		if err := markUnlessMarked(tx, "its epoch was rotated by "+actor); err != nil {
 			return "", err
 		}
 	}

@@ -114,7 +114,7 @@ func (tx *txn) removeKeyFromRow(row string, key wire.PublicKey) error {
 // removeFormerNames removes what recordRename has stored for a key.
 func (tx *txn) removeFormerNames(key wire.PublicKey) error {
 	names, err := FormerNames(tx, key)
-	if err != nil || len(names) == 0 {
+	if err != nil {
 		return err
 	}
 	for _, name := range names {

@@ -93,7 +93,7 @@ func (m *Manager) MergeAtStart(ctx context.Context, replaced, readOnly bool) err
 	newest, err := m.Bucket.NewestRecord(listing)
 	seen := merged.URL == m.Bucket.URL() && merged.Name == newest
 	if err == nil && newest != "" && !seen {
-		suspicion = cmp.Or(suspicion, "the bucket has a record that it has not seen")
+		suspicion = cmp.Or(suspicion, unseenRecord)
 		download, cancel := context.WithTimeout(ctx, startMergeTimeout)
 		defer cancel()
 		err = m.bucketWorker.mergeRecord(download)
@@ -130,7 +130,7 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 			suspicion = "it was last served over ten minutes ago"
 		case usedBucket && merged.URL != "" && merged.Database != database:
 			suspicion = "it is in another database than before"
-		case usedBucket:
+		case usedBucket, marked == unseenRecord, marked == relay.MalformedMergeMark:
 			suspicion = marked
 		}
 		return errors.Join(err, infoErr, writerErr, databaseErr, markErr)
@@ -138,4 +138,8 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 	return suspicion, merged, err
 }
 
-const startedEmpty = "it started empty with an existing key (for a new relay, set MBX_RELAY_INIT=true)"
+// Reasons of a mark that matters even if the store has never written to the bucket. They are stored.
+const (
+	startedEmpty = "it started empty with an existing key (for a new relay, set MBX_RELAY_INIT=true)"
+	unseenRecord = "the bucket has a record that it has not seen"
+)

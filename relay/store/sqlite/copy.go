@@ -28,7 +28,7 @@ type CopyOptions struct {
 	// Redact omits all queued and held items, all alert deliveries, and evidence that is not
 	// classed as metadata. Alerts are always omitted.
 	Redact bool
-	// Config is a file to store in the copy; see TakeConfig.
+	// Config is a file to store in the copy, unless it is redacted; see TakeConfig.
 	Config   []byte
 	Progress func(done, total int64)
 }

@@ -34,6 +34,7 @@ func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions)
 	where := map[string]string{"alerts": "false", "deliveries": "state IN " + dbfile.KeptDeliveryStates, "evidence_outbox": "state <> 'delivered'"}
 	if o.Redact {
 		maps.Copy(where, redactedRows)
+		o.Config = nil
 	}
 	return buildFile(ctx, path, src, where, func(c *conn) error {
 		if o.Redact {

@@ -1,9 +1,13 @@
 package merge
 
 import (
+	"errors"
+
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // dropOutdatedState deletes the backup's state rows that a restore must not bring back.
@@ -14,12 +18,35 @@ func (m *merger) dropOutdatedState() error {
 		}
 		return k.Restore == staterow.NeverBackup
 	}
-	return m.tx.Conn.Run("DELETE FROM state WHERE " + staterow.Where(isOutdated))
+	issuerKeys, err := storeio.State(m.tx, staterow.IssuerKeys)
+	if err != nil {
+		return err
+	}
+	if err := m.tx.Conn.Run("DELETE FROM state WHERE " + staterow.Where(isOutdated)); err != nil {
+		return err
+	}
+	return m.keepIssuer(issuerKeys)
+}
+
+// keepIssuer stores the backup's issuer again, without its keys, if no authority is stored. In a
+// backup from before 0.8.0, nothing else keeps a relay that has lost its settings from being open.
+func (m *merger) keepIssuer(issuerKeys []byte) error {
+	use, ok := staterow.DecodeIssuer(issuerKeys)
+	if !ok {
+		return nil
+	}
+	if _, err := m.tx.Policy(store.PolicyAuthority, ""); !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	return m.tx.SetJSON(staterow.IssuerKeys, use)
 }
 
 // copyState copies the replaced store's state rows, which are the newer.
 func (m *merger) copyState() error {
 	isSkipped := func(k staterow.Kind) bool {
+		if k.Restore == staterow.NewestIfIntact {
+			return m.opts.Salvage != nil
+		}
 		return k.Restore == staterow.Union
 	}
 	return m.replaced.Conn.Query(func(r tables.Row) error { return m.tx.SetState(r.Text(0), []byte(r.Text(1))) },
