@@ -51,25 +51,53 @@ func (h *Host) receiveList(t *tx, p *hostdb.Pairings, g *group.State, from *host
 	if err := h.applyExpulsions(t, m.Introducer, list); err != nil {
 		return err
 	}
+	if err := repairOrigins(t, m, before); err != nil {
+		return err
+	}
 	if err := h.matchPeers(t, g); err != nil {
 		return err
 	}
 	return h.reportKeptPeers(t, m, before)
 }
 
+// repairOrigins counts the listed peers whose origins are malformed as introduced by m, so that
+// its removals apply to them.
+func repairOrigins(t *tx, m *group.Membership, list group.List) error {
+	for _, member := range list.Members {
+		p, err := hostdb.PeerOf(t, member)
+		if err != nil {
+			return err
+		}
+		if p == nil {
+			continue
+		}
+		origin, err := hostdb.OriginOf(t, p)
+		if err != nil {
+			return err
+		}
+		if !origin.Malformed {
+			continue
+		}
+		if err := markIntroduced(t, p, m, member); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // applyExpulsions withholds the mail of members that were removed after they had left. introducer
 // is empty for this host's own list.
 func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error {
-	departed, err := hostdb.DepartedMembers(t, introducer)
+	departed, err := hostdb.FormerPeers(t)
 	if err != nil {
 		return err
 	}
-	for _, hostID := range departed {
-		former, err := hostdb.LoadFormerPeer(t, hostID)
-		if err == nil && slices.Contains(list.Expelled, former.Serial) {
-			_, err = h.expelDeparted(t, former)
+	for _, former := range departed {
+		expelled := former.Serial != 0 && former.Introducer == introducer && slices.Contains(list.Expelled, former.Serial)
+		if !expelled && !former.Malformed {
+			continue
 		}
-		if err != nil {
+		if _, err := h.expelDeparted(t, former); err != nil {
 			return err
 		}
 	}

@@ -59,11 +59,11 @@ func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
 	if err != nil || old == addr {
 		return err
 	}
-	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, "lan_addr", addr) })
+	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, hostdb.LANAddrFact, addr) })
 }
 
 func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
-	return hostdb.Load(ctx, lt.db, hostdb.Fact, "lan_addr")
+	return hostdb.Load(ctx, lt.db, hostdb.Fact, hostdb.LANAddrFact)
 }
 
 // sendTo is a peer's job. It announces this host's rotations if announce is set, and then

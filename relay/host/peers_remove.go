@@ -80,7 +80,7 @@ func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err 
 		if r.Withheld, err = h.expelDeparted(t, former); err != nil {
 			return err
 		}
-		if r.Withheld == 0 && !r.FromGroup {
+		if r.Withheld == 0 && !r.FromGroup && !former.Malformed {
 			return notPaired
 		}
 		return nil
@@ -172,6 +172,10 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 			former = hostdb.FormerPeer{Name: p.Name, WasMember: true, Serial: member.Serial}
 		}
 		if err := former.Save(t); err != nil {
+			return err
+		}
+		if origin.Malformed { // a later removal from its group could not be matched with it
+			_, _, err = h.expelPeer(t, p, event)
 			return err
 		}
 		_, err = h.dropPeer(t, p, event)

@@ -76,7 +76,7 @@ func (s *session) proveAnnouncement(ctx context.Context, c *relayclient.Client) 
 }
 
 // newestMoveFact names the fact that holds the time of the newest announcement followed.
-func (s *session) newestMoveFact() string { return "move_at " + s.relayKey.String() }
+func (s *session) newestMoveFact() string { return hostdb.NewestMoveFact + s.relayKey.String() }
 
 // saveProvedMove is the first step of a move. signed is the relay's statement of m.To.
 func (s *session) saveProvedMove(ctx context.Context, m hostdb.Move, signed wire.Move) error {
@@ -94,7 +94,7 @@ func (s *session) saveProvedMove(ctx context.Context, m hostdb.Move, signed wire
 // loadMove returns the stored move, and the URL that the last tick used.
 func (e *env) loadMove(ctx context.Context) (m hostdb.Move, ticked string, err error) {
 	err = e.db.Read(ctx, func(t *tx) (err error) {
-		if ticked, err = hostdb.Fact(t, "relay"); err == nil {
+		if ticked, err = hostdb.Fact(t, hostdb.RelayFact); err == nil {
 			m, err = hostdb.LoadMove(t)
 		}
 		return err

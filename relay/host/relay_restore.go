@@ -26,7 +26,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := hostdb.SetFact(t, "relay", url); err != nil {
+		if err := hostdb.SetFact(t, hostdb.RelayFact, url); err != nil {
 			return err
 		}
 		n, err := hostdb.RequeueOtherRelays(t, url)

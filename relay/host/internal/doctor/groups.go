@@ -37,6 +37,35 @@ func (c *checker) checkGroups(t *hostdb.Tx) error {
 	return nil
 }
 
+// checkPeerRecords reports the hosts whose membership of a group cannot be read.
+func (c *checker) checkPeerRecords(t *hostdb.Tx) error {
+	peers, errPeers := hostdb.AllPeers(t)
+	formerPeers, errFormer := hostdb.FormerPeers(t)
+	if err := cmp.Or(errPeers, errFormer); err != nil {
+		return err
+	}
+	var malformed []string
+	for _, p := range peers {
+		origin, err := hostdb.OriginOf(t, p)
+		if err != nil {
+			return err
+		}
+		if origin.Malformed {
+			malformed = append(malformed, p.Name)
+		}
+	}
+	for _, former := range formerPeers {
+		if former.Malformed {
+			malformed = append(malformed, former.Name)
+		}
+	}
+	if len(malformed) > 0 {
+		c.fail("group", "host.db has a malformed record of how these hosts joined or left: "+JoinNames(malformed),
+			"run agentmbx peers remove NAME for each, and pair again with those that you trust")
+	}
+	return nil
+}
+
 // checkUnlistedPeers warns about introduced peers that no current list has. No removal in a group
 // reaches them, so the other members may have removed one that this host still trusts.
 func (c *checker) checkUnlistedPeers(t *hostdb.Tx, g *group.State) error {

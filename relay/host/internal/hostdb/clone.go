@@ -1,11 +1,6 @@
 package hostdb
 
-import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"time"
-)
+import "time"
 
 // CloneMemory is how long a single gap is remembered.
 const CloneMemory = 30 * 24 * time.Hour
@@ -24,16 +19,7 @@ type Fetched struct {
 }
 
 // LoadFetched returns the stored Fetched, or the zero value if there is none.
-func LoadFetched(t *Tx) (f Fetched, err error) {
-	text, err := Fact(t, "fetched")
-	if err != nil || text == "" {
-		return f, err
-	}
-	if err := json.Unmarshal([]byte(text), &f); err != nil {
-		return f, fmt.Errorf("%w: %w", ErrDamagedDB, err)
-	}
-	return f, nil
-}
+func LoadFetched(t *Tx) (Fetched, error) { return loadJSON[Fetched](t, fetchedFact, nil) }
 
 // UpdateFetched applies change to the stored Fetched.
 func UpdateFetched(t *Tx, change func(f *Fetched) error) error {
@@ -44,8 +30,7 @@ func UpdateFetched(t *Tx, change func(f *Fetched) error) error {
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(f)
-	return errors.Join(err, SetFact(t, "fetched", string(text)))
+	return saveJSON(t, fetchedFact, f)
 }
 
 // HasRecentGap reports whether a gap was found within CloneMemory before now.

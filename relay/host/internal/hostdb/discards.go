@@ -24,11 +24,11 @@ func FindDiscarded(t *Tx, n wire.ExpiryNotice) (r DiscardedRoute, found bool, er
 	return r, found, err
 }
 
-const fromDiscards = " FROM facts WHERE name GLOB 'discarded *'"
+const fromDiscards = " FROM facts WHERE name GLOB '" + discardedFact + "*'"
 
 // AddDiscard stores a line for the next alert about a mailbox's discarded mail.
 func AddDiscard(t *Tx, mailbox, msg, hostID, line string) error {
-	return SetFact(t, "discarded "+mailbox+" "+msg+" "+hostID, line)
+	return SetFact(t, discardedFact+mailbox+" "+msg+" "+hostID, line)
 }
 
 // AnyDiscards reports whether any line of AddDiscard is stored.

@@ -1,26 +1,27 @@
 package hostdb
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	groupsFact       = "groups"
-	groupChangesFact = "group changes" // a counter, which is cheaper to watch than the groups
-)
-
 // LoadGroups returns what this host stores about groups.
 func LoadGroups(t *Tx) (*group.State, error) {
-	g := &group.State{}
-	return g, loadJSON(t, groupsFact, g)
+	g, err := loadJSON(t, groupsFact, func(g group.State) bool {
+		lacksKey := func(m *group.Membership) bool { return m == nil || m.Key.IsZero() }
+		return !isUnused(&g) && !slices.ContainsFunc(g.Joined, lacksKey)
+	})
+	return &g, err
 }
+
+func isUnused(g *group.State) bool { return g.IsEmpty() && g.LastSerial == 0 && g.Own.Number == 0 }
 
 // SaveGroups stores g.
 func SaveGroups(t *Tx, g *group.State) error {
-	if g.IsEmpty() && g.LastSerial == 0 && g.Own.Number == 0 {
+	if isUnused(g) {
 		return deleteFact(t, groupsFact)
 	}
 	if err := saveJSON(t, groupsFact, g); err != nil {
@@ -83,11 +84,16 @@ type Origin struct {
 	Serial     int64  `json:"serial,omitzero"` // in the introducer's list
 	Since      int64  `json:"since"`           // when the peer last paired or joined
 	PairedAt   int64  `json:"paired_at"`       // the peer's, because older versions remove a peer without its origin
+	Malformed  bool   `json:"-"`               // the other fields are unknown
 }
 
 // OriginOf returns a peer's origin.
-func OriginOf(t *Tx, p *Peer) (o Origin, err error) {
-	if err := loadJSON(t, "origin "+p.HostID, &o); err != nil || o.PairedAt != p.PairedAt {
+func OriginOf(t *Tx, p *Peer) (Origin, error) {
+	o, err := loadJSON(t, originFact+p.HostID, func(o Origin) bool { return o.PairedAt != 0 })
+	if errors.Is(err, errMalformedFact) {
+		return Origin{Malformed: true}, nil
+	}
+	if err != nil || o.PairedAt != p.PairedAt {
 		return Origin{}, err
 	}
 	return o, nil
@@ -96,7 +102,7 @@ func OriginOf(t *Tx, p *Peer) (o Origin, err error) {
 // Save stores o as the origin of p.
 func (o Origin) Save(t *Tx, p *Peer) error {
 	o.PairedAt = p.PairedAt
-	return saveJSON(t, "origin "+p.HostID, o)
+	return saveJSON(t, originFact+p.HostID, o)
 }
 
 // MarkDirect records that the owner paired with a peer at the given time, so that no list removes it.
@@ -116,17 +122,18 @@ func MarkDirect(t *Tx, hostID string, at int64) error {
 // list adds it.
 func Exclude(t *Tx, keys []wire.PublicKey, at int64) error {
 	for _, key := range keys {
-		if err := SetFact(t, "excluded "+key.String(), at); err != nil {
+		if err := SetFact(t, excludedFact+key.String(), at); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ExcludedAt returns when the owner last removed a member, or 0.
+// ExcludedAt returns when the owner last removed a member, or 0. A malformed time counts as the latest.
 func ExcludedAt(t *Tx, m group.Member) (last int64, err error) {
 	for _, key := range m.Keys() {
-		at, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = ?", "excluded "+key.String())
+		at, err := Value[int64](t, "SELECT iif("+holdsInteger+" AND CAST(value AS INTEGER) > 0, CAST(value AS INTEGER), ?) FROM facts WHERE name = ?",
+			AnyTime, excludedFact+key.String())
 		if err != nil {
 			return 0, err
 		}
@@ -143,18 +150,33 @@ type FormerPeer struct {
 	// These fields describe the membership of a host that left by itself, until it is also removed.
 	Introducer string `json:"introducer,omitempty"` // empty in this host's group
 	Serial     int64  `json:"serial,omitzero"`
+
+	Malformed bool `json:"-"` // Name is the host ID, and the other fields are unknown
 }
 
 // LoadFormerPeer returns the last removed peer with an ID, or the zero value.
-func LoadFormerPeer(t *Tx, hostID string) (f FormerPeer, err error) {
-	err = loadJSON(t, "former peer "+hostID, &f)
+func LoadFormerPeer(t *Tx, hostID string) (FormerPeer, error) {
+	f, err := loadJSON(t, formerPeerFact+hostID, func(f FormerPeer) bool { return wire.FoldName(f.Name) == hostID })
+	if errors.Is(err, errMalformedFact) {
+		return FormerPeer{Name: hostID, Malformed: true}, nil
+	}
 	return f, err
 }
 
-// DepartedMembers returns the IDs of the hosts that have left an introducer's group by themselves.
-func DepartedMembers(t *Tx, introducer string) ([]string, error) {
-	return Column[string](t, "SELECT lower(value ->> 'name') FROM facts WHERE name GLOB 'former peer *' AND coalesce(value ->> 'introducer', '') = ? AND value ->> 'serial'", introducer)
+// FormerPeers returns the last removed peer of each name.
+func FormerPeers(t *Tx) ([]FormerPeer, error) {
+	hostIDs, err := factSuffixes(t, formerPeerFact)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]FormerPeer, len(hostIDs))
+	for i, hostID := range hostIDs {
+		if list[i], err = LoadFormerPeer(t, hostID); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
 }
 
 // Save stores f.
-func (f FormerPeer) Save(t *Tx) error { return saveJSON(t, "former peer "+wire.FoldName(f.Name), f) }
+func (f FormerPeer) Save(t *Tx) error { return saveJSON(t, formerPeerFact+wire.FoldName(f.Name), f) }

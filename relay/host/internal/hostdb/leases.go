@@ -1,70 +1,40 @@
 package hostdb
 
-import (
-	"encoding/json"
-	"fmt"
-)
-
-// A mailbox's work on a message is stored in the table facts, which older programs leave alone.
-// The rows are named "mail MESSAGE KIND MAILBOX", and hold JSON.
-const (
-	factLease   = "lease"   // a Lease on the message
-	factAwaited = "awaited" // a Lease on the replies to it
-	factAnswer  = "answer"  // the newest Answer to it
-)
-
-// MailFact names one such row, whose value is a T.
+// MailFact names a fact about a mailbox's work on a message. Its value is a T.
 type MailFact[T any] string
 
 func mailFact[T any](msg, kind, mailbox string) MailFact[T] {
-	return MailFact[T]("mail " + msg + " " + kind + " " + mailbox)
+	return MailFact[T](mailPrefix + msg + kind + mailbox)
 }
 
 // LeaseOn names the lease on a message in a mailbox.
-func LeaseOn(msg, mailbox string) MailFact[Lease] { return mailFact[Lease](msg, factLease, mailbox) }
+func LeaseOn(msg, mailbox string) MailFact[Lease] { return mailFact[Lease](msg, leaseFact, mailbox) }
 
 // LeaseOnReplies names the lease on the replies to a message that a mailbox sent.
 func LeaseOnReplies(msg, mailbox string) MailFact[Lease] {
-	return mailFact[Lease](msg, factAwaited, mailbox)
+	return mailFact[Lease](msg, awaitedFact, mailbox)
 }
 
 // AnswerTo names a mailbox's newest reply to a message.
 func AnswerTo(msg, mailbox string) MailFact[Answer] {
-	return mailFact[Answer](msg, factAnswer, mailbox)
+	return mailFact[Answer](msg, answerFact, mailbox)
 }
 
 // Load returns the value, which is zero if the row does not exist.
-func (f MailFact[T]) Load(t *Tx) (v T, err error) {
-	text, err := Fact(t, string(f))
-	if err != nil || text == "" {
-		return v, err
-	}
-	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		return v, fmt.Errorf("%w: %s: %w", ErrDamagedDB, string(f), err)
-	}
-	return v, nil
-}
+func (f MailFact[T]) Load(t *Tx) (T, error) { return loadJSON[T](t, string(f), nil) }
 
 // Save stores the value.
-func (f MailFact[T]) Save(t *Tx, v T) error {
-	text, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return SetFact(t, string(f), string(text))
-}
+func (f MailFact[T]) Save(t *Tx, v T) error { return saveJSON(t, string(f), v) }
 
 // Delete deletes the row.
-func (f MailFact[T]) Delete(t *Tx) error {
-	return t.Exec("DELETE FROM facts WHERE name = ?", string(f))
-}
+func (f MailFact[T]) Delete(t *Tx) error { return deleteFact(t, string(f)) }
 
-const deleteMailFacts = "DELETE FROM facts WHERE name > 'mail ' || ?1 || ' ' AND name < 'mail ' || ?1 || '!'"
+const deleteMailFacts = "DELETE FROM facts WHERE name > '" + mailPrefix + "' || ?1 || ' ' AND name < '" + mailPrefix + "' || ?1 || '!'"
 
 // moveAnswers gives one mailbox's answers to another, for the messages that the other lacks.
 func moveAnswers(t *Tx, from, to string) error {
 	return t.Exec(`UPDATE OR REPLACE facts SET name = substr(name, 1, length(name) - length(?1)) || ?2 WHERE name IN
-		(SELECT 'mail ' || msg || ' `+factAnswer+` ' || ?1 FROM deliveries d
+		(SELECT '`+mailPrefix+`' || msg || '`+answerFact+`' || ?1 FROM deliveries d
 		WHERE mailbox = ?1 AND NOT EXISTS (SELECT 1 FROM deliveries WHERE msg = d.msg AND mailbox = ?2))`, from, to)
 }
 
@@ -88,7 +58,7 @@ func (l Lease) Holds(now int64) bool { return l.From <= now && now < l.Until }
 
 // isLeased is Lease.Holds in SQL, for the mailbox ?1 and the time ?2.
 func isLeased(msg, kind string) string {
-	return "EXISTS (SELECT 1 FROM facts WHERE name = 'mail ' || " + msg + " || ' " + kind + " ' || ?1 AND value ->> 'from' <= ?2 AND ?2 < value ->> 'until')"
+	return "EXISTS (SELECT 1 FROM facts WHERE name = '" + mailPrefix + "' || " + msg + " || '" + kind + "' || ?1 AND value ->> 'from' <= ?2 AND ?2 < value ->> 'until')"
 }
 
 // Claimable returns the IDs of a mailbox's oldest messages after a position that are not acked,
@@ -96,7 +66,7 @@ func isLeased(msg, kind string) string {
 func Claimable(t *Tx, mailbox, thread string, after int64, limit int) ([]string, error) {
 	// CASE fixes the order of the tests, because the last one parses the envelope.
 	free := " ON d.msg = m.id WHERE d.mailbox = ?1 AND d.n > ?3 AND " + openForWorkers + " AND CASE WHEN " +
-		isLeased("d.msg", factLease) + " THEN false ELSE NOT " + isLeased(parentID, factAwaited) + " END"
+		isLeased("d.msg", leaseFact) + " THEN false ELSE NOT " + isLeased(parentID, awaitedFact) + " END"
 	if thread != "" {
 		return Column[string](t, "SELECT m.id FROM messages m CROSS JOIN deliveries d"+free+" AND "+threadID+" = ?5 ORDER BY m.n LIMIT ?4",
 			mailbox, t.Now, after, limit, thread)

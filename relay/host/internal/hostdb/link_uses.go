@@ -6,18 +6,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	usedLinkFact   = "used link "
-	linkEventsFact = "link events"
-)
-
-// RefusedNameFact holds the name under which a link was refused as taken, until one is accepted.
-const RefusedNameFact = "refused name"
-
 // WasLinkUsed reports whether the link with a digest has worked on this host.
 func WasLinkUsed(t *Tx, digest string) (bool, error) {
-	id, err := Fact(t, usedLinkFact+digest)
-	return id != "", err
+	return hasFact(t, usedLinkFact+digest)
 }
 
 // MarkLinkUsed records that a link has worked on this host. It returns a message ID that is the
@@ -43,10 +34,7 @@ type LinkEvents struct {
 }
 
 // LoadLinkEvents returns the stored events.
-func LoadLinkEvents(t *Tx) (l LinkEvents, err error) {
-	err = loadJSON(t, linkEventsFact, &l)
-	return l, err
-}
+func LoadLinkEvents(t *Tx) (LinkEvents, error) { return loadJSON[LinkEvents](t, linkEventsFact, nil) }
 
 // AddLinkEvent stores an event for the next alert.
 func AddLinkEvent(t *Tx, e LinkEvent) error {

@@ -1,8 +1,6 @@
 package hostdb
 
 import (
-	"encoding/json"
-	"fmt"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -30,21 +28,11 @@ type LostKey struct {
 	Cleared  bool // the owner has dealt with it
 }
 
-const lostKeyFact = "lost key "
-
 // Save stores l, replacing any earlier record of its key.
-func (l LostKey) Save(t *Tx) error {
-	text, err := json.Marshal(l)
-	if err != nil {
-		return err
-	}
-	return SetFact(t, lostKeyFact+l.Key.String(), string(text))
-}
+func (l LostKey) Save(t *Tx) error { return saveJSON(t, lostKeyFact+l.Key.String(), l) }
 
 // Delete removes the record of l's key.
-func (l LostKey) Delete(t *Tx) error {
-	return t.Exec("DELETE FROM facts WHERE name = ?", lostKeyFact+l.Key.String())
-}
+func (l LostKey) Delete(t *Tx) error { return deleteFact(t, lostKeyFact+l.Key.String()) }
 
 // concerns reports whether l applies to a home with the given keys, oldest first. It stops
 // applying when keys.json is replaced with that of the copy that rotated first.
@@ -62,14 +50,14 @@ func LostKeys(t *Tx, keys []wire.PublicKey, url string) (list []LostKey, err err
 	if err != nil {
 		return nil, err
 	}
-	facts, err := Column[string](t, "SELECT value FROM facts WHERE name GLOB ? ORDER BY name", lostKeyFact+"*")
+	lost, err := factSuffixes(t, lostKeyFact)
 	if err != nil {
 		return nil, err
 	}
-	for _, text := range facts {
-		var l LostKey
-		if err := json.Unmarshal([]byte(text), &l); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrDamagedDB, err)
+	for _, key := range lost {
+		l, err := loadJSON(t, lostKeyFact+key, func(l LostKey) bool { return l.Key.String() == key })
+		if err != nil {
+			return nil, err
 		}
 		applies := l.Loss == LossRotated || l.RelayKey == r.Key
 		if applies && l.concerns(keys) {

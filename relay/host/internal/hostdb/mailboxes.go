@@ -4,7 +4,7 @@ import "strings"
 
 // A mailbox is new if arriving mail created it, and no local user has added it, sent from it
 // or changed the state of a message in it. Its name may be a sender's typing mistake.
-const newMailboxes = "SELECT m.name FROM mailboxes m JOIN facts f ON f.name = 'new mailbox ' || m.name WHERE NOT m.made"
+const newMailboxes = "SELECT m.name FROM mailboxes m JOIN facts f ON f.name = '" + newMailboxFact + "' || m.name WHERE NOT m.made"
 
 // EnsureMailboxForMail creates a mailbox, marked as new, if it does not exist. It receives no
 // mail for a bare name (one without @host), because any peer could have caused its creation.
@@ -13,12 +13,12 @@ func EnsureMailboxForMail(t *Tx, name string) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	return SetFact(t, "new mailbox "+name, "")
+	return SetFact(t, newMailboxFact+name, "")
 }
 
 // MarkMailboxUsed records that a mailbox is no longer new.
 func MarkMailboxUsed(t *Tx, name string) error {
-	return t.Exec("DELETE FROM facts WHERE name = ?", "new mailbox "+name)
+	return deleteFact(t, newMailboxFact+name)
 }
 
 // IsNewMailbox reports whether a mailbox is new.

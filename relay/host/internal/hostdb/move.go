@@ -1,10 +1,6 @@
 package hostdb
 
-import (
-	"encoding/json"
-
-	"github.com/agentmbx/agentmbx/relay/wire"
-)
+import "github.com/agentmbx/agentmbx/relay/wire"
 
 // Move is the result of the last attempt to follow a relay to the URL that it announces. Its
 // JSON is a stored format.
@@ -16,22 +12,10 @@ type Move struct {
 }
 
 // LoadMove returns the stored Move, or the zero value if there is none.
-func LoadMove(t *Tx) (m Move, err error) {
-	text, err := Fact(t, "move")
-	if err == nil && text != "" {
-		err = json.Unmarshal([]byte(text), &m)
-	}
-	return m, err
-}
+func LoadMove(t *Tx) (Move, error) { return loadJSON[Move](t, moveFact, nil) }
 
 // Save stores m.
-func (m Move) Save(t *Tx) error {
-	text, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return SetFact(t, "move", string(text))
-}
+func (m Move) Save(t *Tx) error { return saveJSON(t, moveFact, m) }
 
 // Pin copies the old URL's pin to the new one, so that no other key is ever accepted there.
 func (m Move) Pin(t *Tx) error {
@@ -77,7 +61,7 @@ func (m Move) Finish(t *Tx) error {
 	if err := back.Pin(t); err != nil {
 		return err
 	}
-	if err := SetFact(t, "relay", m.To); err != nil {
+	if err := SetFact(t, RelayFact, m.To); err != nil {
 		return err
 	}
 	if err := (Move{}).Save(t); err != nil {

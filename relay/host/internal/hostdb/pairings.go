@@ -8,12 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Links with terms are stored apart, because an older program would treat them as plain links.
-const (
-	pairingsFact          = "pairings"
-	pairingsWithTermsFact = "pairings with terms"
-)
-
 // Pairings holds the pairing links that this host has created (Offers) or used (Joins),
 // oldest first.
 type Pairings struct {
@@ -141,8 +135,9 @@ func (p *Pairings) KeepPairing(host string) {
 
 // LoadPairings returns the stored pairings, without the offers that have ended.
 func LoadPairings(t *Tx) (*Pairings, error) {
-	var plain, withTerms Pairings
-	if err := errors.Join(loadJSON(t, pairingsFact, &plain), loadJSON(t, pairingsWithTermsFact, &withTerms)); err != nil {
+	plain, errPlain := loadJSON[Pairings](t, pairingsFact, nil)
+	withTerms, errTerms := loadJSON[Pairings](t, pairingsWithTermsFact, nil)
+	if err := errors.Join(errPlain, errTerms); err != nil {
 		return nil, err
 	}
 	p := &Pairings{Joins: append(plain.Joins, withTerms.Joins...), Problem: cmp.Or(plain.Problem, withTerms.Problem)}

@@ -164,7 +164,7 @@ func DeletePeer(t *Tx, hostID string) error {
 		"DELETE FROM receipts_sent WHERE fold = ?",
 		"DELETE FROM rotation_peers WHERE fold = ?",
 		"DELETE FROM retired_keys WHERE fold = ?",
-		"DELETE FROM facts WHERE name IN ('revoked ' || ?1, 'origin ' || ?1)",
+		"DELETE FROM facts WHERE name IN ('" + revokedFact + "' || ?1, '" + originFact + "' || ?1)",
 		"DELETE FROM peers WHERE fold = ?",
 	}, hostID, t.Now)
 }

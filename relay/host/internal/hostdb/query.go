@@ -3,7 +3,6 @@ package hostdb
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"fmt"
 	"time"
 )
@@ -83,36 +82,4 @@ func WriteValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v
 // Load calls a function that loads a row by its key, in a read transaction of its own.
 func Load[T any](ctx context.Context, d *DB, load func(t *Tx, key string) (T, error), key string) (T, error) {
 	return ReadValue(ctx, d, func(t *Tx) (T, error) { return load(t, key) })
-}
-
-// Fact returns a value from the table facts, or "" if it is not set.
-func Fact(t *Tx, name string) (string, error) {
-	return Value[string](t, "SELECT value FROM facts WHERE name = ?", name)
-}
-
-// SetFact stores a value in the table facts.
-func SetFact(t *Tx, name string, value any) error {
-	return t.Exec("INSERT INTO facts (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2", name, value)
-}
-
-func deleteFact(t *Tx, name string) error { return t.Exec("DELETE FROM facts WHERE name = ?", name) }
-
-// loadJSON decodes a fact into v. If the fact is not set, it leaves v unchanged.
-func loadJSON[T any](t *Tx, name string, v *T) error {
-	text, err := Fact(t, name)
-	if err != nil || text == "" {
-		return err
-	}
-	if err := json.Unmarshal([]byte(text), v); err != nil {
-		return fmt.Errorf("read %q in host.db: %w", name, err)
-	}
-	return nil
-}
-
-func saveJSON[T any](t *Tx, name string, v T) error {
-	text, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return SetFact(t, name, string(text))
 }

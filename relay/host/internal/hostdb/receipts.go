@@ -18,12 +18,12 @@ type ReceiptID struct {
 // if the clock goes back. They are at least the current time, so they also stay ahead of
 // numbers that were lost when host.db was restored from a backup.
 func NextReceiptSeq(t *Tx) (int64, error) {
-	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'")
+	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = ?", receiptSeqFact)
 	if err != nil {
 		return 0, err
 	}
 	seq := max(last+1, t.Now)
-	return seq, SetFact(t, "receipt_seq", seq)
+	return seq, SetFact(t, receiptSeqFact, seq)
 }
 
 // ExpireReceipts deletes queued receipts that could not be delivered in time, and the

@@ -90,7 +90,7 @@ func LoadRelay(t *Tx, url string) (*Relay, error) {
 	var fact string
 	_, err := t.Get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
 		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds,
-		coalesce((SELECT value FROM facts WHERE name = 'cause ' || url), '') FROM relays WHERE url = ?`, []any{url},
+		coalesce((SELECT value FROM facts WHERE name = '`+causeFact+`' || url), '') FROM relays WHERE url = ?`, []any{url},
 		KeyColumn(r.Key[:]), &r.PinSource, &r.Expected, &r.Served, &r.Epoch, &r.Position, &r.Acked, &r.V1Cursor, &r.Enrolled, &r.AdAt, &r.AdFor,
 		&r.SendersFor, &r.SendersIAT, &r.State, &r.Detail, &r.StateAt, &r.OKAt, &r.HoldUntil, &r.Holds, &fact)
 	if cause, ok := strings.CutPrefix(fact, r.State+" "); ok {
@@ -101,7 +101,7 @@ func LoadRelay(t *Tx, url string) (*Relay, error) {
 
 // RelayInUse returns the relay that the daemon used last, which MBX_RELAY_URL may have selected.
 func RelayInUse(t *Tx) (*Relay, error) {
-	url, err := Fact(t, "relay")
+	url, err := Fact(t, RelayFact)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func RelayInUse(t *Tx) (*Relay, error) {
 // SetRelayCause stores the cause of a relay's state. LoadRelay ignores it once the state
 // differs, because version 0.7.0 can change the state without updating the cause.
 func SetRelayCause(t *Tx, url, state string, cause Cause) error {
-	return SetFact(t, "cause "+url, state+" "+string(cause))
+	return SetFact(t, causeFact+url, state+" "+string(cause))
 }
 
 // EnsureRelay is like LoadRelay, but first creates the row if it does not exist.
@@ -229,12 +229,12 @@ func SetV1Cursor(t *Tx, url string, cursor int64) error {
 
 // IsRelayInUse reports whether the last round used url, which is empty for no relay.
 func IsRelayInUse(t *Tx, url string) (bool, error) {
-	return t.Exists("SELECT 1 FROM facts WHERE name = 'relay' AND value = ?", url)
+	return t.Exists("SELECT 1 FROM facts WHERE name = ? AND value = ?", RelayFact, url)
 }
 
 // HasRun reports whether a round has ever run in this home.
 func HasRun(t *Tx) (bool, error) {
-	return t.Exists("SELECT 1 FROM facts WHERE name = 'relay'")
+	return hasFact(t, RelayFact)
 }
 
 // ResetCursor makes the host read a relay's queue from its start.

@@ -9,14 +9,14 @@ import (
 // isRevoked is true of a row of peers that MarkRevoked has marked. The mark belongs to the
 // pairing, not to a key, so a rotation does not end it. It holds the time of the pairing,
 // because older versions remove a peer without its mark.
-const isRevoked = "EXISTS (SELECT 1 FROM facts f WHERE f.name = 'revoked ' || fold AND f.value = CAST(paired_at AS TEXT))"
+const isRevoked = "EXISTS (SELECT 1 FROM facts f WHERE f.name = '" + revokedFact + "' || fold AND (f.value = CAST(paired_at AS TEXT) OR NOT " + holdsInteger + "))"
 
 // MarkRevoked records that a relay has revoked p.
 func MarkRevoked(t *Tx, p *Peer) error {
-	return errors.Join(SetFact(t, "revoked "+p.HostID, p.PairedAt), SetFact(t, "newly revoked "+p.HostID, p.HostID))
+	return errors.Join(SetFact(t, revokedFact+p.HostID, p.PairedAt), SetFact(t, newlyRevokedFact+p.HostID, p.HostID))
 }
 
-const fromNewlyRevoked = " FROM facts WHERE name GLOB 'newly revoked *'"
+const fromNewlyRevoked = " FROM facts WHERE name GLOB '" + newlyRevokedFact + "*'"
 
 // AnyNewlyRevoked reports whether MarkRevoked was called since TakeNewlyRevoked.
 func AnyNewlyRevoked(t *Tx) (bool, error) { return t.Exists("SELECT 1" + fromNewlyRevoked) }

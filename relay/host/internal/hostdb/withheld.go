@@ -5,8 +5,11 @@ import "math"
 // A message is withheld from workers if it was open when its host was removed. The mark is on the
 // message, so it does not depend on who has the host's name or keys later.
 
+// withheldName is the name of the mark for a row of deliveries d.
+const withheldName = "'" + mailPrefix + "' || d.msg || '" + withheldFact + "'"
+
 // isWithheld is true of a row of deliveries d whose message has the mark.
-const isWithheld = "EXISTS (SELECT 1 FROM facts f WHERE f.name = 'mail ' || d.msg || ' withheld')"
+const isWithheld = "EXISTS (SELECT 1 FROM facts f WHERE f.name = " + withheldName + ")"
 
 // Conditions that divide the open rows of deliveries d.
 const (
@@ -16,7 +19,7 @@ const (
 
 // IsWithheld reports whether a message has the mark.
 func IsWithheld(t *Tx, msg string) (bool, error) {
-	return t.Exists("SELECT 1 FROM facts WHERE name = ?", "mail "+msg+" withheld")
+	return hasFact(t, mailPrefix+msg+withheldFact)
 }
 
 // RemovedHost selects the mail that was stored from a host up to a time.
@@ -37,7 +40,7 @@ func Withhold(t *Tx, r RemovedHost) (messages int64, mailboxes []string, err err
 	if err != nil {
 		return 0, nil, err
 	}
-	messages, err = t.ExecCount("INSERT INTO facts (name, value) SELECT DISTINCT 'mail ' || d.msg || ' withheld', ''"+from, r.HostID, r.Until)
+	messages, err = t.ExecCount("INSERT INTO facts (name, value) SELECT DISTINCT "+withheldName+", ''"+from, r.HostID, r.Until)
 	return messages, mailboxes, err
 }
 
@@ -47,8 +50,7 @@ const (
 	isRemoval   = "event IN ('peer.removed', 'peer.replaced', 'peer.delisted')"
 	auditedHost = "lower(substr(detail, 1, instr(detail, ' ') - 1))"
 
-	appliedRemovalsFact = "removals applied" // the ID of the last entry that needs no more work
-	lastAppliedRemoval  = "coalesce((SELECT CAST(value AS INTEGER) FROM facts WHERE name = '" + appliedRemovalsFact + "'), 0)"
+	lastAppliedRemoval = "coalesce((SELECT CAST(value AS INTEGER) FROM facts WHERE name = '" + appliedRemovalsFact + "' AND " + holdsInteger + "), 0)"
 
 	// lostRemovals is true if the log was trimmed before this version first read it.
 	lostRemovals = lastAppliedRemoval + " = 0 AND (SELECT min(id) FROM audit) > 1"

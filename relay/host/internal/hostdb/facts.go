@@ -1,0 +1,154 @@
+package hostdb
+
+import "strings"
+
+// This file declares every kind of row in the table facts. Names and values are stored formats;
+// a Go type stands for its JSON. Rows of other kinds, which a newer release wrote, are left alone.
+//
+// A restore replaces host.db, so every row goes back to its value in the copy. A constant's comment
+// says what corrects that, if anything does. No fact is in a relay's backup, so neither --redact
+// nor the purge of an account changes one. A host purges rows by removing a peer or pruning mail.
+
+// factKinds lists every kind. SetFact refuses any other name.
+var factKinds = []factKind{
+	{groupsFact, "0.9.0", notPurged, isDamage},
+	{originFact + "*", "0.9.0", withPeer, restricts},
+	{excludedFact + "*", "0.9.0", notPurged, restricts},
+	{formerPeerFact + "*", "0.9.0", notPurged, restricts},
+	{revokedFact + "*", "0.8.0", withPeer, restricts},
+	{appliedRemovalsFact, "0.10.0", notPurged, restricts},
+	{usedLinkFact + "*", "0.9.0", notPurged, restricts},
+	{pairingsFact, "0.8.0", notPurged, isDamage},
+	{pairingsWithTermsFact, "0.9.0", notPurged, isDamage},
+
+	{mailPrefix + "*" + withheldFact, "0.10.0", withMessage, restricts},
+	{mailPrefix + "*" + leaseFact + "*", "0.9.0", withMessage, isDamage},
+	{mailPrefix + "*" + awaitedFact + "*", "0.9.0", withMessage, isDamage},
+	{mailPrefix + "*" + answerFact + "*", "0.9.0", withMessage, isDamage},
+
+	{RelayFact, "0.7.0", notPurged, unchecked},
+	{causeFact + "*", "0.8.0", notPurged, unchecked},
+	{moveFact, "0.8.0", notPurged, isDamage},
+	{NewestMoveFact + "*", "0.8.0", notPurged, unchecked},
+	{fetchedFact, "0.8.0", notPurged, isDamage},
+	{lostKeyFact + "*", "0.9.0", notPurged, isDamage},
+	{receiptSeqFact, "0.6.0", notPurged, unchecked},
+	{LANAddrFact, "0.6.0", notPurged, unchecked},
+
+	{discardedFact + "*", "0.8.0", notPurged, unchecked},
+	{newlyRevokedFact + "*", "0.9.0", notPurged, unchecked},
+	{linkEventsFact, "0.9.0", notPurged, isDamage},
+	{RefusedNameFact, "0.9.0", notPurged, unchecked},
+	{newMailboxFact + "*", "0.8.0", notPurged, unchecked},
+	{groupChangesFact, "0.9.0", notPurged, unchecked},
+}
+
+// Facts that decide whom this host trusts.
+const (
+	// groupsFact is a group.State. An empty one is never stored, and counts as malformed. After a restore,
+	// the lists are exchanged again.
+	groupsFact = "groups"
+	// originFact is followed by a host ID, and is an Origin. If it is malformed, any group that removes
+	// the peer removes it here too.
+	originFact = "origin "
+	// excludedFact is followed by a key, and is when the owner removed its host. A malformed one excludes
+	// the key from every list. After a restore, the owner must repeat later removals.
+	excludedFact = "excluded "
+	// formerPeerFact is followed by a host ID, and is a FormerPeer. 0.10.0 added "introducer" and
+	// "serial". If it is malformed, the next list withholds the host's mail.
+	formerPeerFact = "former peer "
+	// revokedFact is followed by a host ID, and is the time of the pairing that a relay has revoked. A
+	// malformed one applies to any pairing. After a restore, the next lookup sets it again.
+	revokedFact = "revoked "
+	// appliedRemovalsFact is the ID of the last audit entry whose removal needs no more work. If it is
+	// malformed, all removals are applied again.
+	appliedRemovalsFact = "removals applied"
+	// usedLinkFact is followed by a link's digest, and is a message ID. With any value, the link counts as
+	// used.
+	usedLinkFact = "used link "
+	// pairingsFact is the Pairings of plain links.
+	pairingsFact = "pairings"
+	// pairingsWithTermsFact is the Pairings of the other links, which an older program would treat as
+	// plain.
+	pairingsWithTermsFact = "pairings with terms"
+)
+
+// Facts about a message. Their names are mailPrefix, the message's ID and one of the other constants.
+const (
+	mailPrefix = "mail "
+	// withheldFact is empty. With any value, workers are not offered the message.
+	withheldFact = " withheld"
+	// leaseFact is followed by a mailbox, and is its Lease on the message.
+	leaseFact = " lease "
+	// awaitedFact is followed by a mailbox, and is its Lease on the replies.
+	awaitedFact = " awaited "
+	// answerFact is followed by a mailbox, and is its newest Answer.
+	answerFact = " answer "
+)
+
+// Facts about relays and this host's keys.
+const (
+	// RelayFact is the URL that the last round used, or empty.
+	RelayFact = "relay"
+	// causeFact is followed by a URL, and is that relay's state, a space and a Cause.
+	causeFact = "cause "
+	// moveFact is a Move.
+	moveFact = "move"
+	// NewestMoveFact is followed by a relay's key, and is the time of the newest announcement followed.
+	NewestMoveFact = "move_at "
+	// fetchedFact is a Fetched. A restore shows as a gap in it.
+	fetchedFact = "fetched"
+	// lostKeyFact is followed by a key, and is a LostKey.
+	lostKeyFact = "lost key "
+	// receiptSeqFact is the last receipt's number. After a restore, the clock keeps the next one ahead.
+	receiptSeqFact = "receipt_seq"
+	// LANAddrFact is the address of the daemon's LAN listener.
+	LANAddrFact = "lan_addr"
+)
+
+// Facts for alerts, doctor and the daemon.
+const (
+	// discardedFact is followed by a mailbox, a message ID and a host ID, and is a line of the next alert.
+	discardedFact = "discarded "
+	// newlyRevokedFact is followed by a host ID, and holds that ID until the owner is alerted.
+	newlyRevokedFact = "newly revoked "
+	// linkEventsFact is a LinkEvents.
+	linkEventsFact = "link events"
+	// RefusedNameFact is the name under which a link was refused as taken, until one is accepted.
+	RefusedNameFact = "refused name"
+	// newMailboxFact is followed by a mailbox that only arriving mail has used, and is empty.
+	newMailboxFact = "new mailbox "
+	// groupChangesFact is a counter, which is cheaper to watch than groupsFact.
+	groupChangesFact = "group changes"
+)
+
+type factKind struct {
+	pattern   string // of its names, in which * is any text
+	since     string // the first release that wrote it
+	purged    purgeRule
+	malformed malformedRule
+}
+
+type purgeRule int
+
+const (
+	notPurged   purgeRule = iota
+	withPeer              // DeletePeer deletes it
+	withMessage           // pruning the message deletes it
+)
+
+type malformedRule int
+
+const (
+	unchecked malformedRule = iota // text is used as it is, and a bad number counts as 0
+	isDamage                       // loading it returns ErrDamagedDB
+	restricts                      // it counts as the most restrictive value, and the host keeps working
+)
+
+func (k factKind) matches(name string) bool {
+	prefix, rest, hasMany := strings.Cut(k.pattern, "*")
+	if !hasMany {
+		return name == k.pattern
+	}
+	return strings.HasPrefix(name, prefix) && strings.Contains(name, strings.TrimSuffix(rest, "*"))
+}
