@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -95,6 +96,62 @@ func TestLeasesFollowTheModel(t *testing.T) {
 			testkit.EqualSlices(t, "answers", messageIDs(testkit.Must(h.Agent("lead").Inbox(ctx, InboxQuery{Limit: 999}))), answers)
 		})
 	}
+}
+
+// A worker's lease has run out and another worker has taken the task. Only SetLease may change the
+// new lease, and the first worker to finish closes the task for both.
+func TestLateWorker(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	worker := h.Agent("worker")
+	const forEver = 2 * MaxLease
+	for _, c := range []struct {
+		name      string
+		act       func(late Message) error
+		freeAfter time.Duration
+	}{
+		{"unclaims", func(m Message) error { return worker.Unclaim(ctx, m) }, time.Hour},
+		{"reads", func(m Message) error { return errorOf(worker.Read(ctx, m.ID)) }, time.Hour},
+		{"reports progress", func(m Message) error { return errorOf(worker.Reply(ctx, m.ID, Draft{Kind: "status"}, false)) }, time.Hour},
+		{"extends", func(m Message) error { return worker.SetLease(ctx, m.ID, 2*time.Hour) }, 2 * time.Hour},
+		{"extends and unclaims", func(m Message) error {
+			return errors.Join(worker.SetLease(ctx, m.ID, 2*time.Hour), worker.Unclaim(ctx, m))
+		}, 2 * time.Hour},
+		{"releases", func(m Message) error { return worker.SetLease(ctx, m.ID, 0) }, 0},
+		{"acks", func(m Message) error { return errorOf(worker.Ack(ctx, m.ID, "", "")) }, forEver},
+		{"answers", func(m Message) error { return errorOf(worker.Reply(ctx, m.ID, Draft{}, true)) }, forEver},
+	} {
+		id := h.sendLocal("lead", "worker", Draft{})
+		late := testkit.Must(worker.Next(ctx, NextQuery{Lease: time.Minute}))
+		h.w.clock.Advance(time.Minute)
+		holder := testkit.Must(worker.Next(ctx, NextQuery{Lease: time.Hour}))
+		testkit.Succeeds(t, c.name, c.act(late))
+		if c.freeAfter > 0 {
+			h.w.clock.Advance(c.freeAfter - time.Millisecond)
+			testkit.Equal(t, c.name+": next during the lease", nextID(t, worker, NextQuery{}), "")
+			h.w.clock.Advance(time.Millisecond)
+		}
+		if c.freeAfter != forEver {
+			third, err := worker.Next(ctx, NextQuery{})
+			testkit.Succeeds(t, c.name+": next after the lease", err)
+			testkit.Equal(t, c.name+": claims", third.Claims, 3)
+		}
+		testkit.Equal(t, c.name+": the holder's ack counts", testkit.Must(worker.Ack(ctx, id, "", "")).Changed, c.freeAfter != forEver)
+		testkit.NoError(t, worker.Unclaim(ctx, late, holder))
+		testkit.NoError(t, worker.SetLease(ctx, id, 0))
+		testkit.Equal(t, c.name+": next after the ack", nextID(t, worker, NextQuery{}), "")
+	}
+}
+
+func TestLateUnclaimUndoesOnlyTheClaimsThatAreLeft(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	worker := h.Agent("worker")
+	taken, left := h.sendLocal("lead", "worker", Draft{}), h.sendLocal("lead", "worker", Draft{})
+	late := testkit.Must(worker.Inbox(ctx, InboxQuery{Limit: 2, Lease: time.Minute}))
+	h.w.clock.Advance(time.Minute)
+	testkit.Equal(t, "another worker's task", nextID(t, worker, NextQuery{}), taken)
+	testkit.NoError(t, worker.Unclaim(ctx, late.Messages...))
+	m := testkit.Must(worker.Next(ctx, NextQuery{}))
+	testkit.Equal(t, "next", modelTask{id: m.ID, claims: m.Claims}, modelTask{id: left, claims: 1})
 }
 
 func TestConcurrentWorkersSucceedOnceEach(t *testing.T) {

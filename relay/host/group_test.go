@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -126,6 +127,50 @@ func TestRemovedMemberStaysOut(t *testing.T) {
 	home.introduce(bob) // only a new link brings it back
 	runRounds(ann)
 	wantGroup(home, ann, bob)
+}
+
+// A new member has no list to compare its first with. An old one may name a host that was removed since.
+func TestListOlderThanTheLinkIsIgnored(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		link LinkOptions
+		host func(home, ann *testHost) *testHost
+	}{
+		{"a new member", LinkOptions{GroupUses: 2}, func(home, _ *testHost) *testHost { return home.w.host("cat") }},
+		{"a replacement", LinkOptions{Replace: "ann"}, func(home, _ *testHost) *testHost { return home.w.host("ann") }},
+		{"a member that has left", LinkOptions{GroupUses: 1}, func(home, ann *testHost) *testHost {
+			ann.remove(home)
+			return ann
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t)
+			home, ann, bob := w.host("home"), w.host("ann"), w.host("bob")
+			home.introduce(ann)
+			joiner, key := c.host(home, ann), home.self.Keyring().Key
+			link, list := home.linkWith(c.link), home.groups().Own
+			list.Add(group.Member{Serial: list.Number + 1, Name: bob.Name(), Joined: bob.Key(), Key: bob.Key()})
+			receive := func(number int64) {
+				list.Number = number
+				home.plantList(joiner, controlList, key, testkit.Must(list.Sign(key)))
+				joiner.tick()
+			}
+			joiner.useLink(link)
+			receive(link.Host.Serial - 1) // before the reply
+			joiner.wantPeers(home)
+
+			home.tick()
+			w.relay.changeMailOf(home, relay.MailHold) // the current list
+			joiner.tick()
+			joiner.reopen()
+			receive(link.Host.Serial - 1)
+			joiner.wantPeers(home)
+			testkit.Equal(t, "the stored list", joiner.groups().Joined[0].List.Number, 0)
+
+			receive(link.Host.Serial)
+			testkit.Equal(t, "a list as new as the link", joiner.groups().Joined[0].List.Number, link.Host.Serial)
+		})
+	}
 }
 
 func TestRestoredHostsCatchUpAtOnce(t *testing.T) {
