@@ -61,8 +61,12 @@ func newDispatcher(h *Host) *dispatcher {
 // another wakes it, and otherwise at intervals. It fails only if host.db is replaced.
 func (d *dispatcher) run(ctx context.Context) error {
 	d.daemon, d.longPoll = true, true
-	watcher := wake.Daemon.Watch(d.opts.Home, d.log)
-	defer watcher.Close()
+	wakeUps := d.wakeUps
+	if wakeUps == nil {
+		watcher := wake.Daemon.Watch(d.opts.Home, d.log)
+		defer watcher.Close()
+		wakeUps = watcher.C
+	}
 	defer d.waitForJobs()
 	ctx, cancelJobs := context.WithCancel(ctx)
 	defer cancelJobs()
@@ -83,7 +87,7 @@ func (d *dispatcher) run(ctx context.Context) error {
 			apply()
 		case <-d.tickRequests:
 			d.woken, d.idleUntil = true, time.Time{}
-		case <-watcher.C:
+		case <-wakeUps:
 			d.woken, d.idleUntil = true, time.Time{}
 		}
 		for len(d.finished) > 0 {

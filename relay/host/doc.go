@@ -31,7 +31,8 @@
 //
 // docs/hosts/delivery.md lists when mail is sent again, and relay_restore.go and
 // internal/hostdb/resend.go implement those rules. TestSimulation checks them against random
-// faults; set MBX_SIM_SEED to repeat a failing run.
+// faults, one round at a time. TestSimulationOfDaemons does the same with running daemons and
+// slow requests. Set MBX_SIM_SEED to repeat a failing run.
 //
 // # Receiving
 //

@@ -96,6 +96,7 @@ type Host struct {
 	itemsPerTx    int                         // items received in one transaction; tests lower it
 	checkInterval time.Duration               // tickInterval; tests raise it
 	pairingKey    func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
+	wakeUps       chan struct{}               // replaces the daemon's file watch, which testing/synctest cannot run
 }
 
 // env holds what a Host shares with its transports.

@@ -35,11 +35,13 @@ var errRestarted = errors.New("receiving restarts at the next sync")
 // could send nothing meanwhile.
 func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	if wait > 0 {
-		s.transport.receiveMu.Lock()
-	} else if !s.transport.receiveMu.TryLock() {
+		if err := s.transport.receiving.Acquire(ctx, 1); err != nil {
+			return false, err
+		}
+	} else if !s.transport.receiving.TryAcquire(1) {
 		return false, nil
 	}
-	defer s.transport.receiveMu.Unlock()
+	defer s.transport.receiving.Release(1)
 	started := s.now()
 	more, err = s.readQueue(ctx, wait, report)
 	switch {

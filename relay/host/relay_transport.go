@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
@@ -30,11 +32,14 @@ type relayTransport struct {
 
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
-	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
+	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
+
+	// receiving allows one reader of the relay's queue at a time. It is held during requests, so
+	// a mutex would stop the clock of testing/synctest.
+	receiving *semaphore.Weighted
 
 	// unreachable is set if the last pass could not reach the relay. The dispatcher then gives
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
-	unreachable atomic.Bool
 
 	offered   atomic.Pointer[string]         // what syncOffers last published
 	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited
@@ -51,7 +56,10 @@ type relayTransport struct {
 
 func newRelayTransport(h *Host) *relayTransport {
 	tokens := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
-	return &relayTransport{env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit), opened: make(chan struct{}, 1), turnTimeout: turnTimeout}
+	return &relayTransport{
+		env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit),
+		opened: make(chan struct{}, 1), turnTimeout: turnTimeout, receiving: semaphore.NewWeighted(1),
+	}
 }
 
 func (rt *relayTransport) close() {

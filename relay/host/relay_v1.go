@@ -152,8 +152,10 @@ func recipientsAt(to []string, host string) (kept []string) {
 // pullV1 pulls one page, stores its items and the cursor in one transaction, and then acks
 // it. Rejected items are quarantined, as in v2.
 func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
-	s.transport.receiveMu.Lock()
-	defer s.transport.receiveMu.Unlock()
+	if err := s.transport.receiving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.transport.receiving.Release(1)
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err

@@ -49,6 +49,7 @@ type world struct {
 	relay *testRelay
 
 	useScrypt bool // derive pairing keys as the program does, which is slow
+	noSockets bool // for testing/synctest: the test passes requests to the handlers itself
 }
 
 // newWorld creates a world with a running relay, and marks the test as parallel.
@@ -90,6 +91,10 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 	r := &testRelay{Rig: relaytest.New(w.t), w: w}
 	r.Clock, r.Now, r.StoreNow = w.clock, w.clock.Now, w.clock.Now
 	r.Limits, r.Free = l, smallDisk
+	r.Start()
+	if w.noSockets {
+		return r
+	}
 	front := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		r.mu.Lock()
 		handler, between := r.handler, r.between
@@ -104,7 +109,6 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 		}
 	}))
 	r.url = front.URL
-	r.Start()
 	w.t.Cleanup(front.Close)
 	return r
 }
@@ -206,6 +210,13 @@ func (w *world) host(name string) *testHost {
 	}
 	writeHome(w.t, h.opts.Home, name)
 	h.open()
+	w.t.Cleanup(func() {
+		testkit.NoError(w.t, h.db.Check(context.Background()))
+		testkit.NoError(w.t, h.Close())
+	})
+	if w.noSockets {
+		return h
+	}
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		if !h.lanUp.Load() {
@@ -219,11 +230,7 @@ func (w *world) host(name string) *testHost {
 	}))
 	h.addr = h.lanSrv.Listener.Addr().String()
 	h.lan.port.Store(int64(h.lanSrv.Listener.Addr().(*net.TCPAddr).Port))
-	w.t.Cleanup(func() {
-		h.lanSrv.Close()
-		testkit.NoError(w.t, h.db.Check(context.Background()))
-		testkit.NoError(w.t, h.Close())
-	})
+	w.t.Cleanup(func() { h.lanSrv.Close() })
 	return h
 }
 

@@ -17,6 +17,7 @@ func (s *sim) serves(url string) bool { return url != "" && (url == s.url || url
 func (h *simHost) setURL() {
 	h.wantNoFaultyURL()
 	if h.overrides {
+		h.stopDaemon()
 		h.opts.RelayURL = h.s.url
 		h.reopen()
 		return
@@ -35,10 +36,14 @@ func (s *sim) announceMove(h *simHost) {
 	if s.steps < h.asleep || !s.serves(h.RelayURL()) {
 		return
 	}
-	s.excuseLargeMail(h)
-	s.logf("  %s ticks once: %v", h.Name(), testkit.Must(h.Tick(ctx)))
-	s.checkArrivals()
-	s.checkVerdicts(h)
+	if s.network != nil {
+		s.tick(h)
+	} else {
+		s.excuseLargeMail(h)
+		s.logf("  %s ticks once: %v", h.Name(), testkit.Must(h.Tick(ctx)))
+		s.checkArrivals()
+		s.checkVerdicts(h)
+	}
 	for range s.rand.IntN(4) {
 		switch what := pick(s, "rotates its key", "connects in a command", "continues"); what {
 		case "rotates its key":

@@ -27,7 +27,10 @@ import (
 // in order, and be confirmed, apart from the exceptions in sim_check_test.go.
 //
 //test:slow
-func TestSimulation(t *testing.T) {
+func TestSimulation(t *testing.T) { forEachSeed(t, mailSimulation(t, simSteps)) }
+
+// mailSimulation returns the function that runs one seed. When t ends, it checks the seeds' totals.
+func mailSimulation(t *testing.T, steps int) func(*sim) {
 	var mu sync.Mutex
 	sent, ordered, outcomes := 0, 0, map[string]int{}
 	t.Cleanup(func() {
@@ -36,9 +39,9 @@ func TestSimulation(t *testing.T) {
 			t.Error("too many messages fall under an exception for the simulation to show anything")
 		}
 	})
-	forEachSeed(t, func(s *sim) {
+	return func(s *sim) {
 		s.addPairedHosts()
-		for range 40 {
+		for range steps {
 			s.step()
 		}
 		s.heal()
@@ -50,35 +53,44 @@ func TestSimulation(t *testing.T) {
 			sent++
 			outcomes[s.outcome(m)]++
 		}
+	}
+}
+
+// forEachSeed runs a simulation without daemons for each seed.
+func forEachSeed(t *testing.T, run func(*sim)) {
+	runSeeds(t, 8, func(t *testing.T, seed uint64) {
+		s := newSim(t, seed)
+		defer s.explainFailure()
+		run(s)
 	})
 }
 
-// forEachSeed runs a simulation for each seed. MBX_SIM_SEEDS sets their number, and MBX_SIM_SEED
+// runSeeds runs a subtest for each seed. MBX_SIM_SEEDS overrides their number, and MBX_SIM_SEED
 // runs a single one.
-func forEachSeed(t *testing.T, run func(*sim)) {
-	seeds := "8"
+func runSeeds(t *testing.T, seeds int, run func(t *testing.T, seed uint64)) {
 	if testing.Short() {
-		seeds = "1"
+		seeds = 1
 	}
-	first, last := 1, testkit.Must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), seeds)))
+	first, last := 1, testkit.Must(strconv.Atoi(cmp.Or(os.Getenv("MBX_SIM_SEEDS"), strconv.Itoa(seeds))))
 	if one := os.Getenv("MBX_SIM_SEED"); one != "" {
 		first = testkit.Must(strconv.Atoi(one))
 		last = first
 	}
 	for seed := first; seed <= last; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			s := newSim(t, uint64(seed))
-			defer func() {
-				if t.Failed() {
-					t.Logf("repeat with MBX_SIM_SEED=%d; events:\n%s", seed, strings.Join(s.events, "\n"))
-				}
-			}()
-			run(s)
-		})
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { run(t, uint64(seed)) })
 	}
 }
 
-const simDay = 24 * time.Hour
+func (s *sim) explainFailure() {
+	if s.t.Failed() {
+		s.t.Logf("repeat with MBX_SIM_SEED=%d; events:\n%s", s.seed, strings.Join(s.events, "\n"))
+	}
+}
+
+const (
+	simDay   = 24 * time.Hour
+	simSteps = 40
+)
 
 type sim struct {
 	*world
@@ -89,9 +101,12 @@ type sim struct {
 	events []string
 	steps  int
 
-	ordered   int // the arrivals whose order was checked
-	quotaEnds int // the step at which a lowered quota is raised again
-	lanWeight int // how often hosts join the LAN
+	network *simNetwork // nil unless the hosts run daemons
+
+	ordered       int // the arrivals whose order was checked
+	quotaEnds     int // the step at which a lowered quota is raised again
+	lanWeight     int // how often hosts join the LAN
+	restartWeight int // how often their daemons restart
 
 	url       string     // where the relay is now
 	former    string     // its URL before a move, while that still works
@@ -108,7 +123,8 @@ type simBackup struct {
 
 type simHost struct {
 	*testHost
-	s *sim
+	s      *sim
+	daemon *simDaemon // while one runs; testHost then has the role of a command
 
 	// Each fault lasts until the step that it names.
 	asleep, offline, lossy, capped int
@@ -129,11 +145,13 @@ type simCopy struct {
 	mail     int
 }
 
-func newSim(t *testing.T, seed uint64) *sim {
-	s := &sim{seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
-	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
-	s.lanWeight = pick(s, 1, 8)
+func newSim(t *testing.T, seed uint64) *sim { return newSimIn(newWorld(t), seed) }
+
+func newSimIn(w *world, seed uint64) *sim {
+	s := &sim{world: w, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
 	s.relay.Stop()
+	s.relay.Limits.RetentionDays = pick(s, int64(14), 60)
+	s.lanWeight = pick(s, 1, 8)
 	s.relay.SeqNow = nil // number items as in production, not 1, 2, 3
 	s.relay.Start()
 	return s
@@ -146,6 +164,9 @@ func (s *sim) addHost(name string) *simHost {
 	h.lanUp.Store(false)
 	h.watchLAN = s.checkLANRequest
 	s.hosts = append(s.hosts, h)
+	if s.noSockets {
+		h.addr = fmt.Sprint("127.0.0.1:", len(s.hosts))
+	}
 	return h
 }
 
@@ -166,26 +187,39 @@ func (s *sim) logf(format string, args ...any) {
 
 // RoundTrip is the network between a host and the relay.
 func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
+	return h.callRelay(in, func() {})
+}
+
+// callRelay calls travel before the request arrives, and again before the response does.
+func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, error) {
 	s, out := h.s, httptest.NewRecorder()
 	lost := func() bool { return s.steps < h.lossy && h.losses.IntN(6) == 0 }
 	over := func(n int) bool { return s.steps < h.capped && n > h.maxBody }
 	pushed := s.checkPush(in)
+	isCut := func() bool { return s.steps < h.offline || in.Context().Err() != nil }
+	travel()
 	switch {
-	case s.steps < h.offline, !s.resolves(in.URL.Host), lost():
+	case isCut(), !s.resolves(in.URL.Host), lost():
 		return nil, errors.New("no route to host")
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
 	default:
-		served := httptest.NewRequest(in.Method, in.URL.RequestURI(), in.Body)
-		served.Header, served.ContentLength = in.Header, in.ContentLength
-		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, served))
-		responseLost := lost() || over(out.Body.Len())
+		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, asServed(in)))
+		travel()
+		responseLost := isCut() || lost() || over(out.Body.Len())
 		s.recordResults(pushed, out, responseLost)
 		if responseLost {
 			return nil, errors.New("connection reset")
 		}
 	}
 	return out.Result(), nil
+}
+
+// asServed returns a client's request as a server receives it.
+func asServed(in *http.Request) *http.Request {
+	served := httptest.NewRequestWithContext(in.Context(), in.Method, in.URL.RequestURI(), in.Body)
+	served.Header, served.ContentLength, served.RemoteAddr = in.Header, in.ContentLength, deadAddr
+	return served
 }
 
 // step runs a few events with ticks between them, followed by a quiet period.
@@ -196,15 +230,23 @@ func (s *sim) step() {
 		s.event(pick(s, s.hosts...))
 		s.tick(pick(s, s.hosts...))
 	}
-	s.clock.Advance(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
+	s.skip(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
 	if s.rand.IntN(50) == 0 {
 		s.logf("all hosts sleep for 23 days")
-		s.clock.Advance(23 * simDay)
+		s.skip(23 * simDay)
 		for _, h := range s.hosts {
 			h.asleep = max(h.asleep, s.steps+1)
 		}
 	}
 	s.round()
+}
+
+// skip moves the clock as if every machine were suspended for d.
+func (s *sim) skip(d time.Duration) {
+	if s.network != nil {
+		s.runDaemons(0, fastNetwork)
+	}
+	s.clock.Advance(d)
 }
 
 func (s *sim) round() {
@@ -213,20 +255,26 @@ func (s *sim) round() {
 		_, err = s.relay.Relay.SweepConfirmed(s.t.Context())
 	}
 	testkit.NoError(s.t, err)
+	if s.network != nil {
+		s.runDaemons(simRound, fastNetwork)
+		return
+	}
 	for _, i := range s.rand.Perm(len(s.hosts)) {
 		s.tick(s.hosts[i])
 	}
 }
 
+// tick lets h work. Daemons all work at once, and may be in mid-request at the next event.
 func (s *sim) tick(h *simHost) {
+	if s.network != nil {
+		s.runDaemons(pick(s, simInstant, time.Second, 3*time.Second), slowNetwork)
+		return
+	}
 	if s.steps < h.asleep {
 		return
 	}
 	s.clock.Advance(3 * time.Second)
-	if !s.serves(h.RelayURL()) {
-		h.setURL()
-	}
-	s.excuseLargeMail(h)
+	s.beforeWork(h)
 	if h.relay.isFresh(h.relay.currentSession()) { // a daemon would push before it checks the relay again
 		s.logf("  %s pushes: %v", h.Name(), h.tickAsDaemon())
 	}
@@ -235,6 +283,17 @@ func (s *sim) tick(h *simHost) {
 		s.logf("  %s ticks: %v", h.Name(), r)
 	}
 	s.checkArrivals()
+	s.checkAfterWork(h)
+}
+
+func (s *sim) beforeWork(h *simHost) {
+	if !s.serves(h.RelayURL()) {
+		h.setURL()
+	}
+	s.excuseLargeMail(h)
+}
+
+func (s *sim) checkAfterWork(h *simHost) {
 	s.checkVerdicts(h)
 	s.checkNotHeldUp(h)
 	s.checkNoClone(h)
@@ -264,6 +323,7 @@ func (s *sim) event(h *simHost) {
 		{1, "is given the relay's URL", h.setURL},
 		{1, "has its mail discarded", func() { s.discardMail(h) }},
 		{1, "cancels its outbox", func() { s.cancelMail(h) }},
+		{s.restartWeight, "restarts its daemon", h.stopDaemon},
 	})
 }
 
@@ -288,8 +348,16 @@ func (s *sim) joinLAN(h *simHost) {
 	h.lanUp.Store(s.steps >= h.asleep)
 	for _, other := range s.hosts {
 		if s.steps >= other.asleep && s.rand.IntN(3) > 0 {
-			testkit.NoError(s.t, other.lan.probePeers(s.t.Context()))
+			other.probePeers()
 		}
+	}
+}
+
+func (h *simHost) probePeers() {
+	if h.s.network == nil {
+		testkit.NoError(h.s.t, h.lan.probePeers(h.s.t.Context()))
+	} else if h.daemon != nil {
+		h.daemon.start(h.daemon.lan.probePeers)
 	}
 }
 
@@ -317,13 +385,17 @@ func (s *sim) ackAndPrune(h *simHost) {
 	testkit.Must(h.Prune(ctx, 0))
 }
 
-func (h *simHost) save() { h.saved = &simCopy{h.snapshot(), maps.Clone(h.received), len(h.s.mail)} }
+func (h *simHost) save() {
+	h.stopDaemon()
+	h.saved = &simCopy{h.snapshot(), maps.Clone(h.received), len(h.s.mail)}
+}
 
 // restore keeps keys.json: a host that loses its newest key has to pair again.
 func (h *simHost) restore() {
 	if h.saved == nil {
 		return
 	}
+	h.stopDaemon()
 	h.saved.restore()
 	h.restores++
 	for i, m := range h.s.mail {
@@ -374,7 +446,7 @@ func (s *sim) replaceRelay() {
 func (s *sim) heal() {
 	s.endFaults()
 	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
-		s.clock.Advance(d)
+		s.skip(d)
 		s.round()
 		s.round()
 		s.steps++

@@ -11,23 +11,79 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // This file checks which transport takes a message, and when, by watching the hosts' requests.
 
-// mailIn returns the messages that a request to the given path contains.
-func (s *sim) mailIn(in *http.Request, path string) (mail []*simMail) {
+// postedTo returns the request's body if it is a POST to the given path, and otherwise nil.
+func postedTo(in *http.Request, path string) []byte {
 	if in.Method != http.MethodPost || in.URL.Path != path {
 		return nil
 	}
 	body := testkit.Must(io.ReadAll(in.Body))
 	in.Body = io.NopCloser(bytes.NewReader(body))
+	return body
+}
+
+// mailIn returns the messages that a request to the given path contains.
+func (s *sim) mailIn(in *http.Request, path string) (mail []*simMail) {
+	body := postedTo(in, path)
+	if body == nil {
+		return nil
+	}
 	for _, m := range s.mail {
 		if bytes.Contains(body, []byte(`"`+m.id+`"`)) {
 			mail = append(mail, m)
 		}
 	}
 	return mail
+}
+
+// claimedIn returns the item IDs of the rows that a job must have claimed to make a request. On
+// the LAN, that is certain only of a peer's newest message, because earlier mail may go with it.
+func (s *sim) claimedIn(in *http.Request) (ids []string) {
+	var posted struct {
+		Items []struct {
+			ID string `json:"item_id"`
+		}
+		Receipts []struct{ Rec wire.Receipt }
+	}
+	for _, path := range []string{itemsPath, "/v1/receipts"} {
+		if body := postedTo(in, path); body != nil {
+			testkit.NoError(s.t, json.Unmarshal(body, &posted))
+		}
+	}
+	for _, item := range posted.Items {
+		ids = append(ids, item.ID)
+	}
+	for _, receipt := range posted.Receipts {
+		ids = append(ids, receipt.Rec.ID())
+	}
+	for _, m := range s.mailIn(in, "/v2/envelopes") {
+		sameRoute := func(other *simMail) bool { return other.from == m.from && other.to == m.to }
+		if !slices.ContainsFunc(s.mail[slices.Index(s.mail, m)+1:], sameRoute) {
+			ids = append(ids, m.id)
+		}
+	}
+	return ids
+}
+
+// checkOneJobPerRow fails if another request is still sending one of this request's rows.
+func (d *simDaemon) checkOneJobPerRow(in *http.Request) (requestEnded func()) {
+	s := d.machine.s
+	ids := s.claimedIn(in)
+	for _, id := range ids {
+		if d.sending[id] {
+			s.t.Errorf("step %d: two jobs of %s are sending %s", s.steps, d.Name(), id)
+		}
+		d.sending[id] = true
+	}
+	return func() {
+		for _, id := range ids {
+			delete(d.sending, id)
+		}
+	}
 }
 
 // checkLANRequest fails if mail that the relay accepted is sent over the LAN.
