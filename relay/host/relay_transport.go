@@ -32,7 +32,6 @@ type relayTransport struct {
 
 	waitForToken atomic.Bool // use onceTokenTimeout
 	triedRelay   atomic.Bool // this process has tried to open a session
-	unreachable  atomic.Bool // the last pass lost contact with the relay, and not only a push
 
 	// receiving allows one reader of the relay's queue at a time. It is held during requests, so
 	// a mutex would stop the clock of testing/synctest.
@@ -40,6 +39,7 @@ type relayTransport struct {
 
 	// unreachable is set if the last pass could not reach the relay. The dispatcher then gives
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
+	unreachable atomic.Bool
 
 	offered   atomic.Pointer[string]         // what syncOffers last published
 	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited
