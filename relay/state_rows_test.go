@@ -89,6 +89,7 @@ func TestRestoreFollowsTheStateRules(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t)
+			r.restartWith(relay.AuthorityHostKey) // without a stored authority, the backup's issuer is kept
 			live := slices.DeleteFunc(slices.Clone(kinds), func(k staterow.Kind) bool { return k.Restore == staterow.Extract })
 			r.setSamples(live, []byte(older))
 			backup := filepath.Join(t.TempDir(), sqlite.FileName)
@@ -193,5 +194,14 @@ func TestRestoreKeepsAnInferredIssuer(t *testing.T) {
 	r.setState(staterow.IssuerKeys, `{"issuer":"https://accounts.example","keys":["withdrawn"]}`)
 	r.restore(r.snapshot(), withNothing)
 	testkit.Equal(t, "issuer", r.storedAuthority().Issuer, "https://accounts.example")
+	testkit.Equal(t, "has the old key", strings.Contains(r.dump(), "withdrawn"), false)
+}
+
+func TestRestoreKeepsTheSignOfAMalformedIssuer(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.setState(staterow.IssuerKeys, `{"issuer":1,"keys":["withdrawn"]}`)
+	r.restore(r.snapshot(), withNothing)
+	testkit.Equal(t, "authority", r.storedAuthority().Name, relay.AuthorityJWKS)
 	testkit.Equal(t, "has the old key", strings.Contains(r.dump(), "withdrawn"), false)
 }

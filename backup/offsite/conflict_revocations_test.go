@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
@@ -60,6 +62,23 @@ func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
 			if got := r.as(original).checkIn(created, true); err != nil || got != (Conflict{}) {
 				t.Errorf("after a take-over: got %+v, %v; want no conflict", got, err)
 			}
+		})
+	}
+}
+
+func TestMalformedStateDoesNotEndAConflict(t *testing.T) {
+	for _, malformed := range []string{`null`, `{}`, `[]`, `{"beats":1}`} {
+		t.Run(malformed, func(t *testing.T) {
+			r, original := newRig(t), &memoryMember{place: "a"}
+			r.as(original).record(1, "a", 0)
+			r.as(&memoryMember{place: "b"}).record(2, "ab", 0)
+			hasConflict := func() bool { return r.as(original).checkIn(created, true).Orphans }
+			testkit.Equal(t, "a conflict after the return", hasConflict(), true)
+
+			original.state = []byte(malformed)
+			testkit.Equal(t, "a conflict with the malformed state", hasConflict(), true)
+			testkit.NoError(t, r.as(original).TakeOver(t.Context()))
+			testkit.Equal(t, "a conflict after a take-over", hasConflict(), false)
 		})
 	}
 }

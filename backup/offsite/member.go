@@ -46,11 +46,14 @@ type membership struct {
 	CheckedUntil time.Time `json:"checked_until,omitzero"`
 }
 
-// parseMembership returns the zero value for a missing or malformed state, which makes the
-// store a new writer.
+// parseMembership decodes a Member's state. One that is missing or malformed makes the store a new
+// writer. A malformed one may have recorded a lasting conflict, so it counts as one.
 func parseMembership(state []byte) (m membership) {
-	if json.Unmarshal(state, &m) != nil {
+	if len(state) == 0 {
 		return membership{}
+	}
+	if json.Unmarshal(state, &m) != nil || m.ID == "" {
+		return membership{Conflict: Conflict{Orphans: true}}
 	}
 	return m
 }

@@ -34,7 +34,7 @@ var Kinds = []Kind{
 	{BadBackups, "0.6.0", Newest, Keep, Keep, AsMissing},
 	{BucketDismissed, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{ConfigFile, "0.7.0", Extract, Keep, Remove, Fails},
-	{OffsiteWriter, "0.8.0", Newest, Keep, Keep, AsMissing},
+	{OffsiteWriter, "0.8.0", Newest, Keep, Keep, Strict},
 	{RestoredPaths, "0.6.0", Union, Keep, Keep, Fails},
 	{StagingCopy, "0.10.0", Newest, Keep, Keep, AsMissing},
 
@@ -121,6 +121,7 @@ const (
 	// ConfigFile is the settings file in base64. Only a backup has it.
 	ConfigFile = "config-file"
 	// OffsiteWriter is an offsite.membership. Without it, the store is a new writer to the bucket.
+	// A malformed one also makes the relay unhealthy until relay backup --take-over.
 	OffsiteWriter = "offsite-writer"
 	// RestoredPaths maps the paths that MBX_RELAY_RESTORE_FROM restored to their times. A restore
 	// treats a store with a malformed one as damaged.

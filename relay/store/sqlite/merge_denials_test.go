@@ -164,7 +164,10 @@ func TestMergeDenialOfARotatedHost(t *testing.T) {
 func TestMergeIssuerKeys(t *testing.T) {
 	t.Parallel()
 	const mine, theirs = `{"keys":["left","stayed"]}`, `{"keys":["stayed"]}`
-	backup := inSequence(enrolThreeHosts, setState("jwks", mine), setState("kept", "1"))
+	storeAuthority := func(tx store.Tx) error { // without one, the backup's issuer is kept
+		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyAuthority, Value: []byte(`{"name":"jwks","serial":1}`), ChangedAt: faultTime})
+	}
+	backup := inSequence(enrolThreeHosts, storeAuthority, setState("jwks", mine), setState("kept", "1"))
 	forgotten := func(tx store.Tx) error { return tx.SetState("jwks", nil) }
 	for _, tt := range []struct {
 		name    string

@@ -31,12 +31,15 @@ func (m *merger) dropOutdatedState() error {
 // keepIssuer stores the backup's issuer again, without its keys, if no authority is stored. In a
 // backup from before 0.8.0, nothing else keeps a relay that has lost its settings from being open.
 func (m *merger) keepIssuer(issuerKeys []byte) error {
-	use, ok := staterow.DecodeIssuer(issuerKeys)
-	if !ok {
+	if issuerKeys == nil {
 		return nil
 	}
 	if _, err := m.tx.Policy(store.PolicyAuthority, ""); !errors.Is(err, store.ErrNotFound) {
 		return err
+	}
+	use, ok := staterow.DecodeIssuer(issuerKeys)
+	if !ok {
+		use = staterow.IssuerUse{} // still malformed, which refuses hosts
 	}
 	return m.tx.SetJSON(staterow.IssuerKeys, use)
 }
