@@ -93,6 +93,9 @@ func (c *cluster) checkRevoked(relay server) {
 func (c *cluster) checkHealthy(stage string, leader *replica) {
 	c.t.Helper()
 	began := time.Now()
+	if leader.binary == releases[v070].binary { // it does not poll, but lists the bucket after a backup
+		leader.run("relay backup")
+	}
 	eventually(c.t, func() error {
 		_, status := leader.try("relay status")
 		listed, err := time.Parse(time.RFC3339, textAt(status, "relay.offsite.checked_at"))
