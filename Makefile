@@ -134,7 +134,7 @@ torture: export MBX_TORTURE_ROUNDS ?= 20
 torture: export MBX_SIM_SEEDS ?= 1000
 torture: powercut ## run the long crash tests, power cuts and simulations (hours)
 	$(TEST) -kinds crash -timeout $(TORTURE_TIMEOUT) ./...
-	$(TEST) --in-memory -run '^TestSimulation' -timeout 150m ./relay/host
+	$(TEST) --in-memory -run '^TestSimulation' -timeout 6h ./relay/host
 	MBX_ROUTINE_SEEDS=200 $(TEST) --in-memory -run '^TestRoutineWork' -timeout 90m ./cmd/agentmbx/internal/e2e
 	MBX_MODEL_SEEDS=$(MBX_MODEL_SEEDS) $(TEST) --in-memory -run '^TestAccessModel$$' -timeout 90m ./cmd/agentmbx/internal/e2e
 

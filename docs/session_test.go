@@ -95,7 +95,9 @@ func newSession(t *testing.T) *session {
 		testkit.NoError(t, err)
 		testkit.NoError(t, f.Close())
 	}
+	backupSchedule, drillSchedule := testkit.DistantCron()
 	s.rewrite = strings.NewReplacer(
+		`"@daily"`, `"`+drillSchedule+`"`, // a different schedule that is not due during the test
 		"https://relay.example:7375", "http://127.0.0.1:"+port[1],
 		"https://relay.example", "http://127.0.0.1:"+port[0],
 		"https://hosted.example", "http://127.0.0.1:"+port[2],
@@ -103,7 +105,6 @@ func newSession(t *testing.T) *session {
 		"--timeout 1m", "--timeout 5m",
 		"7374", port[0], "7375", port[1],
 	)
-	backupSchedule, drillSchedule := testkit.DistantCron()
 	s.env = []string{
 		"PATH=" + stubs + string(os.PathListSeparator) + os.Getenv("PATH"),
 		"HOME=" + filepath.Join(dir, "home"), "TMPDIR=" + filepath.Join(dir, "tmp"), "LC_ALL=C",
