@@ -99,7 +99,9 @@ func (s *sandbox) wantSilent(m *monitor) {
 // wantReporting serves a copy twice. It must be healthy and use m.
 func (s *sandbox) wantReporting(m *monitor, serveArgs ...string) {
 	s.t.Helper()
-	s.startRelay(serveArgs...).stop()
+	first := s.startRelay(serveArgs...)
+	s.run("relay backup") // the stop could interrupt the scheduled one, and a relay without a backup is unhealthy
+	first.stop()
 	before, relay := len(m.list()), s.startRelay()
 	defer relay.stop()
 	s.run("relay config reload")

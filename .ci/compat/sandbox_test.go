@@ -185,6 +185,6 @@ func eventually(t *testing.T, try func() error) {
 			t.Fatal(err)
 		}
 		// The pause grows, because most attempts start a program.
-		time.Sleep(min(50*time.Millisecond+time.Since(began)/4, 2*time.Second))
+		time.Sleep(min(200*time.Millisecond+time.Since(began)/8, 2*time.Second))
 	}
 }
