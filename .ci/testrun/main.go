@@ -72,13 +72,15 @@ func list(root, kinds string, out io.Writer) error {
 func goTest(root string, args []string, out io.Writer) (err error) {
 	module, args := cutFlag(args, "-C")
 	kinds, args := cutFlag(args, "-kinds")
+	var skippedScripts []string
 	if kinds != "" {
-		if args, err = selectTests(root, filepath.Clean(module), kinds, args); err != nil {
+		if args, skippedScripts, err = selectTests(root, filepath.Clean(module), kinds, args); err != nil {
 			return err
 		}
 	}
 	cmd := exec.Command(cmp.Or(os.Getenv("GO"), "go"), "test", "-trimpath", "-vet=off")
 	cmd.Dir, cmd.Stderr = filepath.Join(root, module), os.Stderr
+	cmd.Env = append(cmd.Environ(), "MBX_TEST_SKIP_SCRIPTS="+strings.Join(skippedScripts, " "))
 	if report := os.Getenv("MBX_TEST_REPORT"); report != "" {
 		cmd.Args = slices.Concat(cmd.Args, []string{"-json"}, args)
 		return record(cmd, report, out)

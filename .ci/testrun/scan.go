@@ -19,7 +19,8 @@ import (
 	"strings"
 )
 
-// scriptsTest runs the files in testdata/script as its subtests.
+// scriptsTest runs the files in testdata/script as its subtests, except those that
+// MBX_TEST_SKIP_SCRIPTS names.
 const scriptsTest = "TestScripts"
 
 var (

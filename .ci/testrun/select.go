@@ -4,21 +4,20 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 // selectTests rewrites the arguments of go test, so that it runs the tests of these kinds.
 // The packages must come last. Those without such a test are removed, which saves linking them.
-func selectTests(root, module, kinds string, args []string) ([]string, error) {
+func selectTests(root, module, kinds string, args []string) (newArgs, skippedScripts []string, err error) {
 	matches, err := parseKinds(kinds)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	tests, err := scan(root)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	alsoSkip, args := cutFlag(args, "-skip")
 	flags, patterns := splitPackages(args)
@@ -37,7 +36,7 @@ func selectTests(root, module, kinds string, args []string) ([]string, error) {
 		}
 	}
 	if len(packages) == 0 {
-		return nil, fmt.Errorf("no test in %s matches %q", strings.Join(patterns, " "), kinds)
+		return nil, nil, fmt.Errorf("no test in %s matches %q", strings.Join(patterns, " "), kinds)
 	}
 
 	// go test has one -skip for all packages, so a test also runs if one of the same name is
@@ -45,15 +44,22 @@ func selectTests(root, module, kinds string, args []string) ([]string, error) {
 	// Go's cached results stay valid.
 	skipped := set{}
 	for _, t := range tests {
-		if !selected[t.name] && slices.Contains(packages, t.importPath) {
+		if selected[t.name] || !slices.Contains(packages, t.importPath) {
+			continue
+		}
+		if script, ok := strings.CutPrefix(t.name, scriptsTest+"/"); ok {
+			skippedScripts = append(skippedScripts, script)
+		} else {
 			skipped[t.name] = true
 		}
 	}
-	skip := skipPattern(skipped)
+	// Package testing caches only one expression. With a second one for the scripts, it would
+	// compile this long one again for every subtest.
+	skip := "^(" + strings.Join(slices.Sorted(maps.Keys(skipped)), "|") + ")$"
 	if alsoSkip != "" {
 		skip = alsoSkip + "|" + skip
 	}
-	return slices.Concat(packages, []string{"-skip", skip}, flags), nil
+	return slices.Concat(packages, []string{"-skip", skip}, flags), skippedScripts, nil
 }
 
 func splitPackages(args []string) (flags, patterns []string) {
@@ -75,20 +81,4 @@ func (t test) isIn(module, pattern string) bool {
 		return dir == "." || strings.HasPrefix(t.dir+"/", dir+"/")
 	}
 	return t.dir == dir
-}
-
-func skipPattern(names set) string {
-	var functions, scripts []string
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if script, ok := strings.CutPrefix(name, scriptsTest+"/"); ok {
-			scripts = append(scripts, regexp.QuoteMeta(script))
-		} else {
-			functions = append(functions, name)
-		}
-	}
-	pattern := "^(" + strings.Join(functions, "|") + ")$"
-	if len(scripts) > 0 {
-		pattern += "|^" + scriptsTest + "$/^(" + strings.Join(scripts, "|") + ")$"
-	}
-	return pattern
 }

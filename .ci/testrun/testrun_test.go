@@ -120,7 +120,7 @@ func TestMistakesInKindsAreRefused(t *testing.T) {
 
 func TestAuditNamesWhatNoPassRan(t *testing.T) {
 	root := newTree(t, map[string]string{
-		"a/a_test.go": header + `
+		"a/a_test.go": header + `import "os"
 //test:slow
 func TestSlow(t *testing.T) {}
 //test:child
@@ -130,8 +130,9 @@ func TestSlowTable(t *testing.T) {
 	t.Run("other", func(t *testing.T) { t.Attr("not-applicable", "why"); t.Skip() })
 }
 func TestScripts(t *testing.T) {
-	t.Run("one", func(*testing.T) {})
-	t.Run("one_more", func(*testing.T) {})
+	for _, name := range []string{"one", "one_more"} {
+		if name != os.Getenv("MBX_TEST_SKIP_SCRIPTS") { t.Run(name, func(*testing.T) {}) }
+	}
 }`,
 		"a/testdata/script/one.txtar":      "# test:slow\n",
 		"a/testdata/script/one_more.txtar": "",

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,7 +42,7 @@ func (s suite) Run() int {
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
-		Dir: "testdata/script",
+		Files: selectedScripts(t),
 		Condition: func(cond string) (bool, error) {
 			if cond != "race" {
 				return false, fmt.Errorf("unknown condition %s", cond)
@@ -66,6 +68,18 @@ func TestScripts(t *testing.T) {
 			"certificate": certificateScript, "get": getScript, "become": becomeScript,
 		},
 	})
+}
+
+// selectedScripts returns the scripts that .ci/testrun has not left out because of their kinds.
+func selectedScripts(t *testing.T) []string {
+	skipped := strings.Fields(os.Getenv("MBX_TEST_SKIP_SCRIPTS"))
+	files := slices.DeleteFunc(testkit.Must(filepath.Glob("testdata/script/*.txtar")), func(file string) bool {
+		return slices.Contains(skipped, strings.TrimSuffix(filepath.Base(file), ".txtar"))
+	})
+	if len(files) == 0 {
+		t.Skip("no script is of the selected kinds")
+	}
+	return files
 }
 
 type testKey struct{}
