@@ -87,10 +87,19 @@ func (db *LiveDatabase) hasFile(file fs.FileInfo) bool {
 	if db.file.Sys().(*syscall.Stat_t).Dev != file.Sys().(*syscall.Stat_t).Dev {
 		return false // without touching the database's device, which may hang
 	}
-	return slices.ContainsFunc(db.paths, func(path string) bool {
-		own, err := os.Stat(path)
-		return err == nil && os.SameFile(own, file)
-	})
+	return slices.ContainsFunc(db.paths, func(path string) bool { return leadsTo(path, file) })
+}
+
+// leadsTo reports whether path names file. It avoids os.Stat, because go test records each call of
+// that, and would check millions of them again before it reuses a result.
+func leadsTo(path string, file fs.FileInfo) bool {
+	var found syscall.Stat_t
+	err := syscall.Stat(path, &found)
+	for errors.Is(err, syscall.EINTR) {
+		err = syscall.Stat(path, &found)
+	}
+	want := file.Sys().(*syscall.Stat_t)
+	return err == nil && found.Dev == want.Dev && found.Ino == want.Ino
 }
 
 // Open is [OpenFile] for reading.
