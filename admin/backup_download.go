@@ -26,6 +26,9 @@ type downloadLogEntry struct {
 // FindBackup returns the entry that has name as its path, URL or file name. It prefers a
 // verified one, and then a local one. A folder and the bucket number their backups separately,
 // so a file name also finds the bucket's only backup of that second. The error is ErrNotFound.
+//
+// Unless a backup has that name, [LatestBackup] finds the newest one. That has another error
+// if the list is incomplete, or the newest backup cannot be read from here.
 func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error) {
 	var copies []backup.Entry
 	hint := "list them with agentmbx relay admin backups"
@@ -45,6 +48,8 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 	switch {
 	case found.Path != "":
 		return found, nil
+	case name == LatestBackup:
+		return findLatest(list)
 	case len(copies) == 1:
 		return copies[0], nil
 	}

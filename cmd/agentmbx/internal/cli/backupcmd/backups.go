@@ -41,7 +41,8 @@ func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		var list []backup.Entry
 		if !target.Remote() {
 			if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
-				if list, err = listWithoutStore(ctx, s); err != nil || len(list) > 0 || s.BackupURL != "" {
+				key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
+				if list, err = storage.ListBackups(ctx, s, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
 					return backupListResult(list), errkind.FromAdmin(err)
 				}
 			}

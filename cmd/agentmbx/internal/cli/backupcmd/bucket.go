@@ -2,12 +2,8 @@ package backupcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
@@ -17,31 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// resolveBackupArg returns a backup argument as an absolute path or an s3:// URL. A name that
-// is not in the working directory may be that of a backup in the backup folder.
-func resolveBackupArg(s config.Settings, arg string) (string, error) {
-	exists := func(path string) bool {
-		_, err := safefile.Within(10*time.Second, func() (fs.FileInfo, error) { return os.Lstat(path) }) // the folder may hang
-		return err == nil
-	}
-	switch listed := filepath.Join(s.BackupDir, arg); {
-	case arg == "":
-		return "", errkind.Usage(errors.New("FILE is empty"))
-	case arg == filepath.Base(arg) && !exists(arg) && exists(listed):
-		return filepath.Abs(listed)
-	case !offsite.IsURL(arg):
-		return filepath.Abs(arg)
-	}
-	at, err := offsite.ParseURL(arg)
-	if err != nil {
-		return "", cmdutil.BadValue("FILE", arg, err)
-	}
-	return at.String(), nil
-}
 
 // owningRelay returns the running relay if source is in its own folder of a bucket. That
 // relay has the credentials, and its status should show the result.
@@ -113,34 +86,6 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 	o.File, o.Scratch = "", b.scratchFolder(s)
 	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
 	return b.folder.Drill(ctx, b.Backup, o)
-}
-
-// listWithoutStore lists the backups that are left when the store is gone: those in
-// the backup folder, and those of every relay in the bucket.
-func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, error) {
-	key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
-	list, err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key.Public()}).List(ctx)
-	at, ok := s.Bucket()
-	if err != nil || !ok {
-		return list, err
-	}
-	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range folders {
-		remote, err := f.ListAll(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range offsite.Entries(remote, time.Now()) {
-			if !key.IsZero() && f.Fingerprint() != key.Public().Fingerprint() {
-				e.Ours, e.Verified, e.Problem = false, false, "it belongs to another relay, "+f.Fingerprint()
-			}
-			list = append(list, e)
-		}
-	}
-	return list, nil
 }
 
 // displayName is the file name of a local backup, and the whole URL of an off-site one.

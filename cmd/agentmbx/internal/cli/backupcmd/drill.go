@@ -62,7 +62,9 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
-			a.File, err = resolveBackupArg(s, args[0])
+			if a.File = args[0]; !target.Remote() {
+				a.File, err = storage.ResolveBackup(ctx, s, args[0])
+			}
 		}
 		if err == nil && a.Identity != "" {
 			a.Identity, err = filepath.Abs(a.Identity)

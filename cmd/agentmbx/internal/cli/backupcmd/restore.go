@@ -63,7 +63,7 @@ of the replaced store.`,
 	cmdutil.File.FlagVar(cmd, &o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		file, err := resolveBackupArg(s, args[0])
+		file, err := storage.ResolveBackup(ctx, s, args[0])
 		if err != nil {
 			return err
 		}

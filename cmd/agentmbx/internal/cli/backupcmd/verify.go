@@ -63,7 +63,11 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		path, err := resolveBackupArg(s, args[0])
+		var path string
+		var err error
+		if !target.Remote() {
+			path, err = storage.ResolveBackup(ctx, s, args[0])
+		}
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
 		}

@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+)
+
+// LatestBackup is the name that stands for a relay's newest verified backup, in the backup
+// folder or the bucket. It is never a redacted backup, or one of another relay or key.
+const LatestBackup = "latest"
+
+// findLatest returns the entry that LatestBackup stands for, and prefers its local copy.
+// It fails if a newer backup may be out of reach.
+func findLatest(list []backup.Entry) (backup.Entry, error) {
+	const next = "name a backup from agentmbx relay backups instead"
+	if i := slices.IndexFunc(list, func(e backup.Entry) bool { return e.Receipt.File == "" }); i >= 0 {
+		return backup.Entry{}, fmt.Errorf("cannot tell which backup is the latest: %s; %s", list[i].Problem, next)
+	}
+	var newest backup.Entry
+	for _, e := range latestCandidates(list) {
+		if newest.Path == "" || isNewer(list, e, newest) {
+			newest = e
+		}
+	}
+	switch {
+	case newest.Path == "":
+		return newest, fmt.Errorf("%w: this relay has no verified backup under its current key: take one with agentmbx relay backup, or %s", ErrNotFound, next)
+	case !newest.Ours:
+		return backup.Entry{}, fmt.Errorf("the latest backup is %s, but %s; %s", newest.Path, newest.Problem, next)
+	}
+	return newest, nil
+}
+
+// latestCandidates returns the highest-numbered usable backup of the folder and of the bucket,
+// and those that have no place in either sequence. Each sequence in list is newest first.
+func latestCandidates(list []backup.Entry) (candidates []backup.Entry) {
+	for _, e := range list {
+		unreadable := e.Receipt.SHA256 == "" && !e.Receipt.At.IsZero() // the bucket did not return its manifest
+		usable := e.Verified && !e.Receipt.Redacted
+		if !usable && !unreadable {
+			continue
+		}
+		if !slices.ContainsFunc(candidates, func(c backup.Entry) bool { return inOneSequence(c, e) }) {
+			candidates = append(candidates, e)
+		}
+	}
+	return candidates
+}
+
+// inOneSequence reports whether the numbers of a and b give their order.
+func inOneSequence(a, b backup.Entry) bool {
+	if offsite.IsURL(a.Path) || offsite.IsURL(b.Path) {
+		return offsite.IsURL(a.Path) == offsite.IsURL(b.Path)
+	}
+	return a.Ours && b.Ours && a.Receipt.N > 0 && b.Receipt.N > 0
+}
+
+// isNewer reports whether a was taken after b. Clocks can be wrong, so their times count only
+// if no sequence has both.
+func isNewer(list []backup.Entry, a, b backup.Entry) bool {
+	if after, before := followsCopy(list, a, b), followsCopy(list, b, a); after != before {
+		return after
+	}
+	// A backup that the operator named is never pruned, so a future date would win for good.
+	misdated := func(e backup.Entry) bool { return e.Receipt.N == 0 && e.Age < 0 }
+	if misdated(a) != misdated(b) {
+		return misdated(b)
+	}
+	return a.Receipt.At.After(b.Receipt.At)
+}
+
+// followsCopy reports whether the sequence of a has a copy of b before a.
+func followsCopy(list []backup.Entry, a, b backup.Entry) bool {
+	return slices.ContainsFunc(list, func(e backup.Entry) bool {
+		isCopy := e.Receipt.SHA256 == b.Receipt.SHA256 && e.Receipt.At.Equal(b.Receipt.At)
+		return isCopy && inOneSequence(e, a) && e.Receipt.N < a.Receipt.N
+	})
+}

@@ -1,0 +1,241 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// folderTimeout limits a read of the backup folder, which may hang.
+const folderTimeout = 10 * time.Second
+
+// bucketName matches the names that backups have in a bucket.
+var bucketName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-\d+\.db(\.age)?$`)
+
+// ResolveBackup returns the absolute path or s3:// URL of the backup that name stands for: a
+// path, a URL, a name that "relay backups" lists, or [admin.LatestBackup]. A file with that name
+// in the working directory or the backup folder comes first. A path or URL need not exist.
+//
+// It asks the running relay, which may be alone in having the bucket's credentials, and needs no
+// store otherwise. A caller that holds the store's lock uses resolveBackupAs instead.
+func ResolveBackup(ctx context.Context, s config.Settings, name string) (string, error) {
+	return resolveName(s, name, func() (string, error) {
+		location := Locate(s)
+		running, err := location.FindRelay(ctx)
+		if err != nil {
+			return "", err
+		}
+		if running.ServesStore {
+			return findInRelay(ctx, s, running.Client, name)
+		}
+		// A lost or damaged store is when backups are needed, so go on without it.
+		key, lineage, _ := location.peekLineage(ctx)
+		if key.IsZero() {
+			private, err := OptionalKey(s)
+			if err != nil {
+				return "", err
+			}
+			key = private.Public()
+		}
+		return resolveBackupAs(ctx, s, name, key, lineage)
+	})
+}
+
+// resolveBackupAs is ResolveBackup for the relay with this key and offsite.StateName. Either
+// may be zero if it is unknown. It uses neither the store nor the admin socket.
+func resolveBackupAs(ctx context.Context, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
+	return resolveName(s, name, func() (string, error) {
+		if name != admin.LatestBackup {
+			list, err := ListBackups(ctx, s, key)
+			if err != nil {
+				return "", err
+			}
+			return findListed(list, name)
+		}
+		list, err := listOwnBackups(ctx, s, key, lineage)
+		if err != nil {
+			return "", fmt.Errorf("cannot tell which backup is the latest: %w; name a backup from agentmbx relay backups instead", err)
+		}
+		return findListed(list, name)
+	})
+}
+
+// resolveName calls search only for a name that requires a list of the backups.
+func resolveName(s config.Settings, name string, search func() (string, error)) (string, error) {
+	switch inFolder := filepath.Join(s.BackupDir, name); {
+	case name == "":
+		return "", errkind.Usage(errors.New("FILE is empty"))
+	case offsite.IsURL(name):
+		at, err := offsite.ParseURL(name)
+		if err != nil {
+			return "", cmdutil.BadValue("FILE", name, err)
+		}
+		return at.String(), nil
+	case name != filepath.Base(name), isFileEntry(name):
+		return filepath.Abs(name)
+	case isFileEntry(inFolder):
+		return filepath.Abs(inFolder)
+	case name == admin.LatestBackup, bucketName().MatchString(name):
+		path, err := search()
+		return path, errkind.FromAdmin(err)
+	}
+	return filepath.Abs(name)
+}
+
+// isFileEntry reports whether path exists and is not a folder.
+func isFileEntry(path string) bool {
+	info, err := safefile.Within(folderTimeout, func() (fs.FileInfo, error) { return os.Lstat(path) })
+	return err == nil && !info.IsDir()
+}
+
+func findInRelay(ctx context.Context, s config.Settings, svc admin.API, name string) (string, error) {
+	list, err := svc.Backups(ctx)
+	if err != nil {
+		return "", err
+	}
+	path, err := findListed(list, name)
+	if err != nil || offsite.IsURL(path) {
+		return path, err
+	}
+	// A relay in a container has another path for the same folder.
+	if here := filepath.Join(s.BackupDir, filepath.Base(path)); !isFileEntry(path) && isFileEntry(here) {
+		return filepath.Abs(here)
+	}
+	return path, nil
+}
+
+// findListed is like admin.FindBackup, but a full name also finds another relay's or key's
+// backup in the bucket, as its URL would.
+func findListed(list []backup.Entry, name string) (string, error) {
+	e, err := admin.FindBackup(list, name)
+	if name == admin.LatestBackup || filepath.Base(e.Path) == name {
+		return e.Path, err
+	}
+	named := slices.DeleteFunc(list, func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })
+	if len(named) == 1 {
+		return named[0].Path, nil
+	}
+	return e.Path, err
+}
+
+func listFolder(ctx context.Context, s config.Settings, key wire.PublicKey) ([]backup.Entry, error) {
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key}
+	list, err := safefile.Within(folderTimeout, func() ([]backup.Entry, error) { return folder.List(ctx) })
+	if errors.Is(err, safefile.ErrNotResponding) {
+		err = fmt.Errorf("the backup folder %s %w", s.BackupDir, err)
+	}
+	return list, err
+}
+
+// ListBackups lists the backups that are left when the store is gone: those in the backup
+// folder, and those of every relay in the bucket. Without a key, the local ones are foreign.
+func ListBackups(ctx context.Context, s config.Settings, key wire.PublicKey) ([]backup.Entry, error) {
+	list, err := listFolder(ctx, s, key)
+	at, ok := s.Bucket()
+	if err != nil || !ok {
+		return list, err
+	}
+	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range folders {
+		remote, err := f.ListAll(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range offsite.Entries(remote, time.Now()) {
+			if !key.IsZero() && f.Fingerprint() != key.Fingerprint() {
+				e.Ours, e.Verified, e.Problem = false, false, "it belongs to another relay, "+f.Fingerprint()
+			}
+			list = append(list, e)
+		}
+	}
+	return list, nil
+}
+
+// listOwnBackups lists the backups as the running relay would.
+func listOwnBackups(ctx context.Context, s config.Settings, key wire.PublicKey, lineage []byte) (list []backup.Entry, err error) {
+	if key.IsZero() {
+		if key, err = onlyBackupKey(ctx, s); err != nil || key.IsZero() {
+			return nil, err
+		}
+	}
+	list, err = listFolder(ctx, s, key)
+	bucket := s.Offsite(key)
+	if err != nil || bucket == nil {
+		return list, err
+	}
+	bucket.ReadAs(lineage)
+	remote, err := bucket.List(ctx)
+	return append(list, offsite.Entries(remote, time.Now())...), err
+}
+
+// onlyBackupKey returns the relay key that all backups have, or zero if there is no backup.
+func onlyBackupKey(ctx context.Context, s config.Settings) (key wire.PublicKey, err error) {
+	list, err := ListBackups(ctx, s, key)
+	if err != nil {
+		return key, err
+	}
+	list = slices.DeleteFunc(list, func(e backup.Entry) bool { return e.Receipt.RelayKey == "" })
+	if len(list) == 0 {
+		return key, nil
+	}
+	first := list[0].Receipt.RelayKey
+	if slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Receipt.RelayKey != first }) {
+		return key, errkind.Refused(errors.New("there are backups of several relay keys, and MBX_RELAY_KEY is not set"))
+	}
+	return wire.ParsePublicKey(first)
+}
+
+func (l folderLocation) peekLineage(ctx context.Context) (key wire.PublicKey, lineage []byte, err error) {
+	dir := l.s.StoreDir
+	if exists, err := sqlite.Exists(dir); !exists {
+		return key, nil, err
+	}
+	lock, err := sqlite.AcquireLock(ctx, dir, 0, nil)
+	if err != nil {
+		return key, nil, err
+	}
+	in, err := sqlite.InfoAtRest(dir)
+	if err == nil {
+		lineage, err = sqlite.StateAtRest(dir, offsite.StateName)
+	}
+	return in.RelayKey, lineage, errors.Join(err, lock.Undo())
+}
+
+func (l databaseLocation) peekLineage(ctx context.Context) (key wire.PublicKey, lineage []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
+	defer cancel()
+	st, err := l.OpenExisting(ctx)
+	if err != nil {
+		return key, nil, err
+	}
+	err = st.View(ctx, func(r store.Reader) error {
+		in, err := r.Info()
+		if err != nil {
+			return err
+		}
+		key = in.RelayKey
+		lineage, err = r.State(offsite.StateName)
+		return err
+	})
+	return key, lineage, errors.Join(err, st.Close())
+}
