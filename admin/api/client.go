@@ -115,7 +115,7 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 	})
 	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
-		return !connected.Load(), c.transportError(caller, err)
+		return !connected.Load() || outbound.IsCloudflare(err), c.transportError(caller, err)
 	}
 	defer resp.Body.Close()
 	b, err := readResponse(resp)
@@ -160,7 +160,14 @@ func (c *Client) sendRequest(ctx context.Context, method, path string, body []by
 	if err != nil && waiting.Load() && ctx.Err() == nil && !errors.As(err, new(*net.OpError)) {
 		return nil, io.ErrUnexpectedEOF
 	}
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	if err := outbound.CheckCloudflare(resp); err != nil {
+		resp.Body.Close()
+		return nil, err
+	}
+	return resp, nil
 }
 
 // unsignedRequest is the error member of the mail listener's 401. The protocol fixes this

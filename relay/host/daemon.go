@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -158,24 +159,37 @@ type DaemonStatus struct {
 	Version string // it is another version than Options.Version
 	Relay   string // it cannot use its relay
 	LAN     string // it could not listen on the LAN
+
+	// Cloudflare is set if Cloudflare refused the last sync, even if no daemon is running now.
+	Cloudflare string
 }
 
 // MailProblems returns the problems that delay mail from other hosts.
 func (s DaemonStatus) MailProblems() []string {
+	problems := []string{s.Version, s.Relay}
 	if !s.Runs {
-		return []string{"the daemon is not running, so no mail arrives from other hosts: run agentmbx daemon"}
+		problems = []string{"the daemon is not running, so no mail arrives from other hosts: run agentmbx daemon", s.Cloudflare}
 	}
-	return slices.DeleteFunc([]string{s.Version, s.Relay}, func(problem string) bool { return problem == "" })
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 
 // DaemonStatus checks the home's daemon, which may be in another process.
 func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
+	r, err := hostdb.ReadValue(ctx, h.db, hostdb.RelayInUse)
+	if err != nil {
+		return DaemonStatus{}, err
+	}
+	var s DaemonStatus
+	if r.Cause == hostdb.CauseCloudflare { // its detail quotes no response
+		s.Cloudflare = "mail through the relay is delayed: " + display.Line(r.Detail)
+	}
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
 	if !runs {
 		hasPeers, readErr := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
-		return DaemonStatus{Missing: hasPeers}, errors.Join(err, readErr)
+		s.Missing = hasPeers
+		return s, errors.Join(err, readErr)
 	}
-	s := DaemonStatus{Runs: true}
+	s.Runs = true
 	if err != nil {
 		s.Version = "the daemon's version is unknown: " + display.Line(err.Error())
 	} else if problem := doctor.DescribeVersion(d, h.opts.Version); problem != "" {
@@ -184,12 +198,8 @@ func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 	if problem, fix := doctor.DescribeLANProblem(d); problem != "" {
 		s.LAN = problem + ": " + fix
 	}
-	r, err := hostdb.ReadValue(ctx, h.db, hostdb.RelayInUse)
-	if err != nil {
-		return DaemonStatus{}, err
-	}
 	if hostdb.IsUnusable(r.State) {
-		s.Relay = "the daemon cannot use the relay (" + r.State + "), so mail through it is delayed: run agentmbx doctor"
+		s.Relay = cmp.Or(s.Cloudflare, "the daemon cannot use the relay ("+r.State+"), so mail through it is delayed: run agentmbx doctor")
 	}
 	return s, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -221,6 +222,9 @@ func (s *session) presentNewToken(ctx context.Context, stored hostdb.Session, no
 // noTokenError is the failure of an enrolment that has no usable token.
 func noTokenError(cause error) error {
 	failure := &relayError{state: hostdb.RelayNoToken, detail: cause.Error()}
+	if outbound.IsCloudflare(cause) {
+		failure.cause = hostdb.CauseCloudflare
+	}
 	if !errors.Is(cause, account.ErrWaiting) {
 		failure.wait = account.MinFetchInterval
 	}

@@ -194,6 +194,8 @@ func (s *session) translateError(err error) error {
 		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
 		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err), rateLimited: status.Status == http.StatusTooManyRequests}
+	case outbound.IsCloudflare(err): // a rule may match only some requests, so others are still tried
+		return &relayError{state: hostdb.RelayUnavailable, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrUnreachable):
 		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrBadResponse):
@@ -202,8 +204,12 @@ func (s *session) translateError(err error) error {
 	return err
 }
 
-// statusOf returns the HTTP status of a relay's error response, or 0.
+// statusOf returns the HTTP status of a relay's error response, or 0. A refusal by Cloudflare
+// counts as 403, so that a rule that matches one item does not hold up the others.
 func statusOf(err error) int {
+	if outbound.IsCloudflare(err) {
+		return http.StatusForbidden
+	}
 	if status, ok := errors.AsType[*relayclient.StatusError](err); ok {
 		return status.Status
 	}
@@ -221,6 +227,8 @@ func causeOf(err error) hostdb.Cause {
 		return hostdb.CauseRevoked
 	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
 		return hostdb.CauseProxy
+	case outbound.IsCloudflare(err):
+		return hostdb.CauseCloudflare
 	case responded && status.NeedsHTTPS:
 		return hostdb.CauseNeedsHTTPS
 	case notTLS:

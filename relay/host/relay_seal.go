@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -117,7 +118,7 @@ func isPeerSpecific(err error) bool {
 	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}
-	return true
+	return !outbound.IsCloudflare(err)
 }
 
 // checkAd verifies a peer's encryption key advertisement from the relay. refused is the

@@ -173,7 +173,7 @@ func (r *loadRun) checkRelay(ctx context.Context) error {
 		return r.guard.refusedError()
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case outbound.Failure(err) != nil:
+	case outbound.Failure(err) != nil, outbound.IsCloudflare(err):
 		return err
 	case errors.Is(err, relayclient.ErrUnreachable):
 		return &NoRelayError{URL: r.URL, Settings: limitSettings(r.exceededLimits(nil))}

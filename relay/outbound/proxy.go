@@ -1,4 +1,5 @@
-// Package outbound sends connections through the proxy that the environment names.
+// Package outbound sends connections through the proxy that the environment names, and
+// recognises requests that Cloudflare refused in front of their destination.
 //
 // HTTP requests use HTTPS_PROXY or HTTP_PROXY, and other protocols use ALL_PROXY.
 // Loopback addresses and hosts that match NO_PROXY are reached directly. Each variable

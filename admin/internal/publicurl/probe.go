@@ -52,11 +52,15 @@ func (t Target) fetchEpoch(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	request.Header.Set("User-Agent", "agentmbx") // a host's, so that the same firewall rules apply
 	response, err := outbound.Transport(&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return "", outbound.Describe(err)
 	}
 	defer response.Body.Close()
+	if err := outbound.CheckCloudflare(response); err != nil {
+		return "", err
+	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
 		return "", outbound.Describe(err)

@@ -45,11 +45,14 @@ func TestProbe(t *testing.T) {
 		{"a busy relay", 503, `{"error":"try again","code":"BUSY"}`, errBusy.Error()},
 		{"a relay's rate limit", 429, `{"error":"slow down","code":"RATE"}`, errBusy.Error()},
 		{"a tunnel over its quota", 429, "", "it returned status 429"},
+		{"the proxy's own refusal", 403, "<html>Forbidden</html>", "it returned status 403"},
+		{"a Cloudflare rule", 403, "error code: 1020", "Cloudflare blocked the request: the operator must exempt this domain from the rule shown in Cloudflare's Security Events"},
 		{"a restored copy", 200, strings.Replace(info(own), "now", "old", 1), "it reaches a copy of this relay, with the same key but another epoch"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			testkit.Equal(t, "the path", r.URL.Path, "/mail/v2/relay/info")
 			w.Header().Set("Location", "/elsewhere")
+			w.Header().Set("Server", "cloudflare")
 			w.WriteHeader(tt.status)
 			_, _ = io.WriteString(w, tt.body) // the probe may stop reading
 		}))

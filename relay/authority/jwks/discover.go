@@ -41,7 +41,7 @@ func (s *keySet) fetchKeys(ctx context.Context) (keys map[string]publicKey, disc
 	if err == nil || !s.discover {
 		return keys, "", err
 	}
-	if isNoKeySet(err) {
+	if isNoKeySet(err) || errors.As(err, new(challengeError)) {
 		first := err
 		if discovered, err = s.fetcher.discoverKeysURL(search, s.issuer); errors.Is(err, errNoMetadata) {
 			err = fetchError("no key set at the default URL ("+first.Error()+"), and ") + errNoMetadata

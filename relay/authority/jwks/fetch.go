@@ -106,6 +106,9 @@ func (f *fetcher) get(ctx context.Context, address, etag string, limit int64) (r
 	if refused, ok := errors.AsType[fetchError](err); ok { // from the redirect policy
 		return response{}, refused
 	}
+	if outbound.IsCloudflare(err) {
+		return response{}, outageError{challengeError{fetchError(err.Error())}}
+	}
 	if err != nil {
 		return response{}, outageError{describeNetworkError(err)}
 	}
@@ -122,6 +125,11 @@ type outageError struct{ error }
 func (o outageError) Unwrap() error { return o.error }
 
 func isOutage(err error) bool { return errors.As(err, new(outageError)) }
+
+// challengeError is a refusal by Cloudflare, whose rules may exempt the issuer's other paths.
+type challengeError struct{ error }
+
+func (c challengeError) Unwrap() error { return c.error }
 
 // getDocument returns the body of a 200 response.
 func (f *fetcher) getDocument(ctx context.Context, address string, limit int64) ([]byte, error) {
@@ -151,6 +159,9 @@ func (f *fetcher) doRequest(ctx context.Context, address, etag string, limit int
 		return response{}, err
 	}
 	defer res.Body.Close()
+	if err := outbound.CheckCloudflare(res); err != nil {
+		return response{}, err
+	}
 	got := response{status: res.StatusCode, etag: res.Header.Get("ETag")}
 	if got.status == http.StatusOK {
 		got.body, err = io.ReadAll(io.LimitReader(res.Body, limit+1))

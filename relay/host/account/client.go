@@ -196,6 +196,9 @@ func (c *issuerClient) sendRequest(parent context.Context, call request) ([]byte
 	var body []byte
 	if err == nil {
 		defer res.Body.Close()
+		if err := outbound.CheckCloudflare(res); err != nil {
+			return nil, fmt.Errorf("%s: %w: %w", call.operation, errUnreachable, err)
+		}
 		body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseBytes+1))
 		if nonce := res.Header.Get("DPoP-Nonce"); nonce != "" && len(nonce) <= maxNonceBytes {
 			c.nonce, c.nonceURL = nonce, call.url

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -183,17 +184,21 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 	pollCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(timeouts.Of(pollGrace), cancel) })()
+	expired := ErrExpired
 	for wait := interval; ; {
 		if err := o.Wait(ctx, wait); err != nil {
 			return nil, err
 		}
 		if !c.now().Before(p.Expires) {
-			return nil, ErrExpired
+			return nil, expired
 		}
 		body, err := post(pollCtx, "/device/token", url.Values{
 			"grant_type":  {"urn:ietf:params:oauth:grant-type:device_code"},
 			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
 		})
+		if expired = ErrExpired; outbound.IsCloudflare(err) {
+			expired = fmt.Errorf("%w; %w", err, ErrExpired)
+		}
 		if isTemporary(err) {
 			wait = min(max(wait, time.Second)*2, maxPollInterval) // keep polling, since the user may be entering the code
 			continue

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -140,6 +141,9 @@ func (c *Client) roundTrip(caller context.Context, call request) (a response, er
 		return a, call.unreachableError(ctx, err)
 	}
 	defer res.Body.Close()
+	if err := outbound.CheckCloudflare(res); err != nil {
+		return a, fmt.Errorf("%s: %w: %w", call.operation, ErrUnreachable, err)
+	}
 	a.status, a.hint = res.StatusCode, outbound.Hint(res)
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
 	switch {

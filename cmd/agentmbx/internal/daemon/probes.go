@@ -75,6 +75,9 @@ func callURL(ctx context.Context, transport *http.Transport, address string) ([]
 		return nil, outbound.Describe(err)
 	}
 	defer response.Body.Close()
+	if err := outbound.CheckCloudflare(response); err != nil {
+		return nil, err
+	}
 	if response.StatusCode/100 != 2 {
 		return nil, fmt.Errorf("it returned status %d", response.StatusCode)
 	}

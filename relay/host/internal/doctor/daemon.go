@@ -119,7 +119,7 @@ func (c *checker) checkRelayVariable(t *hostdb.Tx) error {
 // reportDaemonCutOff reports an outage whose cause is in the daemon's environment, and returns
 // whether r is one. text describes the outage.
 func (c *checker) reportDaemonCutOff(ctx context.Context, r *hostdb.Relay, text string) bool {
-	hasSetUpCause := ConnectionFixes[r.Cause] != ""
+	hasSetUpCause := ConnectionFixes[r.Cause] != "" && r.Cause != hostdb.CauseCloudflare
 	cannotConnect := r.State == hostdb.RelayDown || hasSetUpCause
 	if !c.daemonRunning || !cannotConnect {
 		return false

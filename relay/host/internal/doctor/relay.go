@@ -139,6 +139,8 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	switch {
 	case r.State == hostdb.RelaySkew:
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(c.now)
+	case r.Cause == hostdb.CauseCloudflare: // in front of the issuer
+		fix = ConnectionFixes[r.Cause]
 	case r.Cause == hostdb.CauseRevoked:
 		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; " +
 			"otherwise its revocation" + own + " is permanent: ask the relay's operator to admit a new host, or use another relay: agentmbx relay set URL"
@@ -286,5 +288,6 @@ var ConnectionFixes = map[hostdb.Cause]string{
 	hostdb.CauseNoHTTPS:       "this port does not serve HTTPS: check the URL's scheme and port with the relay's operator",
 	hostdb.CauseUntrustedCert: "this host does not trust the relay's certificate: install its authority's certificate, or on Linux set SSL_CERT_FILE",
 	hostdb.CauseInvalidCert:   "the relay's certificate is not valid for this name or date: check the URL and this host's clock, or contact the relay's operator",
+	hostdb.CauseCloudflare:    "ask the relay's operator to turn off Cloudflare's bot challenges and blocks for hosts (docs/deploy/proxy.md#cloudflare); mail stays queued until then",
 	hostdb.CauseProxy:         "check the address and password in HTTPS_PROXY or HTTP_PROXY, or add the relay to NO_PROXY; restart the daemon after a change",
 }

@@ -61,6 +61,7 @@ const (
 	CauseUntrustedCert Cause = "untrusted-cert" // the certificate's authority is unknown
 	CauseInvalidCert   Cause = "invalid-cert"   // the certificate has the wrong name or dates
 	CauseProxy         Cause = "proxy"          // the outbound proxy failed
+	CauseCloudflare    Cause = "cloudflare"     // Cloudflare challenged or blocked the request
 )
 
 // Relay is the host's stored state for one relay.

@@ -139,10 +139,25 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			return cmdutil.Lines(s).Write(e, *format.json)
 		}
 		if !wait.on {
+			warnOfCloudflare(ctx, e, a, s)
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s)).Write(e, *format.json)
 		}
 		return printReply(ctx, e, a, s.ID, wait, format)
 	})
+}
+
+// warnOfCloudflare warns if Cloudflare holds up a message. Unlike an outage, that lasts until the
+// operator acts. It cannot fail, because the message is queued and must not be sent again.
+func warnOfCloudflare(ctx context.Context, e cmdutil.Streams, a host.Agent, s host.Sent) {
+	if len(s.Hosts) == 0 {
+		return
+	}
+	switch daemon, err := a.DaemonStatus(ctx); {
+	case err != nil:
+		fmt.Fprintln(e.Err, "warning: cannot check the daemon:", cmdutil.OneLine(err))
+	case daemon.Cloudflare != "":
+		fmt.Fprintln(e.Err, "warning:", daemon.Cloudflare)
+	}
 }
 
 // printReply waits for the reply to the message id. It acks the reply only after printing it, so
