@@ -34,7 +34,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 		return RebuildResult{}, err
 	}
 	if !l.o.Evidence {
-		return RebuildResult{}, fmt.Errorf("%w: evidence is off: start the relay with MBX_EVIDENCE=on first", ErrRefused)
+		return RebuildResult{}, fmt.Errorf("%w: evidence is off: restart the relay with MBX_EVIDENCE=on first", ErrRefused)
 	}
 	now := l.now()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {

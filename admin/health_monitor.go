@@ -119,7 +119,7 @@ func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 	s, err := m.runSurvey(ctx, true, checkedJobs...)
 	if err != nil && m.o.Relay.Damaged() { // the damage may be what made the survey fail
-		return health.Survey{Found: []health.Condition{health.StoreDamaged.When(relay.DamageProblem)}}, err
+		return health.Survey{Found: []health.Condition{health.StoreDamaged.When(relay.DamageText())}}, err
 	} else if err != nil {
 		return health.Survey{}, err
 	}

@@ -77,7 +77,7 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 		return s.Status, err
 	}
 	if err != nil { // show the cause and the next step instead of an error
-		s.found = []health.Condition{health.StoreDamaged.When(relay.DamageProblem), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
+		s.found = []health.Condition{health.StoreDamaged.When(relay.DamageText()), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
 	}
 	if l.o.BackupSettings != nil {
 		s.BackupSettings = l.o.BackupSettings()

@@ -7,7 +7,6 @@ package railway
 
 import (
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -81,8 +80,7 @@ func (f Fault) Error() string { return f.Name + " is not " + f.Want }
 // no store without a volume; a false negative fails the deploy's health check.
 func Detect(getenv func(string) string) (Platform, bool) {
 	r := envReader{getenv: getenv}
-	on := slices.ContainsFunc([]string{EnvEnvironment, EnvService, EnvVolume}, func(name string) bool { return getenv(name) != "" })
-	if !on {
+	if !display.OnRailway(getenv) {
 		return Platform{}, false
 	}
 	p := Platform{

@@ -5,12 +5,18 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// DamageProblem is the entry of Status.Problems for a damaged database.
+// DamageProblem is the entry of Status.Problems for a damaged database; see [DamageText].
 const DamageProblem = "the database is damaged: stop the relay and restore a backup with agentmbx relay restore"
+
+// DamageText returns [DamageProblem] or, on Railway, the text that replaces it.
+func DamageText() string {
+	return display.Advice(DamageProblem, "the database is damaged: restore a backup with agentmbx relay restore latest --restart --force")
+}
 
 // Damaged reports whether a read or write has found the database corrupt.
 func (r *Relay) Damaged() bool { return r.store.Damaged() }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -92,13 +93,15 @@ type Finding struct{ ID, Text string }
 // Findings returns the problems of a relay that has just returned the status s.
 func (r *Relay) Findings(s Status) (list []Finding) {
 	if r.Damaged() {
-		list = append(list, Finding{"store-damaged", DamageProblem})
+		list = append(list, Finding{"store-damaged", DamageText()})
 	}
 	switch problem := r.StoreProblem(); {
 	case problem != nil:
 		list = append(list, Finding{"database-unavailable", problem.Error()})
 	case r.storeLost.Load():
-		list = append(list, Finding{"store-gone", "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup"})
+		list = append(list, Finding{"store-gone", "the store was moved, deleted or replaced: " + display.Advice(
+			"stop the relay, then put the store back or restore a backup",
+			"put the store back and redeploy, or restore a backup with MBX_RELAY_RESTORE_FROM")})
 	case !r.Writable():
 		list = append(list, Finding{"heartbeat-stale", "no recent heartbeat was written to the store: check the relay's log and the disk"})
 	}

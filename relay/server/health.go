@@ -54,7 +54,7 @@ func (c *call) checkReadiness() (problems []string, ready bool) {
 		c.log.Warn("not ready: cannot read the store", "id", c.id, "err", h.err)
 		problems = append(problems, "the store cannot be read: check the relay's log")
 		if c.relay.Damaged() {
-			problems = append(problems, relay.DamageProblem)
+			problems = append(problems, relay.DamageText())
 		}
 	default:
 		problems = h.status.PublicProblems()

@@ -20,7 +20,7 @@ var (
 	ErrUnknownOutcome = errors.New("the outcome of the commit is unknown")
 	// ErrGone means that the store was moved or replaced while it was open. The write
 	// was not stored, and later writes fail too.
-	ErrGone = errors.New("the store was moved or deleted while it was open; stop the relay and put the store back")
+	ErrGone = errors.New("the store was moved or deleted while it was open; put the store back and restart the relay")
 	// ErrClosed means that the store was closed before the call started.
 	ErrClosed = errors.New("the store is closed")
 	// ErrNameTaken means that another live host of the same account has the name.

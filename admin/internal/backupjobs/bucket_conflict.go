@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -117,14 +118,15 @@ func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err err
 func conflictText(state []byte, now time.Time) (text string) {
 	c := offsite.ConflictIn(state)
 	own, other := offsite.MachinesIn(state)
-	const stopTheCopy = "stop the copy, or give it MBX_BACKUP_READ_ONLY=true or another MBX_BACKUP_URL"
+	stopTheCopy := display.Advice("stop the copy, or give it", "give the copy") + " MBX_BACKUP_READ_ONLY=true or another MBX_BACKUP_URL"
+	retire := display.Advice("stop", "set MBX_BACKUP_READ_ONLY=true on")
 	switch {
 	case c.Copy:
 		text = "this relay is a copy of another relay that uses the same key and bucket, so a recovery would ignore this one's backups and revocations: " +
-			stopTheCopy + "; if this is the real relay, stop the other and run agentmbx relay backup --take-over"
+			stopTheCopy + "; if this is the real relay, " + retire + " the other and run agentmbx relay backup --take-over"
 	case c.Orphans:
 		text = "this store may lack revocations from another relay that uses the same key and bucket, a copy of this one or its replacement: " +
-			"stop that relay, repeat its revocations, blocks and other restrictions here unless it was a test copy, and run agentmbx relay backup --take-over"
+			retire + " that relay, repeat its revocations, blocks and other restrictions here unless it was a test copy, and run agentmbx relay backup --take-over"
 	case !now.Before(c.Until):
 		return ""
 	case c.Host == "":
@@ -133,7 +135,7 @@ func conflictText(state []byte, now time.Time) (text string) {
 		other = "on a machine that 0.7.0 does not record"
 	default:
 		text = "another relay, a copy of this one, uses the same key and bucket: " + stopTheCopy +
-			"; if the other has replaced this one, stop this one and run agentmbx relay backup --take-over there"
+			"; if the other has replaced this one, " + retire + " this one and run agentmbx relay backup --take-over there"
 	}
 	return fmt.Sprintf("%s (this relay is %s; the other is %s)", text, own, other)
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // This file declares every kind of condition. Package relay cannot import it, so relay.Findings
@@ -42,7 +44,7 @@ var (
 	StoreFailing = declare(Kind{ID: "store-failing", Severity: Critical, BlocksAlerts: true,
 		Summary: "the store cannot be written or read", Next: "repair the disk or the database; restart the relay only if you change a setting or replace the store"})
 	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, Alert: "store-damaged", AlertAfter: promptly,
-		Summary: "the database is damaged", Next: "stop the relay and restore a backup", Docs: "docs/troubleshoot/disk.md#the-database-is-damaged"})
+		Summary: "the database is damaged", Next: "run agentmbx relay restore latest --restart --force", Docs: "docs/troubleshoot/disk.md#the-database-is-damaged"})
 	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, Alert: "store-full", AlertAfter: promptly,
 		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
@@ -50,11 +52,13 @@ var (
 	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
 		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "docs/troubleshoot/disk.md#network-shares"})
 	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
-		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "docs/operate/restore.md"})
+		Summary: "the store was moved, deleted or replaced",
+		Next:    "put the store back and restart the relay, or restore a backup with MBX_RELAY_RESTORE_FROM",
+		Docs:    "docs/operate/restore.md"})
 	HeartbeatStale = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
 	Stopped = declare(Kind{ID: "stopped", Severity: Warning, Shared: true,
-		Summary: "the relay is stopped", Next: "start it when hosts should be served again"})
+		Summary: "the relay is stopped", Next: display.Advice("start it when hosts should be served again", "check the deployment's log, then redeploy")})
 	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "docs/troubleshoot/README.md#the-clock-jumped"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
@@ -70,8 +74,9 @@ var (
 		Summary: "the database rejects new connections", Next: "restore the role's access, or correct MBX_RELAY_DATABASE_URL and restart the replica; a new password in MBX_RELAY_DATABASE_URL_FILE needs no restart"})
 	StoreReplaced = declare(Kind{ID: "store-replaced", Severity: Critical, Shared: true,
 		Summary: "a new store has replaced an earlier one and lacks its revocations, so hosts are refused",
-		Next:    "stop all replicas and restore a backup, or keep the new store with agentmbx relay admin conditions acknowledge store-replaced",
-		Docs:    "docs/operate/replicas.md#if-the-database-is-lost"})
+		Next: display.Advice("stop all replicas and restore a backup", "restore a backup with MBX_RELAY_RESTORE_FROM") +
+			", or keep the new store with agentmbx relay admin conditions acknowledge store-replaced",
+		Docs: "docs/operate/replicas.md#if-the-database-is-lost"})
 	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
 	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,
@@ -159,7 +164,7 @@ var (
 	BucketAhead = declareBucket(Kind{ID: "bucket-ahead", Severity: Critical, AlertSubject: "rollback", FollowsStore: true,
 		Summary: "the store may lack admin changes that the bucket has", Next: "make the bucket readable to every replica and the store writable, and the relay merges them"})
 	BucketConflict = declareBucket(Kind{ID: "bucket-conflict", AlertSubject: "two relays", AlertAfter: promptly,
-		Summary: "another relay uses the same key and bucket", Next: "stop the copy, or take over"})
+		Summary: "another relay uses the same key and bucket", Next: "give the copy another MBX_BACKUP_URL, or take over"})
 	BucketEarlierStore = declareBucket(Kind{ID: "bucket-earlier-store", AlertSubject: "earlier store", AlertAfter: promptly,
 		Summary: "this store started empty, but the bucket has backups of an earlier one", Next: "restore the newest, or run agentmbx relay backup to keep this store"})
 	BucketDamaged = declareBucket(Kind{ID: "bucket-backup-damaged", AlertSubject: "damaged",
@@ -178,8 +183,9 @@ var (
 		Next:    "set MBX_BACKUP_URL, or stay without a bucket with agentmbx relay admin conditions acknowledge bucket-unset",
 		Docs:    "docs/operate/offsite.md#check-that-it-could-recover"})
 	Rehearsal = declare(Kind{ID: "rehearsal", Severity: Notice,
-		Summary: "this relay is a rehearsal: it uploads nothing, and sends no alerts and no heartbeat", Next: "stop it when you are done, or unset MBX_BACKUP_READ_ONLY",
-		Docs: "docs/operate/backups.md#rehearse-a-recovery"})
+		Summary: "this relay is a rehearsal: it uploads nothing, and sends no alerts and no heartbeat",
+		Next:    display.Advice("stop it when you are done, or unset MBX_BACKUP_READ_ONLY", "unset MBX_BACKUP_READ_ONLY if this is the real relay"),
+		Docs:    "docs/operate/backups.md#rehearse-a-recovery"})
 	BucketReadOnly = declare(Kind{ID: "bucket-read-only", Severity: Warning,
 		Summary: "read-only mode was left on: revocations and backups stay on the volume, and alerts and the heartbeat are off",
 		Next:    "unset MBX_BACKUP_READ_ONLY, or set MBX_RELAY_STAGING on a staging copy", Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
@@ -226,7 +232,7 @@ var (
 	SocketSilent = declare(Kind{ID: "not-responding", Severity: Critical,
 		Summary: "the relay does not respond on its admin socket, so it is frozen or out of file descriptors", Next: "check its log, and restart it"})
 	Exited = declare(Kind{ID: "exited", Severity: Critical,
-		Summary: "the relay has stopped because of an error", Next: "fix the cause, then start it again"})
+		Summary: "the relay has stopped because of an error", Next: "fix the cause, then restart it"})
 	Unexpected = declare(Kind{ID: "unexpected", Severity: Critical,
 		Summary: "the relay has an unexpected problem", Next: "report it with the relay's log"})
 )

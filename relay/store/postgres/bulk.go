@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -87,7 +88,9 @@ func excludeReplicas(ctx context.Context, c *pgx.Conn) error {
 	err := c.QueryRow(ctx, "SELECT count(*) FILTER (WHERE expires > "+nowMillis+"), count(*) FROM entries WHERE kind = $1", store.EntryReplica).Scan(&live, &all)
 	switch {
 	case live > 0:
-		return fmt.Errorf("%w: stop all replicas (%d running) and try again; after killing one, wait a few seconds", ErrLive, live)
+		return fmt.Errorf("%w: %s", ErrLive, display.Advice(
+			fmt.Sprintf("stop all replicas (%d running) and try again; after killing one, wait a few seconds", live),
+			"on Railway, a new deployment makes this change: see docs/operate/replicas.md#on-railway"))
 	case all > 0:
 		return errSilentReplica
 	}

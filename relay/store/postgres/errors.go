@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -65,7 +66,8 @@ var (
 	errStandby  = unavailableError("the server is a read-only standby: promote it, or connect to the primary server")
 	errRewound  = unavailableError("it may have lost commits, and the epoch is being changed")
 	errLocked   = unavailableError("another session has held a lock for too long, as a restore, a migration or VACUUM FULL does: find it in pg_stat_activity")
-	errGone     = tables.Tag(unavailableError("the schema "+schema+" was dropped or moved: put it back, or stop all replicas and restore a backup"), store.ErrGone)
+	errGone     = tables.Tag(unavailableError("the schema "+schema+" was dropped or moved: put it back, or "+
+		display.Advice("stop all replicas and restore a backup", "restore a backup with MBX_RELAY_RESTORE_FROM")), store.ErrGone)
 )
 
 func unavailableError(why string) error { return &store.UnavailableError{Reason: why} }

@@ -40,7 +40,7 @@ func (s *Store) recordDamage(err error) {
 	if !s.damage.CompareAndSwap(nil, &first) {
 		return
 	}
-	s.log.Error("the database is damaged: stop the relay and run agentmbx relay restore FILE", "file", s.path, "err", err)
+	s.log.Error("the database is damaged: run agentmbx relay restore latest --restart --force", "file", s.path, "err", err)
 	f, err := owner.OpenFile(filepath.Join(s.dir, damageMarker), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		err = errors.Join(f.Close(), safefile.Sync(s.dir))

@@ -69,14 +69,19 @@ type LockedError struct {
 
 // Error returns one line that names the holder and says what to do.
 func (e *LockedError) Error() string {
-	next := "stop that process"
+	return fmt.Sprintf("%s is held by %s: %s", e.Path, e.Holder, e.nextStep())
+}
+
+func (e *LockedError) nextStep() string {
+	// Stopping the relay of one's own deployment would end the shell too.
+	const besideRelay = "if that is a command, wait for it to end; for what works beside a running relay, see docs/troubleshoot/README.md#on-railway"
 	switch {
-	case e.Holder.DeploymentID != "":
-		next = "wait for that deployment to end, or remove it"
+	case e.Holder.DeploymentID != "" && e.Holder.DeploymentID != ThisProcess().DeploymentID:
+		return "wait for that deployment to end, or remove it, then try again"
 	case e.Holder.PID == 0:
-		next = "find it with `fuser " + e.Path + "` and stop it"
+		return display.Advice("find it with `fuser "+e.Path+"` and stop it, then try again", besideRelay)
 	}
-	return fmt.Sprintf("%s is held by %s: %s, then try again", e.Path, e.Holder, next)
+	return display.Advice("stop that process, then try again", besideRelay)
 }
 
 // A Lock grants exclusive write access to a store. The operating system releases it when

@@ -49,7 +49,7 @@ func configSpec(all bool) kit.ListSpec[workflow.Setting] {
 func newSetting(s workflow.Setting) kit.Screen {
 	change := "restart the relay"
 	if s.Reloadable {
-		change = "run agentmbx relay config reload"
+		change = "run agentmbx relay config reload; a changed variable requires a restart"
 	}
 	return kit.NewDetail(kit.DetailSpec[workflow.Setting]{Title: s.Key, Initial: &s, Lines: func(e kit.Env, _ kit.Detail[workflow.Setting]) []string {
 		return e.DrawFacts(describe.Facts{fact("setting", s.Key), fact("variable", s.Variable), fact("value", s.Value),

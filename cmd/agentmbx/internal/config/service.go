@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -137,12 +138,17 @@ func (r *Reader) BecomeServiceUser() error {
 }
 
 // StartCommand returns the command that starts the relay of these settings, for use in hints.
-func (s Settings) StartCommand() string { return s.startCommand(installedService()) }
+func (s Settings) StartCommand() string {
+	return display.Advice(s.startCommand(installedService()), "railway redeploy")
+}
 
 // CreateCommand returns the next step towards a relay that has no store yet: "relay init",
 // unless that has already saved its settings.
 func (s Settings) CreateCommand() string {
-	installed := installedService()
+	return display.Advice(s.createCommand(installedService()), "railway variable set MBX_RELAY_INIT=1")
+}
+
+func (s Settings) createCommand(installed *service) string {
 	isService := installed != nil && installed.storeDir == filepath.Clean(s.StoreDir)
 	_, err := os.Lstat(filepath.Join(s.StoreDir, storeEnvFile))
 	switch {

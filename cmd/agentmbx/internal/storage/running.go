@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -103,7 +104,9 @@ func (l databaseLocation) ExplainStopped(ctx context.Context, noStore bool) erro
 	}
 	if noStore {
 		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
-			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay init, and then " + l.s.StartCommand())
+			"; if the store was lost, " + display.Advice(
+			"stop all replicas and restore a backup; for a new relay, run agentmbx relay init, and then "+l.s.StartCommand(),
+			"restore a backup with MBX_RELAY_RESTORE_FROM; for a new relay, run: "+l.s.CreateCommand()))
 	}
 	return errors.New("no replica is running on this database; start one with: " + l.s.StartCommand())
 }

@@ -13,7 +13,7 @@ func newAdminBackups(e cmdutil.Streams) *cobra.Command {
 		Short: "List or download backups",
 		Long: `List the backups in the backup folder and the bucket, newest first. Prefer
 "relay backups", which does the same. "relay backup" takes one, and "relay verify" checks one.
-To restore one, stop the relay: see agentmbx relay restore -h.`,
+To restore one, see agentmbx relay restore -h.`,
 		Example: `  agentmbx relay admin backups --store-dir ./data`,
 	}, cmdutil.Unlisted(newAdminBackupsRun(e)), cmdutil.Unlisted(newAdminBackupsVerify(e)), newAdminBackupsDownload(e))
 	return backupcmd.BindList(e, cmd)

@@ -107,6 +107,7 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 		row("next", "set MBX_RELAY_KEY to the contents of %s,", r.KeySource)
 		row("", "set %s, and run %s", config.EnvDatabaseURL, start)
 	}
-	row("to go back", "stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, r.Dir)
+	row("to go back", "%s", display.Advice(fmt.Sprintf("stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, r.Dir),
+		"move the store with a backup: see docs/deploy/postgresql.md#an-existing-relay-on-railway"))
 	return w.Flush()
 }

@@ -298,7 +298,7 @@ func (s *DB) Warnings() (list []string) {
 	}
 	// Only its row in enrolments says that a revoked key was purged.
 	if s.Lost("enrolments") && s.hasRow("SELECT 1 FROM ops WHERE op = 'purge-account'") {
-		list = append(list, "accounts purged since the backup may have their data again: repeat agentmbx relay admin accounts purge ACCOUNT --reason TEXT before you start the relay")
+		list = append(list, "accounts purged since the backup may have their data again: repeat agentmbx relay admin accounts purge ACCOUNT --reason TEXT")
 	}
 	return list
 }
