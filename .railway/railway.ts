@@ -3,7 +3,7 @@
 //   npm install --prefix .railway
 //   railway config apply
 //
-// Never put a secret in this file. Set the keys with: agentmbx railway vars --shell | sh
+// Never put a secret in this file. Set the keys with: agentmbx relay init --railway
 import { bucket, defineRailway, preserve, project, ref, service, volume } from "railway/iac";
 
 // Without a partial name, an apply deletes the project's other services and buckets.

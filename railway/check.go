@@ -61,6 +61,9 @@ type SettingsFacts struct {
 	RestoreIfEmpty      bool
 	Recovery            []string // why the relay could not recover from a lost volume by itself
 	SMTPChannels        []string // names of the alert channels that send email
+	NoAlerts            bool     // there is no alert channel
+	NoHeartbeat         bool
+	PublicMetrics       bool     // the relay's port serves metrics without a token
 	Faults              []string // invalid settings, one line each; the fields above then hold defaults
 }
 
@@ -152,7 +155,7 @@ func Check(f Facts) []Finding {
 		store = []func(){c.checkNoVolume, c.checkDatabase, c.checkDatabaseKey, c.checkDatabaseBackups}
 		deployment = []func(){c.checkHealthTimeout, c.checkReplicaCount, c.checkDockerfile}
 	}
-	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkLogFormat, c.checkSMTP, c.checkDraining}
+	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkLogFormat, c.checkMonitoring, c.checkSMTP, c.checkDraining}
 	for _, check := range slices.Concat(store, service, deployment, []func(){c.checkRelay, c.checkReady}) {
 		check()
 	}

@@ -89,7 +89,7 @@ func (c *checker) checkStore() {
 func (c *checker) reportStoreState(place string) {
 	switch s := c.Settings; {
 	case c.Store.Exists && s.Init:
-		c.ok("store", "the store exists; unset MBX_RELAY_INIT, so that the relay never starts empty after losing its "+place)
+		c.warn("store", "the store exists, but MBX_RELAY_INIT would let the relay start empty after losing its "+place, "unset MBX_RELAY_INIT, then redeploy")
 	case c.Store.Exists:
 		c.ok("store", "the store exists")
 	case s.RestoreFrom != "":

@@ -34,6 +34,9 @@ type Reader struct {
 	overrides   map[string]entry // see Set
 	service     func() *service  // looks for the installed service once
 
+	noFiles       bool // see IgnoreFiles
+	onlyOverrides bool // see ParseVariables
+
 	// Set by each read.
 	platform map[string]railway.Default
 	file     map[string]entry
@@ -146,11 +149,16 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	table := s.Table()
 	r.platform, r.file, r.fileText = platformDefaults(), nil, ""
 	r.replicaDefaults()
-	r.parseValues(table[:1]) // store_dir locates the file; the second pass reports its errors
-	faults = r.readFile(s.StoreDir)
-	r.parseValues(table[:1]) // a file that --config names may set it
-	faults = append(faults, r.readEnvFiles(s.StoreDir)...)
-	faults = slices.Concat(unknownVariables(table, checkedPrefixes), faults, r.parseValues(table))
+	if !r.noFiles {
+		r.parseValues(table[:1]) // store_dir locates the file; the second pass reports its errors
+		faults = r.readFile(s.StoreDir)
+		r.parseValues(table[:1]) // a file that --config names may set it
+		faults = append(faults, r.readEnvFiles(s.StoreDir)...)
+	}
+	if !r.onlyOverrides {
+		faults = append(unknownVariables(table, checkedPrefixes), faults...)
+	}
+	faults = append(faults, r.parseValues(table)...)
 	r.deriveRecipient(&s)
 	s.deriveMemory()
 	if s.StoreDir == "" {
@@ -250,6 +258,9 @@ func (r *Reader) registerSources(v *viper.Viper, st Setting) (from source, err e
 		return e.source, nil
 	}
 	from = source{kind: "default"}
+	if r.onlyOverrides {
+		return from, nil
+	}
 	if d, ok := r.platform[key]; ok {
 		from = source{kind: "platform", name: d.From}
 		v.SetDefault(key, d.Value)

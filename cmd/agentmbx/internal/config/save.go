@@ -54,7 +54,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		switch {
 		case from.kind == "default" || from.kind == "platform" || text == "" || saved:
 		case text == r.defaultOf(st) && !st.protects && len(r.unused[st.name()]) == 0: // it would override a later edit of another file
-		case slices.Contains([]string{"init", "restore_from"}, st.Key): // for one start only
+		case st.isForOneStart():
 		case strings.HasPrefix(st.Key, "s3.") && s.BackupURL == "": // meant for another program
 		case st.value.syntax().section:
 			var section any
@@ -88,6 +88,11 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		}
 	}
 	return files, nil
+}
+
+// isForOneStart reports whether a setting asks for something that must not be repeated.
+func (st Setting) isForOneStart() bool {
+	return slices.Contains([]string{"init", "restore_from"}, st.Key)
 }
 
 // withoutDefaults removes from an environment file the defaults that an earlier version saved.

@@ -16,7 +16,12 @@ import (
 // answerInit runs "relay init" on a terminal. Each step is the end of a question, and its answer.
 func (o operator) answerInit(t *testing.T, steps ...[2]string) (code int, output string) {
 	t.Helper()
-	p, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "init", "--store-dir", o.dir)
+	return answerInitWith(t, []string{"--store-dir", o.dir}, steps)
+}
+
+func answerInitWith(t *testing.T, flags []string, steps [][2]string) (code int, output string) {
+	t.Helper()
+	p, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, append([]string{"relay", "init"}, flags...)...)
 	conn, err := terminal.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
@@ -92,4 +97,39 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	if got := o.run(nil, "config", "show", "--only-set"); !strings.Contains(got.out, bucketURL) || strings.Contains(got.out, "alerts") || strings.Contains(got.out, "bind") {
 		t.Errorf("got\n%s\nwant the bucket, no alert channel and no default", got.out)
 	}
+}
+
+func TestRelayInitAsksAll(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	code, output := answerInitWith(t, []string{"--store-dir", o.dir, "--public-url", o.url, "--ask-all"}, [][2]string{
+		{"PREFIX (empty for none): ", "\n"}, {"webhook (empty for none): ", "\n"},
+		{"(not shown): ", "s3cret\n"}, {"(not shown): ", "http://127.0.0.1:1/s3cret\n"},
+		{"invites): ", "\n"}, {"for no): ", "No\n"}, {"for no): ", "y\n"},
+	})
+	got := o.run(nil, "config", "show", "--only-set").out
+	if code != 0 || strings.Contains(got, "cloudflare") {
+		t.Fatalf("got exit code %d and\n%s\nwant 0 and no proxy:\n%s", code, got, output)
+	}
+	wantSubstrings(t, got, "heartbeat_url", "metrics.serve", "approval")
+}
+
+func TestRailwayInitAsks(t *testing.T) {
+	f := newLinkedFolder(t)
+	for _, variable := range f.env() {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	_, hookURL := startWebhook(t)
+	const issuer = "http://127.0.0.1:1"
+	code, output := answerInitWith(t, []string{"--railway", "--key", f.dir + "/relay.key", "--identity", f.dir + "/backup.key"}, [][2]string{
+		{"https://relay.example: ", "https://relay.example\n"}, {"project (empty for none): ", "backups\n"},
+		{"webhook (empty for none): ", "webhook\n"}, {"channel (not shown): ", hookURL + "\n"}, {"none (not shown): ", hookURL + "\n"},
+		{"invites): ", issuer + "\n"}, {"list (empty for none): ", issuer + "/deny\n"}, {"for no): ", "yes\n"},
+	})
+	if code != 0 {
+		t.Fatalf("got exit code %d; want 0:\n%s", code, output)
+	}
+	f.wantVariables(map[string]string{"MBX_BACKUP_URL": "s3://${{backups.BUCKET}}/relay", "MBX_HEARTBEAT_URL": hookURL,
+		"MBX_RELAY_AUTHORITY": "jwks", "MBX_RELAY_DENY_URL": issuer + "/deny", "MBX_RELAY_TRUST_PROXY": "cloudflare"})
 }

@@ -189,7 +189,8 @@ func TestRailwayConfig(t *testing.T) {
 
 	t.Run("passes railway check", func(t *testing.T) {
 		env := onVolume(t.TempDir(), quietPort(t), "MBX_LOG_FORMAT=json",
-			"MBX_RELAY_KEY="+runProgram(t, nil, "relay", "keygen").out, "MBX_BACKUP_ALLOW_UNENCRYPTED=true")
+			"MBX_RELAY_KEY="+runProgram(t, nil, "relay", "keygen").out, "MBX_BACKUP_ALLOW_UNENCRYPTED=true",
+			"MBX_METRICS=admin", "MBX_HEARTBEAT_URL=http://127.0.0.1:1/ping", `MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":"http://127.0.0.1:1/hook"}}}`)
 		bucket := strings.NewReplacer("${{backups.BUCKET}}", "backups-1", "${{backups.ENDPOINT}}", "http://127.0.0.1:"+quietPort(t),
 			"${{backups.REGION}}", "auto", "${{backups.ACCESS_KEY_ID}}", "id", "${{backups.SECRET_ACCESS_KEY}}", "secret")
 		for name, value := range service.declared() {

@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -102,8 +103,11 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
 		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: storage.Locate(s).Shared(), Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
-		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(), SMTPChannels: smtpChannels(s.Alerts),
+		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(),
+		NoHeartbeat: s.HeartbeatURL == "", PublicMetrics: s.Metrics.Serve == config.MetricsOpen && s.Metrics.Token == api.TokenHash{},
 	}}
+	channels, smtp := alertChannels(s.Alerts)
+	f.Settings.NoAlerts, f.Settings.SMTPChannels = channels == 0, smtp
 	f.Platform, f.On = config.Platform()
 	f.Key = keyFacts(s)
 	if !f.On {
@@ -139,8 +143,8 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	return f
 }
 
-// smtpChannels returns the sorted names of the alert channels that send email.
-func smtpChannels(alerts config.AlertSettings) (names []string) {
+// alertChannels returns the number of alert channels, and the sorted names of those that send email.
+func alertChannels(alerts config.AlertSettings) (count int, names []string) {
 	var parsed struct {
 		Channels map[string]struct{ Type string }
 	}
@@ -151,7 +155,7 @@ func smtpChannels(alerts config.AlertSettings) (names []string) {
 		}
 	}
 	slices.Sort(names)
-	return names
+	return len(parsed.Channels), names
 }
 
 func lockFacts(h sqlite.Holder) railway.LockFacts {

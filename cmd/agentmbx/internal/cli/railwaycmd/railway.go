@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/railwaysetup"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -135,17 +135,20 @@ func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot,
 }
 
 func newRailwayVars(e cmdutil.Streams) *cobra.Command {
-	var o railway.VarOptions
+	var o railwaysetup.Options
 	var shell bool
 	cmd := &cobra.Command{
 		Use:   "vars",
 		Short: "Print the variables to set on a Railway service, and why",
-		Long: `Print the variables to set on a Railway service, and why.
+		Long: `Print the variables to set on a Railway service, and why. To be asked for the settings
+and have the keys made, use agentmbx relay init --railway instead.
 
---shell prints a command that sets them with the Railway CLI, without deploying. Run
+--shell prints a script that sets them with the Railway CLI, without deploying. Run
 it in a folder linked to the service. It passes keys through standard input, so they
 stay out of the process list. If the relay's key file is missing or invalid, nothing is
-printed and the exit code is 4.
+printed and the exit code is 4. If the service already has a relay, the script sets only
+what the flags ask for: it never replaces a key, changes who may enrol or allows an
+empty start.
 
 --bucket adds the variables for off-site backups to a bucket in the project. It
 requires an age identity from agentmbx relay keygen --age.
@@ -164,20 +167,27 @@ For a high-availability cluster, name its proxy service, such as "Postgres HA".`
 	cmdutil.Word.FlagVar(cmd, &o.Bucket, "bucket", "", "`name` of the project's bucket for backups")
 	cmdutil.Word.FlagVar(cmd, &o.Database, "database", "", "`name` of the project's PostgreSQL service")
 	cmdutil.File.FlagVar(cmd, &o.IdentityFile, "identity", "backup.key", "`file` with the age identity, for --bucket")
+	cmdutil.Word.Flag(cmd, "issuer", "", "`URL` of the accounts issuer; hosts then need an account instead of an invite")
+	cmdutil.Word.Flag(cmd, "deny-url", "", "`URL` of the issuer's deny list")
+	cmdutil.File.FlagVar(cmd, &o.HeartbeatFile, "heartbeat-url-file", "", "`file` with the URL of a monitor that notices when the relay is down")
 	cmd.Flags().BoolVar(&shell, "shell", false, "print the command that sets them, for sh")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("shell", "json")
 	cmd.RunE = func(*cobra.Command, []string) (err error) {
-		if cmd.Flags().Changed("database") && !validName(o.Database) { // not quoted: it may be the URL
-			return errkind.Usage(errors.New("--database is invalid: use the service's name in the Railway project, such as Postgres"))
+		if cmd.Flags().Changed("database") {
+			if err := railwaysetup.CheckDatabaseName(o.Database); err != nil {
+				return err
+			}
 		}
 		if cmd.Flags().Changed("bucket") {
-			if !validName(o.Bucket) {
+			if !railwaysetup.ValidName(o.Bucket) {
 				return cmdutil.BadValue("--bucket", o.Bucket, errors.New("use the bucket's name in the Railway project"))
 			}
 			if o.Recipient, err = recipientOf(o.IdentityFile); err != nil {
 				return err
 			}
+		} else {
+			o.IdentityFile = ""
 		}
 		if o.PublicURL != "" {
 			url, err := config.ParseURL(o.PublicURL)
@@ -186,13 +196,16 @@ For a high-availability cluster, name its proxy service, such as "Postgres HA".`
 			}
 			o.PublicURL = url
 		}
-		list := railway.Vars(o)
+		if o.Given, err = accountVariables(cmd, o.PublicURL); err != nil {
+			return err
+		}
+		list := o.Vars()
 		switch {
 		case shell:
 			if err := checkSecretFiles(o); err != nil {
 				return err
 			}
-			_, err = fmt.Fprint(e.Out, railway.Shell(list))
+			_, err = fmt.Fprint(e.Out, railwaysetup.NewPlan(o).Script())
 			return err
 		case *asJSON:
 			return cmdutil.PrintJSON(e.Out, list)
@@ -202,12 +215,42 @@ For a high-availability cluster, name its proxy service, such as "Postgres HA".`
 	return cmd
 }
 
-// validName reports whether a reference variable can contain a service's or bucket's name.
-func validName(name string) bool { return name != "" && !strings.ContainsAny(name, "${}/:") }
+// accountVariables returns the variables for --issuer and --deny-url.
+func accountVariables(cmd *cobra.Command, publicURL string) (map[string]string, error) {
+	given := map[string]string{}
+	for flag, name := range map[string]string{"issuer": railwaysetup.EnvIssuer, "deny-url": railwaysetup.EnvDenyURL} {
+		if value := cmd.Flag(flag).Value.String(); value != "" {
+			given[name] = value
+		}
+	}
+	if len(given) == 0 {
+		return nil, nil
+	}
+	if given[railwaysetup.EnvIssuer] == "" {
+		return nil, errkind.Usage(errors.New("--deny-url requires --issuer"))
+	}
+	// Without a public URL, the relay uses the service's domain.
+	service := railwaysetup.Service{railway.EnvDomain: "relay.example", "MBX_RELAY_PUBLIC_URL": publicURL, railwaysetup.EnvAuthority: relay.AuthorityJWKS}
+	_, err := service.Settings(given)
+	return given, err
+}
+
+// checkHeartbeatFile returns an error unless the relay would accept the file's exact contents.
+func checkHeartbeatFile(path string) error {
+	url, err := safefile.Read(path, 1<<16)
+	if err != nil {
+		return errkind.Usage(fmt.Errorf("--heartbeat-url-file: %w", err))
+	}
+	s, err := config.ParseVariables(map[string]string{railwaysetup.EnvHeartbeat: string(url)})
+	if err != nil || s.HeartbeatURL == "" {
+		return errkind.Usage(errors.Join(fmt.Errorf("%s must contain only the heartbeat URL, in UTF-8", path), err))
+	}
+	return nil
+}
 
 // checkSecretFiles returns an error unless the key files can be passed to the Railway
 // CLI unchanged. agentmbx itself reads more encodings than that.
-func checkSecretFiles(o railway.VarOptions) error {
+func checkSecretFiles(o railwaysetup.Options) error {
 	const unusable = "%s cannot be passed to the Railway CLI: save it as UTF-8 without a byte order mark or quotes"
 	if _, err := relay.ReadKey(o.KeyFile); err != nil {
 		return keyFileError(o.KeyFile, err)
@@ -218,6 +261,11 @@ func checkSecretFiles(o railway.VarOptions) error {
 	}
 	if _, err := wire.ParseKeyFile(key); err != nil {
 		return errkind.Usage(fmt.Errorf(unusable, o.KeyFile))
+	}
+	if o.HeartbeatFile != "" {
+		if err := checkHeartbeatFile(o.HeartbeatFile); err != nil {
+			return err
+		}
 	}
 	if o.Bucket == "" {
 		return nil

@@ -37,7 +37,8 @@ for new hosts, test the bucket and the alert channel, and save the settings. "re
 and the other operator commands then need no variables.
 
 On a terminal and without --public-url, it asks for the public URL, a bucket and an alert
-channel. It also saves every setting in the environment. Give the bucket's credentials in
+channel. With --ask-all, it also asks about a heartbeat, accounts, Cloudflare and metrics.
+It saves every setting in the environment. Give the bucket's credentials in
 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or their _FILE forms, and a Telegram or email
 channel in MBX_ALERTS. For an http URL with a port, or an https URL with --tls-cert, the
 relay listens on the URL's port.
@@ -45,15 +46,25 @@ relay listens on the URL's port.
 The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
 /etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated; it then offers
 your earlier answers. The exit code is 3 if the relay is already set up differently or has a
-store, and 5 if a test fails.`,
+store, and 5 if a test fails.
+
+With --railway, it asks every question, saves the keys in relay.key and backup.key, and sets
+the linked service's variables with the Railway CLI, without deploying. It uses key files
+that exist. If the service has a relay, it sets only what you ask for: it never replaces a
+key, changes who may enrol or allows an empty start. See docs/deploy/railway.md.`,
 		Example: `  sudo agentmbx relay init
   agentmbx relay init --public-url https://relay.example
   agentmbx relay init --public-url https://relay.example --bucket s3://my-bucket/relay \
-    --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt`,
+    --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt
+  agentmbx relay init --railway --public-url https://relay.example --cloudflare \
+    --issuer https://accounts.example --alert slack --heartbeat`,
 	}
 	q := newQuestions(e, cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")
 	return q.reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		if q.onRailway {
+			return initRailway(ctx, q, *dryRun)
+		}
 		location := storage.Locate(s)
 		if err := refuseExisting(ctx, s, location); err != nil {
 			return nil, err
@@ -61,7 +72,10 @@ store, and 5 if a test fails.`,
 		if !location.Shared() {
 			cmdutil.WarnOfShare(e, s.StoreDir, "MBX_RELAY_DIR")
 		}
-		if err := q.askAll(ctx, s.StoreDir); err != nil {
+		if err := q.introduce(s.StoreDir); err != nil {
+			return nil, err
+		}
+		if err := q.askAll(ctx); err != nil {
 			return nil, err
 		}
 		result, err := initRelay(ctx, q.reader, *dryRun)
@@ -267,8 +281,15 @@ func (o initResult) lines(s config.Settings) []string {
 	if o.Warning != "" {
 		lines = append(lines, "", "WARNING: "+o.Warning)
 	}
-	lines = append(lines, "", "Next:")
-	for _, command := range o.Next {
+	return append(lines, nextLines(o.Next)...)
+}
+
+func nextLines(commands []string) []string {
+	if len(commands) == 0 {
+		return nil
+	}
+	lines := []string{"", "Next:"}
+	for _, command := range commands {
 		lines = append(lines, "  "+command)
 	}
 	return lines

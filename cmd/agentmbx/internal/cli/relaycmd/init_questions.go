@@ -13,6 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/railwaysetup"
+	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -22,9 +24,8 @@ func parseAlertType(s string) (string, error) {
 	return input.Choice(s, "slack", "discord", "ntfy", "webhook")
 }
 
-// bucketQuestions are the settings of a bucket. Secrets have no flag.
+// bucketQuestions are the settings that give access to a bucket. Secrets have no flag.
 var bucketQuestions = []struct{ key, flag, usage, question string }{
-	{"backup.url", "bucket", "`URL` of a bucket for off-site backups, s3://BUCKET/PREFIX", "Bucket for off-site backups, as s3://BUCKET/PREFIX (empty for none)"},
 	{"s3.endpoint", "s3-endpoint", "`URL` of the bucket's server (default Amazon S3)", "URL of the bucket's server (empty for Amazon S3)"},
 	{"s3.region", "s3-region", "`name` of the bucket's region", "Region (empty for the default)"},
 	{"s3.access_key_id", "", "", "Access key ID (not shown)"},
@@ -37,13 +38,19 @@ type questions struct {
 	cmd    *cobra.Command
 	reader *config.Reader
 
-	alertType, alertURLFile string
+	bucket, alertType, alertURLFile string
+	extras
+
+	onRailway bool
+	service   railwaysetup.Service // nil unless onRailway
+	options   railwaysetup.Options
 
 	earlier, given answers // of a failed run, and of this one
 }
 
 func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 	q := &questions{e: e, cmd: cmd, given: answers{}, reader: config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url")}
+	cmdutil.Word.FlagVar(cmd, &q.bucket, "bucket", "", "`URL` of a bucket for off-site backups, s3://BUCKET/PREFIX; with --railway, also the name of the project's bucket")
 	for _, b := range bucketQuestions {
 		if b.flag != "" {
 			cmdutil.Word.Flag(cmd, b.flag, "", b.usage)
@@ -51,14 +58,25 @@ func newQuestions(e cmdutil.Streams, cmd *cobra.Command) *questions {
 	}
 	cmdutil.Word.FlagVar(cmd, &q.alertType, "alert", "", "`name` of the service that gets alerts: slack, discord, ntfy or webhook")
 	cmdutil.File.FlagVar(cmd, &q.alertURLFile, "alert-url-file", "", "`file` with the alert channel's URL, which is a secret")
+	q.bindExtraFlags()
+	q.bindRailwayFlags()
 	return q
 }
 
+// isSet reports whether a setting has a value, here or on the Railway service.
+func (q *questions) isSet(key string) bool {
+	return q.reader.IsSet(key) || q.service.Has(config.VariableOf(key))
+}
+
+// asksQuestions reports whether to ask for more than the secrets that the flags require.
+func (q *questions) asksQuestions() bool {
+	return q.all || len(q.earlier) > 0 || !q.cmd.Flags().Changed("public-url")
+}
+
 // ask repeats a question until check accepts the answer. It returns "" without asking if
-// there is no terminal, or if --public-url was given, the answer is not a secret and no earlier
-// run has left answers.
+// there is no terminal, or if only secrets are asked for and this is not one.
 func (q *questions) ask(ctx context.Context, question string, secret bool, check func(string) (string, error)) (string, error) {
-	mayAsk := secret || len(q.earlier) > 0 || !q.cmd.Flags().Changed("public-url")
+	mayAsk := secret || q.asksQuestions()
 	for mayAsk && cmdutil.Interactive(q.e.In) {
 		answer, err := q.prompt(ctx, question, secret)
 		if err != nil {
@@ -92,50 +110,99 @@ func (q *questions) prompt(ctx context.Context, question string, secret bool) (s
 	return cmp.Or(answer, earlier), err
 }
 
-// askAll passes the flags and answers to the reader. It skips the questions about settings that are set.
-func (q *questions) askAll(ctx context.Context, storeDir string) (err error) {
-	if cmdutil.Interactive(q.e.In) {
-		if q.earlier, err = readAnswers(storeDir); err != nil {
-			return err
-		}
+// introduce loads the answers of a failed run on a server, and explains the choices.
+func (q *questions) introduce(storeDir string) (err error) {
+	if !cmdutil.Interactive(q.e.In) {
+		return nil
+	}
+	if q.earlier, err = readAnswers(storeDir); err != nil {
+		return err
+	}
+	if q.asksQuestions() && !q.all {
+		fmt.Fprintln(q.e.Err, extrasOffer)
 	}
 	if len(q.earlier) > 0 {
 		fmt.Fprintln(q.e.Err, "Press Enter to keep an earlier answer, or type - to remove it.")
 	}
-	if !q.reader.IsSet("public_url") {
-		url, err := q.ask(ctx, "URL at which hosts will reach this relay, such as https://relay.example", false, config.ParseURL)
-		if err != nil {
+	return nil
+}
+
+// askAll passes the flags and answers to the reader. It skips the questions about settings that are set.
+func (q *questions) askAll(ctx context.Context) error {
+	for _, ask := range []func(context.Context) error{q.askPublicURL, q.askBucket, q.askAlerts, q.askExtras} {
+		if err := ask(ctx); err != nil {
 			return err
-		} else if url == "" {
-			return errkind.Usage(errors.New("the relay needs the URL at which hosts will reach it, such as --public-url https://relay.example"))
 		}
-		q.reader.Set("public_url", url, "the public URL")
 	}
-	if err := q.askBucket(ctx); err != nil {
+	return nil
+}
+
+func (q *questions) askPublicURL(ctx context.Context) error {
+	if q.isSet("public_url") || !q.service.IsNew() {
+		return nil
+	}
+	question, domain := "URL at which hosts will reach this relay, such as https://relay.example", q.service[railway.EnvDomain]
+	if domain != "" {
+		question += " (empty for https://" + cmdutil.Printable(domain) + ")"
+	}
+	switch url, err := q.ask(ctx, question, false, config.ParseURL); {
+	case err != nil:
 		return err
+	case url != "":
+		q.reader.Set("public_url", url, "the public URL")
+	case domain == "":
+		return errkind.Usage(errors.New("the relay needs the URL at which hosts will reach it, such as --public-url https://relay.example"))
 	}
-	return q.askAlerts(ctx)
+	return nil
+}
+
+// isBucketName reports whether an answer names a bucket of the Railway project.
+func (q *questions) isBucketName(answer string) bool {
+	return q.onRailway && railwaysetup.ValidName(answer)
+}
+
+func (q *questions) checkBucket(answer string) (_ string, err error) {
+	if !q.isBucketName(answer) {
+		_, err = offsite.ParseURL(answer)
+	}
+	return answer, err
 }
 
 func (q *questions) askBucket(ctx context.Context) (err error) {
-	for i, b := range bucketQuestions {
-		var answer string
-		var check func(string) (string, error)
-		if i == 0 {
-			check = func(s string) (string, error) { _, err := offsite.ParseURL(s); return s, err }
+	const key = "backup.url"
+	question := "Bucket for off-site backups, as s3://BUCKET/PREFIX"
+	if q.onRailway {
+		question += " or its name in the Railway project"
+	}
+	if q.bucket == "" && !q.isSet(key) {
+		if q.bucket, err = q.ask(ctx, question+" (empty for none)", false, q.checkBucket); err != nil {
+			return err
 		}
+	}
+	switch {
+	case q.isBucketName(q.bucket):
+		q.options.Bucket = q.bucket
+	case q.bucket != "":
+		q.reader.Set(key, q.bucket, "--bucket")
+		return q.askBucketAccess(ctx)
+	case q.reader.IsSet(key):
+		return q.askBucketAccess(ctx)
+	}
+	if q.cmd.Flags().Changed("s3-endpoint") || q.cmd.Flags().Changed("s3-region") {
+		return errkind.Usage(errors.New("--s3-endpoint and --s3-region require --bucket with an s3:// URL"))
+	}
+	return nil
+}
+
+func (q *questions) askBucketAccess(ctx context.Context) (err error) {
+	for _, b := range bucketQuestions {
+		var answer string
 		if b.flag != "" {
 			answer = q.cmd.Flag(b.flag).Value.String()
 		}
 		if answer == "" && !q.reader.IsSet(b.key) {
-			if answer, err = q.ask(ctx, b.question, b.flag == "", check); err != nil {
+			if answer, err = q.ask(ctx, b.question, b.flag == "", nil); err != nil {
 				return err
-			}
-			if i == 0 && answer == "" { // no bucket
-				if q.cmd.Flags().Changed("s3-endpoint") || q.cmd.Flags().Changed("s3-region") {
-					return errkind.Usage(errors.New("--s3-endpoint and --s3-region require --bucket"))
-				}
-				return nil
 			}
 		}
 		if answer != "" {
@@ -145,11 +212,20 @@ func (q *questions) askBucket(ctx context.Context) (err error) {
 	return nil
 }
 
+// readURLFile returns the secret URL in the file that flag names.
+func readURLFile(flag, path string) (string, error) {
+	file, err := safefile.Read(path, 1<<16)
+	if err != nil {
+		return "", errkind.Usage(fmt.Errorf("%s: %w", flag, err))
+	}
+	return input.Value(file), nil
+}
+
 func (q *questions) askAlerts(ctx context.Context) (err error) {
 	if q.alertType == "" && q.alertURLFile != "" {
 		return errkind.Usage(errors.New("--alert-url-file requires --alert"))
 	}
-	if q.alertType == "" && !q.reader.IsSet("alerts") {
+	if q.alertType == "" && !q.isSet("alerts") {
 		q.alertType, err = q.ask(ctx, "Alert channel: slack, discord, ntfy or webhook (empty for none)", false, parseAlertType)
 	}
 	if q.alertType == "" {
@@ -162,10 +238,8 @@ func (q *questions) askAlerts(ctx context.Context) (err error) {
 	var url string
 	if q.alertURLFile == "" {
 		url, err = q.ask(ctx, "URL of the channel (not shown)", true, nil)
-	} else if file, readErr := safefile.Read(q.alertURLFile, 1<<16); readErr != nil {
-		err = errkind.Usage(fmt.Errorf("--alert-url-file: %w", readErr))
 	} else {
-		url = input.Value(file)
+		url, err = readURLFile("--alert-url-file", q.alertURLFile)
 	}
 	if err != nil {
 		return err

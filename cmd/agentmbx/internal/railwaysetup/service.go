@@ -1,0 +1,154 @@
+package railwaysetup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os/exec"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/railway"
+)
+
+// Service has the variables of a Railway service. A sealed one is "", or is absent with an
+// older Railway CLI.
+type Service map[string]string
+
+const cannotList = nothingChanged + "the variables cannot be listed; install the Railway CLI, and run railway login and railway service link in this folder"
+
+// List returns the variables of the service that the working directory is linked to.
+func List(ctx context.Context) (Service, error) {
+	out, err := runCLI(ctx, "", "variable", "list", "--json")
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", cannotList, err)
+	}
+	var listed map[string]*string
+	if json.Unmarshal(out, &listed) != nil { // the error may quote a secret
+		return nil, errors.New(cannotList + ": railway variable list --json did not print a JSON object of variables")
+	}
+	s := Service{}
+	for name, value := range listed {
+		if value == nil {
+			s[name] = ""
+		} else if text := strings.TrimSpace(*value); text != "" {
+			s[name] = text
+		}
+	}
+	return s, nil
+}
+
+// count returns the number of variables that match a step's pattern.
+func (s Service) count(pattern string) (n int) {
+	re := regexp.MustCompile(pattern)
+	for name, value := range s {
+		if re.MatchString(name + ":" + value) {
+			n++
+		}
+	}
+	return n
+}
+
+// Has reports whether the service lists a variable or its _FILE form.
+func (s Service) Has(name string) bool { return s.count(anyOf(name)) > 0 }
+
+// IsNew reports whether nothing suggests that the service has a relay. The lack of a key is not
+// enough, because it may be sealed or on the volume.
+func (s Service) IsNew() bool {
+	return s.count(isUnfinished) > 0 || s.count(isSetting) == s.count(isFromConfig)
+}
+
+// HasSameSettings reports whether two listings agree on the relay's own variables.
+func (s Service) HasSameSettings(other Service) bool {
+	for name, value := range s {
+		if strings.HasPrefix(name, "MBX_") && other[name] != value {
+			return false
+		}
+	}
+	return s.count(isSetting) == other.count(isSetting)
+}
+
+// standIns replace the values that only Railway knows: references and sealed variables.
+var standIns = map[string]string{
+	EnvBucket:               "s3://bucket/relay",
+	"AWS_ACCESS_KEY_ID":     "unknown",
+	"AWS_SECRET_ACCESS_KEY": "unknown",
+	config.EnvDatabaseURL:   "postgres://database.invalid/relay",
+}
+
+// Settings returns the relay's settings after the changes, or why it would refuse them.
+func (s Service) Settings(changes map[string]string) (config.Settings, error) {
+	variables := map[string]string{}
+	maps.Copy(variables, s)
+	maps.Copy(variables, changes)
+	for name, value := range variables {
+		if value == "" || strings.Contains(value, "${{") {
+			variables[name] = standIns[name]
+		}
+	}
+	if domain := s[railway.EnvDomain]; domain != "" && variables["MBX_RELAY_PUBLIC_URL"] == "" {
+		variables["MBX_RELAY_PUBLIC_URL"] = "https://" + domain
+	}
+	settings, err := config.ParseVariables(variables)
+	if err != nil {
+		return settings, err
+	}
+	return settings, errkind.Usage(daemon.Check(settings))
+}
+
+// Apply sets the variables without deploying. In each batch, the secrets go first, through
+// standard input. Railway then sets the rest in one request.
+func (c Changes) Apply(ctx context.Context) error {
+	for _, batch := range c.batches {
+		var pairs []string
+		for _, v := range batch {
+			if !config.IsSecret(v.Name) {
+				pairs = append(pairs, v.Name+"="+v.Value)
+			} else if err := setVariables(ctx, v.Value, v.Name, "--stdin"); err != nil {
+				return err
+			}
+		}
+		if len(pairs) > 0 {
+			if err := setVariables(ctx, "", pairs...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func setVariables(ctx context.Context, secret string, args ...string) error {
+	name, _, _ := strings.Cut(args[0], "=")
+	args = append([]string{"variable", "set"}, args...)
+	if _, err := runCLI(ctx, secret, append(args, "--skip-deploys")...); err != nil {
+		return fmt.Errorf("railway variable set %s: %w; the set-up is unfinished: run this command again before you deploy", name, err)
+	}
+	return nil
+}
+
+const cliTimeout = 2 * time.Minute
+
+// runCLI returns the output of the Railway CLI. Its error includes the CLI's message, unless
+// that could quote the secret on its standard input.
+func runCLI(ctx context.Context, secret string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, cliTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "railway", args...)
+	cmd.Stdin, cmd.WaitDelay = strings.NewReader(secret), 10*time.Second
+	out, err := cmd.Output()
+	if err != nil && ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && secret == "" && len(exit.Stderr) > 0 {
+		message := strings.Join(strings.Fields(string(exit.Stderr)), " ")
+		return nil, fmt.Errorf("%w: %s", err, cmdutil.Printable(message))
+	}
+	return out, err
+}
