@@ -3,11 +3,16 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
@@ -30,14 +35,14 @@ func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a Backu
 	return l.jobs.Start(ctx, q)
 }
 
-// DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is an absolute
-// path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the
+// DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is as in
+// [VerifyArgs] for JobDrillFile. It is empty for JobDrill, which uses the
 // newest verified backup, off-site if there is a bucket. Identity is the path of an age
 // identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
 type DrillArgs = backupjobs.DrillArgs
 
-// VerifyArgs are the arguments of [JobVerify]. File is the name of a backup in the
-// backup folder, an absolute path or an s3:// URL. Identity is the path of an age
+// VerifyArgs are the arguments of [JobVerify]. File is the name of a backup,
+// [LatestBackup], an absolute path or an s3:// URL. Identity is the path of an age
 // identity file.
 type VerifyArgs = backupjobs.VerifyArgs
 
@@ -63,6 +68,50 @@ func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o
 		return o, err
 	}
 	return l.backups.Verify(ctx, t, a)
+}
+
+func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a DrillArgs) (o backupjobs.Outcome, err error) {
+	path, err := l.locateBackup(ctx, a.File)
+	switch {
+	case err == nil:
+		a.File = path
+	case a.File == LatestBackup, !errors.Is(err, ErrNotFound): // DrillFile rejects any other relative path
+		return o, err
+	}
+	return l.backups.DrillFile(ctx, t, a)
+}
+
+// locateBackup returns the path or URL for the name of a backup, and anything else unchanged.
+// A file in the backup folder comes first, even if it has failed a check or has no manifest.
+func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
+	if filepath.Base(name) != name || !filepath.IsLocal(name) || name == "." {
+		return name, nil
+	}
+	path := filepath.Join(l.o.Backups.Dir, name)
+	info, err := safefile.Within(l.o.FolderTimeout, func() (fs.FileInfo, error) { return os.Lstat(path) })
+	if err == nil && !info.IsDir() {
+		return path, nil
+	}
+	list, err := l.Backups(ctx)
+	if err != nil {
+		return "", err
+	}
+	e, err := FindBackup(list, name)
+	return e.Path, err
+}
+
+// planBackupJob describes a backup, drill or verification, and names the backup that
+// LatestBackup stands for.
+func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect string, err error) {
+	var a VerifyArgs
+	readsFile := q.Job == JobVerify || q.Job == JobDrillFile
+	if readsFile && json.Unmarshal(q.Args, &a) == nil && a.File == LatestBackup {
+		if a.File, err = l.locateBackup(ctx, a.File); err != nil {
+			return "", err
+		}
+		q.Args, _ = json.Marshal(a) // strings always encode
+	}
+	return l.backups.PlanJob(ctx, q)
 }
 
 // PruneBackups implements [Service].

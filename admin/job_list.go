@@ -46,7 +46,7 @@ func (l *Local) jobList() []jobs.Job {
 		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: l.guardBackup(backupjobs.Job(l.backups.Backup))},
 		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Drill)},
 		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.BackupFile)},
-		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.DrillFile)},
+		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.drillBackup)},
 		{Name: JobVerify, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.verifyBackup)},
 		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.runCheckpoint},
 		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.runDiskCheck},

@@ -144,7 +144,7 @@ func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
 		}
 		effect = "delete " + display.Plural(expired, "expired item") + ", notify their senders and prune old dedup rows"
 	case effect == "":
-		effect, err = l.backups.PlanJob(ctx, q)
+		effect, err = l.planBackupJob(ctx, q)
 	}
 	if state.Running != nil {
 		effect += "; the job is running now"

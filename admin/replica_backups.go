@@ -3,12 +3,9 @@ package admin
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -54,20 +51,4 @@ func (l *Local) addPeerBackups(ctx context.Context, list []backup.Entry) []backu
 		}
 	}
 	return list
-}
-
-// locateBackup returns the path or URL of a backup that another replica may have taken.
-func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
-	if !l.store.IsShared() || filepath.Base(name) != name {
-		return name, nil
-	}
-	if _, err := safefile.Within(l.o.FolderTimeout, func() (any, error) { return os.Lstat(filepath.Join(l.o.Backups.Dir, name)) }); err == nil {
-		return name, nil
-	}
-	list, err := l.Backups(ctx)
-	if err != nil {
-		return "", err
-	}
-	e, err := FindBackup(list, name)
-	return e.Path, err
 }

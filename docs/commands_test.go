@@ -39,6 +39,7 @@ var run = []string{
 var languages = map[string]string{
 	"sh":      "run as it stands",
 	"console": "lines that begin with $ are run, what they print is compared",
+	"crontab": "run by TestCrontabLines",
 	"text":    "shown; no line of it may look like a command",
 	"yaml":    "parsed",
 	"json":    "parsed",
@@ -51,7 +52,7 @@ func TestNoCommandHides(t *testing.T) {
 		commands := 0
 		for _, b := range p.blocks {
 			if languages[b.lang] == "" {
-				t.Errorf("%s:%d: a block in %q; want one of sh, console, text, yaml, json", name, b.line, b.lang)
+				t.Errorf("%s:%d: a block in %q; want one of sh, console, crontab, text, yaml, json", name, b.line, b.lang)
 			}
 			for i, line := range strings.Split(b.text, "\n") {
 				if isCommand(line) && b.lang != "sh" && b.lang != "console" {

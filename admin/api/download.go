@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -53,11 +55,34 @@ func (d *downloadWriter) Write(p []byte) (int, error) {
 	return d.w.Write(p)
 }
 
-// DownloadBackup implements admin.API.
+// stallTimeout is how long a client waits for the next bytes of a download.
+const stallTimeout = 2 * callTimeout
+
+// DownloadBackup implements admin.API. It fails if the relay sends nothing for a minute.
 func (c *Client) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io.Writer) error {
 	body, err := encodeJSON(a)
 	if err != nil {
 		return err
 	}
-	return c.copyResponse(ctx, http.MethodPost, downloadPath, body, w)
+	watched, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(stallTimeout, cancel)
+	defer timer.Stop()
+	err = c.copyResponse(watched, http.MethodPost, downloadPath, body, stallWriter{w, timer})
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return fmt.Errorf("the relay at %s sent nothing for %s", c.location, stallTimeout)
+	}
+	return err
+}
+
+// stallWriter restarts timer after each write. The time that a slow disk takes does not count.
+type stallWriter struct {
+	to    io.Writer
+	timer *time.Timer
+}
+
+func (s stallWriter) Write(p []byte) (int, error) {
+	s.timer.Stop()
+	defer s.timer.Reset(stallTimeout)
+	return s.to.Write(p)
 }

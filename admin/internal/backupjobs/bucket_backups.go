@@ -209,3 +209,28 @@ func (b *bucket) listRecent(ctx context.Context) ([]offsite.Backup, error) {
 	defer cancel()
 	return b.listBackups(ctx, listingAge)
 }
+
+// listCurrent is like listRecent, but lists the bucket again if the recent listing lacks the
+// backup that another replica took last.
+func (b *bucket) listCurrent(ctx context.Context) ([]offsite.Backup, error) {
+	list, err := b.listRecent(ctx)
+	if err != nil || b.Leader == nil || !b.lacksPeerBackup(ctx, list) {
+		return list, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.scaleTimeout(listingTimeout))
+	defer cancel()
+	return b.listBackups(ctx, 0)
+}
+
+// lacksPeerBackup returns false while the database is down, when no replica takes a backup.
+func (b *bucket) lacksPeerBackup(ctx context.Context, list []offsite.Backup) bool {
+	ctx, cancel := context.WithTimeout(ctx, listingAge)
+	defer cancel()
+	last, err := storeio.View(ctx, b.Store, func(r store.Reader) (backupRecord, error) {
+		return storeio.EntryJSON[backupRecord](r, entryBackup, backupKey)
+	})
+	if err != nil || last.By == "" || last.By == b.Leader.ID {
+		return false
+	}
+	return !slices.ContainsFunc(list, func(e offsite.Backup) bool { return e.Receipt.SHA256 == last.Receipt.SHA256 })
+}

@@ -53,7 +53,7 @@ func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
 	case m.bucketWorker == nil:
 		return v.list, nil
 	}
-	list, err := m.bucketWorker.listRecent(ctx)
+	list, err := m.bucketWorker.listCurrent(ctx)
 	if err != nil {
 		m.bucketWorker.requestAudit()
 		return append(v.list, backup.Entry{Path: m.Bucket.URL(), Ours: true, Problem: err.Error()}), nil

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,6 +46,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil {
+		cmdutil.PrintHeldOutput(cmp.Or(cmd, root))
 		printError(errw, errorLine(err, wantsJSON(cmd, args, err)), errorTimeout(cmd, err))
 	}
 	return cmdutil.ExitCode(err)

@@ -12,6 +12,9 @@ import (
 
 // IsTerminal reports whether w is a terminal whose lines can be written over.
 func IsTerminal(w io.Writer) bool {
+	if q, ok := w.(quietWriter); ok && !IsQuiet(w) {
+		w = q.to
+	}
 	f, ok := w.(*os.File)
 	if !ok || os.Getenv("TERM") == "dumb" {
 		return false

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -31,9 +32,11 @@ var (
 	ID        = Type{parse: parseID}                      // a Word that is usually the ID of a message, in any case
 	Mailbox   = Type{parse: parseMailbox}                 // a mailbox or an address, with the mailbox in any case
 	File      = Type{parse: input.Path, isPath: true}     // a local path, which may start with ~
-	Backup    = Type{parse: parseBackup, isPath: true}    // a File or an s3:// URL
 	NewBackup = Type{parse: parseNewBackup, isPath: true} // a File, with advice for an s3:// URL
 	Folder    = Type{parse: input.Path, isPath: true, isDir: true}
+
+	// Backup is a File, an s3:// URL or the name of a backup.
+	Backup = Type{parse: parseBackup, isPath: true, words: []string{admin.LatestBackup}}
 )
 
 // Choice returns the type of a value that must be one of words, in any case.
@@ -109,6 +112,17 @@ func (t Type) complete() ([]string, cobra.ShellCompDirective) {
 	return t.words, cobra.ShellCompDirectiveNoFileComp
 }
 
+// completeArgument offers the word of a path type only once it is begun, because a shell offers
+// no files beside a word.
+func (t Type) completeArgument(typed string) ([]string, cobra.ShellCompDirective) {
+	for _, word := range t.words {
+		if t.isPath && typed != "" && strings.HasPrefix(word, typed) {
+			return []string{word}, cobra.ShellCompDirectiveDefault
+		}
+	}
+	return t.complete()
+}
+
 // Flag adds a flag of this type to a command.
 func (t Type) Flag(cmd *cobra.Command, name, value, usage string) *string {
 	p := new(string)
@@ -176,11 +190,11 @@ func Takes(cmd *cobra.Command, types ...Type) *cobra.Command {
 		}
 		return check(cmd, args)
 	}
-	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if len(args) >= len(types) {
 			return Text.complete()
 		}
-		return types[len(args)].complete()
+		return types[len(args)].completeArgument(typed)
 	}
 	if types[0].isPath {
 		Annotate(cmd, takesPath)

@@ -50,6 +50,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 	}
 	d.run(followerDir, "relay", "admin", "alerts", "test", "ops").want(t, 0, "accepted")
 	name := filepath.Base(decode[backup.Manifest](t, d.run(followerDir, "relay", "admin", "backups", "run", "--json")).File)
+	d.run(leaderDir, "relay", "verify", "latest").want(t, 0, name[:len("relay-20060102T150405Z")])
 	d.run(leaderDir, "relay", "admin", "backups", "verify", name).want(t, 0, "a good backup")
 	d.run(leaderDir, "relay", "admin", "backups", "download", name, t.TempDir()).want(t, 0, "SHA-256 checked")
 
@@ -182,6 +183,8 @@ func TestPostgresBackupWithoutABucketNamesItsReplica(t *testing.T) {
 	testkit.WaitUntil(t, "the backup is listed", func() bool { return strings.Contains(d.run(away, "relay", "backups").out, name) })
 	d.run(away, "relay", "admin", "backups", "verify", name).want(t, cmdutil.CodeNotFound, "the replica far")
 	d.run(away, "relay", "admin", "backups", "download", name, away).want(t, cmdutil.CodeNotFound, "the replica far")
+	d.run(away, "relay", "admin", "backups", "download", "latest", away).want(t, cmdutil.CodeFailed, "the replica far")
+	d.run(away, "relay", "verify", "latest").want(t, cmdutil.CodeNotFound, "the latest backup, taken at")
 	d.run(away, "relay", "backup").want(t, cmdutil.CodeRefused, "requires encrypted backups")
 	d.run(dir, "relay", "status").want(t, 0, "")
 }

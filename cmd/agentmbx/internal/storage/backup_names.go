@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -46,7 +48,7 @@ func ResolveBackup(ctx context.Context, s config.Settings, name string) (string,
 			return findInRelay(ctx, s, running.Client, name)
 		}
 		// A lost or damaged store is when backups are needed, so go on without it.
-		key, lineage, _ := location.peekLineage(ctx)
+		key, states, _ := location.peekStates(ctx, offsite.StateName, store.StateBackupWarnings)
 		if key.IsZero() {
 			private, err := OptionalKey(s)
 			if err != nil {
@@ -54,8 +56,32 @@ func ResolveBackup(ctx context.Context, s config.Settings, name string) (string,
 			}
 			key = private.Public()
 		}
+		lineage := states[offsite.StateName]
+		hasOtherPlaces := location.Shared() || len(lineage) > 0
+		if name == admin.LatestBackup && hasOtherPlaces && s.BackupURL == "" {
+			if err := checkFolderHasLast(ctx, s, key, states[store.StateBackupWarnings]); err != nil {
+				return "", err
+			}
+		}
 		return resolveBackupAs(ctx, s, name, key, lineage)
 	})
+}
+
+// checkFolderHasLast fails if the backup folder lacks the last backup that the store has a record
+// of. That is then with another replica, or in a bucket that the settings do not name.
+func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicKey, record []byte) error {
+	var last struct {
+		TakenAt time.Time `json:"taken_at"`
+	}
+	if json.Unmarshal(record, &last) != nil || last.TakenAt.IsZero() { // there is none
+		return nil
+	}
+	list, err := listFolder(ctx, s, key)
+	if err != nil || slices.ContainsFunc(list, func(e backup.Entry) bool { return !e.Receipt.At.Before(last.TakenAt) }) {
+		return err
+	}
+	return errkind.NotFound(fmt.Errorf("the latest backup, taken at %s, is not in %s: set MBX_BACKUP_URL and the bucket's credentials, run this command where that backup was taken, or name another",
+		display.Time(last.TakenAt), s.BackupDir))
 }
 
 // resolveBackupAs is ResolveBackup for the relay with this key and offsite.StateName. Either
@@ -205,7 +231,7 @@ func onlyBackupKey(ctx context.Context, s config.Settings) (key wire.PublicKey, 
 	return wire.ParsePublicKey(first)
 }
 
-func (l folderLocation) peekLineage(ctx context.Context) (key wire.PublicKey, lineage []byte, err error) {
+func (l folderLocation) peekStates(ctx context.Context, names ...string) (key wire.PublicKey, states map[string][]byte, err error) {
 	dir := l.s.StoreDir
 	if exists, err := sqlite.Exists(dir); !exists {
 		return key, nil, err
@@ -216,12 +242,12 @@ func (l folderLocation) peekLineage(ctx context.Context) (key wire.PublicKey, li
 	}
 	in, err := sqlite.InfoAtRest(dir)
 	if err == nil {
-		lineage, err = sqlite.StateAtRest(dir, offsite.StateName)
+		states, err = readStates(names, func(name string) ([]byte, error) { return sqlite.StateAtRest(dir, name) })
 	}
-	return in.RelayKey, lineage, errors.Join(err, lock.Undo())
+	return in.RelayKey, states, errors.Join(err, lock.Undo())
 }
 
-func (l databaseLocation) peekLineage(ctx context.Context) (key wire.PublicKey, lineage []byte, err error) {
+func (l databaseLocation) peekStates(ctx context.Context, names ...string) (key wire.PublicKey, states map[string][]byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
 	defer cancel()
 	st, err := l.OpenExisting(ctx)
@@ -234,8 +260,22 @@ func (l databaseLocation) peekLineage(ctx context.Context) (key wire.PublicKey, 
 			return err
 		}
 		key = in.RelayKey
-		lineage, err = r.State(offsite.StateName)
+		states, err = readStates(names, r.State)
 		return err
 	})
-	return key, lineage, errors.Join(err, st.Close())
+	return key, states, errors.Join(err, st.Close())
+}
+
+// readStates returns those of the named values that exist.
+func readStates(names []string, read func(name string) ([]byte, error)) (map[string][]byte, error) {
+	states := map[string][]byte{}
+	for _, name := range names {
+		value, err := read(name)
+		if err == nil {
+			states[name] = value
+		} else if !errors.Is(err, store.ErrNotFound) {
+			return states, err
+		}
+	}
+	return states, nil
 }

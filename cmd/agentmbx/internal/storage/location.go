@@ -63,9 +63,9 @@ type Location interface {
 	// FindTraces returns what a replica's folders show of earlier stores with key.
 	FindTraces(key wire.PublicKey, log *slog.Logger) []admin.StoreTrace
 
-	// peekLineage returns the key and the offsite.StateName of a store that this process has not
+	// peekStates returns the key and the named values of a store that this process has not
 	// locked. With an error, it returns what it could read.
-	peekLineage(ctx context.Context) (key wire.PublicKey, lineage []byte, err error)
+	peekStates(ctx context.Context, names ...string) (wire.PublicKey, map[string][]byte, error)
 	// describe names the location in a sentence.
 	describe() string
 	// restore locks the store, runs c and finishes it.

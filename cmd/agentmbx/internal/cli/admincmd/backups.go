@@ -34,7 +34,7 @@ func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
-		Long: `Check a backup in full. FILE is the name of a backup in the backup folder, an absolute
+		Long: `Check a backup in full. FILE is the name of a backup, "latest", an absolute
 path, or an s3:// URL in the relay's bucket. With --url, paths name files on the relay's
 machine. The exit code is 5 if the file is damaged, 4 if it is missing, and 2 if it is
 encrypted and no age identity is given.

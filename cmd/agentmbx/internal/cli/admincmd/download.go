@@ -4,14 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -26,6 +22,9 @@ func newAdminBackupsDownload(e cmdutil.Streams) *cobra.Command {
 FILE.json. If FILE is a folder, the backup keeps its name. An encrypted backup stays
 encrypted. The file appears only once its SHA-256 has been checked.
 
+NAME is a name from agentmbx relay backups, or "latest" for the newest verified backup.
+To take a new backup, download it and verify it, use agentmbx relay backup FILE.
+
 Over TCP this requires the full token. The download is recorded in the relay log.`,
 		Example: `  agentmbx relay admin backups download relay-20261130T031700Z-000017.db.age . \
     --url https://relay.example:7375 --token-file admin.token`,
@@ -36,7 +35,8 @@ Over TCP this requires the full token. The download is recorded in the relay log
 			return nil
 		},
 	}
-	cmdutil.Takes(cmd, cmdutil.Word, cmdutil.File)
+	cmdutil.Takes(cmd, cmdutil.Suggest(admin.LatestBackup), cmdutil.File)
+	e = cmdutil.BindQuiet(e, cmd)
 	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
 	var file string
 	cmdutil.Check(cmd, func(args []string) (err error) {
@@ -47,45 +47,16 @@ Over TCP this requires the full token. The download is recorded in the relay log
 		return cmp.Or(outputErr, err)
 	})
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		m, err := downloadBackup(ctx, e, svc, admin.DownloadAction{Action: *action, Name: args[0]}, file)
-		return cmdutil.Textf(m, "downloaded %s: %s, SHA-256 checked\n", cmdutil.Printable(m.File), display.Size(m.Bytes)), err
-	})
-}
-
-// downloadBackup returns the manifest that it wrote beside the file.
-func downloadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DownloadAction, file string) (m backup.Manifest, err error) {
-	list, err := svc.Backups(ctx)
-	if err != nil {
-		return m, err
-	}
-	entry, err := admin.FindBackup(list, a.Name)
-	if err != nil {
-		return m, err
-	}
-	if info, err := os.Stat(file); err == nil && info.IsDir() {
-		file = filepath.Join(file, filepath.Base(entry.Path))
-	}
-	m, a.Name = entry.Receipt, entry.Path
-	m.File = entry.Path
-	return backupcmd.SaveBackup(m, file, "DIR", func(w io.Writer) error {
-		show, finish := cmdutil.ProgressBar(e, "download")
-		defer finish()
-		progress := &progressWriter{show: show, total: m.Bytes}
-		err := svc.DownloadBackup(ctx, a, io.MultiWriter(w, progress))
-		if err != nil && progress.done > 0 {
-			return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, entry.Path)
+		list, err := svc.Backups(ctx)
+		if err != nil {
+			return nil, err
 		}
-		return err
+		entry, err := admin.FindBackup(list, args[0])
+		if err != nil {
+			return nil, err
+		}
+		entry.Receipt.File = entry.Path
+		m, err := backupcmd.Download(ctx, e, svc, admin.DownloadAction{Action: *action, Name: entry.Path}, entry.Receipt, file)
+		return cmdutil.Lines(m, fmt.Sprintf("downloaded %s: %s, SHA-256 checked, from %s", m.File, display.Size(m.Bytes), entry.Path)), err
 	})
-}
-
-type progressWriter struct {
-	show        func(stage string, done, total int64)
-	done, total int64
-}
-
-func (p *progressWriter) Write(b []byte) (int, error) {
-	p.done += int64(len(b))
-	p.show("backup", p.done, p.total)
-	return len(b), nil
 }

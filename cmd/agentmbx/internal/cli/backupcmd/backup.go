@@ -2,6 +2,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,7 +26,7 @@ func NewBackup(e cmdutil.Streams) *cobra.Command {
 		Use:   "backup [FILE]",
 		Short: "Take a backup now and verify it",
 		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile. If another
-backup is running, the command waits for it. A remote relay takes no FILE.
+backup is running, the command waits for it.
 
 Without FILE, the backup goes into the backup folder, where it counts as unscheduled:
 MBX_BACKUP_KEEP applies to those and to scheduled backups separately. The command
@@ -34,6 +35,12 @@ If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the uplo
 With FILE, it is written there and never pruned. If FILE is a folder, the backup
 goes into it and is named after the current time. If a running relay cannot write to
 FILE, as under systemd's PrivateTmp, the backup passes through the store's folder.
+
+A remote relay takes its backup as without FILE, and the command then downloads it to
+FILE, which requires a token with full access. The copy is verified in full if it is
+unencrypted, or with --identity, MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE.
+Otherwise its SHA-256 is compared with that of the backup that the relay verified.
+If only the upload fails, the command saves the copy and then fails.
 
 A backup is one file and a manifest, FILE.json. It does not contain the relay's key.
 Keep the key elsewhere: a restore needs it.
@@ -56,7 +63,8 @@ or pruned. Add --plain so that it can be read without your age identity. Never s
 the identity: it decrypts every backup.`,
 		Example: `  agentmbx relay backup --store-dir ./data
   agentmbx relay backup /tmp/for-support.db --redact --plain
-  agentmbx relay backup /mnt/usb/relay.db --json`,
+  agentmbx relay backup /mnt/usb/relay.db --json
+  agentmbx relay backup ~/relay-backups/ --context prod --quiet`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	cmdutil.Takes(cmd, cmdutil.NewBackup)
@@ -65,6 +73,7 @@ the identity: it decrypts every backup.`,
 
 // BindBackup completes a command that takes a backup.
 func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	e = cmdutil.BindQuiet(e, cmd)
 	target, dryRun := connect.Bind(cmd, "backup-dir"), cmdutil.DryRunFlag(cmd)
 	var newFolder bool
 	var a admin.BackupArgs
@@ -72,7 +81,14 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
+	var identity string
+	if cmdutil.TakesOptionalPath(cmd) {
+		cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt and verify FILE with")
+	}
 	cmdutil.Check(cmd, func(args []string) (err error) {
+		if len(args) == 0 && identity != "" {
+			return errkind.Usage(errors.New("--identity verifies the copy in FILE: name a file or folder, or omit it"))
+		}
 		if len(args) == 1 && a.TakeOver {
 			return errkind.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
 		}
@@ -84,17 +100,37 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		return err
 	})
-	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
-		if a.File != "" && target.Remote() {
-			return nil, errkind.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download NAME FILE", cmdutil.RelayName(cmd)))
+	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		if cmp.Or(args...) == admin.LatestBackup && !strings.HasSuffix(a.File, "/") {
+			const other = "to copy the newest backup, use agentmbx relay admin backups download latest FILE"
+			if target.Remote() {
+				return nil, errkind.Usage(errors.New("FILE is where a new backup goes: write ./latest for a file of that name; " + other))
+			}
+			// Not refused, because scripts may use this name.
+			connect.PrintNote(cmd, `a new backup goes into the file ./latest, which "latest" then means in this folder; `+other)
 		}
 		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.age_recipient")
 		s, err := target.LocalSettings()
 		if err != nil {
 			return nil, err
 		}
+		fetch := a.File != "" && target.Remote()
+		checkCopy := fetch || identity != "" // a local relay verifies FILE as it writes it
+		var options backup.VerifyOptions
+		if checkCopy {
+			if options.Identities, err = copyIdentities(identity); err != nil {
+				return nil, err
+			}
+		}
 		var m backup.Manifest
+		var uploadErr error
 		switch c, onSocket := connect.Socket(svc); {
+		case fetch && *dryRun:
+			return planFetch(ctx, svc, a)
+		case fetch:
+			if m, err = fetchBackup(ctx, e, svc, a); m.File != "" {
+				uploadErr, err = err, nil
+			}
 		case onSocket && a.File != "" && *dryRun:
 			return planBackupToFile(ctx, s, c, a)
 		case onSocket && a.File != "":
@@ -104,7 +140,17 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		default:
 			m, err = takeBackup(ctx, e, svc, a, newFolder)
 		}
-		return cmdutil.Render(m, printManifest), err
+		if err != nil || !checkCopy {
+			return cmdutil.Render(m, printManifest), err
+		}
+		if !fetch {
+			options.Scratch = scratchFolder(s, m.File)
+		}
+		checked, err := verifyCopy(ctx, e, m, options)
+		if err != nil {
+			return nil, errors.Join(err, uploadErr)
+		}
+		return cmdutil.Render(checked, printCopy).FailWith(uploadErr), nil
 	})
 }
 
@@ -137,12 +183,19 @@ func backupRequest(a admin.BackupArgs, newFolder bool) jobs.Request {
 }
 
 // takeBackup runs a backup job. a.File is a path as svc sees it.
-func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs, newFolder bool) (r backup.Manifest, err error) {
+func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs, newFolder bool) (backup.Manifest, error) {
 	run, err := connect.QueueJob(ctx, e, svc, backupRequest(a, newFolder))
-	if err == nil && json.Unmarshal(run.Result, &r) != nil {
+	if err != nil {
+		return backup.Manifest{}, err
+	}
+	return parseManifest(run)
+}
+
+func parseManifest(run jobs.Run) (m backup.Manifest, err error) {
+	if json.Unmarshal(run.Result, &m) != nil {
 		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
 	}
-	return r, err
+	return m, err
 }
 
 func printManifest(e cmdutil.Streams, r backup.Manifest) error {

@@ -3,12 +3,14 @@ package backupcmd
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -17,13 +19,18 @@ import (
 )
 
 // owningRelay returns the running relay if source is in its own folder of a bucket. That
-// relay has the credentials, and its status should show the result.
+// relay has the credentials, and its status should show the result. It also returns a relay that
+// lists a file which does not exist here, as one in a container may.
 func owningRelay(ctx context.Context, s config.Settings, source string) (*api.Client, bool) {
+	c := api.At(s.StoreDir)
+	if _, err := os.Lstat(source); err != nil && filepath.IsAbs(source) {
+		listed, _ := connect.CanRead(ctx, c, source) // otherwise the caller reports the missing file
+		return c, listed
+	}
 	at, err := offsite.ParseURL(source)
 	if err != nil {
 		return nil, false
 	}
-	c := api.At(s.StoreDir)
 	status, err := c.Status(ctx)
 	key, keyErr := wire.ParsePublicKey(status.Key)
 	if err != nil || keyErr != nil || status.Offsite == nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -35,7 +34,8 @@ fetch and acknowledge mail, as real hosts do after a restore. The live store and
 port are not affected, and the scratch folder is removed afterwards.
 
 Without FILE, the newest verified backup is drilled: the off-site copy, if there is a
-bucket. FILE is a path, or a name or s3:// URL as agentmbx relay backups lists it.
+bucket. FILE is a path, a name or s3:// URL as agentmbx relay backups lists it, or
+"latest" for the newest verified backup, from the backup folder if it is there.
 Without the identity of an encrypted off-site copy, only its hash is checked. The result
 is recorded in the relay log, with the age of the backup (RPO) and the time a restore
 takes (RTO).
@@ -55,16 +55,15 @@ fails. For a remote relay, FILE is the name of one of its backups or a path on i
 // BindDrill completes a command that runs a drill.
 func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var identity string
+	e = cmdutil.BindQuiet(e, cmd)
 	cmdutil.Takes(cmd, cmdutil.Backup)
 	target := connect.Bind(cmd, "backup-dir")
 	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
-		a := admin.DrillArgs{Identity: identity}
-		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
-			if a.File = args[0]; !target.Remote() {
-				a.File, err = storage.ResolveBackup(ctx, s, args[0])
-			}
+		a := admin.DrillArgs{File: cmp.Or(args...), Identity: identity}
+		if a.File != "" && !target.Remote() { // absolute, because the relay runs in another directory
+			a.File, err = storage.ResolveBackup(ctx, s, a.File)
 		}
 		if err == nil && a.Identity != "" {
 			a.Identity, err = filepath.Abs(a.Identity)
@@ -75,18 +74,14 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if target.Remote() {
 			noteRemoteFile(e, target, a.File)
 			return target.With(ctx, e, func(svc admin.API) error {
-				list, err := svc.Backups(ctx)
-				if name := cmp.Or(args...); err != nil && name == filepath.Base(name) { // a path needs no listing
-					return errkind.FromAdmin(err)
-				}
-				if listed, err := admin.FindBackup(list, cmp.Or(args...)); err == nil {
-					a.File = listed.Path
+				if a.File, err = remoteDrillFile(ctx, svc, a.File); err != nil {
+					return err
 				}
 				return drillViaService(ctx, e, svc, a, *asJSON)
 			})
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
-			if listed, _ := connect.CanRead(ctx, api.At(s.StoreDir), a.File); !listed { // by a relay in a container
+			if _, listed := owningRelay(ctx, s, a.File); !listed {
 				return errkind.FromAdmin(err)
 			}
 		}
@@ -97,6 +92,20 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		return runDrill(ctx, e, s, a, *asJSON)
 	})
+}
+
+// remoteDrillFile returns FILE as a URL or an absolute path, which relays before 0.10.0 require.
+func remoteDrillFile(ctx context.Context, svc admin.API, name string) (string, error) {
+	if name == "" || offsite.IsURL(name) {
+		return name, nil
+	}
+	if name == filepath.Base(name) {
+		path, err := findListed(ctx, svc, name)
+		if name == admin.LatestBackup || !errors.Is(err, admin.ErrNotFound) {
+			return path, err
+		}
+	}
+	return filepath.Abs(name)
 }
 
 func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
@@ -174,7 +183,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 // printDrill prints a drill's checks, followed by its verdict.
 func printDrill(e cmdutil.Streams, r drill.Receipt) error {
 	fmt.Fprintf(e.Out, "%s (%s)\n", cmdutil.Printable(r.File), cmdutil.Printable(r.Source))
-	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
+	if err := printChecks(e, r.Checks); err != nil {
 		return err
 	}
 	for _, path := range r.Removed {

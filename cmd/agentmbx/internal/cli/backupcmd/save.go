@@ -47,7 +47,7 @@ func backupToFile(ctx context.Context, e cmdutil.Streams, s config.Settings, c *
 		return m, err
 	}
 	defer staged.Close()
-	return SaveBackup(m, dir+name, s.StoreDir, func(w io.Writer) error { _, err := io.Copy(w, staged); return err })
+	return saveBackup(m, dir+name, s.StoreDir, func(w io.Writer) error { _, err := io.Copy(w, staged); return err })
 }
 
 // checkSharedDestination reports whether the relay on the socket can write file itself. If it
@@ -103,10 +103,10 @@ func stagingFolder(ctx context.Context, c *api.Client) (path, relayPath string, 
 	return path, filepath.Join(relayDir, filepath.Base(path)), err
 }
 
-// SaveBackup stores the backup that fill writes as file, with a manifest like m, which it
+// saveBackup stores the backup that fill writes as file, with a manifest like m, which it
 // returns. Both are private and durable, and replace nothing. The file appears only if
 // it has m's SHA-256. storeDir goes into the manifest's restore command.
-func SaveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) error) (backup.Manifest, error) {
+func saveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) error) (backup.Manifest, error) {
 	for _, path := range []string{file, file + ".json"} {
 		if _, err := os.Lstat(path); err == nil {
 			return m, fmt.Errorf("%w: %s: choose another name", backup.ErrExists, path)
@@ -128,7 +128,8 @@ func SaveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) e
 	if name != filepath.Base(m.File) {
 		m.N = 0 // as for any backup under a name of the operator's choice
 	}
-	m.File, m.Warning, m.Restore = file, "", backup.RestoreCommand(file, storeDir, m.Encrypted)
+	m.Warning, m.Offsite, m.Pruned = "", "", nil // they describe a job, not the file
+	m.File, m.Restore = file, backup.RestoreCommand(file, storeDir, m.Encrypted)
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, err

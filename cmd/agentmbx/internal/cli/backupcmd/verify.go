@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,9 +38,9 @@ func NewVerify(e cmdutil.Streams) *cobra.Command {
 matches its manifest, and that every row is readable. The store in --store-dir is not
 changed: it is read only to find the relay's key.
 
-FILE is a path, or a name or s3:// URL as agentmbx relay backups lists it. A URL without
-a backup's name means the newest verified one. For a remote relay, a path names a file on
-its machine.
+FILE is a path, a name or s3:// URL as agentmbx relay backups lists it, or "latest" for
+the newest verified backup. A URL without a backup's name means the newest verified one
+there. For a remote relay, a path names a file on its machine.
 
 A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
@@ -59,31 +60,38 @@ without its identity, and 1 if an error kept it from being checked.`,
 // FILE may be the name of a backup, and the admin service does the work if it can read FILE.
 func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Command {
 	var identity string
+	e = cmdutil.BindQuiet(e, cmd)
 	target := connect.Bind(cmd, "backup-dir")
 	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		var path string
-		var err error
-		if !target.Remote() {
-			path, err = storage.ResolveBackup(ctx, s, args[0])
+	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
+		name := args[0]
+		if name == "" {
+			return errkind.Usage(errors.New("FILE is empty"))
 		}
-		if err == nil && identity != "" {
-			identity, err = filepath.Abs(identity)
-		}
-		if err != nil {
-			return err
+		if identity != "" {
+			if identity, err = filepath.Abs(identity); err != nil {
+				return err
+			}
 		}
 		if asJob || target.Remote() {
-			noteRemoteFile(e, target, args[0])
+			noteRemoteFile(e, target, name)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if ok, err := connect.CanRead(ctx, svc, args[0]); err != nil {
+				if name == admin.LatestBackup { // a relay before 0.10.0 does not know this name
+					if name, err = findListed(ctx, svc, name); err != nil {
+						return err
+					}
+				} else if ok, err := connect.CanRead(ctx, svc, name); err != nil {
 					return err
-				} else if ok {
-					return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)
+				} else if !ok {
+					return runVerify(ctx, e, s, filepath.Clean(name), identity, *asJSON)
 				}
-				return runVerify(ctx, e, s, path, identity, *asJSON)
+				return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: name, Identity: identity}, *asJSON)
 			})
+		}
+		path, err := storage.ResolveBackup(ctx, s, name)
+		if err != nil {
+			return err
 		}
 		if c, ok := owningRelay(ctx, s, path); ok {
 			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
@@ -93,6 +101,16 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		}
 		return runVerify(ctx, e, s, path, identity, *asJSON)
 	})
+}
+
+// findListed returns the path or URL under which svc lists the named backup.
+func findListed(ctx context.Context, svc admin.API, name string) (string, error) {
+	list, err := svc.Backups(ctx)
+	if err != nil {
+		return "", errkind.FromAdmin(err)
+	}
+	entry, err := admin.FindBackup(list, name)
+	return entry.Path, errkind.FromAdmin(err)
 }
 
 // noteRemoteFile prevents a check of a remote relay's file from passing for one of a local copy.
@@ -225,7 +243,7 @@ func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub
 }
 
 func printReport(e cmdutil.Streams, r backup.Report) error {
-	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
+	if err := printChecks(e, r.Checks); err != nil {
 		return err
 	}
 	if r.MarkCleared {
@@ -233,6 +251,14 @@ func printReport(e cmdutil.Streams, r backup.Report) error {
 	}
 	_, err := fmt.Fprintf(e.Out, "%s: %s\n", cmdutil.Printable(r.File), r.Verdict())
 	return err
+}
+
+// printChecks omits the checks that passed if the command is quiet.
+func printChecks(e cmdutil.Streams, checks []backup.Check) error {
+	if cmdutil.IsQuiet(e.Out) {
+		checks = slices.DeleteFunc(slices.Clone(checks), func(c backup.Check) bool { return c.OK })
+	}
+	return cmdutil.PrintTable(e.Out, "", checks, checkCells)
 }
 
 func checkCells(c backup.Check) []string {

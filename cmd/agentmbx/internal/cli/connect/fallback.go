@@ -89,7 +89,7 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 	case name == "config show": // scripts rely on it to show this shell's settings
 		return "for a remote relay's settings, give --url or --context"
 	case name == "backup" && len(args) > 0:
-		return "a remote relay cannot write to FILE"
+		return "to download a remote relay's backup to FILE, give --url or --context"
 	case cmd.Flags().Changed("config"), cmd.Flags().Changed("backup-dir"):
 		return "--config and --backup-dir apply only to a local store"
 	}

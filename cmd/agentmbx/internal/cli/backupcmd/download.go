@@ -1,0 +1,123 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+)
+
+// maxFetches limits how many backups one command takes, if overlapping runs prune each before
+// its download begins.
+const maxFetches = 3
+
+// fetchBackup has a remote relay take a regular backup, and downloads it to a.File. It returns
+// the copy's manifest, even with an error if the relay failed only after it had taken the backup.
+func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs) (backup.Manifest, error) {
+	if err := checkFetch(a); err != nil {
+		return backup.Manifest{}, err
+	}
+	action := admin.Action{Actor: cmdutil.Actor()}
+	for attempt := 1; ; attempt++ {
+		run, jobErr := connect.QueueJob(ctx, e, svc, backupRequest(admin.BackupArgs{Plain: a.Plain}, false))
+		taken, err := backupOfRun(ctx, svc, run, jobErr)
+		if err != nil {
+			return backup.Manifest{}, err
+		}
+		saved, err := Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)
+		if errors.Is(err, admin.ErrNotFound) && taken.Offsite != "" { // another replica may have responded
+			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.Offsite}, taken, a.File)
+		}
+		if err == nil {
+			saved.Offsite, saved.Pruned, saved.Warning = taken.Offsite, taken.Pruned, taken.Warning
+			return saved, jobErr
+		}
+		if !errors.Is(err, admin.ErrNotFound) || attempt == maxFetches {
+			return backup.Manifest{}, errors.Join(fmt.Errorf("the relay took the backup %s, but no copy was saved: %w", filepath.Base(taken.File), err), jobErr)
+		}
+	}
+}
+
+// checkFetch refuses what fetchBackup could not finish, before the relay does any work.
+func checkFetch(a admin.BackupArgs) error {
+	if a.Redact {
+		return errkind.Refused(errors.New("a redacted backup cannot be downloaded: run this command on the relay's machine"))
+	}
+	return new(backup.Folder).CheckDestination(a.File)
+}
+
+// planFetch is the dry run of fetchBackup.
+func planFetch(ctx context.Context, svc admin.API, a admin.BackupArgs) (*cmdutil.Result, error) {
+	if err := checkFetch(a); err != nil {
+		return nil, err
+	}
+	plan, err := svc.PlanJob(ctx, backupRequest(admin.BackupArgs{Plain: a.Plain}, false))
+	plan.Effect += "; then download it to " + a.File + " and verify the copy"
+	return cmdutil.Lines(plan, "would "+plan.Effect), err
+}
+
+// backupOfRun returns the backup that a run has taken. One whose upload failed has no result,
+// but runs never overlap, so its backup is the one from that time.
+func backupOfRun(ctx context.Context, svc admin.API, run jobs.Run, jobErr error) (backup.Manifest, error) {
+	if jobErr == nil {
+		return parseManifest(run)
+	}
+	if run.Outcome == "" {
+		return backup.Manifest{}, jobErr
+	}
+	list, err := svc.Backups(ctx)
+	for _, e := range list {
+		m := e.Receipt
+		isRegular := e.Ours && e.Verified && m.N > 0 && !offsite.IsURL(e.Path)
+		if isRegular && !m.At.Before(run.StartedAt.Truncate(time.Millisecond)) && !m.At.After(run.FinishedAt) {
+			return m, nil
+		}
+	}
+	return backup.Manifest{}, errors.Join(jobErr, err)
+}
+
+// Download saves the backup at the path or URL a.Name, whose manifest is m, as file or in that
+// folder. It returns the manifest that it wrote beside the copy.
+func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DownloadAction, m backup.Manifest, file string) (backup.Manifest, error) {
+	if info, err := os.Stat(file); err == nil && info.IsDir() {
+		file = filepath.Join(file, filepath.Base(m.File))
+	}
+	return saveBackup(m, file, "DIR", func(w io.Writer) error {
+		show, finish := cmdutil.ProgressBar(e, "download")
+		defer finish()
+		out := &progressWriter{to: w, show: show, total: m.Bytes}
+		err := svc.DownloadBackup(ctx, a, out)
+		switch {
+		case out.err != nil:
+			return fmt.Errorf("save the backup on this machine: %w", out.err)
+		case err != nil && out.done > 0:
+			return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, a.Name)
+		}
+		return err
+	})
+}
+
+type progressWriter struct {
+	to          io.Writer
+	show        func(stage string, done, total int64)
+	done, total int64
+	err         error // of the last write, which is no fault of the relay
+}
+
+func (p *progressWriter) Write(b []byte) (n int, _ error) {
+	n, p.err = p.to.Write(b)
+	p.done += int64(n)
+	p.show("backup", p.done, p.total)
+	return n, p.err
+}
