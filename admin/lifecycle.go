@@ -34,6 +34,7 @@ func (l *Local) Started(ctx context.Context) error {
 		joined := l.replicas.elector.Join(ctx)
 		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "start") }))
 	}
+	l.resumeRestores(ctx)
 	now := l.now()
 	return l.store.Update(ctx, func(tx store.Tx) error {
 		text, err := describeCrash(tx)

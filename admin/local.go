@@ -105,6 +105,10 @@ type Options struct {
 	Reload func() (applied, needRestart []string, err error)
 	// PlanReload is like Reload, but applies nothing.
 	PlanReload func() (applied, needRestart []string, err error)
+	// PlanRestore checks the restore of a.File into a store with the epoch id. Restores keeps the
+	// plans. Both are nil unless this process serves the relay and can restart it.
+	PlanRestore func(ctx context.Context, id string, a RestoreAction, progress func(stage string, done, total int64)) (RestorePlan, error)
+	Restores    *Restores
 	// Diagnostics describes this process. It is nil if the process does not serve.
 	Diagnostics func() (Diagnostics, error)
 	// Setup supplies Status.Setup. It is nil if the process does not serve.

@@ -24,6 +24,7 @@ type APIReader interface {
 	QuotaLister
 	RejectionLister
 	ReplicaLister
+	RestoreReader
 	StatsReader
 	TokenLister
 	Tracer
@@ -46,6 +47,7 @@ type APIWriter interface {
 	Planner
 	QuotaSetter
 	Reloader
+	RestoreWriter
 	SenderMailWriter
 	StolenRevoker
 	TokenWriter

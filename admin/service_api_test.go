@@ -46,6 +46,8 @@ type optionalService struct {
 	RejectionLister
 	Reloader
 	ReplicaLister
+	RestoreReader
+	RestoreWriter
 	SenderMailWriter
 	StatsReader
 	StolenRevoker

@@ -123,6 +123,10 @@ func (f readFallback) Trace(ctx context.Context, q TraceQuery) (Trace, error) {
 	return forwardRead(ctx, f, Tracer.Trace, q)
 }
 
+func (f readFallback) RestoreState(ctx context.Context, id string) (RestoreState, error) {
+	return forwardRead(ctx, f, RestoreReader.RestoreState, id)
+}
+
 // writeFallback passes each write to the optional interface that declares it.
 type writeFallback struct{ ServiceWriter }
 
@@ -238,4 +242,16 @@ func (f writeFallback) DownloadBackup(ctx context.Context, a DownloadAction, w i
 		return fmt.Errorf("%w: this relay does not support backup downloads", ErrRefused)
 	}
 	return downloader.DownloadBackup(ctx, a, w)
+}
+
+func (f writeFallback) PlanRestore(ctx context.Context, a RestoreAction) (RestoreState, error) {
+	return forwardWrite(ctx, f, RestoreWriter.PlanRestore, a)
+}
+
+func (f writeFallback) ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
+	return forwardWrite(ctx, f, RestoreWriter.ConfirmRestore, a)
+}
+
+func (f writeFallback) CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
+	return forwardWrite(ctx, f, RestoreWriter.CancelRestore, a)
 }

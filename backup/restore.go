@@ -58,6 +58,14 @@ type RestoreOptions struct {
 	// it.
 	Lock       *sqlite.Lock
 	Identities []age.Identity
+	// Serving is the current store if this process has it open, and so has its lock. Only
+	// [Preview] allows that. It then also requires the free space that the store needs for mail.
+	Serving *sqlite.Store
+	// Epoch is the new epoch, which no store may have had. "" means a random one.
+	Epoch string
+	// Accept is called with the new store before that replaces the current one. Its error fails
+	// the restore. May be nil.
+	Accept func(r RestoreReceipt, restored store.Reader) error
 	// Force replaces the current store even if it is damaged, or if HadLock is false
 	// and a recent heartbeat suggests that a relay is serving it.
 	Force   bool
@@ -180,7 +188,7 @@ func (job *restoreJob) setDefaults() {
 	}
 	job.Source = cmp.Or(job.Source, job.File)
 	job.startedAt = job.Now().UTC().Truncate(time.Millisecond)
-	job.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: job.startedAt, Actor: job.Actor, Version: job.Version, Source: job.Source, To: uuid.NewString()}
+	job.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: job.startedAt, Actor: job.Actor, Version: job.Version, Source: job.Source, To: cmp.Or(job.Epoch, uuid.NewString())}
 }
 
 // runStep runs fn between two calls of the test hook.
@@ -258,7 +266,24 @@ func (job *restoreJob) buildNewStore(ctx context.Context) (err error) {
 	if err := job.runStep("renew", func() error { return job.mergeIntoCopy(ctx) }); err != nil {
 		return err
 	}
+	if err := job.askCaller(); err != nil {
+		return err
+	}
 	return safefile.Sync(job.workDir)
+}
+
+// askCaller calls RestoreOptions.Accept.
+func (job *restoreJob) askCaller() error {
+	if job.Accept == nil {
+		return nil
+	}
+	f, err := sqlite.OpenFile(job.newPath)
+	if err != nil {
+		return err
+	}
+	var refusal error // View would add the temporary file's name to it
+	err = f.View(func(r store.Reader) error { refusal = job.Accept(job.receipt, r); return nil })
+	return errors.Join(refusal, err, f.Close())
 }
 
 // prepareCopy copies the backup, unless that is done, and extracts its configuration file.
@@ -300,7 +325,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	if job.Consume {
 		r.Consume = job.Source
 	}
-	c, err := sqlite.PrepareRestore(ctx, job.newPath, job.current.path, r)
+	c, err := job.mergeCurrent(ctx, r)
 	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
 		if err = job.handleCurrentError(ctx, err, job.current.path); err != nil {
 			return err

@@ -101,7 +101,7 @@ func TestCrashRestore(t *testing.T) {
 					}
 					wantRestorable(t, dir, file, want, isNew)
 					if isNew {
-						if list, err := listRollbacks(dir); err != nil || len(list) != 2 {
+						if list, err := ListRollbacks(dir); err != nil || len(list) != 2 {
 							t.Errorf("round %d: got %v, %v; want both replaced stores", round, list, err)
 						}
 					}

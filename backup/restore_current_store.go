@@ -28,6 +28,8 @@ type currentStore struct {
 	sum     *digest // of the file at path; nil in a dry run
 	sumErr  error
 	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
+
+	previewErr error // why a preview could not salvage a store that is being served
 }
 
 func (c *currentStore) close() error {
@@ -59,6 +61,9 @@ func (job *restoreJob) inspectCurrent(ctx context.Context) error {
 	}
 	job.current.exists = true
 	job.Progress("check the current store", 0, 0)
+	if job.Serving != nil {
+		return job.handleCurrentError(ctx, job.checkServing(ctx), job.dbPath)
+	}
 	path, err := job.checkpointCurrent(ctx)
 	if err == nil {
 		err = job.checkCurrent(ctx, path)
@@ -83,6 +88,9 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 		return err
 	case sqlite.Damaged(err) && job.Force:
 		job.current.damage = err
+		if job.Serving != nil {
+			return job.salvageServing(ctx)
+		}
 		return job.salvageCurrent(ctx, path)
 	case sqlite.Damaged(err):
 		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; --dry-run --force shows what can be merged; %s",
@@ -247,7 +255,10 @@ func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest
 
 // checkStoreDir checks that the lock is held and that the store's paths have the right file types.
 func (job *restoreJob) checkStoreDir() error {
-	if job.Lock == nil {
+	if job.Serving != nil && !job.dryRun {
+		return fmt.Errorf("%w: a store must be closed before it is replaced", ErrRefused)
+	}
+	if job.Lock == nil && job.Serving == nil {
 		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
 	}
 	st, err := os.Stat(job.StoreDir)

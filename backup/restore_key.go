@@ -53,11 +53,23 @@ func (job *restoreJob) checkCurrentKey(ctx context.Context, key wire.PublicKey) 
 
 // predatesRekey reports whether rekeys led from the backup's key to key.
 func (job *restoreJob) predatesRekey(ctx context.Context, key wire.PublicKey) (bool, error) {
-	former, err := sqlite.FormerKeys(ctx, job.currentDir(), key)
+	former, err := job.formerKeys(ctx, key)
 	for _, a := range job.accessRecords {
 		former = append(former, a.FormerKeys...)
 	}
 	return slices.Contains(former, job.report.Info.RelayKey.Fingerprint()), err
+}
+
+// formerKeys returns the keys that the current store had before key.
+func (job *restoreJob) formerKeys(ctx context.Context, key wire.PublicKey) ([]string, error) {
+	if job.Serving == nil {
+		return sqlite.FormerKeys(ctx, job.currentDir(), key)
+	}
+	former, err := job.Serving.FormerKeys(ctx, key)
+	if sqlite.Damaged(err) { // a revocation record may still list them
+		return former, nil
+	}
+	return former, err
 }
 
 func (job *restoreJob) keyRequiredError(key wire.PublicKey) error {

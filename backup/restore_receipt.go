@@ -57,6 +57,9 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))
 	}
 	switch {
+	case job.current.previewErr != nil:
+		job.addWarning("the current store is damaged (%s): the restore merges its readable rows, but these figures omit them, because it could not be copied: %s",
+			firstLine(job.current.damage), firstLine(job.current.previewErr))
 	case job.current.salvage != nil && job.current.damage != nil:
 		job.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(job.current.damage))
 	case !job.current.isIntact() && len(job.accessRecords) > 0:
@@ -82,7 +85,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	if job.Losses != nil {
 		job.receipt.Degraded = slices.Concat(job.Losses(), c.Losses)
 	}
-	if job.current.damage != nil && job.current.salvage == nil {
+	if job.current.damage != nil && job.current.salvage == nil && job.current.previewErr == nil {
 		job.receipt.Degraded = append(job.receipt.Degraded, why)
 	}
 	if job.onStep != nil { // lets tests fail inside the transaction

@@ -121,7 +121,7 @@ func (job *restoreJob) writeRollbackManifest(path string) error {
 		RelayKey: in.RelayKey.String(), Fingerprint: in.RelayKey.Fingerprint(), Epoch: in.Epoch, Schema: in.Schema, Version: job.Version,
 		Items: job.receipt.Before.Items, ItemBytes: job.receipt.Before.Bytes, Enrolments: job.receipt.Before.Enrolments, Restore: job.receipt.Undo, N: 1,
 	}
-	list, err := listRollbacks(job.StoreDir)
+	list, err := ListRollbacks(job.StoreDir)
 	if err != nil {
 		return err
 	}
@@ -175,8 +175,8 @@ func (job *restoreJob) moveSidecars() error {
 	return errors.Join(safefile.Sync(dir), safefile.Sync(job.StoreDir))
 }
 
-// listRollbacks returns the manifests of the replaced stores in storeDir, newest first.
-func listRollbacks(storeDir string) (list []Manifest, err error) {
+// ListRollbacks returns the manifests of the replaced stores in storeDir, newest first.
+func ListRollbacks(storeDir string) (list []Manifest, err error) {
 	dir := filepath.Join(storeDir, rollbackFolder)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -200,7 +200,7 @@ func listRollbacks(storeDir string) (list []Manifest, err error) {
 // pruneRollbacks removes the replaced stores beyond keepRollbacks. It spares the one that
 // was just restored, and any that is needed to undo an upgrade.
 func (job *restoreJob) pruneRollbacks() error {
-	list, err := listRollbacks(job.StoreDir)
+	list, err := ListRollbacks(job.StoreDir)
 	if err != nil || len(list) <= keepRollbacks {
 		return err
 	}

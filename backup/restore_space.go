@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -30,7 +31,7 @@ func (job *restoreJob) checkSpace() error {
 // mustCopyCurrent reports whether the restore needs a copy of the current store, to read it
 // or to keep it for a rollback.
 func (job *restoreJob) mustCopyCurrent() bool {
-	if job.dryRun && !job.hasNoSidecars() {
+	if job.dryRun && job.Serving == nil && !job.hasNoSidecars() {
 		return true
 	}
 	return job.current.copied || !job.canLink()
@@ -43,6 +44,10 @@ func (job *restoreJob) requireFree(need int64) error {
 	free, err := job.Free(job.StoreDir)
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
+	}
+	if job.Serving != nil {
+		_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
+		need += reservedSpace(disk)
 	}
 	if free < need {
 		return fmt.Errorf("%w; free up space there and try again", noSpaceError(job.StoreDir, need, free, "for a restore"))

@@ -325,7 +325,7 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 				}
 				return
 			}
-			list, err := listRollbacks(dir)
+			list, err := ListRollbacks(dir)
 			if err != nil || len(list) != 1 {
 				t.Fatalf("got %v, %v; want one replaced store", list, err)
 			}

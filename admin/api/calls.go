@@ -303,3 +303,19 @@ func (c *Client) Backups(ctx context.Context) ([]backup.Entry, error) {
 func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
 	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
 }
+
+func (c *Client) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
+	return invoke(ctx, c, planRestore, a)
+}
+
+func (c *Client) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
+	return invoke(ctx, c, confirmRestore, a)
+}
+
+func (c *Client) CancelRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
+	return invoke(ctx, c, cancelRestore, a)
+}
+
+func (c *Client) RestoreState(ctx context.Context, id string) (admin.RestoreState, error) {
+	return invoke(ctx, c, restoreState, restoreQuery{id})
+}

@@ -20,12 +20,15 @@ type route[Q, A any] struct {
 	bodyLimit int64
 	noTimeout bool // the client waits for as long as the call takes
 	serve     func(admin.API, context.Context, Q) (A, error)
+
+	checkRemote func(Q) error // refuses what a write may ask only on the socket; may be nil
 }
 
 // endpoint is the server's side of a route of any type.
 type endpoint interface {
 	callName() string
-	// handleRequest decodes a request, prefixes its actor with from, and calls s.
+	// handleRequest decodes a request, prefixes its actor with from, and calls s. from is ""
+	// only on the socket.
 	handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error)
 }
 
@@ -66,6 +69,11 @@ func (rt *route[Q, A]) withoutTimeout() *route[Q, A] {
 	return rt
 }
 
+func (rt *route[Q, A]) withRemoteCheck(check func(Q) error) *route[Q, A] {
+	rt.checkRemote = check
+	return rt
+}
+
 // withoutArgs adapts a read that has no arguments to readRoute.
 func withoutArgs[A any](read func(admin.APIReader, context.Context) (A, error)) func(admin.APIReader, context.Context, noArgs) (A, error) {
 	return func(s admin.APIReader, ctx context.Context, _ noArgs) (A, error) { return read(s, ctx) }
@@ -86,6 +94,11 @@ func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s a
 	}
 	if err := decodeBody(w, r, rt.bodyLimit, &q); err != nil {
 		return nil, err
+	}
+	if from != "" && rt.checkRemote != nil {
+		if err := rt.checkRemote(q); err != nil {
+			return nil, err
+		}
 	}
 	prefixActor(&q, from)
 	return rt.serve(s, r.Context(), q)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -22,6 +23,9 @@ type (
 		ID int64 `json:"id"`
 	}
 	deliveryQuery struct {
+		ID string `json:"id"`
+	}
+	restoreQuery struct {
 		ID string `json:"id"`
 	}
 	accountQuery struct {
@@ -182,3 +186,21 @@ var (
 		return s.PruneBackups(ctx, q.DryRun, q.Action)
 	}).withoutTimeout()
 )
+
+// Restores.
+var (
+	planRestore    = writeRoute("PlanRestore", "/v1/restore/dry-run", admin.APIWriter.PlanRestore).withRemoteCheck(refuseUnlistedBackup)
+	confirmRestore = writeRoute("ConfirmRestore", "/v1/restore/confirm", admin.APIWriter.ConfirmRestore)
+	cancelRestore  = writeRoute("CancelRestore", "/v1/restore/cancel", admin.APIWriter.CancelRestore)
+
+	restoreState = readRoute("RestoreState", "/v1/restore", func(s admin.APIReader, ctx context.Context, q restoreQuery) (admin.RestoreState, error) {
+		return s.RestoreState(ctx, q.ID)
+	})
+)
+
+func refuseUnlistedBackup(a admin.RestoreAction) error {
+	if a.File != "" || a.CopyOf != "" {
+		return fmt.Errorf("%w: a remote caller may restore only a backup that agentmbx relay backups lists", admin.ErrRefused)
+	}
+	return nil
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -57,10 +58,15 @@ var ErrReplaced = merge.ErrReplaced
 // Unless o.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
 func PrepareRestore(ctx context.Context, path, current string, o RestoreOptions) (MergeResult, error) {
+	return o.run(ctx, path, current, nil)
+}
+
+// run merges snapshot, if that is not nil, in place of the file current.
+func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot *dbfile.File) (MergeResult, error) {
 	if err := revrecord.ValidateAll(o.Access); err != nil {
 		return MergeResult{}, err
 	}
-	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable, Report: o.recordRestore}
+	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable, Snapshot: snapshot, Report: o.recordRestore}
 	if o.Salvage != nil {
 		opts.Salvage = o.Salvage.db
 	}

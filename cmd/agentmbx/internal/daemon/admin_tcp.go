@@ -90,6 +90,12 @@ func (a *adminServer) probeAddress(s config.Settings) error {
 	return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
 }
 
+// keepPort makes the admin API listen on the port of an earlier listener.
+func (a *adminServer) keepPort(earlier net.Addr) {
+	host, _, _ := net.SplitHostPort(a.tcp.Address) // newTCPServer has checked it
+	a.tcp.Address = net.JoinHostPort(host, strconv.Itoa(earlier.(*net.TCPAddr).Port))
+}
+
 // setMetricsHandler makes the admin API serve metrics with h, which may be nil.
 func (a *adminServer) setMetricsHandler(h http.Handler) {
 	if a.tcp != nil {

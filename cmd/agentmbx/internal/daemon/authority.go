@@ -36,7 +36,11 @@ func (s *starter) readAuthority(ctx context.Context, st store.Store) (*relay.Aut
 		return nil, fmt.Errorf("read the stored authority: %w", err)
 	}
 	settings, a := s.settings, s.settings.Accounts
-	if stored.Private() && a.Authority == relay.AuthorityHostKey && s.reader.AuthorityPredates(settings.StoreDir, stored.Since) {
+	if s.inherited != nil {
+		if configured := s.inherited.authority; configured.Name != "" {
+			return &relay.AuthorityState{Stored: stored, Configured: configured}, nil
+		}
+	} else if stored.Private() && a.Authority == relay.AuthorityHostKey && s.reader.AuthorityPredates(settings.StoreDir, stored.Since) {
 		s.log.Warn("ignoring authority: host-key, because the settings file is older than the switch to " + stored.Name + "; to open the relay, save the file again and restart")
 	} else if s.reader.AuthorityIsSet() {
 		return &relay.AuthorityState{Stored: stored, Configured: relay.StoredAuthority{Name: a.Authority, Issuer: a.Issuer, DenyList: a.DenyURL != ""}}, nil

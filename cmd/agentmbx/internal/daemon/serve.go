@@ -9,6 +9,9 @@
 // A failed sync of an SQLite store ends the relay with an error, so that the next start
 // recovers the store. On a platform, a relay that fails executes its program again.
 //
+// To restore a backup on request, the process stops its relay and starts another, which restores
+// before it opens the store.
+//
 // Shutdown ends long polls, then requests, then the admin API, and closes the store last.
 // A replica first fails /readyz for a second while it still serves. No data depends on a
 // clean shutdown.
@@ -25,10 +28,12 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -45,9 +50,18 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer runtime.KeepAlive(newHeapFloor())
 	environment := os.Environ() // reading the settings removes the secrets
-	err := run(ctx, e, reader, hangups)
+	p := &process{}
+	err := p.run(ctx, e, reader, hangups)
 	if errors.Is(err, storage.ErrConfigRestored) {
-		err = run(ctx, e, reader, hangups)
+		err = p.run(ctx, e, reader, hangups)
+	}
+	for err == nil && ctx.Err() == nil && p.confirmed.Load() != nil {
+		err = p.run(ctx, e, reader, hangups)
+	}
+	if plan := p.confirmed.Load(); plan != nil {
+		plan.Discard()
+		plan.relay.log.Warn("the relay has stopped before the requested restore; the store was not changed")
+		plan.relay.output.writer.Flush()
 	}
 	if onPlatform() && errkind.Of(err) == errkind.KindFailed && ctx.Err() == nil {
 		return restartProcess(ctx, e, reader, environment, err)
@@ -55,8 +69,23 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	return err
 }
 
-func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) (err error) {
-	s, err := readSettings(reader)
+// process is what outlasts a restart for a restore.
+type process struct {
+	restores  admin.Restores
+	confirmed atomic.Pointer[restorePlan] // until the next relay takes it
+}
+
+// nextSettings returns the settings of the next relay.
+func (p *process) nextSettings(reader *config.Reader) (config.Settings, error) {
+	if plan := p.confirmed.Load(); plan != nil {
+		return plan.relay.restartSettings(), nil
+	}
+	return readSettings(reader)
+}
+
+// run runs one relay, until ctx ends or a restore is confirmed.
+func (p *process) run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) (err error) {
+	s, err := p.nextSettings(reader)
 	if err != nil {
 		return err
 	}
@@ -102,7 +131,10 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
 	st := &starter{streams: e, settings: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, alarm: alarm, log: log, output: output, spare: spare,
-		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output)}
+		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output), process: p}
+	if plan := p.confirmed.Load(); plan != nil {
+		st.inherit(plan.relay)
+	}
 	var startWait <-chan struct{}
 	if storage.Locate(s).Shared() {
 		var remove func()
@@ -115,13 +147,15 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	st.front = server.NewFront(options)
 	st.memory = st.applyMemory(s.Memory)
 	tcp.setMetricsHandler(st.hooks.adminHandler())
-	l, err := listenEarly(s)
+	l, err := listenEarly(st.settings)
 	if err != nil {
 		return err
 	}
 	if l != nil {
 		st.address = l.Addr().String()
 	}
+	ctx, st.stop = context.WithCancel(ctx)
+	defer st.stop()
 	g, ctx := errgroup.WithContext(ctx)
 	if l != nil {
 		g.Go(func() error {
@@ -146,6 +180,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	})
 	err = g.Wait()
 	if up != nil { // all requests have finished by now
+		p.restores.Stop()
 		if err == nil {
 			up.recordStop()
 		} else {

@@ -32,6 +32,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
@@ -61,6 +62,10 @@ type starter struct {
 	reader  *config.Reader
 	hangups chan os.Signal // holds a SIGHUP until the relay can reload
 
+	process   *process
+	stop      context.CancelFunc // stops this relay cleanly
+	inherited *inheritance       // nil unless the relay has restarted for a restore
+
 	endStartWait context.CancelFunc // nil except in a replica; see replicaStartWait
 
 	address string // front's address; "" if the port was still in use
@@ -78,6 +83,7 @@ type liveRelay struct {
 
 	projector *embedded.Projector // nil without evidence
 
+	key       wire.PrivateKey
 	keySource string     // where the relay key was loaded from
 	info      relay.Info // at the start
 
@@ -241,6 +247,9 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 			return nil, err
 		}
 	}
+	if err := s.restoreAsPlanned(ctx); err != nil {
+		return nil, err
+	}
 	began := time.Now()
 	location := storage.Locate(s.settings.Current())
 	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: s.streams, Progress: s.reportProgress, Committed: s.hooks.commitHook(), Log: log})
@@ -281,7 +290,10 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
-	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
+	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, key: key, keySource: source, info: info}
+	if s.inherited != nil {
+		lr.described = s.inherited.described
+	}
 	lr.current.Store(&s.configured)
 	lr.recordRetention(ctx)
 	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),

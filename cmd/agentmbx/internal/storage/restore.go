@@ -106,12 +106,19 @@ func (c *restoreCommand) finish(err error, unlock func() error) error {
 		}
 		return c.report(c.receipt)
 	}
+	return ReportRestore(c.receipt, func(r backup.RestoreReceipt) error {
+		unlockErr := unlock()
+		return errors.Join(unlockErr, c.report(r))
+	})
+}
+
+// ReportRestore calls report. If that fails, the error says that the restore took place.
+func ReportRestore(r backup.RestoreReceipt, report func(backup.RestoreReceipt) error) error {
 	// A closed stdout must not kill the process before it reports the restore.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	unlockErr := unlock()
-	if err := errors.Join(unlockErr, c.report(c.receipt)); err != nil {
-		return restoredError(c.receipt, err)
+	if err := report(r); err != nil {
+		return restoredError(r, err)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,18 @@ type restorer struct {
 	advice   []string // the warnings that report no loss
 
 	configActive bool // a restored configuration file now applies
+
+	// These let a PlannedRestore restore exactly what it has previewed.
+	keepDownload bool
+	copyOf       string // the name to show for a file that is a temporary copy
+	foreign      bool   // folders[0] is read as another relay
+	chosen       chosenBackup
+}
+
+// chosenBackup is the file that a source resolved to.
+type chosenBackup struct {
+	path, source string
+	warnings     []string // from the search for it
 }
 
 // newRestorer uses the identities in identityFile or, if that is "", those of s.
@@ -58,7 +71,7 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 	}
 	r.readLineage(ctx)
 	if !offsite.IsURL(source) {
-		return r.restoreFile(ctx, source, source)
+		return r.restoreFile(ctx, source, cmp.Or(r.copyOf, source))
 	}
 	folder, name, err := ResolveBackupURL(ctx, r.s, source, r.o.Key)
 	if err != nil {
@@ -75,6 +88,7 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 	}
 	if b.Foreign { // another relay with this key wrote it, so merge that relay's revocations
 		folder.ReadAsWriterOf(b)
+		r.foreign = true
 	}
 	return r.restoreObject(ctx, folder, b)
 }
@@ -129,6 +143,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 			err = fmt.Errorf("%w; %s", err, keyLostHint(source))
 		}
 	}()
+	r.chosen = chosenBackup{path, source, slices.Clone(r.warnings)}
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
 	o.Losses = func() []string {

@@ -193,12 +193,16 @@ func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (
 }
 
 // restoreTemporary restores the file that write makes in a temporary folder.
-func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (_ backup.RestoreReceipt, err error) {
 	dir := filepath.Join(r.target.workFolder(), downloadFolder)
 	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
-	defer os.RemoveAll(dir) // lockStore removes any leftovers
+	defer func() {
+		if err != nil || !r.keepDownload {
+			_ = os.RemoveAll(dir) // the next start removes any leftovers
+		}
+	}()
 	path, err := write(dir)
 	if err != nil {
 		return backup.RestoreReceipt{}, err

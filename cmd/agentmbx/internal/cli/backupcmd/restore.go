@@ -1,28 +1,49 @@
 package backupcmd
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
+// restoreCommand is one run of "relay restore".
+type restoreCommand struct {
+	storage.RestoreOptions
+	e       cmdutil.Streams
+	cmd     *cobra.Command
+	target  *connect.Target
+	flags   *cmdutil.ActionFlags
+	restart bool
+
+	identityText string // for a running relay, if there is no --identity
+}
+
 func NewRestore(e cmdutil.Streams) *cobra.Command {
-	var o storage.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Restore a stopped relay's store from a backup",
-		Long: `Replace the store with the backup in FILE. Stop the relay first. FILE is a path, or a
-name or s3:// URL as agentmbx relay backups lists it. A URL without a backup's name means
-the newest undamaged backup there.
+		Short: "Restore a relay's store from a backup",
+		Long: `Replace the store with the backup in FILE. FILE is a path, "latest", or a name or s3://
+URL as agentmbx relay backups lists it. A URL without a backup's name means the newest
+undamaged backup there.
+
+A running relay requires --restart. It checks the backup, the key and the free space
+while it serves. The command shows the plan and asks; the relay then restarts itself and
+restores. If that fails, it serves the old store. A remote relay requires full access,
+and accepts only its listed backups and rollback copies. --dry-run shows only the plan.
+If no relay is running, the command restores the store itself, without asking.
 
 The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
 read their queues from the start, and duplicates are dropped.
@@ -47,89 +68,130 @@ is in the other backend (SQLite or PostgreSQL). It never overrides a running rel
 or a store that cannot be accessed because of its owner or its disk.
 
 With MBX_RELAY_DATABASE_URL, it replaces the store in PostgreSQL, in one transaction.
-Stop every replica first. The store's folder needs space for the backup and for a copy
-of the replaced store.`,
-		Example: `  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
+Stop every replica first: they refuse --restart. The store's folder needs space for the
+backup and for a copy of the replaced store.`,
+		Example: `  agentmbx relay restore latest --restart
+  agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data
   agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key
   agentmbx relay restore s3://BUCKET/PREFIX/OLD_FINGERPRINT --store-dir ./data --key-lost`,
 		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Backup)
-	r := config.Bind(cmd, "store-dir")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would change without changing it")
-	cmd.Flags().BoolVar(&o.Force, "force", false, "restore even if the current store is damaged or may be in use")
-	cmd.Flags().BoolVar(&o.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
-	cmdutil.File.FlagVar(cmd, &o.Identity, "identity", "", "age identity `file` to decrypt the backup with")
-	asJSON := cmdutil.JSONFlag(cmd)
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		file, err := storage.ResolveBackup(ctx, s, args[0])
-		if err != nil {
+	c := &restoreCommand{e: e, cmd: cmd, target: connect.Bind(cmd), flags: cmdutil.BindAction(cmd, false)}
+	cmd.Flag("reason").Usage += ", if the relay restarts"
+	cmd.Flags().BoolVar(&c.restart, "restart", false, "have the running relay restart itself to restore")
+	cmd.Flags().BoolVar(&c.Force, "force", false, "restore even if the current store is damaged or may be in use")
+	cmd.Flags().BoolVar(&c.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
+	cmdutil.File.FlagVar(cmd, &c.Identity, "identity", "", "age identity `file` to decrypt the backup with")
+	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
+		c.DryRun = c.flags.DryRun
+		err := c.run(ctx, s, args[0])
+		if errkind.IsSet(err) {
 			return err
 		}
-		return storage.Restore(ctx, e, s, file, o, func(receipt backup.RestoreReceipt) error {
-			if *asJSON {
-				return cmdutil.PrintJSON(e.Out, receipt)
-			}
-			return printRestore(e, s, receipt, o)
-		})
+		return errkind.FromAdmin(err)
 	})
 }
 
-func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt, o storage.RestoreOptions) error {
-	dry := o.DryRun
-	w := cmdutil.NewTable(e.Out)
-	heading := "restored"
-	if dry {
-		heading = "would restore (nothing was changed)"
-	}
-	fmt.Fprintf(w, "%s\t%s\n", heading, cmdutil.Printable(r.Source))
-	fmt.Fprintf(w, "taken\t%s, %s\n", display.Time(r.TakenAt), display.Ago(time.Duration(r.AgeSeconds)*time.Second))
-	to := r.To
-	if dry {
-		to = "a new one"
-	}
-	fmt.Fprintf(w, "epoch\t%s -> %s (the backup's: %s)\n", cmp.Or(r.From, "none"), to, r.BackupEpoch)
-	if r.Before != nil {
-		fmt.Fprintf(w, "before\t%d hosts, %d items, %s\n", r.Before.Enrolments, r.Before.Items, display.Size(r.Before.Bytes))
-	} else {
-		fmt.Fprintf(w, "before\tno readable store\n")
-	}
-	fmt.Fprintf(w, "after\t%d hosts, %d items, %s\n", r.After.Enrolments, r.After.Items, display.Size(r.After.Bytes))
+func (c *restoreCommand) run(ctx context.Context, s config.Settings, name string) error {
 	switch {
-	case r.Before != nil:
-		fmt.Fprintf(w, "newer mail\t%d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
-	case r.NewerMail > 0: // counted in the readable rows of a damaged store
-		fmt.Fprintf(w, "newer mail\tat least %d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
-	default:
-		fmt.Fprintf(w, "newer mail\tunknown: senders resend any mail that was queued after the backup\n")
+	case name == "":
+		return errkind.Usage(errors.New("FILE is empty"))
+	case c.KeyLost && c.restart:
+		return errkind.Usage(errors.New("--key-lost cannot be combined with --restart: a running relay has its key"))
+	case c.target.Remote():
+		return c.onRemote(ctx, name)
+	case storage.Locate(s).Shared() && c.restart:
+		return admin.ErrRestoreReplicas
+	case storage.Locate(s).Shared():
+		return c.onStore(ctx, s, name)
 	}
-	c := r.Carried
-	if r.Before == nil && r.From == "" { // the rest can only come from a replaced store
-		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations; later changes to sender lists and held items are unknown\n", c.Revocations, c.Denials, c.Rotations)
-	} else {
-		fmt.Fprintf(w, "merged\t%d revocations, %d denials, %d rotations, %d sender lists, %d v1 and %d v2 encryption keys,\n", c.Revocations, c.Denials, c.Rotations, c.SenderLists, c.EncAds, c.EncAdRecords)
-		fmt.Fprintf(w, "\t%d sequence floors, %d held items, %d discarded items (held now), %d log entries, %d restored paths\n", c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths)
+	relay, err := storage.Dial(ctx, s.StoreDir)
+	switch {
+	case err != nil && c.restart:
+		return err
+	case relay == nil: // the store's lock guards against a relay that does not respond
+		return c.onStore(ctx, s, name)
+	case c.asksRelay():
+		cmdutil.SetRelay(c.cmd, s.StoreName())
+		return c.viaSocket(ctx, s, relay, name)
 	}
-	for _, warning := range r.Warnings {
-		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
+	who := "a relay"
+	if holder, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
+		who = fmt.Sprintf("a relay (pid %d)", holder.PID)
 	}
-	if dry {
-		return w.Flush()
+	return c.refuseRunning(who+" is serving "+s.StoreDir, name, s.StoreDir)
+}
+
+// asksRelay reports whether the flags allow a running relay to do the work.
+func (c *restoreCommand) asksRelay() bool {
+	if c.KeyLost {
+		return false
 	}
-	if r.Rollback != "" {
-		fmt.Fprintf(w, "rollback\t%s, %s\n", cmdutil.Printable(r.Rollback), display.Size(r.RollbackBytes))
+	return c.restart || c.DryRun
+}
+
+func (c *restoreCommand) onRemote(ctx context.Context, name string) error {
+	if !c.asksRelay() {
+		return c.refuseRunning("the relay "+cmdutil.RelayName(c.cmd)+" is selected, but without --restart this command works only on a relay's own machine, with --store-dir", name, "")
 	}
-	for _, path := range r.Removed {
-		fmt.Fprintf(w, "removed\t%s\n", cmdutil.Printable(path))
+	relay, err := c.target.Client()
+	if err != nil {
+		return err
 	}
-	if r.Undo != "" {
-		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))
+	return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})
+}
+
+// onStore restores the store of a stopped relay.
+func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name string) error {
+	file, err := storage.ResolveBackup(ctx, s, name)
+	if err != nil {
+		return err
 	}
 	next := "start the relay, which takes a backup immediately: " + s.StartCommand()
-	if o.KeyLost {
+	if c.KeyLost {
 		next = "replace the lost key: agentmbx relay rekey --store-dir " + s.StoreDir
 	}
-	fmt.Fprintf(w, "next\t%s\n", cmdutil.Printable(next))
-	return w.Flush()
+	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r backup.RestoreReceipt) error { return c.print(r, next) })
+	return errkind.With(errkind.Of(err), err) // it is classified already
+}
+
+func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
+	command := c.restartCommand(name, storeDir)
+	if c.Force {
+		command += " --force"
+	}
+	return errkind.Refused(fmt.Errorf("RELAY_RUNNING: %s; to have the relay check the backup, restart and restore, run: %s", why, command))
+}
+
+// restartCommand returns the command that restores a backup into the same running relay.
+func (c *restoreCommand) restartCommand(name, storeDir string) string {
+	command := "agentmbx relay restore " + input.ShellQuote(name) + " --restart"
+	if c.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
+		command += " --identity " + input.ShellQuote(c.Identity)
+	}
+	if !c.target.Remote() {
+		return command + " --store-dir " + input.ShellQuote(storeDir)
+	}
+	selectors := []string{"url", "token-file", "ca-file"}
+	if c.target.Context() != "" {
+		selectors = []string{"context"}
+	}
+	for _, flag := range selectors {
+		if value := c.cmd.Flag(flag).Value.String(); value != "" {
+			command += " --" + flag + " " + input.ShellQuote(value)
+		}
+	}
+	return command
+}
+
+func (c *restoreCommand) print(r backup.RestoreReceipt, next string) error {
+	switch {
+	case c.flags.JSON:
+		return cmdutil.PrintJSON(c.e.Out, r)
+	case c.DryRun:
+		return cmdutil.PrintFacts(c.e.Out, describe.RestorePlan(r))
+	}
+	return cmdutil.PrintFacts(c.e.Out, append(describe.Restored(r), describe.Fact{Label: "next", Value: next}))
 }

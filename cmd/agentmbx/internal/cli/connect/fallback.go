@@ -24,7 +24,7 @@ import (
 // These commands have --url, but ignored MBX_ADMIN_URL before 0.8.0.
 var (
 	formerlyLocalReads  = []string{"status", "log", "backups", "config show"}
-	formerlyLocalWrites = []string{"backup", "backups prune", "verify", "drill", "rotate-epoch"}
+	formerlyLocalWrites = []string{"backup", "backups prune", "verify", "drill", "restore", "rotate-epoch"}
 )
 
 // probeTimeout limits the request that tests a remote relay.
@@ -86,6 +86,8 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 	switch {
 	case cmd.Flag("url") == nil:
 		return "this command works only on a relay's own machine"
+	case name == "restore": // a variable must not redirect it
+		return "to restore a remote relay, give --url or --context"
 	case name == "config show": // scripts rely on it to show this shell's settings
 		return "for a remote relay's settings, give --url or --context"
 	case name == "backup" && len(args) > 0:

@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// maxIdentityFile is the largest age identity file that is sent to a relay.
-const maxIdentityFile = 32 << 10
+// MaxIdentityFile is the largest age identity file that is sent to a relay.
+const MaxIdentityFile = 32 << 10
 
 // Socket returns svc's client if svc is a relay on the admin socket. Such a relay may see
 // other files than this process does.
@@ -58,7 +58,7 @@ func attachIdentity(ctx context.Context, svc admin.API, q *jobs.Request) error {
 	}
 	var text []byte
 	if err == nil {
-		text, err = safefile.Read(a.Identity, maxIdentityFile)
+		text, err = safefile.Read(a.Identity, MaxIdentityFile)
 	}
 	if err != nil {
 		return errkind.FromAdmin(fmt.Errorf("read the age identities: %w", err))

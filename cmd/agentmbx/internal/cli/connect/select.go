@@ -42,7 +42,7 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	cmd.RunE = func(called *cobra.Command, args []string) error {
 		named := cmd.Flags().Changed("context")
 		runCommand := func() error {
-			if cmd.Flag("url") == nil { // a restore or a rekey has its own advice
+			if cmd.Flag("url") == nil || cmd.Name() == "restore" { // a restore or a rekey has its own advice
 				return run(called, args)
 			}
 			err := api.ExplainOutcome(run(called, args))

@@ -33,6 +33,8 @@ type Options struct {
 	Salvage    *salvage.DB
 	Key        wire.PrivateKey
 	Disposable bool
+	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
+	Snapshot *dbfile.File
 	// Report records the restore in the merged store, after all tables are merged.
 	Report func(*tables.Tx, Result) error
 }
@@ -70,7 +72,7 @@ var errBackup = errors.New("error in the backup")
 
 // Run merges the store in the file current into the backup at path, as sqlite.PrepareRestore describes.
 func Run(ctx context.Context, path, current string, o Options) (result Result, err error) {
-	var from *dbfile.File
+	from := o.Snapshot
 	if o.Salvage != nil {
 		from = &o.Salvage.File
 	} else if current != "" {

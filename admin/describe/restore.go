@@ -1,0 +1,70 @@
+package describe
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// RestorePlan describes what a restore would do.
+func RestorePlan(r backup.RestoreReceipt) Facts {
+	return restoreFacts(r, "would restore (nothing was changed)", "a new one")
+}
+
+// Restored describes a restore, and how to undo it.
+func Restored(r backup.RestoreReceipt) Facts {
+	list := restoreFacts(r, "restored", r.To)
+	if r.Rollback != "" {
+		list.add("rollback", r.Rollback+", "+display.Size(r.RollbackBytes))
+	}
+	for _, path := range r.Removed {
+		list.add("removed", path)
+	}
+	list.add("to go back", r.Undo)
+	return list
+}
+
+func restoreFacts(r backup.RestoreReceipt, heading, epoch string) (list Facts) {
+	list.add(heading, r.Source)
+	list.add("taken", display.Time(r.TakenAt)+", "+display.Ago(time.Duration(r.AgeSeconds)*time.Second))
+	list.add("epoch", fmt.Sprintf("%s -> %s (the backup's: %s)", cmp.Or(r.From, "none"), epoch, r.BackupEpoch))
+	list.add("before", storeContents(r.Before))
+	list.add("after", storeContents(&r.After))
+	list.add("newer mail", newerMail(r))
+	c := r.Carried
+	merged := fmt.Sprintf("%d revocations, %d denials, %d rotations", c.Revocations, c.Denials, c.Rotations)
+	if r.Before == nil && r.From == "" { // the rest can only come from a replaced store
+		list.add("merged", merged+"; later changes to sender lists and held items are unknown")
+	} else {
+		list.add("merged", fmt.Sprintf("%s, %d sender lists, %d v1 and %d v2 encryption keys,", merged, c.SenderLists, c.EncAds, c.EncAdRecords))
+		list.add("", fmt.Sprintf("%d sequence floors, %d held items, %d discarded items (held now), %d log entries, %d restored paths",
+			c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths))
+	}
+	for _, warning := range r.Warnings {
+		list.addAs(admin.SeverityWarning, "WARNING", warning)
+	}
+	return list
+}
+
+func storeContents(t *store.Totals) string {
+	if t == nil {
+		return "no readable store"
+	}
+	return fmt.Sprintf("%d hosts, %d items, %s", t.Enrolments, t.Items, display.Size(t.Bytes))
+}
+
+func newerMail(r backup.RestoreReceipt) string {
+	text := fmt.Sprintf("%d queued items are not in the backup and must be resent by their senders", r.NewerMail)
+	switch {
+	case r.Before != nil:
+		return text
+	case r.NewerMail > 0: // counted in the readable rows of a damaged store
+		return "at least " + text
+	}
+	return "unknown: senders resend any mail that was queued after the backup"
+}

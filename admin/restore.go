@@ -1,0 +1,202 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// RestoreWriter restores a running relay, which restarts to do so. workflow.Restore makes the
+// calls in order.
+type RestoreWriter interface {
+	// PlanRestore begins to fetch and check a backup, and returns at once.
+	PlanRestore(ctx context.Context, a RestoreAction) (RestoreState, error)
+	// ConfirmRestore makes the relay restart and carry out a plan. Repeating it has no effect.
+	ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
+	// CancelRestore discards a plan, unless it has been confirmed.
+	CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
+}
+
+// RestoreReader follows a restore.
+type RestoreReader interface {
+	// RestoreState also works after a crash. It returns ErrNotFound for a restore that the relay
+	// has forgotten, and so will never carry out.
+	RestoreState(ctx context.Context, id string) (RestoreState, error)
+}
+
+// RestoreAction selects the backup to restore, by either Name or File.
+type RestoreAction struct {
+	Action
+	Name string `json:"name,omitempty"` // see FindBackup; or a rollback copy
+	// File is any absolute path or s3:// URL. If it is a temporary copy, CopyOf names the
+	// original. The admin API accepts them only on its socket.
+	File   string `json:"file,omitempty"`
+	CopyOf string `json:"copy_of,omitempty"`
+	// Identity is the content of an age identity file. It is neither stored nor logged.
+	Identity string `json:"identity,omitempty"`
+	Force    bool   `json:"force,omitempty"`   // replace a damaged store
+	DryRun   bool   `json:"dry_run,omitempty"` // the plan cannot be confirmed, and keeps no files
+}
+
+// RestoreDecision names the plan to confirm or cancel.
+type RestoreDecision struct {
+	Action
+	ID string `json:"id"`
+}
+
+// Values of RestoreState.Phase.
+const (
+	RestorePlanning   = "planning"
+	RestorePlanned    = "planned"
+	RestoreRestarting = "restarting"
+	RestoreDone       = "done"
+	RestoreFailed     = "failed" // the store was not changed
+)
+
+// RestoreState is the progress or the outcome of a restore.
+type RestoreState struct {
+	ID    string `json:"id"` // also the restored store's epoch
+	Phase string `json:"phase"`
+	// Stage, Done and Total are the progress of planning.
+	Stage string `json:"stage,omitempty"`
+	Done  int64  `json:"done,omitempty"`
+	Total int64  `json:"total,omitempty"`
+	// Receipt is the plan and, once the restore is done, its result.
+	Receipt *backup.RestoreReceipt `json:"receipt,omitempty"`
+	// Error and Code say why it failed; see ErrorOfKind.
+	Error string `json:"error,omitempty"`
+	Code  string `json:"code,omitempty"`
+}
+
+// ErrRestoreReplicas is the refusal to restore a shared store by restarting one replica.
+var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore the database that it shares: stop every replica, " +
+	"then run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM"}
+
+// restoreLogEntry is the relay log entry of a request to restore, or of its failure.
+type restoreLogEntry struct {
+	logHeader
+	ID     string `json:"id"`
+	Source string `json:"source"`
+	SHA256 string `json:"sha256"`
+	Force  bool   `json:"force,omitempty"`
+	Error  string `json:"error,omitempty"`
+}
+
+func (l *Local) checkRestorable(a Action) error {
+	switch {
+	case l.store.IsShared():
+		return ErrRestoreReplicas
+	case l.o.Restores == nil:
+		return relay.ErrDetached
+	}
+	return a.validate(reasonOptional)
+}
+
+// PlanRestore implements [RestoreWriter].
+func (l *Local) PlanRestore(_ context.Context, a RestoreAction) (RestoreState, error) {
+	if err := l.checkRestorable(a.Action); err != nil {
+		return RestoreState{}, err
+	}
+	if (a.Name == "") == (a.File == "") {
+		return RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup", ErrBadRequest)
+	}
+	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) {
+		return RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", ErrBadRequest)
+	}
+	return l.o.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (_ RestorePlan, err error) {
+		if a.Name != "" {
+			if a.File, err = l.findRestorable(ctx, a.Name); err != nil {
+				return nil, err
+			}
+		}
+		return l.o.PlanRestore(ctx, id, a, progress)
+	})
+}
+
+// findRestorable returns the path or URL of a listed backup or of a rollback copy. It only
+// compares name, so that a remote caller learns nothing about other files.
+func (l *Local) findRestorable(ctx context.Context, name string) (string, error) {
+	rollbacks, err := backup.ListRollbacks(l.o.Backups.StoreDir)
+	if err != nil {
+		return "", err
+	}
+	for _, m := range rollbacks {
+		if name == m.File || name == filepath.Base(m.File) {
+			return m.File, nil
+		}
+	}
+	list, err := l.Backups(ctx)
+	if err != nil {
+		return "", err
+	}
+	e, err := FindBackup(list, name)
+	return e.Path, err
+}
+
+// ConfirmRestore implements [RestoreWriter].
+func (l *Local) ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
+	if err := l.checkRestorable(a.Action); err != nil {
+		return RestoreState{}, err
+	}
+	err := l.o.Restores.confirm(ctx, a, func(r *restoreRequest) {
+		l.log.Info("restarting to restore a backup", "actor", a.Actor, "file", r.state.Receipt.Source)
+		l.logRestore(ctx, "restore-request", r)
+	})
+	if err != nil {
+		return RestoreState{}, err
+	}
+	return l.RestoreState(ctx, a.ID)
+}
+
+// logRestore does not fail, because a restore is needed most when the store is damaged.
+func (l *Local) logRestore(ctx context.Context, op string, r *restoreRequest) {
+	plan := r.state.Receipt
+	entry := restoreLogEntry{newLogHeader(op, l.now(), r.action), r.state.ID, plan.Source, plan.SHA256, r.force, r.state.Error}
+	if err := l.appendLog(ctx, op, entry); err != nil {
+		l.log.Error("cannot record the restore in the relay log", "op", op, "err", err)
+	}
+}
+
+// resumeRestores accepts plans again after a restart, and records a restore that has failed.
+func (l *Local) resumeRestores(ctx context.Context) {
+	if l.o.Restores != nil {
+		l.o.Restores.resume(func(r *restoreRequest) { l.logRestore(ctx, "restore-failed", r) })
+	}
+}
+
+// CancelRestore implements [RestoreWriter].
+func (l *Local) CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
+	if err := l.checkRestorable(a.Action); err != nil {
+		return RestoreState{}, err
+	}
+	l.o.Restores.cancel(a.ID, "the restore was cancelled")
+	return l.RestoreState(ctx, a.ID)
+}
+
+// RestoreState implements [RestoreReader].
+func (l *Local) RestoreState(ctx context.Context, id string) (RestoreState, error) {
+	if l.o.Restores != nil {
+		if state, ok := l.o.Restores.stateOf(id); ok {
+			return state, nil
+		}
+	}
+	receipts, err := storeio.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
+		return readLogEntries[backup.RestoreReceipt](r, "restore")
+	})
+	if err != nil && !sqlite.Damaged(err) { // a damaged store is still the old one
+		return RestoreState{}, err
+	}
+	for _, r := range receipts {
+		if r.To == id {
+			return RestoreState{ID: id, Phase: RestoreDone, Receipt: &r}, nil
+		}
+	}
+	return RestoreState{}, fmt.Errorf("%w: this relay knows no restore %.100q", ErrNotFound, id)
+}

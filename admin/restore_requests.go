@@ -1,0 +1,216 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// restorePlanLife is how long a plan, and any download, is kept for its confirmation.
+const restorePlanLife = 15 * time.Minute
+
+// RestorePlan is a restore that the serving process has checked; see Options.PlanRestore.
+type RestorePlan interface {
+	// Preview returns what the restore would do.
+	Preview() backup.RestoreReceipt
+	// Check returns why the plan can no longer be carried out.
+	Check(ctx context.Context) error
+	// Restart makes the process stop its relay, restore, call done, and start the relay again.
+	// It does not wait for that.
+	Restart(actor string, done func(backup.RestoreReceipt, error))
+	// Discard removes the files of a plan that will not be carried out.
+	Discard()
+}
+
+// Restores has the requests to restore a running relay. A process passes the same one to each
+// of its relays. It is only in memory, so neither a crash nor a snapshot can repeat a request.
+// The zero value is ready to use.
+type Restores struct {
+	mu        sync.Mutex
+	recent    []*restoreRequest // oldest first
+	confirmed *restoreRequest   // until the relay has restarted
+	stopped   bool
+	planning  sync.WaitGroup
+}
+
+type restoreRequest struct {
+	state  RestoreState
+	action Action
+	force  bool
+	cancel context.CancelCauseFunc // ends the planning
+	plan   RestorePlan             // nil unless it awaits confirmation
+	expiry *time.Timer             // of plan
+}
+
+func (r *restoreRequest) fail(err error) {
+	r.state.Phase, r.state.Error, r.state.Code = RestoreFailed, err.Error(), Kind(err)
+}
+
+// drop ends a request that has not been confirmed.
+func (r *restoreRequest) drop(why string) {
+	err := &kindError{ErrRefused, why + "; nothing was restored"}
+	r.cancel(err)
+	if r.plan != nil {
+		r.takePlan().Discard()
+		r.fail(err)
+	}
+}
+
+func (r *restoreRequest) takePlan() (plan RestorePlan) {
+	r.expiry.Stop()
+	plan, r.plan = r.plan, nil
+	return plan
+}
+
+func (s *Restores) find(id string) *restoreRequest {
+	if i := slices.IndexFunc(s.recent, func(r *restoreRequest) bool { return r.state.ID == id }); i >= 0 {
+		return s.recent[i]
+	}
+	return nil
+}
+
+type planFunc func(ctx context.Context, id string, progress func(stage string, done, total int64)) (RestorePlan, error)
+
+// begin makes a plan in the background. Unless it is a dry run, it replaces one that awaits
+// confirmation, whose operator may have lost the connection.
+func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (RestoreState, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.confirmed != nil || s.stopped {
+		return RestoreState{}, fmt.Errorf("%w: the relay is already restarting or stopping", ErrRefused)
+	}
+	if i := slices.IndexFunc(s.recent, func(r *restoreRequest) bool { return r.state.Phase == RestorePlanning }); i >= 0 {
+		return RestoreState{}, fmt.Errorf("%w: the relay is checking a restore for %s: try again when it has finished", ErrRefused, s.recent[i].action.Actor)
+	}
+	if !a.DryRun {
+		s.dropAll("a later restore by " + a.Actor + " has replaced this plan")
+	}
+	if len(s.recent) == recentRestores {
+		s.recent[0].drop("the plan has expired")
+		s.recent = slices.Delete(s.recent, 0, 1)
+	}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	id := uuid.NewString()
+	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, cancel: cancel}
+	s.recent = append(s.recent, r)
+	s.planning.Go(func() {
+		defer func() {
+			if p := recover(); p != nil { // a malformed backup must not end the relay
+				log.Error("checking a restore panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+				s.endPlanning(ctx, r, nil, a.DryRun, errors.New("internal error: see the relay's log"))
+			}
+		}()
+		plan, err := makePlan(ctx, id, func(stage string, done, total int64) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			r.state.Stage, r.state.Done, r.state.Total = stage, done, total
+		})
+		s.endPlanning(ctx, r, plan, a.DryRun, err)
+	})
+	return r.state, nil
+}
+
+func (s *Restores) endPlanning(ctx context.Context, r *restoreRequest, plan RestorePlan, dryRun bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := r.state.ID
+	r.state = RestoreState{ID: id}
+	if err == nil {
+		r.state.Phase, r.state.Receipt = RestorePlanned, new(plan.Preview())
+		r.plan, r.expiry = plan, time.AfterFunc(restorePlanLife, func() { s.cancel(id, "the plan has expired") })
+		if dryRun || ctx.Err() != nil {
+			r.takePlan().Discard()
+		}
+	}
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		r.fail(err)
+	}
+}
+
+// confirm calls record and restarts the relay, if the plan awaits that.
+func (s *Restores) confirm(ctx context.Context, a RestoreDecision, record func(*restoreRequest)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.find(a.ID)
+	switch {
+	case r == nil:
+		return nil
+	case r.state.Phase == RestorePlanning, r.state.Phase == RestorePlanned && r.plan == nil:
+		return fmt.Errorf("%w: an unfinished plan or a dry run cannot be confirmed", ErrRefused)
+	case r.plan == nil:
+		return nil
+	}
+	plan := r.takePlan()
+	if err := plan.Check(ctx); err != nil {
+		plan.Discard()
+		r.fail(err)
+		return nil
+	}
+	s.confirmed, r.action, r.state.Phase = r, a.Action, RestoreRestarting
+	record(r)
+	plan.Restart(a.Actor, func(receipt backup.RestoreReceipt, err error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err != nil {
+			r.fail(err)
+		} else {
+			r.state.Phase, r.state.Receipt = RestoreDone, &receipt
+		}
+	})
+	return nil
+}
+
+func (s *Restores) cancel(id, why string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.find(id); r != nil {
+		r.drop(why)
+	}
+}
+
+func (s *Restores) dropAll(why string) {
+	for _, r := range s.recent {
+		r.drop(why)
+	}
+}
+
+func (s *Restores) stateOf(id string) (RestoreState, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.find(id); r != nil {
+		return r.state, true
+	}
+	return RestoreState{}, false
+}
+
+// Stop discards the plans that have not been confirmed, and refuses new ones until
+// [Local.Started] is called. Call it before the store is closed.
+func (s *Restores) Stop() {
+	s.mu.Lock()
+	s.stopped = true
+	s.dropAll("the relay has restarted")
+	s.mu.Unlock()
+	s.planning.Wait()
+}
+
+// resume undoes Stop, and calls failed if the restore that caused the restart has failed.
+func (s *Restores) resume(failed func(*restoreRequest)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.confirmed != nil && s.confirmed.state.Phase == RestoreFailed {
+		failed(s.confirmed)
+	}
+	s.confirmed, s.stopped = nil, false
+}

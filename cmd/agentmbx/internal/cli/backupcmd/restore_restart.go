@@ -1,0 +1,182 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// viaSocket has the relay on the admin socket restore the backup that name means to this process.
+func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay *api.Client, name string) (err error) {
+	c.useShellIdentity(s)
+	file, err := storage.ResolveBackup(ctx, s, name)
+	if err != nil {
+		return err
+	}
+	if offsite.IsURL(file) {
+		return c.viaRelay(ctx, relay, admin.RestoreAction{File: file})
+	}
+	shared, err := sharesBackup(ctx, relay, file)
+	switch {
+	case shared, errors.Is(err, errors.ErrUnsupported): // an older relay refuses the request itself
+		return c.viaRelay(ctx, relay, admin.RestoreAction{File: file})
+	case errors.Is(err, fs.ErrNotExist): // the relay may know it, as a rollback copy or in its container
+		return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})
+	case err != nil:
+		return err
+	}
+	staging, relayPath, err := stagingFolder(ctx, relay)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if !errors.Is(err, workflow.ErrRestoreUnknown) { // otherwise the relay needs the copy, and removes it
+			err = errors.Join(err, os.RemoveAll(staging))
+		}
+	}()
+	if err := stageBackup(file, staging); err != nil {
+		return fmt.Errorf("the relay cannot read %s, so it must be copied into %s: %w", file, s.StoreDir, err)
+	}
+	return c.viaRelay(ctx, relay, admin.RestoreAction{File: filepath.Join(relayPath, filepath.Base(file)), CopyOf: file})
+}
+
+// sharesBackup reports whether the relay can read a backup and any manifest.
+func sharesBackup(ctx context.Context, relay *api.Client, file string) (bool, error) {
+	if shared, err := relay.SharesPath(ctx, file); !shared {
+		return false, err
+	}
+	shared, err := relay.SharesPath(ctx, file+".json")
+	if errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	return shared, err
+}
+
+// stageBackup copies a backup and any manifest into dir.
+func stageBackup(file, dir string) error {
+	if sidecars, err := sqlite.Sidecars(file); err != nil {
+		return err
+	} else if len(sidecars) > 0 {
+		return fmt.Errorf("%w: it is incomplete without %s", backup.ErrBad, sidecars[0])
+	}
+	if err := stageFile(file+".json", dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return stageFile(file, dir)
+}
+
+// stageFile copies a file into dir, if that leaves the relay enough space for mail.
+func stageFile(file, dir string) error {
+	info, err := os.Lstat(file)
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return fmt.Errorf("%w: %s is not a regular file", backup.ErrBad, file)
+	}
+	if free, disk, err := safefile.Space(dir); err != nil {
+		return err
+	} else if free < info.Size()+store.LeastFree(disk) {
+		return backup.ErrNoSpace
+	}
+	in, err := safefile.Open(file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := owner.OpenFile(filepath.Join(dir, filepath.Base(file)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Close())
+}
+
+// viaRelay has a running relay restore the backup that a selects.
+func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admin.RestoreAction) (err error) {
+	a.Action, a.Force, a.DryRun = c.flags.Action(), c.Force, c.DryRun
+	if a.Identity, err = c.readIdentity(); err != nil {
+		return errkind.Usage(err)
+	}
+	show, hide := cmdutil.ProgressBar(c.e, "restore")
+	receipt, err := workflow.Restore(ctx, relay, a, func(plan backup.RestoreReceipt) error {
+		hide()
+		err := c.confirm(plan)
+		show, hide = cmdutil.ProgressBar(c.e, "restore")
+		return err
+	}, func(stage string, done, total int64) { show(cmdutil.Printable(stage), done, total) })
+	hide()
+	if err != nil {
+		return err
+	}
+	if receipt.Undo != "" {
+		receipt.Undo = c.restartCommand(receipt.Rollback, relay.Location())
+	}
+	report := func(r backup.RestoreReceipt) error {
+		return c.print(r, "the relay is serving again, and takes a backup immediately; check it with agentmbx relay status")
+	}
+	if c.DryRun {
+		return report(receipt)
+	}
+	return storage.ReportRestore(receipt, report)
+}
+
+// useShellIdentity defaults to the identity in this shell's settings, which the relay may lack.
+// A file that this process cannot read may be one that only the relay has.
+func (c *restoreCommand) useShellIdentity(s config.Settings) {
+	c.identityText = s.AgeIdentity
+	if c.Identity == "" && s.AgeIdentityFile != "" {
+		text, _ := safefile.Read(s.AgeIdentityFile, connect.MaxIdentityFile) // the relay reports its own error
+		c.identityText = string(input.Text(text))
+	}
+}
+
+// readIdentity returns the content of --identity, which the relay may be unable to read itself.
+func (c *restoreCommand) readIdentity() (string, error) {
+	if c.Identity == "" {
+		return c.identityText, nil
+	}
+	text, err := safefile.Read(c.Identity, connect.MaxIdentityFile)
+	if err != nil {
+		return "", fmt.Errorf("read the age identities: %w", err)
+	}
+	_, err = backup.ParseIdentities(c.Identity, text)
+	return string(input.Text(text)), err
+}
+
+// confirm shows the plan and asks. It prints nothing for a script that reads JSON.
+func (c *restoreCommand) confirm(plan backup.RestoreReceipt) error {
+	asks := !c.flags.Yes && cmdutil.Interactive(c.e.In)
+	if c.flags.JSON && !asks {
+		return (&cmdutil.ActionFlags{Yes: c.flags.Yes}).Ask(c.e)
+	}
+	if err := cmdutil.PrintFacts(c.e.Err, describe.RestorePlan(plan)); err != nil {
+		return err
+	}
+	if err := c.flags.Confirm(c.e, "restart the relay and replace its store with this backup"); err != nil {
+		return err
+	}
+	fmt.Fprintln(c.e.Err, "restarting the relay; the restore continues even if this command is interrupted")
+	return nil
+}

@@ -1,0 +1,144 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// restorePlan implements admin.RestorePlan. The relay that follows it keeps the settings and
+// ports of the one that made it, so that a restore never applies a half-edited file.
+type restorePlan struct {
+	relay   *liveRelay
+	restore *storage.PlannedRestore
+
+	actor string                             // who confirmed it
+	done  func(backup.RestoreReceipt, error) // nil until then
+}
+
+// planRestore implements admin.Options.PlanRestore.
+func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (admin.RestorePlan, error) {
+	if err := lr.checkRestart(); err != nil {
+		return nil, toAdminError(err)
+	}
+	restore, err := storage.PlanRestore(ctx, storage.PlanOptions{RestoreAction: a, Settings: lr.restartSettings(), Store: lr.store.(*sqlite.Store),
+		Key: lr.key, Epoch: id, CanServe: lr.canServe, Progress: progress, Log: lr.log})
+	if err != nil {
+		return nil, toAdminError(err)
+	}
+	return &restorePlan{relay: lr, restore: restore}, nil
+}
+
+// toAdminError keeps an error's kind, and so the command's exit code, across the admin API.
+func toAdminError(err error) error {
+	if err == nil {
+		return nil
+	}
+	kinds := map[errkind.Kind]error{errkind.KindUsage: admin.ErrBadRequest, errkind.KindRefused: admin.ErrRefused,
+		errkind.KindNotFound: admin.ErrNotFound, errkind.KindUnhealthy: admin.ErrUnhealthy}
+	return admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), cmdutil.OneLine(err))
+}
+
+func (lr *liveRelay) restartSettings() config.Settings { return lr.currentSettings().Current() }
+
+// checkRestart reads the files that a start reads, because they may have changed since the last.
+func (lr *liveRelay) checkRestart() error {
+	s := lr.restartSettings()
+	key, source, err := storage.ReadKey(s, storage.KeyReadOnly)
+	if err == nil && key.Public() != lr.info.Key {
+		err = fmt.Errorf("%s no longer has this relay's key", source)
+	}
+	if err := errors.Join(err, Check(s), checkPlatform(s, slog.New(slog.DiscardHandler))); err != nil {
+		return errkind.Refused(fmt.Errorf("the relay could not start again: %w", err))
+	}
+	return nil
+}
+
+// canServe refuses a restored store whose authority this relay's settings cannot enforce.
+func (lr *liveRelay) canServe(restored store.Reader) error {
+	stored, err := relay.ReadAuthority(restored)
+	if err == nil && lr.relay.AuthorityState().Configured.Name == "" {
+		err = checkEnforces(lr.settings, stored)
+	}
+	if err != nil {
+		return errkind.Refused(fmt.Errorf("the relay could not serve the restored store: %w", err))
+	}
+	return nil
+}
+
+func (p *restorePlan) Preview() backup.RestoreReceipt { return p.restore.Preview }
+
+func (p *restorePlan) Check(ctx context.Context) error {
+	return toAdminError(errors.Join(p.restore.Check(ctx), p.relay.checkRestart()))
+}
+
+func (p *restorePlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
+	p.actor, p.done = actor, done
+	p.relay.process.confirmed.Store(p)
+	p.relay.stop()
+}
+
+func (p *restorePlan) Discard() {
+	if err := p.restore.Discard(); err != nil {
+		p.relay.log.Warn("cannot remove the temporary files of a restore; the next start tries again", "err", err)
+	}
+}
+
+// inheritance is what a relay that restarts for a restore keeps, apart from its settings. The
+// reader cannot supply it, because it reflects the last reload, even one that failed.
+type inheritance struct {
+	authority relay.StoredAuthority // as configured
+	described []config.Effective
+}
+
+// inherit makes s continue the relay lr, which has stopped.
+func (s *starter) inherit(lr *liveRelay) {
+	lr.reloading.Lock()
+	defer lr.reloading.Unlock()
+	s.inherited = &inheritance{lr.relay.AuthorityState().Configured, lr.describeSettings()}
+	s.hooks.token.Store(lr.hooks.token.Load())
+	s.settings.RestoreFrom = "" // it must not replace the requested backup
+	// The settings may leave the ports to the system.
+	s.settings.Port = lr.listening.(*net.TCPAddr).Port
+	if l := lr.adminServer.listener; l != nil {
+		s.adminServer.keepPort(l.Addr())
+	}
+}
+
+// restoreAsPlanned carries out the plan that the relay has restarted for, if any, at most once.
+// A failure leaves the old store to be served. It fails the start only if the disk reported an
+// error after the store was replaced.
+func (s *starter) restoreAsPlanned(ctx context.Context) error {
+	p := s.process.confirmed.Swap(nil)
+	if p == nil {
+		return nil
+	}
+	defer p.Discard()
+	s.reportProgress("a backup is being restored")
+	receipt, err := p.restore.Run(ctx, p.actor, s.log)
+	if err != nil && !errors.Is(err, backup.ErrRestored) {
+		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", cmdutil.OneLine(err))
+		p.done(receipt, toAdminError(err))
+		return ctx.Err()
+	}
+	if err != nil {
+		receipt.Warnings = append(receipt.Warnings, cmdutil.OneLine(err))
+	}
+	for _, warning := range receipt.Warnings {
+		s.log.Warn(warning)
+	}
+	p.done(receipt, nil)
+	return err
+}

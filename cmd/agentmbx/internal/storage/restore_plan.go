@@ -1,0 +1,142 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// PlanOptions configures [PlanRestore].
+type PlanOptions struct {
+	admin.RestoreAction // with File set
+
+	Settings config.Settings
+	Store    *sqlite.Store // which this process serves
+	Key      wire.PrivateKey
+	Epoch    string // for the restored store
+	// CanServe returns why this relay would refuse the restored store.
+	CanServe func(store.Reader) error
+	Progress func(stage string, done, total int64)
+	Log      *slog.Logger
+}
+
+// PlannedRestore is a restore that was previewed beside the serving relay, for its next start.
+type PlannedRestore struct {
+	Preview backup.RestoreReceipt
+
+	o        PlanOptions
+	restorer *restorer
+	folder   string // has the download, if any
+}
+
+// PlanRestore fetches a backup and previews its restore. The caller must discard the result.
+func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err error) {
+	s := o.Settings
+	if o.Identity != "" {
+		s.AgeIdentity, s.AgeIdentityFile = o.Identity, ""
+	}
+	r, identityErr := newRestorer(s, o.Key, "", o.Actor, o.Log)
+	p := &PlannedRestore{o: o, restorer: r}
+	// It is named like a drill's, so the start after a crash removes it.
+	if p.folder, err = owner.MkdirTemp(s.StoreDir, backup.DrillPrefix(r.o.Key)+"restore-"); err != nil {
+		return nil, err
+	}
+	r.target = servingFolder{lockedFolder{s: s}, o.Store, p.folder}
+	r.dryRun, r.keepDownload, r.copyOf = true, true, o.CopyOf
+	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
+	r.o.Accept = func(_ backup.RestoreReceipt, restored store.Reader) error { return o.CanServe(restored) }
+	if p.Preview, err = r.restoreSource(ctx, o.File); err == nil {
+		return p, nil
+	}
+	if errors.Is(err, backup.ErrEncrypted) {
+		err = cmp.Or(identityErr, err)
+	}
+	return nil, errors.Join(explainRestoreError(err, "--identity FILE"), p.Discard())
+}
+
+// Discard removes the plan's files.
+func (p *PlannedRestore) Discard() error { return os.RemoveAll(p.folder) }
+
+// Check returns why the relay, which still serves, should not restart for the plan.
+func (p *PlannedRestore) Check(ctx context.Context) error {
+	if _, err := safefile.Within(folderTimeout, func() (os.FileInfo, error) { return os.Lstat(p.restorer.chosen.path) }); err != nil {
+		return errkind.FromRestore(fmt.Errorf("the backup can no longer be read, and may have been pruned: %w", err))
+	}
+	in, err := storeio.View(ctx, p.o.Store, store.Reader.Info)
+	if err != nil && !sqlite.Damaged(err) {
+		return err
+	}
+	return p.checkEpoch(in.Epoch)
+}
+
+// checkEpoch refuses to replace another store than the plan's. A damaged one may have no epoch.
+func (p *PlannedRestore) checkEpoch(epoch string) error {
+	if epoch == "" || p.Preview.From == "" || epoch == p.Preview.From {
+		return nil
+	}
+	return errkind.Refused(errors.New("the store's epoch has changed since the plan was made: repeat the restore"))
+}
+
+// accept refuses a restore that differs from the plan in more than the store's later changes.
+func (p *PlannedRestore) accept(r backup.RestoreReceipt, restored store.Reader) error {
+	if r.SHA256 != p.Preview.SHA256 {
+		return errkind.Refused(fmt.Errorf("%s has changed since the plan was made", r.Source))
+	}
+	return cmp.Or(p.checkEpoch(r.From), p.o.CanServe(restored))
+}
+
+// Run carries out the plan once the store is closed, and merges every change up to then. After an
+// error the store is unchanged, unless the error matches backup.ErrRestored.
+func (p *PlannedRestore) Run(ctx context.Context, actor string, log *slog.Logger) (backup.RestoreReceipt, error) {
+	r := p.restorer
+	lock, err := lockStore(ctx, sqlite.Options{Dir: r.s.StoreDir, LockWait: lockWait}, false)
+	if err != nil {
+		return backup.RestoreReceipt{}, errkind.FromStore(err)
+	}
+	r.target, r.dryRun, r.ownStore = lockedFolder{r.s, lock}, false, true
+	r.o.Actor, r.o.Log, r.o.Progress, r.o.Accept = actor, log, nil, p.accept
+	r.warnings = slices.Clone(r.chosen.warnings)
+	r.readLineage(ctx)
+	if len(r.folders) > 0 && !r.foreign {
+		r.folders[0].ReadAs(r.lineage)
+	}
+	receipt, err := r.restoreFile(ctx, r.chosen.path, r.chosen.source)
+	if err := lock.Release(); err != nil { // not the restore's outcome
+		log.Error("cannot release the store's lock", "err", err)
+	}
+	return receipt, explainRestoreError(err, "--identity FILE")
+}
+
+// servingFolder is the store that this process serves. It supports only a preview.
+type servingFolder struct {
+	lockedFolder
+	store *sqlite.Store
+	work  string
+}
+
+func (f servingFolder) hasStore() (bool, error) { return true, nil }
+func (f servingFolder) workFolder() string      { return f.work }
+
+func (f servingFolder) readState(ctx context.Context, name string) ([]byte, error) {
+	return storeio.View(ctx, f.store, func(r store.Reader) ([]byte, error) { return r.State(name) })
+}
+
+func (f servingFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions) error {
+	o.Serving = f.store
+	return nil
+}
