@@ -98,6 +98,8 @@ type Options struct {
 	Projector Projector
 	// EvidenceProblem describes what is wrong with the evidence sink, or returns "". It may be nil.
 	EvidenceProblem func(ctx context.Context) string
+	// RestoreFromProblem says why the start did not restore MBX_RELAY_RESTORE_FROM, or is "".
+	RestoreFromProblem string
 	// Ended, if not nil, is called after each run of a job. It must not block.
 	Ended func(jobs.Run)
 	// Reload applies the current configuration, or nothing on error, and returns the keys

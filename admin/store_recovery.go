@@ -14,6 +14,9 @@ import (
 func (s *survey) checkRecovery(r store.Reader) error {
 	c, _, err := degradedRecovery(r)
 	s.add(c)
+	if why := s.l.o.RestoreFromProblem; why != "" {
+		s.add(health.RestoreFromFailed.Because("", why))
+	}
 	return err
 }
 

@@ -71,12 +71,18 @@ type RestoreOptions struct {
 	Force   bool
 	HadLock bool // relay.lock existed before the caller took the lock
 	// Consume records Source as restored by MBX_RELAY_RESTORE_FROM.
-	Consume  bool
-	Actor    string
-	Version  string
-	Log      *slog.Logger
-	Now      func() time.Time
-	Progress func(stage string, done, total int64)
+	Consume bool
+	// ConsumeAs, if set, is recorded instead of Source.
+	ConsumeAs string
+	// ForceHint tells the operator how to set Force, if there is no --force flag.
+	ForceHint string
+	// FormerKey is the fingerprint of a key that Key replaces, although no store has a record of that.
+	FormerKey string
+	Actor     string
+	Version   string
+	Log       *slog.Logger
+	Now       func() time.Time
+	Progress  func(stage string, done, total int64)
 	// Evidence returns the event that is stored with the restore. May be nil.
 	Evidence func(relayKey wire.PublicKey, r RestoreReceipt) (store.Evidence, error)
 	// EvidenceIfOn writes that event only if the restored store records evidence.
@@ -323,7 +329,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		}
 	}
 	if job.Consume {
-		r.Consume = job.Source
+		r.Consume = cmp.Or(job.ConsumeAs, job.Source)
 	}
 	c, err := job.mergeCurrent(ctx, r)
 	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {

@@ -93,8 +93,12 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 		}
 		return job.salvageCurrent(ctx, path)
 	case sqlite.Damaged(err):
-		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; --dry-run --force shows what can be merged; %s",
-			ErrRefused, err, job.forceHint("to restore anyway"))
+		hint := "--dry-run --force shows what can be merged; to restore anyway"
+		if job.ForceHint != "" {
+			hint = "to restore the backup of " + wire.FormatTime(job.receipt.TakenAt) + " anyway"
+		}
+		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; %s",
+			ErrRefused, err, job.forceHint(hint))
 	case sqlite.Unwritable(err):
 		return fmt.Errorf("%w: the current store cannot be accessed, but may be intact: %w%s; nothing was restored: check its disk and its owner (--force only replaces a damaged store)",
 			ErrRefused, err, ownerHint)
@@ -119,10 +123,7 @@ func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err err
 
 // forceHint returns the instruction for overriding a refusal, introduced by what.
 func (job *restoreJob) forceHint(what string) string {
-	if !job.Consume {
-		return what + ", use --force"
-	}
-	return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(job.Source, job.StoreDir, job.report.Encrypted) + " --force"
+	return what + ", " + cmp.Or(job.ForceHint, "use --force")
 }
 
 // attributeToStore makes an error about the copy at path name the store itself.

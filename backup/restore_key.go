@@ -54,6 +54,7 @@ func (job *restoreJob) checkCurrentKey(ctx context.Context, key wire.PublicKey) 
 // predatesRekey reports whether rekeys led from the backup's key to key.
 func (job *restoreJob) predatesRekey(ctx context.Context, key wire.PublicKey) (bool, error) {
 	former, err := job.formerKeys(ctx, key)
+	former = append(former, job.FormerKey)
 	for _, a := range job.accessRecords {
 		former = append(former, a.FormerKeys...)
 	}

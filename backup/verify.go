@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,6 +39,8 @@ type VerifyOptions struct {
 	Scratch  string
 	Progress func(stage string, done, total int64) // may be nil
 	Now      func() time.Time                      // nil means time.Now
+	// Inspect, if set, is called with the contents of the backup before they are checked.
+	Inspect func(store.Reader)
 }
 
 // Verify reads all of the backup at path and runs the checks from [CheckFile] to

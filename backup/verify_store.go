@@ -44,6 +44,11 @@ func (v *verification) checkStore(ctx context.Context, f *sqlite.File, opened fu
 	default:
 		v.passCheck(CheckKey, "%s", in.RelayKey.Fingerprint())
 	}
+	if v.Inspect != nil {
+		if err := f.View(func(r store.Reader) error { v.Inspect(r); return nil }); err != nil {
+			return v.failIfDamaged(ctx, CheckFacts, err)
+		}
+	}
 	return v.checkContents(ctx, f, opened)
 }
 

@@ -29,6 +29,7 @@ const (
 	StateOffsiteWriter    = staterow.OffsiteWriter
 	StateProbe            = staterow.Probe
 	StatePublicURL        = staterow.PublicURL
+	StateRestoredPaths    = staterow.RestoredPaths
 	StateServing          = staterow.Serving
 	StateStagingCopy      = staterow.StagingCopy
 	StateStoreOrigin      = staterow.StoreOrigin

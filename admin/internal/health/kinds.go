@@ -61,6 +61,9 @@ var (
 		Summary: "the relay is stopped", Next: display.Advice("start it when hosts should be served again", "check the deployment's log, then redeploy")})
 	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "docs/troubleshoot/README.md#the-clock-jumped"})
+	RestoreFromFailed = declare(Kind{ID: "restore-from-failed", Severity: Warning, Private: true, AlertAfter: promptly,
+		Summary: "the restore at start-up failed, so the relay serves its earlier store", Next: "correct or unset MBX_RELAY_RESTORE_FROM",
+		Docs: "docs/reference/recovery.md#if-the-restore-fails"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
 		Summary: "a restore could not recover everything", Next: "check the revocations and blocks, then run agentmbx relay admin conditions acknowledge recovery-degraded",
 		Docs: "docs/operate/restore.md#a-degraded-recovery"})

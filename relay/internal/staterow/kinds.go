@@ -123,7 +123,7 @@ const (
 	// OffsiteWriter is an offsite.membership. Without it, the store is a new writer to the bucket.
 	// A malformed one also makes the relay unhealthy until relay backup --take-over.
 	OffsiteWriter = "offsite-writer"
-	// RestoredPaths maps the paths that MBX_RELAY_RESTORE_FROM restored to their times. A restore
+	// RestoredPaths maps the used values of MBX_RELAY_RESTORE_FROM to their times. A restore
 	// treats a store with a malformed one as damaged.
 	RestoredPaths = "restored_paths"
 	// StagingCopy is an admin.stagingRecord.

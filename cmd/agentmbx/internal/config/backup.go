@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"filippo.io/age"
@@ -14,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,15 +47,45 @@ func backupFolder(to *string) value {
 func backupSource(to *string) value {
 	f := optionalPath(to)
 	parsePath := f.parse
-	f.form.expected = "a path or an s3:// URL"
+	f.form.expected = "a backup's name, latest, a path or an s3:// URL"
 	f.parse = func(s string) (string, error) {
-		if s := input.Trim(s); offsite.IsURL(s) || strings.HasPrefix(s, "s3:/") {
-			at, err := offsite.ParseURL(s)
-			return at.String(), err
+		trimmed := input.Trim(s)
+		if offsite.IsURL(trimmed) || strings.HasPrefix(trimmed, "s3:/") {
+			suffix := repeatSuffix().FindString(trimmed)
+			at, err := offsite.ParseURL(strings.TrimSuffix(trimmed, suffix))
+			return at.String() + suffix, err
 		}
-		return parsePath(s)
+		path, err := parsePath(s)
+		if err == nil && filepath.Base(path) == trimmed { // a name must not depend on the working directory
+			return trimmed, nil
+		}
+		return path, err
 	}
 	return f
+}
+
+// repeatSuffix makes a new value of MBX_RELAY_RESTORE_FROM for the same backup.
+var repeatSuffix = lazyregexp.New(`@\d+$`)
+
+// RestoreSource returns the name, absolute path or s3:// URL in RestoreFrom.
+func (s Settings) RestoreSource() string {
+	if _, err := os.Lstat(s.RestoreFrom); err == nil {
+		return s.RestoreFrom
+	}
+	return repeatSuffix().ReplaceAllString(s.RestoreFrom, "")
+}
+
+// forceNumber reads true as 1. Another number tells a new request from one that is left over.
+func forceNumber(to *int) value {
+	return field[int]{to, form{expected: "true, false or a number", zero: "false"}, func(s string) (int, error) {
+		if on, err := input.Bool(s); on {
+			return 1, nil
+		} else if err == nil {
+			return 0, nil
+		}
+		n, err := strconv.ParseUint(s, 10, 30)
+		return int(n), validIf(err == nil)
+	}}
 }
 
 func identities(to *string) value {

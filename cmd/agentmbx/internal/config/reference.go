@@ -32,7 +32,7 @@ var settingsGroups = []struct {
 	{"The relay", "", nil},
 	{"PostgreSQL", "See [postgresql.md](../deploy/postgresql.md).", []string{EnvDatabaseURL, "MBX_RELAY_DATABASE_DIRECT_URL"}},
 	{"Who may enrol", "See [access.md](../operate/access.md).", []string{"authority", "issuer", "jwks_url", "extra_audiences", "deny_url"}},
-	{"Backups, drills, restore", "See [backups.md](../operate/backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "restore_if_empty"}},
+	{"Backups, drills, restore", "See [backups.md](../operate/backups.md).", []string{"backup", "MBX_BACKUP_AGE_IDENTITY", "drill", "restore_from", "MBX_RELAY_RESTORE_FORCE", "restore_if_empty"}},
 	{"Bucket", "Used only with an `s3://` URL. See [offsite.md](../operate/offsite.md).", []string{"s3"}},
 	{"Admin API over TCP", "Commands on the relay's machine do not need it.", []string{"admin"}},
 	{"Metrics", "", []string{"metrics"}},

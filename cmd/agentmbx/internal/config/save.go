@@ -92,7 +92,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 
 // isForOneStart reports whether a setting asks for something that must not be repeated.
 func (st Setting) isForOneStart() bool {
-	return slices.Contains([]string{"init", "restore_from"}, st.Key)
+	return slices.Contains([]string{"init", "restore_from", "MBX_RELAY_RESTORE_FORCE", "MBX_RELAY_REKEY_FROM"}, st.name())
 }
 
 // withoutDefaults removes from an environment file the defaults that an earlier version saved.

@@ -42,7 +42,9 @@ type Settings struct {
 	BackupURL                     string // "" keeps backups only in BackupDir
 	S3                            offsite.Config
 	Staging                       bool   // see IsRehearsal
-	RestoreFrom                   string // a path or an s3:// URL
+	RestoreFrom                   string // see RestoreSource
+	RestoreForce                  int    // 0 for off
+	RekeyFrom                     string // a fingerprint
 	RestoreIfEmpty                bool
 
 	// File is the contents of the configuration file that was read, if any.

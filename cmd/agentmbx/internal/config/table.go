@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Setting declares one setting.
@@ -46,6 +47,8 @@ func (s *Settings) Table() []Setting {
 			doc: "`folder` of the store"},
 		{Env: []string{"MBX_RELAY_KEY"}, value: text(&s.Key, "the output of agentmbx relay keygen, or the contents of relay.key", requoteKey), secret: true,
 			doc: "the relay's private key (default relay.key in the store's folder)"},
+		{Env: []string{"MBX_RELAY_REKEY_FROM"}, value: text(&s.RekeyFrom, "a key's fingerprint", wire.ParseFingerprint),
+			doc: "if the store has this relay key, replace it with MBX_RELAY_KEY at the next start"},
 		{Key: "port", Env: []string{"MBX_RELAY_PORT", "PORT"}, flag: "port", value: integer(&s.Port, 0, 65535), def: "7374",
 			doc: "TCP `port` to listen on, 0 for any free one"},
 		{Key: "bind", Env: []string{"MBX_RELAY_BIND"}, flag: "bind", value: text(&s.Bind, hostFormat, ParseHost), def: "127.0.0.1",
@@ -92,7 +95,9 @@ func (s *Settings) Table() []Setting {
 		{Key: "drill.schedule", Env: []string{"MBX_DRILL_SCHEDULE"}, value: schedule(&s.DrillSchedule), def: "43 4 * * 0", reloadable: true, agreed: true,
 			doc: "when to run a drill (a trial restore), in UTC by default"},
 		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: backupSource(&s.RestoreFrom),
-			doc: "backup to restore at the next start, once per value"},
+			doc: "backup to restore at the next start, once per value; to repeat a value, append @2, then @3"},
+		{Env: []string{"MBX_RELAY_RESTORE_FORCE"}, value: forceNumber(&s.RestoreForce),
+			doc: "let one restore at start-up replace a damaged store, as --force does; the refusal gives the value"},
 		{Key: "restore_if_empty", Env: []string{"MBX_RELAY_RESTORE_IF_EMPTY"}, value: boolean(&s.RestoreIfEmpty), def: "false",
 			doc: "if there is no store, restore the newest good backup in the bucket"},
 

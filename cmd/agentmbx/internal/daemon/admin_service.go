@@ -60,6 +60,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
 		o.PlanRestore, o.Restores = lr.planRestore, &lr.process.restores
+		o.RestoreFromProblem = storage.RestoreFromProblem(s)
 		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
 		o.Monitors = func() []string { return lr.monitors.Load().marks }
 		if len(lr.alerts.Channels) > 0 {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
@@ -74,7 +73,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 			errs = append(errs, fmt.Errorf("%s: %w", setting, err))
 		}
 	}
-	if _, err := os.Stat(s.RestoreFrom); err != nil && s.RestoreFrom != "" && !offsite.IsURL(s.RestoreFrom) {
+	if err := storage.CheckRestoreFrom(s); err != nil {
 		check("restore_from", fmt.Errorf("%w: unset it if the restore is done", err))
 	}
 	if s.BackupSchedule != "off" {

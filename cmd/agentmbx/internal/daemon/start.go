@@ -126,6 +126,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			s.log.Info("stopped during start-up")
 			return nil, nil
 		}
+		err = storage.ExplainStart(ctx, s.settings, err)
 		text := cmdutil.OneLine(err)
 		isNew := withoutDigits(text) != lastError
 		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
@@ -175,8 +176,8 @@ func withoutDigits(text string) string {
 // retried. Unexpected ones, and those that need the operator, are retried only on a platform,
 // which shows the service's health but stops restarting it after a few exits.
 //
-// A requested restore that fails also blocks the start. Serving the old store instead would
-// accept mail that the restore would later discard.
+// A failed restore blocks the start, unless package storage has given it up for good. Serving the
+// old store meanwhile would accept mail that the restore would later discard.
 func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return "the disk is full: free some space so that the store can be opened", true

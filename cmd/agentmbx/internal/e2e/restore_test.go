@@ -296,7 +296,7 @@ func TestRestoreFromReportsWhatIsMissing(t *testing.T) {
 		{"no key on a new box", t.TempDir(), []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{relayFingerprint(t, file), "MBX_RELAY_KEY"}},
 		{"no identity", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed}, cmdutil.CodeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
 		{"no file of identities", dir, []string{"MBX_RELAY_RESTORE_FROM=" + sealed, "MBX_BACKUP_AGE_IDENTITY_FILE=" + identities}, cmdutil.CodeUsage, []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}},
-		{"a damaged store", damaged, []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{"unset MBX_RELAY_RESTORE_FROM", "agentmbx relay restore", "--force"}},
+		{"a damaged store", damaged, []string{"MBX_RELAY_RESTORE_FROM=" + file}, cmdutil.CodeRefused, []string{"set MBX_RELAY_RESTORE_FORCE=1"}},
 	} {
 		p := start(t, c.dir, c.env...)
 		code, output := p.Wait(), p.Output.String()

@@ -136,7 +136,7 @@ func TestBadKeyOnPlatform(t *testing.T) {
 	}
 }
 
-// On Railway, a failed MBX_RELAY_RESTORE_FROM must not use up the platform's restart
+// On Railway, a failed MBX_RELAY_RESTORE_FROM without a store must not use up the platform's restart
 // attempts. The process stays up, reports the reason in /readyz, and continues once the
 // backup is fixed.
 func TestBadRestoreOnPlatform(t *testing.T) {
@@ -145,6 +145,9 @@ func TestBadRestoreOnPlatform(t *testing.T) {
 	p.Stop()
 	key, err := os.ReadFile(filepath.Join(dir, "relay.key"))
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(dir, "relay.db")); err != nil {
 		t.Fatal(err)
 	}
 	elsewhere := t.TempDir()

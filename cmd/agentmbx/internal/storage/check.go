@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
@@ -45,9 +48,10 @@ func (l folderLocation) checkStore(ctx context.Context) error {
 	case exists:
 		var bound string
 		bound, err = l.peekFingerprint(ctx)
+		willRekey := asksForRekey(l.s, key) && bound == l.s.RekeyFrom
 		if relay.KeyStaged(l.s.StoreDir) {
 			keyErr = nil // the start finishes an interrupted rekey
-		} else if !key.IsZero() && bound != "" && key.Fingerprint() != bound {
+		} else if !key.IsZero() && bound != "" && key.Fingerprint() != bound && !willRekey {
 			keyErr = fmt.Errorf("the store belongs to the relay key %s, not %s: check MBX_RELAY_KEY and relay.key", bound, key.Fingerprint())
 		}
 	case migrated != nil:
@@ -79,6 +83,16 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 	case err == nil && !key.IsZero() && in.RelayKey != key:
 		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
 	}
+	return err
+}
+
+// CheckRestoreFrom reports a missing file in MBX_RELAY_RESTORE_FROM. It does not ask the bucket.
+func CheckRestoreFrom(s config.Settings) error {
+	name := s.RestoreSource()
+	if name == "" || name == admin.LatestBackup || needsBucket(s) || isFileEntry(filepath.Join(s.BackupDir, name)) {
+		return nil
+	}
+	_, err := os.Stat(name)
 	return err
 }
 

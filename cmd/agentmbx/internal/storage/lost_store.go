@@ -44,7 +44,10 @@ func startEmptyHint(s config.Settings) string {
 }
 
 // keyLostHint explains how to recover from source without its relay key.
-func keyLostHint(source string) string {
+func keyLostHint(s config.Settings, source, fingerprint string) string {
+	if usesVariables(s) {
+		return "if that key is lost, check its fingerprint against the one that your hosts have pinned, " + rekeyStep(fingerprint)
+	}
 	return "if that key is lost, run agentmbx relay restore " + source + " --key-lost, then agentmbx relay rekey"
 }
 
@@ -55,13 +58,15 @@ func (e noKeyError) Error() string { return string(e) }
 func (noKeyError) Unwrap() error   { return backup.ErrNoKey }
 
 // refuseOtherKeys refuses to create a store beside the backups of other relay keys.
-func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.Folder) error {
+func refuseOtherKeys(s config.Settings, at offsite.Location, key wire.PublicKey, others []*offsite.Folder) error {
 	what := "the relay key is missing"
 	if !key.IsZero() {
 		what = "the relay key " + key.Fingerprint() + " has no backups"
 	}
 	owners, source := "the key "+others[0].Fingerprint(), others[0].URL()
+	fingerprint := others[0].Fingerprint()
 	if len(others) > 1 { // a rekey leaves the folder of each earlier key
+		fingerprint = "FINGERPRINT"
 		var list []string
 		for _, f := range others {
 			list = append(list, f.Fingerprint())
@@ -69,7 +74,7 @@ func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.
 		owners, source = "the keys "+strings.Join(list, ", ")+" (agentmbx relay backups shows which is the latest)", at.String()+"/FINGERPRINT"
 	}
 	return errkind.Refused(noKeyError(fmt.Sprintf("%s, and %s has backups for %s: set MBX_RELAY_KEY to that key; %s; or set MBX_RELAY_INIT=true to start a new relay, %s",
-		what, at, owners, keyLostHint(source), emptyStartWarning)))
+		what, at, owners, keyLostHint(s, source, fingerprint), emptyStartWarning)))
 }
 
 // checkLostStore refuses to create a store where files show that there was one. The
@@ -79,7 +84,10 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 	if s.Platform.Init {
 		return nil
 	}
-	const next = "restore a backup with agentmbx relay restore FILE or MBX_RELAY_RESTORE_FROM"
+	next := "restore a backup with agentmbx relay restore FILE or MBX_RELAY_RESTORE_FROM"
+	if _, onPlatform := config.Platform(); onPlatform {
+		next = restoreStep(s)
+	}
 	wal := filepath.Join(s.StoreDir, sqlite.FileName+"-wal")
 	for _, dir := range []string{"backups", "rollback"} {
 		entries, _ := os.ReadDir(filepath.Join(s.StoreDir, dir)) // most stores have no such folder
@@ -172,7 +180,7 @@ func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log
 			isOwn, err = newest >= 0 && list[newest].Receipt.TakenFrom(s.StoreDir), errors.Join(err, listErr)
 		}
 		if isOwn && key.IsZero() {
-			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+keyLostHint(f.URL()))
+			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+keyLostHint(s, f.URL(), f.Fingerprint()))
 		} else if isOwn {
 			return refuseEmpty(s, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
 		}

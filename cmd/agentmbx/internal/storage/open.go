@@ -37,7 +37,7 @@ func (o OpenOptions) reportMigration(from, to int) {
 	o.Log.Info("migrating the store", "from_schema", from, "to_schema", to)
 }
 
-// upgradeLog returns the log for a schema migration, because o.Log is muted while a start is retried.
+// upgradeLog returns the log for a schema migration or a repair, because o.Log is muted while a start is retried.
 func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
 	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
@@ -50,10 +50,14 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	if err != nil {
 		return sqlite.UpgradeOptions{}, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 	}
+	step := "; restore a backup with agentmbx relay restore FILE"
+	if usesVariables(s) {
+		step = "" // ExplainStart adds it
+	}
 	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, Verify: func(ctx context.Context, path string) error {
 		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
-			return errkind.Unhealthy(fmt.Errorf("%w: %s; restore a backup with agentmbx relay restore FILE", sqlite.ErrDamaged, report.Fault()))
+			return errkind.Unhealthy(fmt.Errorf("%w: %s%s", sqlite.ErrDamaged, report.Fault(), step))
 		}
 		return err
 	}}, nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -35,6 +34,9 @@ func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key
 	st, err := postgres.Open(ctx, options)
 	if err != nil {
 		return nil, key, "", databaseError(err)
+	}
+	if err := recordUsedValue(ctx, l.s, st); err != nil {
+		return nil, key, "", errors.Join(databaseError(err), st.Close())
 	}
 	if create {
 		o.Log.Warn("no store found in the database; created an empty one")
@@ -98,12 +100,16 @@ func (l databaseLocation) isPrepared(ctx context.Context, log *slog.Logger) (boo
 	if exists, err := postgres.Exists(ctx, l.s.DatabaseURL); !exists || l.s.RestoreFrom == "" {
 		return exists, err
 	}
-	var done map[string]time.Time
+	var done usedValues
 	err := l.withStore(ctx, func(st *postgres.Store) (err error) {
 		done, err = st.RestoredPaths(ctx)
 		return err
 	})
-	return err == nil && restoredBefore(done, l.s.RestoreFrom, log), err
+	if err != nil || !done.has(l.s.RestoreFrom) {
+		return false, err
+	}
+	restoreHistory{Used: done}.logSkipped(l.s, log)
+	return true, nil
 }
 
 // withStore runs fn on the store in PostgreSQL, whatever its key.

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 	}}
 	lock, err := lockStore(ctx, options, l.s.RestoresAtStart())
 	if err != nil {
-		return nil, key, "", errkind.FromStore(err)
+		return nil, key, "", errkind.FromStore(explainLeftovers(l.s, err))
 	}
 	defer func() {
 		if lock != nil {
@@ -58,7 +59,13 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 	if key, source, err = ReadKey(l.s, access); err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
-	options.Key, options.Committed, options.Migrating = key.Public(), o.Committed, o.reportMigration
+	var oldKey wire.PublicKey
+	if exists {
+		if oldKey, err = l.keyToReplace(ctx, key.Public()); err != nil {
+			return nil, key, "", errkind.FromStore(err)
+		}
+	}
+	options.Key, options.Committed, options.Migrating = cmp.Or(oldKey, key.Public()), o.Committed, o.reportMigration
 	if options.Upgrade, err = upgradeOptions(l.s); err != nil {
 		return nil, key, "", err
 	}
@@ -75,6 +82,12 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 		running := fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", dir)
 		return nil, key, "", errors.Join(errkind.Refused(running), st.Close())
 	}
+	if err := l.rekeyAtStart(ctx, st, oldKey, key, options.Upgrade.Log); err != nil {
+		return nil, key, "", errors.Join(fmt.Errorf("MBX_RELAY_REKEY_FROM: %w", err), st.Close())
+	}
+	if err := recordUsedValue(ctx, l.s, st); err != nil { // historyFile has it
+		o.Log.Warn("cannot record MBX_RELAY_RESTORE_FROM in the store; unset it", "err", err)
+	}
 	return st, key, source, nil
 }
 
@@ -88,18 +101,20 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 		return false, err
 	}
 	key, _, err := ReadKey(l.s, KeyExisting)
-	switch lost := errors.Is(err, relay.ErrKeyLost); {
-	case lost && exists:
-		return false, errkind.FromStore(fmt.Errorf("%w; if the key is lost, run agentmbx relay rekey", err))
-	case err != nil && !lost:
+	mayBeNew := !exists && errors.Is(err, relay.ErrKeyLost)
+	if err != nil && !mayBeNew {
 		return false, errkind.FromStore(err)
 	}
 	if !exists {
 		if err := checkMigrated(l.s.StoreDir); err != nil {
-			return false, err
+			return false, withNewFolderStep(l.s, err)
 		}
 	}
-	restored, err := startup{OpenOptions: o, settings: l.s, key: key, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
+	oldKey, err := l.keyToRestore(ctx, key.Public(), exists)
+	if err != nil {
+		return false, errkind.FromStore(err)
+	}
+	restored, err := startup{OpenOptions: o, settings: l.s, key: key, oldKey: oldKey, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
 	return exists || restored, err
 }
 

@@ -105,7 +105,7 @@ func checkFirstStart(s config.Settings) error {
 	if s.Platform.Init {
 		return nil
 	}
-	const next = "check " + config.EnvDatabaseURL + " or restore a backup"
+	const next = "check " + config.EnvDatabaseURL + " or restore a backup with MBX_RELAY_RESTORE_FROM"
 	if mayExist(filepath.Join(s.StoreDir, migratedFile)) {
 		return refuseEmpty(s, "the store in "+s.StoreDir+" was migrated to a database", next)
 	}

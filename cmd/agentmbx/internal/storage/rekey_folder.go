@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 // finish after a crash at any step.
 func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOptions) (result RekeyResult, err error) {
 	if IsListening(ctx, l.s.StoreDir) {
-		return result, errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", l.s.StoreDir))
+		return result, l.refuseRunningRekey(ctx)
 	}
 	st, err := l.openFile(ctx)
 	if err != nil {
@@ -89,6 +90,16 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	}
 	result.Confirm, result.Warnings = confirmCommand(l.s, result.To), mergeOldRecord(ctx, l.s, current, st, have)
 	return result, nil
+}
+
+// refuseRunningRekey says how to replace the key of the relay that is running.
+func (l folderLocation) refuseRunningRekey(ctx context.Context) error {
+	if !usesVariables(l.s) {
+		return errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", l.s.StoreDir))
+	}
+	fingerprint, err := l.peekFingerprint(ctx)
+	refusal := fmt.Errorf("a relay is running on %s: to replace its key at the next deploy, %s", l.s.StoreDir, rekeyStep(cmp.Or(fingerprint, "FINGERPRINT")))
+	return errkind.Refused(errors.Join(refusal, err))
 }
 
 // planRekey runs the transaction of a rekey and rolls it back.

@@ -36,23 +36,34 @@ func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	ids, identityErr := s.Identities("")
-	records, warnings, err := folder.Records(ctx, have.StoreCreated, ids)
-	if errors.Is(err, backup.ErrEncrypted) {
-		err = errors.Join(fmt.Errorf("%w with MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE", err), identityErr)
-	}
-	if slices.ContainsFunc(records, func(r offsite.Record) bool { return have.Lacks(r.Access, time.Now()) > 0 }) {
-		var refusals []offsite.Access
-		for _, r := range records {
-			refusals = append(refusals, r.Refusals())
-		}
-		err = st.Update(ctx, func(tx store.Tx) error { _, _, err := revocation.Merge(ctx, tx, refusals, time.Now()); return err })
-		warnings = append(warnings, "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail; "+
-			"unless a thief of the old key could have written the others, merge them before you start the relay: agentmbx relay restore "+folder.URL())
+	lacked, warnings, err := mergeRefusals(ctx, s, folder, st, have)
+	if lacked {
+		warnings = append(warnings, onlyRefusalsMerged+
+			"; unless a thief of the old key could have written the others, merge them before you start the relay: agentmbx relay restore "+folder.URL())
 	}
 	if err != nil {
 		return []string{fmt.Sprintf("cannot read the revocations in the bucket: %s; if this store is a copy or a snapshot, hosts revoked since then are admitted again: "+
 			"revoke them again, or fix that error and run agentmbx relay restore %s before you start the relay", cmdutil.OneLine(err), folder.URL())}
 	}
 	return warnings
+}
+
+const onlyRefusalsMerged = "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail"
+
+// mergeRefusals merges the refusals in folder's records, and reports whether the store lacked anything.
+func mergeRefusals(ctx context.Context, s config.Settings, folder *offsite.Folder, st Store, have offsite.Access) (lacked bool, warnings []string, err error) {
+	ids, identityErr := s.Identities("")
+	records, warnings, err := folder.Records(ctx, have.StoreCreated, ids)
+	if errors.Is(err, backup.ErrEncrypted) {
+		err = errors.Join(fmt.Errorf("%w with MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE", err), identityErr)
+	}
+	if !slices.ContainsFunc(records, func(r offsite.Record) bool { return have.Lacks(r.Access, time.Now()) > 0 }) {
+		return false, warnings, err
+	}
+	var refusals []offsite.Access
+	for _, r := range records {
+		refusals = append(refusals, r.Refusals())
+	}
+	err = st.Update(ctx, func(tx store.Tx) error { _, _, err := revocation.Merge(ctx, tx, refusals, time.Now()); return err })
+	return true, warnings, err
 }

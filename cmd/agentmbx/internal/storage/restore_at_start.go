@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
@@ -13,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,10 +37,14 @@ type startup struct {
 	OpenOptions
 	settings config.Settings
 	key      wire.PrivateKey // zero if there is none yet
+	oldKey   wire.PublicKey  // the key that this start will replace; zero without a rekey
 	target   lockedStore
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
+
+// storeKey returns the key that the store and its backups have.
+func (s startup) storeKey() wire.PublicKey { return cmp.Or(s.oldKey, s.key.Public()) }
 
 // prepareStore does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
@@ -50,6 +52,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	if err := s.settings.CheckRestoreSource(); err != nil && !exists {
 		return false, err
 	}
+	history := s.openHistory()
 	switch {
 	case s.settings.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
@@ -64,27 +67,27 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 			}
 			s.ownStore = restored
 		}
-		again, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+		again, err := (&restoreFrom{s, history}).run(ctx)
 		return restored || again, err
 	case exists:
 		return false, nil
 	case !s.settings.RestoreIfEmpty:
-		if err := checkLostStore(ctx, s.settings, s.key.Public()); err != nil {
+		if err := checkLostStore(ctx, s.settings, s.storeKey()); err != nil {
 			return false, err
 		}
-		return false, checkBucket(ctx, s.settings, s.key.Public(), s.Log)
+		return false, checkBucket(ctx, s.settings, s.storeKey(), s.Log)
 	}
 	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
 	if err := backup.CheckInterruptedRestore(s.settings.StoreDir); err != nil {
-		return false, errkind.FromStore(err)
+		return false, errkind.FromStore(explainLeftovers(s.settings, err))
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !s.settings.Platform.Init {
 		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
 			Locate(s.settings).describe(), s.settings.BackupURL))
 	}
-	if err := checkLostStore(ctx, s.settings, s.key.Public()); err != nil {
+	if err := checkLostStore(ctx, s.settings, s.storeKey()); err != nil {
 		return false, err
 	}
 	s.Log.Warn("the bucket has nothing to restore; creating a new store", "url", s.settings.BackupURL)
@@ -98,6 +101,10 @@ func (s startup) runRestore(ctx context.Context, setting string, do func(*restor
 	r, identityErr := newRestorer(s.settings, s.key, "", setting, s.Log)
 	show, finish := cmdutil.ProgressBar(s.Streams, "restore")
 	r.target, r.ownStore, r.o.Progress = s.target, s.ownStore, show
+	r.o.ForceHint = forcedRestoreStep(s.settings)
+	if !s.oldKey.IsZero() {
+		r.o.Key, r.o.PrivateKey = s.oldKey, wire.PrivateKey{}
+	}
 	receipt, restored, err := do(r, ctx)
 	finish()
 	switch {
@@ -134,31 +141,4 @@ func (r *restorer) withFallbackHint(err error) error {
 		return fmt.Errorf("%w; %s unset MBX_RELAY_RESTORE_FROM to keep the current store", err, when)
 	}
 	return fmt.Errorf("%w; %s %s", err, when, startEmptyHint(r.s))
-}
-
-// restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service
-// that restarts with the setting still in place must not lose what came since.
-func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
-	done, err := r.target.restoredPaths(ctx)
-	if err == nil && restoredBefore(done, r.s.RestoreFrom, r.o.Log) {
-		return receipt, false, nil
-	}
-	// Restore refuses to replace a damaged store. One that is only unreachable may have
-	// restored the backup already.
-	if err != nil && !sqlite.Damaged(err) {
-		return receipt, false, fmt.Errorf("check whether the backup was already restored: %w", err)
-	}
-	r.o.Consume = true
-	receipt, err = r.restoreSource(ctx, r.s.RestoreFrom)
-	return receipt, true, err
-}
-
-// restoredBefore reports, and logs, whether source is one of the restored paths in done.
-func restoredBefore(done map[string]time.Time, source string, log *slog.Logger) bool {
-	at, ok := done[source]
-	if ok {
-		log.Info("MBX_RELAY_RESTORE_FROM was already restored, so it is skipped; unset it, or set it to another backup",
-			"file", source, "restored_at", wire.FormatTime(at))
-	}
-	return ok
 }

@@ -33,6 +33,7 @@ type restorer struct {
 	target   lockedStore
 	ownStore bool // this process made the current store, so no other relay serves it
 
+	named    string // the path or URL that MBX_RELAY_RESTORE_FROM stands for, which may be a folder
 	hadStore bool
 	folders  []*offsite.Folder // bucket folders that may have revocation records
 	newest   *offsite.Record   // record of the backup's store; has the latest configuration
@@ -140,7 +141,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	defer func() {
 		lacksKey := errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)
 		if lacksKey && !r.hadStore {
-			err = fmt.Errorf("%w; %s", err, keyLostHint(source))
+			err = fmt.Errorf("%w; %s", err, keyLostHint(r.s, source, "FINGERPRINT"))
 		}
 	}()
 	r.chosen = chosenBackup{path, source, slices.Clone(r.warnings)}
@@ -150,7 +151,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
 	}
 	if o.Consume {
-		o.Source = r.s.RestoreFrom // record the setting, not the backup that it resolved to
+		o.Source = r.named
 	}
 	if err := r.target.prepareRestore(ctx, &o); err != nil {
 		return backup.RestoreReceipt{}, err
@@ -201,7 +202,11 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		switch {
 		case err == nil:
 		case required || ctx.Err() != nil:
-			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, run agentmbx relay restore FILE with --force", err)
+			step := "run agentmbx relay restore FILE with --force"
+			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {
+				step = r.o.ForceHint
+			}
+			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
 		default:
 			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
 		}

@@ -73,7 +73,7 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 	}
 	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
 	if len(others) > 0 && !r.s.Platform.Init {
-		return receipt, false, refuseOtherKeys(at, r.o.Key, others)
+		return receipt, false, refuseOtherKeys(r.s, at, r.o.Key, others)
 	}
 	switch {
 	case !r.s.S3.ReadOnly:
@@ -193,19 +193,27 @@ func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (
 }
 
 // restoreTemporary restores the file that write makes in a temporary folder.
-func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (_ backup.RestoreReceipt, err error) {
+func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (receipt backup.RestoreReceipt, err error) {
+	err = r.withDownloadFolder(func(dir string) error {
+		path, err := write(dir)
+		if err == nil {
+			receipt, err = r.restoreFile(ctx, path, source)
+		}
+		return err
+	})
+	return receipt, err
+}
+
+// withDownloadFolder runs fn with an empty temporary folder.
+func (r *restorer) withDownloadFolder(fn func(dir string) error) (err error) {
 	dir := filepath.Join(r.target.workFolder(), downloadFolder)
 	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
-		return backup.RestoreReceipt{}, err
+		return err
 	}
 	defer func() {
 		if err != nil || !r.keepDownload {
 			_ = os.RemoveAll(dir) // the next start removes any leftovers
 		}
 	}()
-	path, err := write(dir)
-	if err != nil {
-		return backup.RestoreReceipt{}, err
-	}
-	return r.restoreFile(ctx, path, source)
+	return fn(dir)
 }

@@ -41,6 +41,9 @@ The new key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.ke
 generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Stop the relay
 first. Type the store's current fingerprint when asked, or give it with --confirm.
 
+Where a stopped relay has no shell, as on Railway, set MBX_RELAY_KEY to the new key and
+MBX_RELAY_REKEY_FROM to the current fingerprint. The next start then replaces the key.
+
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
 
