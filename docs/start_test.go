@@ -71,8 +71,9 @@ git clone -q "$DOCS_ROOT/origin" clone
 mv clone/.git .`},
 		{"3. Create the relay", "the secrets are given without a terminal", `
 echo "$DOCS_ALERT_URL" >alert-url
+echo "$DOCS_HEARTBEAT_URL" >heartbeat-url
 agentmbx() {
-	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" --alert-url-file alert-url
+	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" --alert-url-file alert-url --heartbeat-url-file heartbeat-url
 }`},
 		{"5. Start the relay", "the reader has saved the keys, and clients trust Caddy's own authority", `
 unset -f agentmbx
@@ -110,9 +111,8 @@ func TestOperatorsPath(t *testing.T) {
 	proxy := "127.0.0.1:" + freePorts(t, 1)[0]
 	port := s.rewrite.Replace("7374")
 	s.rewrite = strings.NewReplacer("relay.example", proxy, "reverse_proxy 127.0.0.1:7374", "reverse_proxy "+startDelayingProxy(t, port), "7374", port,
-		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL,
-		"https://monitor.example", countRequests(t, &heartbeats))
-	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts))
+		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL)
+	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts), "DOCS_HEARTBEAT_URL="+countRequests(t, &heartbeats))
 	s.afterwards = `git -C "$DOCS_ROOT/origin" rev-parse HEAD | cmp - "$DOCS_STATE/installed.deb"`
 	s.follow(operatorsPath)
 	if alerts.Load() == 0 || heartbeats.Load() == 0 {

@@ -97,12 +97,12 @@ func (c *checker) checkLogFormat() {
 }
 
 func (c *checker) checkMonitoring() {
-	const fix = "on your own machine, run agentmbx relay init --railway %s, then redeploy"
+	const fix = "on your own machine, run agentmbx relay init --railway, which asks for one; then redeploy"
 	if c.Settings.NoAlerts {
-		c.warn("alerts", "there is no alert channel (MBX_ALERTS), so nobody is notified of a problem such as a failed backup", fmt.Sprintf(fix, "--alert slack (or discord, ntfy or webhook)"))
+		c.warn("alerts", "there is no alert channel (MBX_ALERTS), so nobody is notified of a problem such as a failed backup", fix)
 	}
 	if c.Settings.NoHeartbeat {
-		c.warn("heartbeat", "there is no heartbeat (MBX_HEARTBEAT_URL), so nobody is notified if the relay is down; Railway checks it only during a deploy", fmt.Sprintf(fix, "--heartbeat"))
+		c.warn("heartbeat", "there is no heartbeat (MBX_HEARTBEAT_URL), so nobody is notified if the relay is down; Railway checks it only during a deploy", fix)
 	}
 	if c.Settings.PublicMetrics {
 		c.warn("metrics", "/metrics is public: anyone can read it at the relay's URL", "set MBX_METRICS=admin, or require a token with MBX_METRICS_TOKEN_SHA256")

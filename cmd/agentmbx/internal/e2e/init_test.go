@@ -222,3 +222,13 @@ func TestRelayInitSavesAFlagThatOverridesTheFile(t *testing.T) {
 		t.Errorf("got %+v; want a warning about the file's bind", got)
 	}
 }
+
+func TestRelayInitWithAccounts(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	o.run(nil, "init", "--public-url", o.url, "--key", "relay.key").want(t, 2, "requires --railway")
+	o.run(nil, "init", "--public-url", o.url, absentIssuer).want(t, 5, "issuer")
+	o.wantNothingSaved()
+	o.run(nil, "init", "--public-url", o.url, "--issuer", jwkstest.NewIssuer(t, jwkstest.NewKey("EdDSA", "k")).URL).want(t, 0, "authority   jwks")
+	o.run(nil, "config", "check", "--probe").want(t, 0, "issuer: ok")
+}

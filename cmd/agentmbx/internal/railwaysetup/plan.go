@@ -160,6 +160,7 @@ func NewPlan(o Options) Plan {
 	existing = slices.Concat(existing, defaults, []step{
 		{set: asked},
 		{note: "The service already has a relay. Its keys, who may enrol and " + EnvInit + " stay as they are."},
+		{when: anyOf(EnvInit), note: EnvInit + " is still set: delete it once the relay has started, so that it never starts empty."},
 		{unless: anyOf(EnvAuthority), note: EnvAuthority + " is not listed, so enrolment may be open to anyone: see docs/operate/access.md."},
 	})
 	return Plan{fresh, existing}

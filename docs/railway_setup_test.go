@@ -1,0 +1,31 @@
+package docs_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The count includes the questions about accounts, alerts and the heartbeat, which one command asks.
+func TestRailwaySetupTakesAtMost13Commands(t *testing.T) {
+	t.Parallel()
+	var commands []string
+	separators := strings.NewReplacer("\\\n", " ", "&&", "\n", ";", "\n")
+	for _, b := range read(t, "docs/deploy/railway.md").blocks {
+		if b.section == "Deploy a relay" {
+			commands = append(commands, strings.Split(strings.TrimSpace(separators.Replace(b.text)), "\n")...)
+		}
+	}
+	if len(commands) > 13 {
+		t.Errorf("got %d commands; want at most 13: %q", len(commands), commands)
+	}
+	// A deploy must follow the deletion, or the running deployment could still start empty.
+	for _, want := range []string{"railway login", "agentmbx relay init --railway", "railway up --ci", "railway variable delete MBX_RELAY_INIT",
+		"railway up --ci", "railway ssh -- agentmbx relay drill", "railway ssh -- agentmbx railway check"} {
+		i := slices.Index(commands, want)
+		if i < 0 {
+			t.Fatalf("got the remaining commands %q; want %q among them", commands, want)
+		}
+		commands = commands[i+1:]
+	}
+}
