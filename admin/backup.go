@@ -101,7 +101,7 @@ func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
 }
 
 // planBackupJob describes a backup, drill or verification, and names the backup that
-// LatestBackup stands for.
+// LatestBackup means.
 func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect string, err error) {
 	var a VerifyArgs
 	readsFile := q.Job == JobVerify || q.Job == JobDrillFile

@@ -8,11 +8,11 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 )
 
-// LatestBackup is the name that stands for a relay's newest verified backup, in the backup
+// LatestBackup names a relay's newest verified backup, in the backup
 // folder or the bucket. It is never a redacted backup, or one of another relay or key.
 const LatestBackup = "latest"
 
-// findLatest returns the entry that LatestBackup stands for, and prefers its local copy.
+// findLatest returns the entry that LatestBackup means, and prefers its local copy.
 // It fails if a newer backup may be out of reach.
 func findLatest(list []backup.Entry) (backup.Entry, error) {
 	const next = "name a backup from agentmbx relay backups instead"

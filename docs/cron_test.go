@@ -13,7 +13,7 @@ import (
 )
 
 // cronHelpers defines cron, which runs a command as cron does and prints what it would mail.
-// The folder usr/bin stands in for the package's. Its agentmbx finds the session's service.
+// The folder usr/bin replaces the package's. Its agentmbx finds the session's service.
 const cronHelpers = `
 mkdir -p "$DOCS_ROOT/usr/bin"
 printf '#!/bin/sh\nDOCS_ROOT=%q DOCS_STATE=%q DOCS_BINARY=%q exec %q "$@"\n' \

@@ -31,7 +31,7 @@ const folderTimeout = 10 * time.Second
 // bucketName matches the names that backups have in a bucket.
 var bucketName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-\d+\.db(\.age)?$`)
 
-// ResolveBackup returns the absolute path or s3:// URL of the backup that name stands for: a
+// ResolveBackup returns the absolute path or s3:// URL of the backup that name means: a
 // path, a URL, a name that "relay backups" lists, or [admin.LatestBackup]. A file with that name
 // in the working directory or the backup folder comes first. A path or URL need not exist.
 //
