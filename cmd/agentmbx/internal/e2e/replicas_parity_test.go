@@ -69,7 +69,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 	item := items.Items[0].ItemRef
 	args := map[string]any{"Run": runs[0].ID, "Item": item, "Resolve": "to",
 		"Enrolment": to.Pub(), "SenderList": to.Pub(), "Shares": admin.ShareFilter{Paging: page, Target: to.Pub()}, "Trace": admin.TraceQuery{ID: item.ID},
-		"Delivery": alerts.Items[0].ID, "Account": "acme"}
+		"Delivery": alerts.Items[0].ID, "Account": "acme", "RestoreState": "unknown"}
 	for method := range reflect.TypeOf(a).Methods() {
 		if admin.PermissionOf(method.Name) != admin.ReadPermission {
 			continue
