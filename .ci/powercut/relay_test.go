@@ -197,6 +197,30 @@ func TestRekey(t *testing.T) {
 	})
 }
 
+// The next start completes an interrupted rekey at start-up, and never repeats it.
+func TestRekeyAtStart(t *testing.T) {
+	t.Parallel()
+	repeat(t, "sweep", func(m *machine) {
+		r, l := m.fillStore()
+		r.stopOrKill()
+		key, err := wire.GenerateKey()
+		m.check(err)
+		m.env = append(m.env, "MBX_RELAY_KEY="+key.Seed(), "MBX_RELAY_REKEY_FROM="+r.info.RelayKey.Fingerprint())
+		m.sweepRelay(m.serveAndStop, func(epoch string) *relay {
+			r := m.startRelay()
+			if r.info.RelayKey != key.Public() || m.exists(storeDir+"/relay.key") {
+				m.Fatalf("the rekey is incomplete: %s", r.process)
+			}
+			if epoch != "" && r.info.Epoch != epoch {
+				m.Fatalf("the rekey was repeated: %s", r.process)
+			}
+			l.epoch = r.info.Epoch
+			l.audit(r)
+			return r
+		})
+	})
+}
+
 // An interrupted import is complete, or can be repeated.
 func TestImport(t *testing.T) {
 	t.Parallel()

@@ -327,7 +327,14 @@ func (s *scenario) rekey() bool {
 	s.stop()
 	old := d.key
 	d.key = newRelayKey(s.t)
-	s.rekeyFrom(old)
+	if fingerprint := old.Public().Fingerprint(); !d.onPostgres && !d.bucketDown && s.chance(50) {
+		s.logf("rekey at the start")
+		d.repair = []string{"MBX_RELAY_REKEY_FROM=" + fingerprint}
+		defer func() { d.repair = nil }()
+		s.model.add(fact{kind: factRekeyed, text: fingerprint})
+	} else {
+		s.rekeyFrom(old)
+	}
 	settings := s.someSettings()
 	settings.bucket = d.settings.bucket
 	s.start(settings)

@@ -44,6 +44,7 @@ type modelRelay struct {
 	database   *modelDatabase // nil if it never uses PostgreSQL
 	onPostgres bool
 	settings   startSettings
+	repair     []string // variables that make a start rekey
 }
 
 // startSettings are the settings that differ between starts.
@@ -97,7 +98,7 @@ func (d *modelRelay) env() []string {
 func (d *modelRelay) serve() bool {
 	d.started = time.Now().Truncate(time.Millisecond)
 	cmd := program(d.t, "relay", "serve")
-	cmd.Env = append(cmd.Env, d.env()...)
+	cmd.Env = slices.Concat(cmd.Env, d.env(), d.repair)
 	p := launch(d.t, cmd)
 	d.process = p
 	serving := false

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,10 +63,15 @@ func (l folderLocation) keyToRestore(ctx context.Context, next wire.PublicKey, e
 		return none, err
 	}
 	if len(successors) > 0 {
-		return none, errkind.Refused(fmt.Errorf("the bucket shows that the relay key %s was already replaced by %[2]s, whose revocations are newer: "+
-			"set MBX_RELAY_KEY to that key or, if it is lost, set MBX_RELAY_REKEY_FROM=%[2]s", l.s.RekeyFrom, successors[0]))
+		return none, fmt.Errorf("%w or, if it is lost, set MBX_RELAY_REKEY_FROM=%s", alreadyReplacedError(l.s, successors[0]), successors[0])
 	}
 	return keys[l.s.RekeyFrom], nil
+}
+
+// alreadyReplacedError refuses a second rekey from one key, which would lose the later revocations.
+func alreadyReplacedError(s config.Settings, successor string) error {
+	return errkind.Refused(fmt.Errorf("the bucket shows that the relay key %s was already replaced by %s, whose revocations are newer: set MBX_RELAY_KEY to that key",
+		s.RekeyFrom, successor))
 }
 
 // backupKeys returns the relay keys in the manifests of all known backups, by fingerprint.
@@ -123,7 +129,7 @@ func (l folderLocation) rekeyAtStart(ctx context.Context, st *sqlite.Store, old 
 	}
 	message := "the store already has the key in MBX_RELAY_KEY; unset MBX_RELAY_REKEY_FROM"
 	if !old.IsZero() {
-		if err := l.mergeBeforeRekey(ctx, st, old, log); err != nil {
+		if err := l.mergeBeforeRekey(ctx, st, old, next.Public(), log); err != nil {
 			return err
 		}
 		if _, err := st.RekeyThen(ctx, old, next, time.Now(), "MBX_RELAY_REKEY_FROM", "", recordRekey(l.s)); err != nil {
@@ -143,7 +149,7 @@ func (l folderLocation) rekeyAtStart(ctx context.Context, st *sqlite.Store, old 
 
 // mergeBeforeRekey requires the bucket. Unlike after the rekey command, the operator cannot act
 // on a warning before hosts are served.
-func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, old wire.PublicKey, log *slog.Logger) error {
+func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, old, next wire.PublicKey, log *slog.Logger) error {
 	have, err := st.RevocationRecord(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w", err)
@@ -152,9 +158,14 @@ func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, 
 	if folder == nil {
 		return nil
 	}
+	const withoutBucket = "or, unless this store is a copy or a snapshot, unset MBX_BACKUP_URL for one start"
+	successors, listErr := findSuccessors(ctx, l.s)
+	if len(successors) > 0 && !slices.Contains(successors, next.Fingerprint()) {
+		return fmt.Errorf("%w %s", alreadyReplacedError(l.s, successors[0]), withoutBucket)
+	}
 	lacked, warnings, err := mergeRefusals(ctx, l.s, folder, st, have)
-	if err != nil {
-		return fmt.Errorf("cannot merge the revocations in the bucket, so the key was not changed: %w; fix that or, unless this store is a copy or a snapshot, unset MBX_BACKUP_URL for one start", err)
+	if err := cmp.Or(err, listErr); err != nil {
+		return fmt.Errorf("cannot merge the revocations in the bucket, so the key was not changed: %w; fix that %s", err, withoutBucket)
 	}
 	if lacked {
 		warnings = append(warnings, onlyRefusalsMerged+"; repeat the others, such as approvals and quotas")

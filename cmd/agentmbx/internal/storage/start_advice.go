@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -11,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // replicaRekeySteps replaces MBX_RELAY_REKEY_FROM, because old replicas serve while new ones start.
@@ -77,6 +79,11 @@ func ExplainStart(ctx context.Context, s config.Settings, err error) error {
 		step = folderLocation{s}.keyStep(ctx)
 	case sqlite.Damaged(err) && !isRestore:
 		step = "to replace it with the newest backup, " + forcedRestoreStep(s)
+	case isRestore && errors.Is(err, fs.ErrNotExist) && s.RestoreSource() == admin.LatestBackup && usesVariables(s):
+		// The backups may all have another key.
+		if key, _ := onlyBackupKey(ctx, s); !key.IsZero() && !hasKey(s, key) {
+			step = keyLostHint(s, "", key.Fingerprint())
+		}
 	}
 	if step == "" {
 		return err
@@ -84,7 +91,13 @@ func ExplainStart(ctx context.Context, s config.Settings, err error) error {
 	return fmt.Errorf("%w; %s", err, step)
 }
 
-// keyStep names the ways out of a missing or wrong key. It returns "" if the key is the store's.
+// hasKey reports whether key is the configured one.
+func hasKey(s config.Settings, key wire.PublicKey) bool {
+	given, _, err := ReadKey(s, KeyReadOnly)
+	return err == nil && given.Public() == key
+}
+
+// keyStep names the ways out of a missing or wrong key.
 // The start has reported what cannot be read, so errors only make the advice less exact.
 func (l folderLocation) keyStep(ctx context.Context) string {
 	if !l.MayExist() {
@@ -100,6 +113,8 @@ func (l folderLocation) keyStep(ctx context.Context) string {
 		return "if the key is lost, " + rekeyStep("FINGERPRINT") + " with the fingerprint that your hosts have pinned"
 	case given.IsZero() && !usesVariables(l.s):
 		return "if the key is lost, run agentmbx relay rekey"
+	case given.Public() == bound && usesVariables(l.s) && l.s.BackupURL == "":
+		return "if the backup's key is lost, set MBX_RELAY_REKEY_FROM to its fingerprint"
 	case given.Public() == bound:
 		return ""
 	case l.s.Key == "":
