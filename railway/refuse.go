@@ -144,7 +144,7 @@ func (s Start) refuseEmpty(folder Folder) *Refusal {
 	if s.Exists || s.CutOff || s.Init || s.Restore {
 		return nil
 	}
-	return newRefusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); otherwise the volume is the wrong one or was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM or MBX_RELAY_RESTORE_IF_EMPTY",
+	return newRefusal("if this is the first start, set MBX_RELAY_INIT=1 (or --init); otherwise the volume is the wrong one or was wiped: attach the right one, or restore a backup with MBX_RELAY_RESTORE_FROM=latest or MBX_RELAY_RESTORE_IF_EMPTY",
 		"there is no store in %s, %s", s.StoreDir, describeContents(folder, s.StoreDir))
 }
 

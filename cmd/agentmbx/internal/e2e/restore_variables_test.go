@@ -161,6 +161,7 @@ func TestWrongRestoreValueLeavesTheStoreServing(t *testing.T) {
 		{"relay-20200101T000000Z-000009.db.age", filepath.Base(m.File)},
 		{bucketURL + "/typo", "no backups in"},
 		{junk, "not a good backup"},
+		{junk + "/x", "not a directory"},
 		{otherBackup, "another relay key"},
 		{filepath.Join(r.dir, "relay.db"), "the store itself"},
 		{late, "no backup at"},

@@ -118,6 +118,9 @@ func (s startup) runRestore(ctx context.Context, setting string, do func(*restor
 	for _, warning := range receipt.Warnings {
 		s.Log.Warn(warning)
 	}
+	if receipt.Undo != "" && usesVariables(s.settings) {
+		receipt.Undo = "set MBX_RELAY_RESTORE_FROM to " + receipt.Rollback
+	}
 	s.Log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
 		"items", receipt.After.Items, "rollback", receipt.Rollback, "undo", receipt.Undo)
 	if r.configActive {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
@@ -86,7 +87,8 @@ func isWrongValue(err error) bool {
 		return false
 	}
 	return slices.ContainsFunc([]error{
-		fs.ErrNotExist, fs.ErrPermission, ErrIdentity, offsite.ErrRejected, sqlite.ErrOtherKey, sqlite.ErrNewerSchema,
+		fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ENAMETOOLONG,
+		ErrIdentity, offsite.ErrRejected, sqlite.ErrOtherKey, sqlite.ErrNewerSchema,
 		backup.ErrBad, backup.ErrEncrypted, backup.ErrOtherIdentity, backup.ErrNoSpace, errOwnFile,
 	}, matches)
 }
