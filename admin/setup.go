@@ -15,6 +15,11 @@ type Setup struct {
 	Rehearsal     bool     `json:"rehearsal,omitempty"` // see Options.Rehearsal
 	// HeartbeatPaused is set while a problem stops the calls of the heartbeat URL.
 	HeartbeatPaused bool `json:"heartbeat_paused,omitempty"`
+
+	// These decide how the operator restores a backup.
+	Railway           bool `json:"railway,omitempty"`             // the relay runs on Railway
+	RestoresByRestart bool `json:"restores_by_restart,omitempty"` // unset for replicas and older releases
+	AgeIdentity       bool `json:"age_identity,omitempty"`        // it has an identity to decrypt backups with
 }
 
 // ownSetup returns nil unless this process serves the relay.

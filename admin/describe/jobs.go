@@ -3,6 +3,7 @@ package describe
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -63,6 +64,8 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	list.add("taken", taken)
 	if m.Encrypted {
 		list.add("encrypted", "yes, with age")
+	}
+	if strings.HasSuffix(m.Restore, identityFlag) {
 		list.add("identity", "if it is in the relay's settings, as after relay init, restore without --identity")
 	}
 	if m.Redacted {

@@ -63,8 +63,7 @@ func (e Env) RowDescriber() describe.Describer {
 }
 
 // contextCommand matches the suggested commands that act on the shell's current context.
-// A restore command is not one of them: its --store-dir overrides any context.
-var contextCommand = lazyregexp.New(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
+var contextCommand = lazyregexp.New(`agentmbx relay (admin|backup|config reload|drill|log|restore latest|status|verify)\b`)
 
 // WithContextFlag adds the flag that selects this relay to a text that suggests a command.
 func (e Env) WithContextFlag(text string) string {

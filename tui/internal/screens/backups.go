@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -184,13 +185,23 @@ func newBackup(b backup.Entry) kit.Screen {
 // restorable reports whether b is a verified backup of this relay.
 func restorable(b backup.Entry) bool { return b.Verified && b.Ours }
 
-// restoreCommand returns the command that restores b. For a remote relay, only the manifest
-// knows the store's folder.
+// restoreCommand returns the command that restores b, or "" if there is none.
 func restoreCommand(e kit.Env, b backup.Entry) string {
-	if e.StoreDir == "" && b.Receipt.Restore != "" {
-		return b.Receipt.Restore
+	command, _ := howToRestore(e, b)
+	return command
+}
+
+// howToRestore is describe.HowToRestore for a listed backup.
+func howToRestore(e kit.Env, b backup.Entry) (command, step string) {
+	m, selection := b.Receipt, e.ContextFlag
+	m.File = b.Path
+	if e.StoreDir != "" {
+		selection = "--store-dir " + input.ShellQuote(e.StoreDir)
 	}
-	return backup.RestoreCommand(b.Path, cmp.Or(e.StoreDir, "DIR"), b.Receipt.Encrypted)
+	if e.StoreDir != "" || m.Restore == "" { // for a remote relay, only the manifest knows the store's folder
+		m.Restore = backup.RestoreCommand(b.Path, cmp.Or(e.StoreDir, "DIR"), m.Encrypted)
+	}
+	return describe.HowToRestore(e.Status, m, cmp.Or(selection, "--url "+input.ShellQuote(e.RelayName)))
 }
 
 func backupLines(e kit.Env, d kit.Detail[backup.Entry]) []string {
@@ -205,13 +216,26 @@ func backupLines(e kit.Env, d kit.Detail[backup.Entry]) []string {
 		lines := e.DrawFacts(slices.Insert(facts, 0, alarmIf(true, "problem", problem)))
 		return append(lines, "", e.Theme.Alarm(widget.Truncate("Do not restore this file. Use a verified backup.", e.Width)))
 	}
-	lines := append(e.DrawFacts(facts), "", e.Heading("To restore, stop the relay and run this as the relay's user:"))
-	for _, l := range widget.Wrap(restoreCommand(e, b), max(1, e.Width-4), 20) {
+	command, step := howToRestore(e, b)
+	lines := append(e.DrawFacts(facts), "")
+	if command == "" {
+		return append(lines, widget.Wrap("To restore, "+step, e.Width, 4)...)
+	}
+	lines = append(lines, e.Heading("To restore, "+cmp.Or(step, "run this while the relay is running")+":"))
+	for _, l := range widget.Wrap(command, max(1, e.Width-4), 20) {
 		lines = append(lines, "    "+e.Theme.Strong(l))
 	}
-	if e.StoreDir == "" {
-		lines = append(lines, widget.Truncate("Run it on the relay's machine.", e.Width))
+	advice := "Senders resend mail that is newer than the backup, and revocations are preserved."
+	switch {
+	case step == "" && e.StoreDir+e.ContextFlag == "":
+		advice = "Add your --token-file. It shows the plan and asks. " + advice
+	case step == "":
+		advice = "It shows the plan and asks. " + advice
+	case e.Status.Setup != nil && e.Status.Setup.Railway: // the command is Railway's
+	case e.StoreDir == "":
+		advice = "Run it on the relay's machine. Add --dry-run to preview it. Then start the relay. " + advice
+	default:
+		advice = "Add --dry-run to preview it. Then start the relay. " + advice
 	}
-	const advice = "Add --dry-run to preview it. Then start the relay. Senders resend mail that is newer than the backup, and revocations are preserved."
 	return append(lines, kit.Map(widget.Wrap(advice, e.Width, 4), e.Theme.Faint)...)
 }

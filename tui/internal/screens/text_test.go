@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
@@ -27,5 +28,21 @@ func TestRestoreCommand(t *testing.T) {
 	}
 	if text := newBackup(b).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
 		t.Errorf("got\n%s\nwant no restore command for another relay's backup", text)
+	}
+}
+
+func TestRestoreAdviceForARunningRelay(t *testing.T) {
+	b := backup.Entry{Path: "/data/b.db.age", Verified: true, Ours: true, Receipt: backup.Manifest{Encrypted: true}}
+	status := admin.Status{Setup: &admin.Setup{Railway: true, RestoresByRestart: true, AgeIdentity: true}}
+	for selection, e := range map[string]kit.Env{
+		"--store-dir /data":       {StoreDir: "/data"},
+		"--context prod":          {ContextFlag: "--context prod"},
+		"--url https://r.example": {RelayName: "https://r.example"},
+	} {
+		e.Status, e.Width, e.Height = status, 100, 40
+		text, want := newBackup(b).View(e), "agentmbx relay restore /data/b.db.age --restart "+selection
+		if !strings.Contains(text, want) || strings.Contains(text, "stop") || strings.Contains(text, "--identity") {
+			t.Errorf("got\n%s\nwant only %s", text, want)
+		}
 	}
 }

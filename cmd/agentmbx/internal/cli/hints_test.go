@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -27,7 +28,7 @@ import (
 func TestHintedCommands(t *testing.T) {
 	t.Parallel()
 	found := 0
-	for position, text := range programTexts(t) {
+	for position, text := range programTexts(t, false) {
 		if text == relay.DamageProblem { // a released constant, whose value must not change
 			text += " FILE"
 		}
@@ -134,8 +135,8 @@ func checkRequiredFlags(cmd *cobra.Command, given []string) (err error) {
 }
 
 // programTexts returns the program's strings by their position. It joins concatenations, and
-// omits help texts, which have their own tests.
-func programTexts(t *testing.T) map[token.Position]string {
+// omits help texts, which have their own tests. With onRailway, it omits the advice for other places.
+func programTexts(t *testing.T, onRailway bool) map[token.Position]string {
 	texts, files := map[token.Position]string{}, token.NewFileSet()
 	testkit.NoError(t, filepath.WalkDir("../../../..", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -153,6 +154,10 @@ func programTexts(t *testing.T) map[token.Position]string {
 		}
 		var visit func(ast.Node) bool
 		visit = func(n ast.Node) bool {
+			if call, ok := n.(*ast.CallExpr); ok && onRailway && types.ExprString(call.Fun) == "display.Advice" {
+				ast.Inspect(call.Args[1], visit)
+				return false
+			}
 			if field, ok := n.(*ast.KeyValueExpr); ok {
 				name, isField := field.Key.(*ast.Ident)
 				if !isField { // the key of a map may name a command
@@ -164,7 +169,7 @@ func programTexts(t *testing.T) map[token.Position]string {
 				texts[files.Position(n.Pos())] = joinText(literal)
 			} else if sum, ok := n.(*ast.BinaryExpr); ok && sum.Op == token.ADD {
 				texts[files.Position(n.Pos())] = joinText(sum)
-				return false
+				return onRailway // a part may be a call with advice
 			}
 			return true
 		}

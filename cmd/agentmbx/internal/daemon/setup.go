@@ -13,9 +13,11 @@ import (
 // setup implements admin.Options.Setup.
 func (lr *liveRelay) setup() admin.Setup {
 	s, m := lr.currentSettings(), lr.monitors.Load()
+	_, onRailway := config.Platform()
 	return admin.Setup{
 		PublicURL: s.PublicURL, Listen: cmp.Or(lr.address, net.JoinHostPort(s.Bind, strconv.Itoa(s.Port))), TLS: s.TLSCert != "",
 		Metrics: s.Metrics.Serve == config.MetricsOpen, MetricsToken: s.Metrics.Token != api.TokenHash{}, AdminListen: s.Admin.Listen,
 		AlertChannels: m.channels, Heartbeat: m.heartbeatURL != "", Rehearsal: m.rehearsal,
+		Railway: onRailway, RestoresByRestart: s.DatabaseURL == "", AgeIdentity: s.AgeIdentity != "" || s.AgeIdentityFile != "",
 	}
 }

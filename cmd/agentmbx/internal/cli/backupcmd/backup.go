@@ -123,12 +123,13 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			}
 		}
 		var m backup.Manifest
+		var atRelay string
 		var uploadErr error
 		switch c, onSocket := connect.Socket(svc); {
 		case fetch && *dryRun:
 			return planFetch(ctx, svc, a)
 		case fetch:
-			if m, err = fetchBackup(ctx, e, svc, a); m.File != "" {
+			if m, atRelay, err = fetchBackup(ctx, e, svc, a); m.File != "" {
 				uploadErr, err = err, nil
 			}
 		case onSocket && a.File != "" && *dryRun:
@@ -140,8 +141,12 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		default:
 			m, err = takeBackup(ctx, e, svc, a, newFolder)
 		}
-		if err != nil || !checkCopy {
-			return cmdutil.Render(m, printManifest), err
+		if err != nil {
+			return nil, err
+		}
+		advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), selectionFlags(cmd, target, s.StoreDir))
+		if !checkCopy {
+			return cmdutil.Render(m, advice.printManifest), nil
 		}
 		if !fetch {
 			options.Scratch = scratchFolder(s, m.File)
@@ -150,7 +155,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return nil, errors.Join(err, uploadErr)
 		}
-		return cmdutil.Render(checked, printCopy).FailWith(uploadErr), nil
+		return cmdutil.Render(checked, advice.printCopy).FailWith(uploadErr), nil
 	})
 }
 
@@ -198,6 +203,6 @@ func parseManifest(run jobs.Run) (m backup.Manifest, err error) {
 	return m, err
 }
 
-func printManifest(e cmdutil.Streams, r backup.Manifest) error {
-	return cmdutil.PrintFacts(e.Out, cmdutil.Describer().Manifest(r, cmdutil.Version))
+func (a restoreAdvice) printManifest(e cmdutil.Streams, r backup.Manifest) error {
+	return cmdutil.PrintFacts(e.Out, a.describe(r))
 }

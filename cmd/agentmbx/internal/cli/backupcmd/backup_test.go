@@ -12,7 +12,7 @@ import (
 func TestRedactedByAnOlderRelay(t *testing.T) {
 	for version, want := range map[string]string{cmdutil.Version: "all mail and receipts", "0.7.0": "still contains the subjects"} {
 		var out strings.Builder
-		err := printManifest(cmdutil.Streams{Out: &out}, backup.Manifest{Redacted: true, Version: version})
+		err := restoreAdvice{}.printManifest(cmdutil.Streams{Out: &out}, backup.Manifest{Redacted: true, Version: version})
 		if err != nil || !strings.Contains(out.String(), want) || strings.Count(out.String(), "subjects") != 1 {
 			t.Errorf("version %s: got %v and\n%swant only %q", version, err, out.String(), want)
 		}

@@ -23,17 +23,18 @@ import (
 const maxFetches = 3
 
 // fetchBackup has a remote relay take a regular backup, and downloads it to a.File. It returns
-// the copy's manifest, even with an error if the relay failed only after it had taken the backup.
-func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs) (backup.Manifest, error) {
+// the copy's manifest and the original's path, even with an error if the relay failed only
+// after it had taken the backup.
+func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs) (_ backup.Manifest, atRelay string, _ error) {
 	if err := checkFetch(a); err != nil {
-		return backup.Manifest{}, err
+		return backup.Manifest{}, "", err
 	}
 	action := admin.Action{Actor: cmdutil.Actor()}
 	for attempt := 1; ; attempt++ {
 		run, jobErr := connect.QueueJob(ctx, e, svc, backupRequest(admin.BackupArgs{Plain: a.Plain}, false))
 		taken, err := backupOfRun(ctx, svc, run, jobErr)
 		if err != nil {
-			return backup.Manifest{}, err
+			return backup.Manifest{}, "", err
 		}
 		saved, err := Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)
 		if errors.Is(err, admin.ErrNotFound) && taken.Offsite != "" { // another replica may have responded
@@ -41,10 +42,10 @@ func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 		}
 		if err == nil {
 			saved.Offsite, saved.Pruned, saved.Warning = taken.Offsite, taken.Pruned, taken.Warning
-			return saved, jobErr
+			return saved, taken.File, jobErr
 		}
 		if !errors.Is(err, admin.ErrNotFound) || attempt == maxFetches {
-			return backup.Manifest{}, errors.Join(fmt.Errorf("the relay took the backup %s, but no copy was saved: %w", filepath.Base(taken.File), err), jobErr)
+			return backup.Manifest{}, "", errors.Join(fmt.Errorf("the relay took the backup %s, but no copy was saved: %w", filepath.Base(taken.File), err), jobErr)
 		}
 	}
 }

@@ -167,21 +167,9 @@ func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
 
 // restartCommand returns the command that restores a backup into the same running relay.
 func (c *restoreCommand) restartCommand(name, storeDir string) string {
-	command := "agentmbx relay restore " + input.ShellQuote(name) + " --restart"
+	command := describe.RestartCommand(name, selectionFlags(c.cmd, c.target, storeDir))
 	if c.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
 		command += " --identity " + input.ShellQuote(c.Identity)
-	}
-	if !c.target.Remote() {
-		return command + " --store-dir " + input.ShellQuote(storeDir)
-	}
-	selectors := []string{"url", "token-file", "ca-file"}
-	if c.target.Context() != "" {
-		selectors = []string{"context"}
-	}
-	for _, flag := range selectors {
-		if value := c.cmd.Flag(flag).Value.String(); value != "" {
-			command += " --" + flag + " " + input.ShellQuote(value)
-		}
 	}
 	return command
 }

@@ -68,11 +68,11 @@ func verifyCopy(ctx context.Context, e cmdutil.Streams, m backup.Manifest, o bac
 	return checkedCopy{}, fmt.Errorf("%w; the copy was removed", err)
 }
 
-func printCopy(e cmdutil.Streams, c checkedCopy) error {
+func (a restoreAdvice) printCopy(e cmdutil.Streams, c checkedCopy) error {
 	how := "verified in full on this machine"
 	if c.Checked == checkedByChecksum {
 		how = "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"
 	}
-	facts := cmdutil.Describer().Manifest(c.Manifest, cmdutil.Version)
+	facts := a.describe(c.Manifest)
 	return cmdutil.PrintFacts(e.Out, append(facts, describe.Fact{Label: "this copy", Value: how}))
 }

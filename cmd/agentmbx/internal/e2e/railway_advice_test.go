@@ -1,0 +1,60 @@
+package e2e
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+var (
+	deadEndOnRailway = regexp.MustCompile(`(?i)\bstop (it|th\w+|all|every)\b|systemctl|sudo|remove it|relay serve| IDENTITY_FILE`)
+	printedRestore   = regexp.MustCompile(`(?m)^restore with +agentmbx (.*)$`)
+)
+
+// Advice works beside a relay on Railway, and on a laptop that lacks Railway's variables.
+func TestAdviceOnRailway(t *testing.T) {
+	t.Parallel()
+	dir, identity := t.TempDir(), newIdentity(t)
+	token, hash := newToken(t)
+	service := onVolume(dir, quietPort(t), "RAILWAY_PUBLIC_DOMAIN=", "RAILWAY_DEPLOYMENT_ID=current", "MBX_RELAY_BIND=127.0.0.1",
+		"MBX_RELAY_DIR="+dir, "MBX_RELAY_INIT=1", "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash,
+		"MBX_BACKUP_AGE_IDENTITY="+identity.String(), "MBX_BACKUP_AGE_RECIPIENT="+identity.Recipient().String())
+	relay := serve(t, dir, service...)
+	remote := " --token-file " + token + " --url " + adminAddressLine.FindStringSubmatch(relay.stdout.String())[1]
+	run := func(env []string, line string) commandResult {
+		t.Helper()
+		got := runProgram(t, env, strings.Fields(line)...)
+		if step := deadEndOnRailway.FindString(got.out + got.errw); step != "" {
+			t.Errorf("%s: got %q in\n%s%s", line, step, got.out, got.errw)
+		}
+		return got
+	}
+
+	for line, env := range map[string][]string{
+		"relay backup":                service,
+		"relay backup " + t.TempDir(): service,
+		"relay backup" + remote:       nil,
+		"relay backup " + filepath.Join(t.TempDir(), "copy.db") + remote: nil,
+	} {
+		taken := run(env, line)
+		taken.want(t, 0, "--restart")
+		run(env, printedRestore.FindStringSubmatch(taken.out)[1]+" --dry-run").want(t, 0, "would restore")
+	}
+	m := decode[backup.Manifest](t, runProgram(t, service, "relay", "backup", "--json"))
+	testkit.Equal(t, "the command for scripts", m.Restore, backup.RestoreCommand(m.File, dir, true))
+
+	run(service, "relay restore latest").want(t, 3, "--restart")
+	run(service, "relay rekey --confirm "+m.Fingerprint).want(t, 3, "MBX_RELAY_REKEY_FROM")
+	run(service, "relay import "+m.File).want(t, 3, "#on-railway")
+	runProgram(t, append(service, "RAILWAY_DEPLOYMENT_ID=next"), "relay", "import", m.File).want(t, 3, "wait for that deployment to end, or remove it")
+	for _, line := range []string{"relay status", "relay backups", "railway check", "relay admin backups -h"} {
+		run(service, line)
+	}
+	relay.Stop()
+	stopped := run(service, "relay status")
+	testkit.Contains(t, "the status of a stopped relay", stopped.out+stopped.errw, "railway redeploy")
+}
