@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -76,8 +77,9 @@ type RestoreState struct {
 }
 
 // ErrRestoreReplicas is the refusal to restore a shared store by restarting one replica.
-var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore the database that it shares: stop every replica, " +
-	"then run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM"}
+var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore the database that it shares: " + display.Advice(
+	"stop every replica, then run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM",
+	"set MBX_RELAY_RESTORE_FROM to the backup's s3:// URL, and follow docs/operate/replicas.md#on-railway")}
 
 // restoreLogEntry is the relay log entry of a request to restore, or of its failure.
 type restoreLogEntry struct {

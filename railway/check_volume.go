@@ -103,7 +103,7 @@ func (c *checker) reportStoreState(place string) {
 
 func (c *checker) checkKey() {
 	k := c.Key
-	const keep = "keep a copy outside Railway; replacing a lost key requires agentmbx relay rekey"
+	const keep = "keep a copy outside Railway; replacing a lost key requires MBX_RELAY_REKEY_FROM"
 	mayHaveStore := c.Store.Exists || c.Store.isUnreadable()
 	switch {
 	case k.EnvBad:

@@ -15,7 +15,7 @@ const identityFlag = " --identity IDENTITY_FILE"
 // RestartCommand returns the command that has a running relay restore a backup. selection is
 // the flags that select that relay.
 func RestartCommand(name, selection string) string {
-	return "agentmbx relay restore " + input.ShellQuote(name) + " --restart " + selection
+	return join(" ", "agentmbx relay restore "+input.ShellQuote(name)+" --restart", selection)
 }
 
 // HowToRestore returns the command that restores m.File into the relay with the status st, and

@@ -90,7 +90,7 @@ func excludeReplicas(ctx context.Context, c *pgx.Conn) error {
 	case live > 0:
 		return fmt.Errorf("%w: %s", ErrLive, display.Advice(
 			fmt.Sprintf("stop all replicas (%d running) and try again; after killing one, wait a few seconds", live),
-			"on Railway, a new deployment makes this change: see docs/operate/replicas.md#on-railway"))
+			"to restore or rekey on Railway, see docs/operate/replicas.md#on-railway"))
 	case all > 0:
 		return errSilentReplica
 	}

@@ -19,6 +19,7 @@ var notOnRailway = []string{
 	"config/service.go", "relaycmd/init", "connect/select.go", "cmdutil/streams.go", // only with the systemd service or sudo
 	"relay/store/sqlite/lock.go", "railway/check_service.go", // they compare the two deployments
 	"relay/mail_damage.go",             // DamageText replaces the released constant
+	"storage/rekey_folder.go",          // it names the variables on Railway
 	"admin/describe/restore_advice.go", // it uses the platform that the relay reports
 }
 

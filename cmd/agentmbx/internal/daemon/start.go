@@ -227,6 +227,7 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
 		{sqlite.ErrNotAStore, "the store's file is not a relay store"},
 		{sqlite.ErrDamaged, "the store is damaged"},
+		{postgres.ErrLive, "the restore waits for the replicas of the previous deployment"},
 	} {
 		if errors.Is(err, k.kind) {
 			return k.why, platform

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -57,4 +58,22 @@ func TestAdviceOnRailway(t *testing.T) {
 	relay.Stop()
 	stopped := run(service, "relay status")
 	testkit.Contains(t, "the status of a stopped relay", stopped.out+stopped.errw, "railway redeploy")
+}
+
+// The steps that replicas on Railway name for a restore work.
+func TestAdviceOfReplicasOnRailway(t *testing.T) {
+	t.Parallel()
+	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
+	service := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1"}
+	previous := d.serve(dir, service...)
+	file := filepath.Join(t.TempDir(), "copy.db")
+	for _, line := range []string{"backup " + file, "restore " + file, "restore --restart " + file, "migrate --to sqlite"} {
+		got := runProgram(t, d.env(service...), strings.Fields("relay "+line+" --store-dir "+dir)...)
+		testkit.Contains(t, line, got.out+got.errw, "#on-railway")
+		testkit.Equal(t, line, deadEndOnRailway.FindString(got.out+got.errw), "")
+	}
+	next := d.start(t.TempDir(), append(service, "MBX_RELAY_RESTORE_FROM="+file)...)
+	testkit.WaitUntil(t, "the new deployment waits", func() bool { return strings.Contains(next.Output.String(), "a replica is running on the database") })
+	previous.Stop()
+	testkit.Equal(t, "a new epoch", next.awaitServing().epoch != previous.epoch, true)
 }

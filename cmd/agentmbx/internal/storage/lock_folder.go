@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -91,7 +92,8 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, err
 	}
 	if IsListening(ctx, dir) {
-		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: stop it first", dir)), lock.Undo())
+		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: %s", dir,
+			display.Advice("stop it first", "see docs/troubleshoot/README.md#on-railway"))), lock.Undo())
 	}
 	return lock, nil
 }

@@ -101,7 +101,7 @@ func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o Migrat
 
 func (m *migration) run(ctx context.Context) error {
 	if relay.KeyStaged(m.s.StoreDir) {
-		return errkind.Refused(fmt.Errorf("a rekey in %s was interrupted: start and stop the relay without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
+		return errkind.Refused(fmt.Errorf("a rekey in %s was interrupted: run the relay once without %s to finish it", m.s.StoreDir, config.EnvDatabaseURL))
 	}
 	key, source, err := ReadKey(m.s, KeyExisting)
 	if err != nil {

@@ -52,7 +52,7 @@ func (m *migration) exportDatabase(ctx context.Context, db *lockedDatabase) erro
 	if rewound, err := db.Rewound(ctx); err != nil {
 		return err
 	} else if rewound {
-		return errkind.Refused(errors.New("the database failed over or was restored since a replica last ran, and may have lost mail: start and stop one replica, which rotates the epoch, then migrate"))
+		return errkind.Refused(errors.New("the database failed over or was restored since a replica last ran, and may have lost mail: run one replica briefly, which rotates the epoch, then migrate"))
 	}
 	in, err := db.Info(ctx)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -42,7 +43,8 @@ func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
 	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
 
-const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore URL"
+var storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and " +
+	display.Advice("run agentmbx relay restore URL", "redeploy with MBX_RELAY_RESTORE_FROM")
 
 // upgradeOptions applies the backup settings to the copy taken before a schema migration.
 func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {

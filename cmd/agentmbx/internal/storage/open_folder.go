@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -79,7 +80,7 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 		o.Log.Warn("no store found for this key; created an empty one", "store", dir)
 	}
 	if IsListening(ctx, dir) {
-		running := fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", dir)
+		running := fmt.Errorf("a relay is still running on %s, although its lock file was removed: %s", dir, display.Advice("stop that relay first", "redeploy"))
 		return nil, key, "", errors.Join(errkind.Refused(running), st.Close())
 	}
 	if err := l.rekeyAtStart(ctx, st, oldKey, key, options.Upgrade.Log); err != nil {

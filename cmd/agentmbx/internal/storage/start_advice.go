@@ -11,13 +11,15 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // replicaRekeySteps replaces MBX_RELAY_REKEY_FROM, because old replicas serve while new ones start.
-const replicaRekeySteps = "replicas do not use MBX_RELAY_REKEY_FROM: stop every replica, then run agentmbx relay rekey on any machine " +
-	"that has the relay's variables and the new MBX_RELAY_KEY"
+var replicaRekeySteps = "replicas do not use MBX_RELAY_REKEY_FROM: " + display.Advice(
+	"stop every replica, then run agentmbx relay rekey on any machine that has the relay's variables and the new MBX_RELAY_KEY",
+	"replace the key from your own machine: see docs/operate/replicas.md#on-railway")
 
 // usesVariables reports whether only variables can repair the store, because no shell can reach
 // it while the relay is down.
