@@ -28,7 +28,7 @@ func HowToRestore(st admin.Status, m backup.Manifest, selection string) (command
 		if !offsite.IsURL(url) {
 			return "", "choose a backup in the bucket, because a new deployment cannot read this file: see docs/operate/replicas.md#on-railway"
 		}
-		return "railway variable set MBX_RELAY_RESTORE_FROM=" + input.ShellQuote(url), "follow docs/operate/replicas.md#on-railway"
+		return "railway variable set " + input.ShellQuote("MBX_RELAY_RESTORE_FROM="+url), "follow docs/operate/replicas.md#on-railway"
 	case st.Backend == admin.BackendPostgreSQL:
 		return m.Restore, "stop every replica and run the command on the machine of one"
 	case !setup.RestoresByRestart:

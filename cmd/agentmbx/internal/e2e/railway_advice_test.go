@@ -58,6 +58,14 @@ func TestAdviceOnRailway(t *testing.T) {
 	relay.Stop()
 	stopped := run(service, "relay status")
 	testkit.Contains(t, "the status of a stopped relay", stopped.out+stopped.errw, "railway redeploy")
+
+	eraseTables(t, filepath.Join(dir, "relay.db"), "dedup")
+	writeFile(t, filepath.Join(dir, "relay.damaged"), "") // so that the start finds the damage
+	serve(t, dir, service...)
+	run(service, "relay status").want(t, 5, "agentmbx relay restore latest --restart --force")
+	run(service, "relay admin conditions")
+	run(service, "railway check")
+	run(service, "relay restore latest --restart --force --yes").want(t, 0, "restored")
 }
 
 // The steps that replicas on Railway name for a restore work.
