@@ -21,7 +21,6 @@ var replaced = []struct{ what, by, why string }{
 	{"systemctl", "background processes: the relay with its unit's environment file, and Caddy", "a test has no service manager"},
 	{"claude", "a client that starts the MCP server and lists its tools", "make test needs only Go"},
 	{"codex", "the same client", "make test needs only Go"},
-	{"railway", "a folder for the volume, a file for each service variable, a process for the service: SIGTERM, SIGKILL at once, start", "a test has no platform"},
 }
 
 // run lists the pages whose every command is run.

@@ -129,21 +129,7 @@ if [ -s "$env_file" ]; then # only relay init writes to it
 	: >"$env_file"
 	MBX_RELAY_KEY=$(cat "$DOCS_ROOT/old/agentmbx-relay/relay.key") agentmbx relay init --public-url https://relay.example
 fi`),
-		afterScene("docs/deploy/railway.md", "Download a backup", "the service is deployed", `
-systemctl is-active agentmbx-relay
-unset -f agentmbx
-rm "$DOCS_STATE/service"
-"$DOCS_BINARY" relay keygen >"$DOCS_STATE/service.key"
-"$DOCS_BINARY" railway vars --key "$DOCS_STATE/service.key" --shell | sh
-if [ "$suffix" = .db.age ]; then
-	railway variable set "MBX_BACKUP_AGE_RECIPIENT=$recipient" --skip-deploys
-	railway variable set MBX_BACKUP_AGE_IDENTITY --stdin --skip-deploys <backup.key
-fi
-railway ssh keys add
-railway up --detach`),
-		afterScene("docs/deploy/railway.md", "Restore a backup", "the service has a backup", `check_kind "$REMOTE"`),
-		afterScene("docs/deploy/railway.md", "Restore a backup", "the operator wants to undo the restore", `
-REMOTE=$(railway ssh -- agentmbx relay log --op restore --json | sed -n 's/.*"rollback": "\(.*\)".*/\1/p' | sed -n 1p)`),
+		afterScene(backupsPage, "Take a backup", "the imported relay is running", "systemctl is-active agentmbx-relay"),
 	})
 }
 

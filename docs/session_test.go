@@ -100,7 +100,6 @@ func newSession(t *testing.T) *session {
 		`"@daily"`, `"`+drillSchedule+`"`, // a different schedule that is not due during the test
 		"https://relay.example:7375", "http://127.0.0.1:"+port[1],
 		"https://relay.example", "http://127.0.0.1:"+port[0],
-		"https://hosted.example", "http://127.0.0.1:"+port[2],
 		"s3://my-bucket/", "s3://"+s3test.Bucket+"/",
 		"--timeout 1m", "--timeout 5m",
 		"7374", port[0], "7375", port[1],

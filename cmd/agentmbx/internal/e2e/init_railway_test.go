@@ -28,7 +28,7 @@ func newLinkedFolder(t *testing.T) linkedFolder { return linkedFolder{t, t.TempD
 func (f linkedFolder) env() []string {
 	bin, err := filepath.Abs("testdata/railway-faults")
 	testkit.NoError(f.t, err)
-	return []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "DOCS_STATE=" + f.state}
+	return []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "SERVICE_STATE=" + f.state}
 }
 
 // run runs cmd, and fails if a secret is in its output or in the arguments of the Railway CLI.

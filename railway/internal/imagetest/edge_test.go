@@ -1,0 +1,124 @@
+//go:build integration && linux
+
+package imagetest
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+const (
+	relayURL  = "https://relay.example"
+	issuerURL = "https://accounts.example"
+
+	certificateFile = "/etc/ssl/certs/ca-certificates.crt"
+)
+
+var domains = []string{
+	"relay.example", "accounts.example", "alerts.example", "heartbeat.example",
+	"storage.example", s3test.Bucket + ".storage.example",
+}
+
+// direct keeps no connection, which could outlive a container.
+var direct = &http.Transport{DisableKeepAlives: true}
+
+// registerDomains points the domains at the edge, and returns a certificate for them that this machine trusts.
+func registerDomains(t *testing.T) tls.Certificate {
+	public, private, err := ed25519.GenerateKey(nil)
+	testkit.NoError(t, err)
+	template := &x509.Certificate{DNSNames: domains, NotAfter: time.Now().AddDate(1, 0, 0)}
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, public, private))
+	replaceFile(t, certificateFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	replaceFile(t, "/etc/hosts", "127.0.0.1 localhost\n"+edgeAddress+" "+strings.Join(domains, " ")+"\n")
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
+}
+
+// replaceFile does not follow a link, which could lead out of the tests' private copy of /etc.
+func replaceFile(t *testing.T, path, text string) {
+	testkit.NoError(t, os.WriteFile(path+".new", []byte(text), 0o644), os.Rename(path+".new", path))
+}
+
+// An edge serves every domain over TLS, and receives the relay's alerts and heartbeats.
+type edge struct {
+	alerts     testkit.Buffer
+	heartbeats atomic.Int64
+}
+
+func startEdge(t *testing.T, certificate tls.Certificate, p *platform) *edge {
+	issuer := testkit.Start(t, exec.Command(testkit.Program(t), "accounts", "dev", "--dir", t.TempDir()+"/issuer",
+		"--relay", relayURL, "--base-url", issuerURL, "--listen", "127.0.0.1:7380", "--strict", "--auto-approve"))
+	issuer.WaitForText("listening on", 1)
+	t.Setenv("MBX_TEST_MINIO", testkit.Must(filepath.Abs("testdata/minio")))
+	bucket := newProxy(s3test.Start(t).URL)
+
+	e := &edge{}
+	mux := http.NewServeMux()
+	mux.Handle("relay.example/", behindCloudflare(p))
+	mux.Handle("accounts.example/", newProxy("http://127.0.0.1:7380"))
+	mux.Handle(s3test.Bucket+".storage.example/", bucket)
+	mux.HandleFunc("heartbeat.example/", func(http.ResponseWriter, *http.Request) { e.heartbeats.Add(1) })
+	mux.HandleFunc("POST alerts.example/", func(w http.ResponseWriter, r *http.Request) {
+		if _, err := io.Copy(&e.alerts, io.MultiReader(r.Body, strings.NewReader("\n"))); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+		}
+	})
+	server := &httptest.Server{
+		Listener: testkit.Must(net.Listen("tcp", edgeAddress+":443")),
+		Config:   &http.Server{Handler: mux, ErrorLog: discardLog},
+		TLS:      &tls.Config{Certificates: []tls.Certificate{certificate}},
+	}
+	server.StartTLS()
+	t.Cleanup(func() {
+		p.running.Wait() // a relay uses the bucket while it stops
+		server.Close()
+	})
+	return e
+}
+
+// discardLog hides the connections that break whenever a process stops.
+var discardLog = log.New(io.Discard, "", 0)
+
+func newProxy(target string) http.Handler {
+	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(target)))
+	proxy.Transport, proxy.ErrorLog = direct, discardLog
+	return proxy
+}
+
+// behindCloudflare passes requests to the active deployment, with the headers of Cloudflare and of Railway's proxy.
+func behindCloudflare(p *platform) http.HandlerFunc {
+	const client, cloudflare = "203.0.113.7", "198.51.100.9"
+	service := newProxy(serviceURL)
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Server", "cloudflare")
+		w.Header().Set("Cf-Ray", "0123456789abcdef-SJC")
+		if p.domainRemoved.Load() || !p.latest().isActive() {
+			http.Error(w, "Application failed to respond", http.StatusBadGateway)
+			return
+		}
+		r.Header.Set("Cf-Connecting-Ip", client)
+		r.Header.Set("X-Real-Ip", cloudflare)
+		r.Header.Set("X-Forwarded-For", client+", "+cloudflare)
+		r.Header.Set("X-Forwarded-Proto", "https")
+		service.ServeHTTP(w, r)
+	}
+}

@@ -1,0 +1,87 @@
+//go:build integration && linux
+
+package imagetest
+
+//test:file slow
+
+import (
+	"maps"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func TestRailwayImage(t *testing.T) {
+	o := newOwner(t)
+	o.release(repository, testkit.Program(t))
+	o.createProject()
+	o.deploy(relayURL, "webhook", "https://alerts.example/ops", "https://heartbeat.example/ping", issuerURL, issuerURL+"/deny.jwt", "yes")
+	o.hosts = startHosts(t)
+
+	o.step("deploy", o.checkDeployment)
+	o.step("cron backup and drill", o.backUpFromCron)
+	o.step("refused restores", o.makeMistakes)
+	var restored string
+	o.step("restore", func() { restored = o.restore(o.backUpThenChange()) })
+	o.step("undo", func() { o.undo(restored) })
+	o.step("damaged store that serves", o.repairWithForce)
+	o.step("damaged store that cannot start", o.repairWithVariables)
+	o.step("new key", o.replaceKey)
+	o.step("lost volume", o.loseVolume)
+}
+
+// The hosts stay on 0.9.0.
+func TestRailwayImageUpgrade(t *testing.T) {
+	o := newOwner(t)
+	old := suiteVariable(t, "MBX_TEST_RELEASE")
+	o.release(old, filepath.Join(old, "bin/agentmbx"))
+	oldGuide := o.guide
+	blocks := oldGuide.blocks(t, "Deploy a relay", 6)
+	o.run(strings.Join(blocks[:3], "\n"))
+	// That guide leaves accounts to another page, and its railway up does not return.
+	o.run("railway variable set MBX_RELAY_AUTHORITY=jwks MBX_RELAY_ISSUER=https://accounts.example MBX_RELAY_TRUST_PROXY=cloudflare")
+	o.run("railway up --ci")
+	o.run(blocks[4])
+	before := o.takeSnapshot()
+	testkit.Equal(t, "version", before.Version, "0.9.0")
+	o.hosts = startHosts(t)
+	oldBackup := o.backUpThenChange()
+
+	o.step("upgrade", func() {
+		o.release(repository, testkit.Program(t))
+		o.follow("Upgrade and roll back", 1)
+		after := o.takeSnapshot()
+		testkit.Equal(o.t, "key", after.Fingerprint, before.Fingerprint)
+		testkit.Equal(o.t, "epoch", after.Epoch, before.Epoch)
+		testkit.Contains(o.t, "the owner's version", o.run("agentmbx version"), after.Version)
+	})
+	o.step("restore a backup of 0.9.0", func() {
+		o.hosts.queueMail(o.t)
+		o.restore(oldBackup)
+	})
+	o.step("restore and undo by the guide of 0.9.0", func() {
+		restore := strings.ReplaceAll(oldGuide.blocks(o.t, "Restore a backup", 1)[0], "https://hosted.example", relayURL)
+		o.set("REMOTE", "/data/backups/"+o.backUpThenChange())
+		o.run(restore)
+		o.set("REMOTE", o.find(`"rollback": "(.+)"`, o.run("railway ssh -- agentmbx relay log --op restore --json")))
+		o.run(restore)
+	})
+}
+
+func TestRailwayImageWithoutBucket(t *testing.T) {
+	o := newOwner(t)
+	o.release(repository, testkit.Program(t))
+	o.createProject()
+	o.platform.mu.Lock()
+	maps.DeleteFunc(o.platform.variables, func(name, _ string) bool { return !strings.HasPrefix(name, "RAILWAY_") })
+	o.platform.mu.Unlock()
+	const none = ""
+	o.deploy(relayURL, none, none, none, issuerURL, none, "yes")
+	o.hosts = startHosts(t)
+
+	// Only the damaged store has the revocation.
+	o.step("damaged store that cannot start", o.repairWithVariables)
+	o.step("lost volume", o.uploadBackup)
+}

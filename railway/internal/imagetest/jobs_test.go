@@ -1,0 +1,216 @@
+//go:build integration && linux
+
+package imagetest
+
+import (
+	"database/sql"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	_ "modernc.org/sqlite"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func (o *owner) createProject() {
+	o.run(strings.Join(o.guide.blocks(o.t, "Deploy a relay", 5)[:2], "\n"))
+}
+
+// deploy does the rest of the set-up, with these answers for relay init.
+func (o *owner) deploy(answers ...string) {
+	blocks := o.guide.blocks(o.t, "Deploy a relay", 5)
+	printed := o.runInTerminal(blocks[2], answers...)
+	o.run("cp relay.key backup.key railway/") // as if relay init had run in a folder that the build needs
+	o.run(strings.Join(blocks[3:], "\n"))
+	testkit.Contains(o.t, "the output of relay init", printed, o.takeSnapshot().Fingerprint)
+}
+
+func (o *owner) checkDeployment() {
+	o.platform.builder.checkContext(o.t, o.clone, o.readKeys())
+	o.run("git check-ignore relay.key && git check-ignore backup.key")
+	if strings.Contains(o.run("railway ssh -- agentmbx railway check"), "warning") {
+		o.t.Error("railway check warns after the guide's set-up")
+	}
+	testkit.Contains(o.t, "public metrics", o.mustFail("busybox wget -O - "+serviceURL+"/metrics"), "401 Unauthorized")
+	testkit.WaitUntil(o.t, "a heartbeat arrives", func() bool { return o.edge.heartbeats.Load() > 0 })
+}
+
+// backUpThenChange takes a backup that has queued mail and a third host. It then queues more mail, and revokes that host.
+func (o *owner) backUpThenChange() (backup string) {
+	stolen := o.hosts.enrol(o.t, "stolen")
+	o.hosts.queueMail(o.t)
+	backup = o.find(`(?m)^backup +/data/backups/(\S+)`, o.run(quoted(o.t, "railway ssh -- agentmbx relay backup")))
+	o.hosts.queueMail(o.t)
+	o.revoke(stolen)
+	return backup
+}
+
+// revoke revokes a host only at the relay. The issuer's deny list would hide a revocation that the relay lost.
+func (o *owner) revoke(h *host) {
+	o.run("railway ssh -- agentmbx relay admin hosts revoke " + h.name + " --reason stolen --yes")
+	o.hosts.revoked = append(o.hosts.revoked, h)
+}
+
+func (o *owner) backUpFromCron() {
+	o.run(quoted(o.t, "railway variable set MBX_ADMIN_LISTEN=127.0.0.1:7375"))
+	o.follow("Through an SSH tunnel", 2)
+	o.hosts.queueMail(o.t)
+	o.run("railway redeploy --yes") // closes the tunnel
+	o.run(quoted(o.t, "mkdir ~/relay-backups"))
+
+	path, entry, _ := strings.Cut(o.guide.blocks(o.t, "From cron", 1)[0], "\n")
+	job := o.find(`^(?:\S+ ){5}([^%\n]+)$`, entry) // cron ends a command at %
+	printed, err := o.execute("", "env", "-i", "-C", o.home, "HOME="+o.home, "LOGNAME=owner", "SHELL=/bin/sh", path, "/bin/sh", "-c", job)
+	testkit.NoError(o.t, err)
+	testkit.Equal(o.t, "the job's output", printed, "")
+	o.run("agentmbx relay verify ~/relay-backups/*.age --identity backup.key")
+	o.follow("Download a backup", 1)
+}
+
+// makeMistakes checks that no slip interrupts a healthy relay.
+func (o *owner) makeMistakes() {
+	o.hosts.queueMail(o.t)
+	before := o.takeSnapshot()
+	const restore = "railway ssh -- agentmbx relay restore "
+	testkit.Contains(o.t, "the refusal", o.mustFail(restore+"latest"), "--restart")
+	testkit.Contains(o.t, "the refusal", o.mustFail(restore+"latest --restart"), "--yes")
+	o.mustFail(restore + "misspelt --restart --yes")
+	o.run("railway ssh -- " + o.find(`(?m)^restore with +(.+)`, o.run("railway ssh -- agentmbx relay backup")) + " --dry-run")
+	rekey := o.mustFail("railway ssh -- agentmbx relay rekey --reason stolen --confirm " + before.Fingerprint)
+	testkit.Contains(o.t, "the refusal", rekey, "MBX_RELAY_REKEY_FROM")
+	testkit.Equal(o.t, "the relay", o.takeSnapshot(), before)
+}
+
+// checkRestored checks that the relay has kept its key and changed its epoch, which it returns.
+func (o *owner) checkRestored(before snapshot) (epoch string) {
+	after := o.takeSnapshot()
+	testkit.Equal(o.t, "key", after.Fingerprint, before.Fingerprint)
+	if after.Epoch == before.Epoch {
+		o.t.Fatal("the epoch is unchanged; want a restore")
+	}
+	return after.Epoch
+}
+
+// confirmRestore runs a restore that asks, and returns its output.
+func (o *owner) confirmRestore(command string) string {
+	before := o.takeSnapshot()
+	printed := o.runInTerminal(command, "yes")
+	testkit.Contains(o.t, "the output", printed, o.checkRestored(before))
+	return printed
+}
+
+func (o *owner) restore(backup string) (printed string) {
+	testkit.Contains(o.t, "the list", o.run(quoted(o.t, "railway ssh -- agentmbx relay backups")), backup)
+	o.set("BACKUP", backup)
+	return o.confirmRestore(o.guide.blocks(o.t, "Restore a backup", 1)[0])
+}
+
+// undo returns to a store that holds delivered mail, and lacks the newest mail and revocation.
+func (o *owner) undo(restoreOutput string) {
+	o.backUpThenChange()
+	o.confirmRestore("railway ssh -- " + o.find(`(?m)^to go back +(.+)`, restoreOutput))
+}
+
+// damageStore zeroes the page whose number a query returns, and begins a deployment. A relay that
+// kept running would read the page from its cache.
+func (o *owner) damageStore(query string) {
+	d := o.platform.latest()
+	d.stop()
+	path := filepath.Join(d.volume, "relay.db")
+	db := testkit.Must(sql.Open("sqlite", path))
+	var page, size int64
+	testkit.NoError(o.t, db.QueryRow(query).Scan(&page), db.QueryRow("PRAGMA page_size").Scan(&size), db.Close())
+	file := testkit.Must(os.OpenFile(path, os.O_WRONLY, 0))
+	_, err := file.WriteAt(make([]byte, size), (page-1)*size)
+	testkit.NoError(o.t, err, file.Close())
+	_, err = o.try("railway redeploy --yes")
+	testkit.NoError(o.t, err)
+}
+
+func (o *owner) repairWithForce() {
+	o.backUpThenChange()
+	o.damageStore("SELECT rootpage FROM sqlite_schema WHERE name = 'dedup'")
+	testkit.NoError(o.t, o.platform.latest().wait())
+	o.mustFail("railway ssh -- agentmbx relay backup")
+	testkit.Contains(o.t, "status", o.mustFail("railway ssh -- agentmbx relay status"), "--restart --force")
+	o.mustFail("railway ssh -- agentmbx railway check")
+	testkit.WaitUntil(o.t, "an alert reports the damage", func() bool { return strings.Contains(o.edge.alerts.String(), "damaged") })
+	testkit.Contains(o.t, "the refusal", o.mustFail("railway ssh -- agentmbx relay restore latest --restart --yes"), "--force")
+
+	o.confirmRestore(o.guide.blocks(o.t, "If the store is damaged", 2)[0])
+	o.waitForStatus("verified") // the failed backup is a problem until the relay has taken the next
+}
+
+// waitForStatus waits until relay status succeeds and shows text.
+func (o *owner) waitForStatus(text string) {
+	testkit.WaitUntil(o.t, "a healthy status shows "+text, func() bool {
+		status, err := o.try("railway ssh -- agentmbx relay status")
+		return err == nil && strings.Contains(status, text)
+	})
+}
+
+var restoreVariable = regexp.MustCompile(`MBX_RELAY_RESTORE_\w+=[\w@]+`)
+
+func (o *owner) repairWithVariables() {
+	blocks := o.guide.blocks(o.t, "If the relay cannot start", 3)
+	o.backUpThenChange()
+	before := o.takeSnapshot()
+	o.damageStore("SELECT 1") // the header and the root of the schema
+	d := o.platform.latest()
+	testkit.WaitUntil(o.t, "the log names a repair", func() bool { return restoreVariable.MatchString(d.log.String()) || !d.isDeploying() })
+	o.mustFail("railway ssh -- true")
+	o.mustFail("agentmbx railway snapshot " + relayURL)
+
+	log, err := o.try(blocks[0])
+	testkit.NoError(o.t, err)
+	testkit.EqualSlices(o.t, "the variables in the log", restoreVariable.FindAllString(log, 2), restoreVariable.FindAllString(blocks[1], -1))
+	o.run(blocks[1])
+	o.run(blocks[2])
+	o.checkRestored(before)
+	testkit.Contains(o.t, "status", o.mustFail("railway ssh -- agentmbx relay status"), "recovery-degraded")
+	o.runInTerminal(o.guide.blocks(o.t, "If the store is damaged", 2)[1], "yes")
+}
+
+func (o *owner) replaceKey() {
+	blocks := o.guide.blocks(o.t, "Replace the relay key", 3)
+	o.backUpThenChange()
+	o.set("OLD_FINGERPRINT", o.find(`relay key +(\S+)`, o.run("railway ssh -- agentmbx relay status")))
+	fingerprint := o.find(`fingerprint: (\S+)`, o.run(blocks[0]))
+	testkit.Equal(o.t, "the backup's key", o.find(`relay key +(\S+)`, o.run(blocks[1])), fingerprint)
+	o.run(quoted(o.t, "mv new.key relay.key"))
+
+	if o.hosts.laptop.sync(o.t).State == "ok" {
+		o.t.Error("a host uses the relay before its owner has confirmed the new key")
+	}
+	o.set("NEW_FINGERPRINT", fingerprint)
+	for _, h := range append([]*host{o.hosts.studio, o.hosts.laptop}, o.hosts.revoked...) {
+		o.run("MBX_HOME=" + h.home + " " + blocks[2])
+	}
+}
+
+func (o *owner) loseVolume() {
+	o.backUpThenChange()
+	before := o.takeSnapshot()
+	o.waitForStatus(quoted(o.t, "revocations up to date")) // until then, only the volume has the revocation
+	o.platform.loseVolume(o.t)
+	o.follow("Recover from a lost volume", 1)
+	o.checkRestored(before)
+}
+
+func (o *owner) uploadBackup() {
+	stolen := o.hosts.enrol(o.t, "stolen")
+	o.hosts.queueMail(o.t)
+	o.follow("Download a backup", 1)
+	o.hosts.queueMail(o.t)
+	o.revoke(stolen)
+	before := o.takeSnapshot()
+
+	o.platform.loseVolume(o.t)
+	o.platform.domainRemoved.Store(true)
+	o.follow("Without a bucket", 2)
+	o.revoke(stolen)
+	o.platform.domainRemoved.Store(false)
+	o.checkRestored(before)
+}
