@@ -18,6 +18,9 @@ import (
 // restorePlanLife is how long a plan, and any download, is kept for its confirmation.
 const restorePlanLife = 15 * time.Minute
 
+// planStopTimeout limits the wait for a cancelled plan, whose backup may be on a share that hangs.
+const planStopTimeout = 5 * time.Second
+
 // RestorePlan is a restore that the serving process has checked; see Options.PlanRestore.
 type RestorePlan interface {
 	// Preview returns what the restore would do.
@@ -39,7 +42,7 @@ type Restores struct {
 	recent    []*restoreRequest // oldest first
 	confirmed *restoreRequest   // until the relay has restarted
 	stopped   bool
-	planning  sync.WaitGroup
+	planning  chan struct{} // closed when the newest plan has been made; nil before the first
 }
 
 type restoreRequest struct {
@@ -78,6 +81,14 @@ func (s *Restores) find(id string) *restoreRequest {
 	return nil
 }
 
+// checkIdle refuses a call while a plan is being made.
+func (s *Restores) checkIdle() error {
+	if i := slices.IndexFunc(s.recent, func(r *restoreRequest) bool { return r.state.Phase == RestorePlanning }); i >= 0 {
+		return fmt.Errorf("%w: the relay is checking a restore for %s: try again when it has finished", ErrRefused, s.recent[i].action.Actor)
+	}
+	return nil
+}
+
 type planFunc func(ctx context.Context, id string, progress func(stage string, done, total int64)) (RestorePlan, error)
 
 // begin makes a plan in the background. Unless it is a dry run, it replaces one that awaits
@@ -88,8 +99,8 @@ func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (
 	if s.confirmed != nil || s.stopped {
 		return RestoreState{}, fmt.Errorf("%w: the relay is already restarting or stopping", ErrRefused)
 	}
-	if i := slices.IndexFunc(s.recent, func(r *restoreRequest) bool { return r.state.Phase == RestorePlanning }); i >= 0 {
-		return RestoreState{}, fmt.Errorf("%w: the relay is checking a restore for %s: try again when it has finished", ErrRefused, s.recent[i].action.Actor)
+	if err := s.checkIdle(); err != nil {
+		return RestoreState{}, err
 	}
 	if !a.DryRun {
 		s.dropAll("a later restore by " + a.Actor + " has replaced this plan")
@@ -102,7 +113,10 @@ func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (
 	id := uuid.NewString()
 	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, cancel: cancel}
 	s.recent = append(s.recent, r)
-	s.planning.Go(func() {
+	ended := make(chan struct{})
+	s.planning = ended
+	go func() {
+		defer close(ended)
 		defer func() {
 			if p := recover(); p != nil { // a malformed backup must not end the relay
 				log.Error("checking a restore panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
@@ -115,7 +129,7 @@ func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (
 			r.state.Stage, r.state.Done, r.state.Total = stage, done, total
 		})
 		s.endPlanning(ctx, r, plan, a.DryRun, err)
-	})
+	}()
 	return r.state, nil
 }
 
@@ -151,6 +165,10 @@ func (s *Restores) confirm(ctx context.Context, a RestoreDecision, record func(*
 		return fmt.Errorf("%w: an unfinished plan or a dry run cannot be confirmed", ErrRefused)
 	case r.plan == nil:
 		return nil
+	}
+	// A later dry run uses the restore's work folder, and might not end in time.
+	if err := s.checkIdle(); err != nil {
+		return err
 	}
 	plan := r.takePlan()
 	if err := plan.Check(ctx); err != nil {
@@ -201,8 +219,15 @@ func (s *Restores) Stop() {
 	s.mu.Lock()
 	s.stopped = true
 	s.dropAll("the relay has restarted")
+	planning := s.planning
 	s.mu.Unlock()
-	s.planning.Wait()
+	if planning == nil {
+		return
+	}
+	select {
+	case <-planning:
+	case <-time.After(planStopTimeout):
+	}
 }
 
 // resume undoes Stop, and calls failed if the restore that caused the restart has failed.

@@ -88,7 +88,7 @@ check_kind "$FILE"`),
 		{page: backupsPage, sections: []string{"Share a backup"}},
 		afterScene(restorePage, "Restore a backup", "someone without the keys has read the shared backup", `
 "$DOCS_BINARY" relay verify for-support.db`),
-		afterScene(restorePage, "Restore a backup", "the operator wants to undo the restore", `
+		afterScene(restorePage, "Restore a stopped relay", "the operator wants to undo the restore", `
 FILE=$(awk '$1 == "to" && $4 == "agentmbx" { print $7 }' "$DOCS_ROOT/out/log")
 [[ $FILE == "$store"/rollback/* && $(agentmbx relay log --op restore --json) == *"$FILE"* ]]`),
 		{page: "docs/troubleshoot/disk.md", scenes: []scene{{"The database is damaged", "the header is overwritten", `

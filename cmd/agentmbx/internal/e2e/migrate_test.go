@@ -44,6 +44,7 @@ func TestMigrateAndLoseTheDatabase(t *testing.T) {
 	r.run("verify", taken.File).want(t, 0, "")
 	r.run("drill").want(t, 0, "drill passed")
 	r.run("restore", taken.File, "--store-dir", t.TempDir()).want(t, cmdutil.CodeRefused, "RELAY_RUNNING")
+	r.run("restore", taken.File, "--restart", "--yes").want(t, cmdutil.CodeRefused, "stop every replica")
 	r.revoke("alpha")
 	r.awaitRecord()
 

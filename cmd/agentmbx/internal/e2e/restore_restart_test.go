@@ -236,3 +236,19 @@ func TestRestoreWithRestartOfAFileThatOnlyRootCanRead(t *testing.T) {
 	testkit.Contains(t, "the source", restored.Source, file)
 	wantServedEpoch(t, dir, restored.To)
 }
+
+// The variable must not replace the requested backup, now or at the next start.
+func TestRestoreWithRestartBesideALeftoverVariable(t *testing.T) {
+	t.Parallel()
+	p, dir, file, _ := serveWithBackup(t)
+	run, leftover := relayCommandIn(t, dir), "MBX_RELAY_RESTORE_FROM="+file
+	wanted := decode[backup.Manifest](t, run("backup", "--json"))
+	p.Stop()
+	p = serve(t, dir, leftover)
+	restored, err := restoreAfter(t, dir, admin.RestoreAction{File: wanted.File}, func() {})
+	testkit.NoError(t, err)
+	wantServedEpoch(t, dir, restored.To)
+	p.Stop()
+	serve(t, dir, leftover)
+	wantServedEpoch(t, dir, restored.To)
+}

@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// countingPlan counts what the serving process is asked to do.
+type countingPlan struct{ restarts, discards atomic.Int32 }
+
+func (*countingPlan) Preview() backup.RestoreReceipt                       { return backup.RestoreReceipt{} }
+func (*countingPlan) Check(context.Context) error                          { return nil }
+func (p *countingPlan) Discard()                                           { p.discards.Add(1) }
+func (p *countingPlan) Restart(string, func(backup.RestoreReceipt, error)) { p.restarts.Add(1) }
+
+func (p *countingPlan) beginIn(s *Restores, a RestoreAction) (RestoreState, error) {
+	defer synctest.Wait()
+	return s.begin(a, slog.New(slog.DiscardHandler), func(context.Context, string, func(string, int64, int64)) (RestorePlan, error) { return p, nil })
+}
+
+func TestARestorePlanIsUsedOrDiscardedOnce(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		dryRun    bool
+		meanwhile func(s *Restores, id string)
+		restarts  int32
+	}{
+		{"confirmed", false, func(*Restores, string) {}, 1},
+		{"a dry run", true, func(*Restores, string) {}, 0},
+		{"cancelled", false, func(s *Restores, id string) { s.cancel(id, "cancelled") }, 0},
+		{"expired", false, func(*Restores, string) { <-time.After(restorePlanLife + time.Second) }, 0},
+		{"stopped", false, func(s *Restores, _ string) { s.Stop() }, 0},
+		{"replaced", false, func(s *Restores, _ string) { new(countingPlan).beginIn(s, RestoreAction{}) }, 0},
+		{"beside a dry run", false, func(s *Restores, _ string) { new(countingPlan).beginIn(s, RestoreAction{DryRun: true}) }, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, plan := &Restores{}, &countingPlan{}
+			state, err := plan.beginIn(s, RestoreAction{DryRun: tt.dryRun})
+			testkit.NoError(t, err)
+			tt.meanwhile(s, state.ID)
+			for range 2 {
+				if err := s.confirm(t.Context(), RestoreDecision{ID: state.ID}, func(*restoreRequest) {}); (err != nil) != tt.dryRun {
+					t.Errorf("%s: got %v; want an error only for a dry run", tt.name, err)
+				}
+			}
+			if _, err := new(countingPlan).beginIn(s, RestoreAction{}); tt.restarts > 0 && !errors.Is(err, ErrRefused) {
+				t.Errorf("%s: a second restore: got %v; want a refusal", tt.name, err)
+			}
+			s.cancel(state.ID, "too late")
+			s.Stop()
+			if restarts, discards := plan.restarts.Load(), plan.discards.Load(); restarts != tt.restarts || restarts+discards != 1 {
+				t.Errorf("%s: got %d restarts and %d discards; want %d and %d", tt.name, restarts, discards, tt.restarts, 1-tt.restarts)
+			}
+		})
+	}
+}
+
+func TestStopEndsThePlanningOfARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, plan := &Restores{}, &countingPlan{}
+		state, err := s.begin(RestoreAction{}, slog.New(slog.DiscardHandler), func(ctx context.Context, _ string, _ func(string, int64, int64)) (RestorePlan, error) {
+			<-ctx.Done()
+			return plan, nil
+		})
+		testkit.NoError(t, err)
+		if _, err := new(countingPlan).beginIn(s, RestoreAction{DryRun: true}); !errors.Is(err, ErrRefused) {
+			t.Errorf("a second plan: got %v; want a refusal", err)
+		}
+		s.Stop()
+		if state, _ = s.stateOf(state.ID); state.Phase != RestoreFailed || plan.discards.Load() != 1 {
+			t.Errorf("got %+v; want a failed and discarded plan", state)
+		}
+	})
+}
+
+// A backup folder on a share may hang in a call that no context ends.
+func TestStopOutlastsAHungRestorePlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, share := &Restores{}, make(chan error)
+		_, err := s.begin(RestoreAction{}, slog.New(slog.DiscardHandler), func(context.Context, string, func(string, int64, int64)) (RestorePlan, error) { return nil, <-share })
+		testkit.NoError(t, err)
+		s.Stop()
+		share <- errors.New("timed out")
+	})
+}
