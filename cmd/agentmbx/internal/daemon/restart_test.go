@@ -30,7 +30,7 @@ func TestWaitingStartUnderSystemd(t *testing.T) {
 	const starts = 60
 	synctest.Test(t, func(t *testing.T) {
 		for range starts {
-			b := &starter{settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+			b := &starter{process: &process{}, settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 			b.alerts.Channels = []delivery.Channel{channel}
 			ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
 			b.alarm = newStartAlarm(b.settings, b.alerts, log)

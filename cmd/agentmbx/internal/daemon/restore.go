@@ -109,7 +109,6 @@ func (s *starter) inherit(lr *liveRelay) {
 	defer lr.reloading.Unlock()
 	s.inherited = &inheritance{lr.relay.AuthorityState().Configured, lr.describeSettings()}
 	s.hooks.token.Store(lr.hooks.token.Load())
-	s.settings.RestoreFrom = "" // it must not replace the requested backup
 	// The settings may leave the ports to the system.
 	s.settings.Port = lr.listening.(*net.TCPAddr).Port
 	if l := lr.adminServer.listener; l != nil {

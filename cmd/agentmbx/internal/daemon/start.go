@@ -254,7 +254,8 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	}
 	began := time.Now()
 	location := storage.Locate(s.settings.Current())
-	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: s.streams, Progress: s.reportProgress, Committed: s.hooks.commitHook(), Log: log})
+	st, key, source, err := location.Open(ctx, storage.OpenOptions{Streams: s.streams, Progress: s.reportProgress, Committed: s.hooks.commitHook(), Log: log,
+		Restarted: s.inherited != nil})
 	if err != nil {
 		return nil, err
 	}

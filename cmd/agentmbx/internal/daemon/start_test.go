@@ -104,7 +104,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		front := server.NewFront(server.FrontOptions{Log: log})
-		b := &starter{settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
+		b := &starter{process: &process{}, settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
 		channel := &recordingChannel{}
 		b.alerts.Channels = []delivery.Channel{channel}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
@@ -142,7 +142,7 @@ func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		b := &starter{settings: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{process: &process{}, settings: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		b.alarm = newStartAlarm(b.settings, b.alerts, log)
@@ -169,7 +169,7 @@ func TestTemporaryFolderDoesNotHideAStore(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("mail"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		b := &starter{settings: read, configured: read, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{process: &process{}, settings: read, configured: read, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		b.settings.StoreDir = t.TempDir()
 		if _, err := b.startOnce(t.Context(), log); cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), want) {
 			t.Errorf("with %s: got %v; want a refusal with %q", file, err, want)

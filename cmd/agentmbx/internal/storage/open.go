@@ -30,6 +30,9 @@ type OpenOptions struct {
 	Progress  func(reason string) // receives what the start is waiting for
 	Committed func(sqlite.Commit) // called after each commit; may be nil
 	Log       *slog.Logger
+	// Restarted is set if this process has served the store before, and so has already used
+	// MBX_RELAY_RESTORE_FROM.
+	Restarted bool
 }
 
 // reportMigration announces a schema migration.

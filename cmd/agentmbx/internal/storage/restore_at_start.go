@@ -54,6 +54,8 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	}
 	history := s.openHistory()
 	switch {
+	case exists && s.Restarted:
+		return false, nil
 	case s.settings.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && s.settings.RestoreIfEmpty {
