@@ -116,13 +116,17 @@ func (m *machine) requireExit(f *fault) {
 	if f.errno == errKilled || !databaseSync.MatchString(failed.String()) {
 		return
 	}
+	if f.victim.commandLine() == serve && strings.Contains(failed.path, "/restore.partial/") {
+		if !f.victim.running() || m.lastProcess().find(syncMessage) == "" {
+			m.Errorf("after a failed %s: want a running relay and the cause; got %s\n%s", failed, f.victim, m.lastProcess())
+		}
+		return // the relay discards the copy, and keeps its store
+	}
+	m.await("the end of "+f.victim.commandLine(), func() bool { return !f.victim.running() || f.closedStore() })
+	if f.closedStore() {
+		return
+	}
 	code := f.victim.wait()
-	if f.errno == syscall.ENOSPC && f.victim.find(startRetried) != "" {
-		return // on a full disk, a starting relay closes the store and retries
-	}
-	if f.victim.find(storeAbandoned) != "" {
-		return // a restore closes the failing store, warns and replaces it
-	}
 	if code <= 0 || f.victim.find(syncMessage) == "" {
 		m.Errorf("after a failed %s: want an error exit that names the cause; got %s", failed, f.victim)
 	}
@@ -131,4 +135,11 @@ func (m *machine) requireExit(f *fault) {
 	if f.removedWAL {
 		m.Errorf("after a failed %s: %s removed the WAL", failed, f.victim.commandLine())
 	}
+}
+
+// closedStore reports whether the victim has closed the failing store, and so need not exit. A
+// relay that starts on a full disk then retries, and a restore warns and replaces the store.
+func (f *fault) closedStore() bool {
+	retries := f.errno == syscall.ENOSPC && f.victim.find(startRetried) != ""
+	return retries || f.victim.find(storeAbandoned) != ""
 }

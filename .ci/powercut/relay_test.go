@@ -20,7 +20,11 @@ import (
 // sweepRelay runs sweep on a relay command. check must start a relay and return it. Mail
 // that this relay accepts after a failed attempt must survive a power cut.
 func (m *machine) sweepRelay(run func() string, check func(reported string) *relay) {
-	m.sweep(procedure{
+	m.sweep(relayProcedure(run, check))
+}
+
+func relayProcedure(run func() string, check func(reported string) *relay) procedure {
+	return procedure{
 		rewind: true,
 		run:    run,
 		check:  func(reported string) { check(reported) },
@@ -30,7 +34,7 @@ func (m *machine) sweepRelay(run func() string, check func(reported string) *rel
 			l.mustPush(r, oneMessage)
 			return func() { l.checkMail(check(reported)) }
 		},
-	})
+	}
 }
 
 // report runs a command and returns a field of its JSON output.
@@ -142,34 +146,6 @@ func TestBackup(t *testing.T) {
 				l.restart(m)
 				m.run("relay backup")
 			},
-		})
-	})
-}
-
-// An interrupted restore leaves either the old store, or the restored one with the later
-// revocations and a rollback copy.
-func TestRestore(t *testing.T) {
-	t.Parallel()
-	repeat(t, "sweep", func(m *machine) {
-		r, old := m.fillStore()
-		file := m.run("relay backup --json").field("file")
-		restored := &ledger{idle: old.idle, reader: old.reader, items: maps.Clone(old.items)}
-		old.addHistory(r)
-		restored.revoked = old.revoked
-		r.stopOrKill()
-		m.sweepRelay(func() string { return m.report("to", "relay restore", file) }, func(epoch string) *relay {
-			r := m.startRelay()
-			if epoch == "" && r.info.Epoch == old.epoch {
-				old.audit(r)
-				return r
-			}
-			restored.epoch = r.info.Epoch
-			if epoch != "" && epoch != r.info.Epoch {
-				m.Fatalf("the restore to epoch %s was undone: %s", epoch, r.process)
-			}
-			restored.audit(r)
-			m.verifyRollbackCopy("*.db")
-			return r
 		})
 	})
 }

@@ -218,13 +218,18 @@ func (s *scenario) reachableBackups(settings startSettings) []storeCopy {
 	return matching(s.backups, func(b storeCopy) bool { return settings.bucket || !offsite.IsURL(b.source) })
 }
 
+// restorableBackups returns the backups that can replace the current store.
+func (s *scenario) restorableBackups(settings startSettings) []storeCopy {
+	return matching(s.reachableBackups(settings), func(b storeCopy) bool {
+		return b.key.Public() == s.relay.key.Public() ||
+			slices.ContainsFunc(s.model.known(factRekeyed), func(f *fact) bool { return f.text == b.key.Public().Fingerprint() })
+	})
+}
+
 // restore restores a backup over the store, which loses no fact.
 func (s *scenario) restore() bool {
 	settings := s.someSettings()
-	b := pick(s, matching(s.reachableBackups(settings), func(b storeCopy) bool {
-		return b.key.Public() == s.relay.key.Public() ||
-			slices.ContainsFunc(s.model.known(factRekeyed), func(f *fact) bool { return f.text == b.key.Public().Fingerprint() })
-	}))
+	b := pick(s, s.restorableBackups(settings))
 	if b.source == "" {
 		return false
 	}

@@ -41,6 +41,7 @@ var modelSteps = []struct {
 	{3, (*scenario).backUp},
 	{3, (*scenario).restart},
 	{4, (*scenario).restore},
+	{6, (*scenario).restoreRunning},
 	{7, (*scenario).rollBack},
 	{3, (*scenario).loseVolume},
 	{1, (*scenario).rekey},

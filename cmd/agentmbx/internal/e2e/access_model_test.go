@@ -20,7 +20,7 @@ import (
 )
 
 // quickSeeds need no PostgreSQL.
-var quickSeeds = []int{6, 10, 21, 23}
+var quickSeeds = []int{2, 14, 21, 43}
 
 // The quick seeds must reach these situations between them.
 const (
@@ -30,6 +30,7 @@ const (
 	revocationPassedOver = "a recovery passes over the machine that has a revocation"
 	rotatedSecond        = "a home rotates its key after another copy has"
 	inviteNamed          = "a stolen host's invite still has uses"
+	changedDuringPlan    = "access changes between the plan of a restore and the restart"
 )
 
 // The seeds that use PostgreSQL must reach this situation.
@@ -53,12 +54,13 @@ func TestAccessModel(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("MBX_MODEL_SEED") == "" {
 		t.Run("alone", tryEachRestrictionAlone)
+		t.Run("during a plan", tryEachRestrictionDuringAPlan)
 	}
 	if seeds := seedsFromEnvironment(t); seeds != nil {
 		runSeeds(t, seeds)
 		return
 	}
-	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed)
+	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed, changedDuringPlan)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {

@@ -182,6 +182,33 @@ func (x *torture) undoRestore() {
 	x.serve()
 }
 
+// restoreRunning starts the relay, and has it restart and restore. If killed is set, the relay is
+// killed midway and started again. The waiting command must report whether the store was replaced,
+// and a later start must not restore again.
+func (x *torture) restoreRunning(killed bool) {
+	x.t.Helper()
+	x.serve()
+	x.backup("") // waits out the automatic backup after a restore, which could prune the file
+	file, was := x.pick(), x.epoch
+	x.interruptedRestore = file
+	restore := launch(x.t, program(x.t, "relay", "restore", "--store-dir", x.dir, file, "--restart", "--yes"))
+	if killed {
+		x.relay.WaitForText("restarting to restore", 1)
+		<-time.After(time.Duration(x.rnd.Int64N(int64(200 * time.Millisecond))))
+		x.relay.Kill()
+		x.serve()
+	}
+	succeeded := restore.Wait() == 0
+	x.stop()
+	x.serve()
+	if replaced := x.epoch != was; replaced != succeeded {
+		x.t.Errorf("round %d: the store was replaced: %t, but the command ended with %v: %s", x.round, replaced, restore.Err, restore.Output)
+	}
+	if succeeded || !killed {
+		wantSubstrings(x.t, restore.Output.String(), was+" -> "+x.epoch)
+	}
+}
+
 // restoreFrom starts the relay twice with MBX_RELAY_RESTORE_FROM. The second start must not
 // restore again. If killed is set, an extra start before these is killed midway.
 func (x *torture) restoreFrom(killed bool) {

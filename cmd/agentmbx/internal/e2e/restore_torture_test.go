@@ -208,6 +208,8 @@ func (x *torture) recoveryScenarios() []func() {
 			x.restore(x.pick())
 			x.serve()
 		}),
+		named("restore with a restart", func() { x.restoreRunning(false) }),
+		named("restore with a restart, killed", func() { x.restoreRunning(true) }),
 		named("MBX_RELAY_RESTORE_FROM", func() { x.restoreFrom(false) }),
 		named("MBX_RELAY_RESTORE_FROM, killed", func() { x.restoreFrom(true) }),
 		named("lose the store, MBX_RELAY_RESTORE_FROM", func() { x.loseStore(); x.restoreFrom(x.rnd.IntN(2) == 0) }),

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"maps"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// restoreRunning has the running relay restart and restore a backup, which loses no fact. Access
+// changes while the plan awaits confirmation. A replica must refuse.
+func (s *scenario) restoreRunning() bool {
+	d := s.relay
+	if d.bucketDown {
+		return false
+	}
+	b := pick(s, s.restorableBackups(d.settings))
+	if b.source == "" {
+		return false
+	}
+	if d.onPostgres {
+		s.logf("ask a replica to restore backup %d", b.number)
+		d.online("restore", b.source, "--restart", "--yes").want(s.t, cmdutil.CodeRefused, "replica")
+		return true
+	}
+	s.restartInto(b, func() {
+		s.changeTokens()
+		if pick(s, []func() bool{s.revoke, s.revoke, s.block, s.rotate, s.hold})() {
+			s.reach(changedDuringPlan)
+		}
+	})
+	if d.settings.bucket { // a graceful stop uploads the latest changes
+		maps.Copy(s.model.bucket, s.model.store)
+	}
+	s.restoreTokens(b.facts)
+	s.model.merge(b.facts)
+	s.folderBackup = storeCopy{} // a restored relay takes a backup
+	lacking := s.model.onlyInBucket()
+	s.noteStart(d.settings)
+	if d.settings.bucket && s.bucketInDoubt {
+		s.reviewStart(lacking)
+	}
+	return true
+}
+
+// restartInto restores b beside the running relay, and calls meanwhile before it confirms the plan.
+func (s *scenario) restartInto(b storeCopy, meanwhile func()) {
+	d := s.relay
+	d.awaitIdle()
+	s.logf("plan to restore backup %d", b.number)
+	action := admin.RestoreAction{Action: admin.Action{Actor: "test"}, File: b.source}
+	receipt, err := workflow.Restore(s.t.Context(), api.At(d.dir), action, func(backup.RestoreReceipt) error {
+		meanwhile()
+		s.logf("restart and restore")
+		d.client.Close()
+		d.started = time.Now().Truncate(time.Millisecond)
+		return nil
+	}, nil)
+	testkit.Succeeds(s.t, "restore", err)
+	d.epoch = receipt.To
+}
+
+// tryEachRestrictionDuringAPlan requires a restore to keep a restriction that is newer than its
+// plan. The bucket is down, so only the replaced store has it.
+func tryEachRestrictionDuringAPlan(t *testing.T) {
+	testkit.Program(t)
+	for _, r := range loneRestrictions {
+		if r.authority == openAuthority { // closing the relay takes a restart, which ends the plan
+			continue
+		}
+		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
+			s := newScenario(t, 0)
+			defer s.printSteps()
+			k := s.setUpOneSender(r.authority)
+			if r.before != nil {
+				r.before(s, k)
+			}
+			manifest := s.relay.backUp(filepath.Join(t.TempDir(), "relay.backup"))
+			s.restartInto(s.describeCopy(1, manifest.File), func() {
+				s.failBucket()
+				r.apply(s, k)
+			})
+			s.check()
+		})
+	}
+}
