@@ -69,6 +69,15 @@ func (r lockedRelay) nameInRequests(path string) {
 	r.runJob(admin.JobVerify, admin.VerifyArgs{File: r.backup, Identity: path})
 	r.runJob(admin.JobDrillFile, admin.DrillArgs{File: path})
 	r.runJob(admin.JobBackupFile, admin.BackupArgs{File: path})
+	if r.planRestore(path) == nil {
+		r.t.Errorf("got a plan to restore %s; want an error", path)
+	}
+}
+
+func (r lockedRelay) planRestore(path string) error {
+	_, err := restoreAfter(r.t, r.dir, admin.RestoreAction{File: path, DryRun: true}, nil)
+	r.wantLocks("a plan to restore "+path, err)
+	return err
 }
 
 // replaceOwnFiles puts a link to target in place of each file that the relay finds by itself.
@@ -98,6 +107,7 @@ func TestRequestsKeepTheRelaysLocks(t *testing.T) {
 	taken := decode[backup.Manifest](t, runProgram(t, nil, "relay", "backup", "--json", "--store-dir", dir))
 	r := lockedRelay{t, api.At(dir), dir, taken.File}
 	r.wantLocks("the start", nil)
+	testkit.NoError(t, r.planRestore(r.backup))
 	for _, name := range []string{"relay.db", "relay.db-wal", "relay.db-shm", "relay.lock"} {
 		live := filepath.Join(dir, name)
 		r.nameInRequests(live)

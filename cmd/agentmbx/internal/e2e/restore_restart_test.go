@@ -188,7 +188,7 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 	home := t.TempDir()
 	full, identity, unlisted := filepath.Join(home, "token"), filepath.Join(home, "identity"), filepath.Join(home, "unlisted.db.age")
 	writeFile(t, full, r.run("admin", "tokens", "create", "newer-than-the-backup").out)
-	writeFile(t, identity, r.identity.String())
+	writeFile(t, identity, "\xff\xfe"+strings.Join(strings.Split(r.identity.String()+"\r\n", ""), "\x00")+"\x00") // UTF-16, as PowerShell saves it
 	writeFile(t, unlisted, readFile(t, m.File))
 	restore := func(token string, args ...string) commandResult {
 		return r.run(append([]string{"restore", "--url", "http://" + address, "--token-file", token}, args...)...)
