@@ -333,7 +333,7 @@ func (s *scenario) rekey() bool {
 	old := d.key
 	d.key = newRelayKey(s.t)
 	if fingerprint := old.Public().Fingerprint(); !d.onPostgres && !d.bucketDown && s.chance(50) {
-		s.logf("rekey at the start")
+		s.reach(rekeyedAtStart)
 		d.repair = []string{"MBX_RELAY_REKEY_FROM=" + fingerprint}
 		defer func() { d.repair = nil }()
 		s.model.add(fact{kind: factRekeyed, text: fingerprint})

@@ -31,6 +31,7 @@ const (
 	rotatedSecond        = "a home rotates its key after another copy has"
 	inviteNamed          = "a stolen host's invite still has uses"
 	changedDuringPlan    = "access changes between the plan of a restore and the restart"
+	rekeyedAtStart       = "a start replaces the relay key"
 )
 
 // The seeds that use PostgreSQL must reach this situation.
@@ -60,7 +61,8 @@ func TestAccessModel(t *testing.T) {
 		runSeeds(t, seeds)
 		return
 	}
-	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed, changedDuringPlan)
+	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed,
+		changedDuringPlan, rekeyedAtStart)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
