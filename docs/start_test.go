@@ -69,11 +69,13 @@ git init -q "$DOCS_ROOT/origin"
 commit first
 git clone -q "$DOCS_ROOT/origin" clone
 mv clone/.git .`},
-		{"3. Create the relay", "the secrets are given without a terminal", `
+		{"3. Create the relay", "the answers are given without a terminal", `
 echo "$DOCS_ALERT_URL" >alert-url
 echo "$DOCS_HEARTBEAT_URL" >heartbeat-url
 agentmbx() {
-	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" --alert-url-file alert-url --heartbeat-url-file heartbeat-url
+	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" \
+		--public-url https://relay.example --bucket s3://my-bucket/relay --s3-endpoint https://s3.example.com --s3-region us-east-1 \
+		--private-metrics --alert slack --alert-url-file alert-url --heartbeat-url-file heartbeat-url
 }`},
 		{"5. Start the relay", "the reader has saved the keys, and clients trust Caddy's own authority", `
 unset -f agentmbx

@@ -97,6 +97,7 @@ var cliCommands = []struct {
 	{`railway variable list --json`, linked, (*platform).runList},
 	{`railway variable set .+`, linked, (*platform).runSet},
 	{`railway variable delete (\w+)`, linked, (*platform).runDelete},
+	{`railway deployment list --json`, linked, (*platform).runDeployments},
 	{`railway up --ci`, linked, (*platform).runUp},
 	{`railway redeploy --yes`, linked, (*platform).runRedeploy},
 	{`railway logs --latest --deployment --lines (\d+)`, linked, (*platform).runLogs},
@@ -138,6 +139,17 @@ func (p *platform) runApply(call Call, _ []string) (Result, error) {
 
 func (p *platform) runList(Call, []string) (Result, error) {
 	list, err := json.MarshalIndent(p.renderVariables(), "", "  ")
+	return Result{Stdout: string(list)}, err
+}
+
+// runDeployments gives only a status, and does not mark the deployments that failed.
+func (p *platform) runDeployments(Call, []string) (Result, error) {
+	deployments, status := []map[string]string{}, "SUCCESS"
+	for range p.deployments {
+		deployments = append(deployments, map[string]string{"status": status})
+		status = "REMOVED"
+	}
+	list, err := json.MarshalIndent(deployments, "", "  ")
 	return Result{Stdout: string(list)}, err
 }
 

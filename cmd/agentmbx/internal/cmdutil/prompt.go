@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"syscall"
 
 	"github.com/charmbracelet/x/term"
 
@@ -13,6 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
+
+// ErrEndOfInput is the error of [Prompt] if the input ends before an answer begins.
+var ErrEndOfInput = errors.New(unanswered)
+
+const unanswered = "the question was not answered, so nothing was done"
 
 // Prompt asks a question and returns the trimmed answer, which is not echoed if it is a
 // secret. e.In must be [Interactive].
@@ -22,18 +29,46 @@ func Prompt(ctx context.Context, e Streams, question string, secret bool) (strin
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
-	defer term.Restore(fd, state) // after an interrupt, the read below has not turned the echo back on
-	fmt.Fprint(e.Err, question+": ")
-	read := func(context.Context) ([]byte, error) { // a read from a terminal cannot be cancelled
-		if !secret {
-			return bufio.NewReader(e.In).ReadBytes('\n')
+	if secret { // term.ReadPassword would ignore the end of input
+		hidden := *state
+		hidden.Lflag &^= syscall.ECHO
+		hidden.Lflag |= syscall.ICANON | syscall.ISIG
+		hidden.Iflag |= syscall.ICRNL
+		if err := term.SetState(fd, &hidden); err != nil {
+			return "", fmt.Errorf("turn off the terminal's echo: %w", err)
 		}
-		defer fmt.Fprintln(e.Err)
-		return term.ReadPassword(fd)
+		defer term.Restore(fd, state)
 	}
-	if line, err := fault.Isolate(ctx, nil, read).Wait(ctx, 0); err == nil {
-		return input.Trim(string(line)), nil
+	fmt.Fprint(e.Err, question+": ")
+	read := func(context.Context) (string, error) { // a read from a terminal cannot be cancelled
+		line, err := bufio.NewReader(e.In).ReadString('\n')
+		if line == "" && errors.Is(err, io.EOF) {
+			return "", ErrEndOfInput
+		}
+		return line, err
 	}
-	fmt.Fprintln(e.Err)
-	return "", errkind.Refused(errors.New("the question was not answered, so nothing was done"))
+	line, err := fault.Isolate(ctx, nil, read).Wait(ctx, 0)
+	if secret || err != nil {
+		fmt.Fprintln(e.Err)
+	}
+	switch {
+	case errors.Is(err, ErrEndOfInput):
+		return "", errkind.Refused(err)
+	case err != nil:
+		return "", errkind.Refused(errors.New(unanswered))
+	}
+	return input.Trim(applyBackspaces(line)), nil
+}
+
+// applyBackspaces edits a line from a terminal whose Backspace key is not its erase character.
+func applyBackspaces(line string) string {
+	var kept []rune
+	for _, r := range line {
+		if r != '\b' {
+			kept = append(kept, r)
+		} else if len(kept) > 0 {
+			kept = kept[:len(kept)-1]
+		}
+	}
+	return string(kept)
 }

@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -54,7 +55,7 @@ func TestRelayInitAsks(t *testing.T) {
 	t.Parallel()
 	bucket := s3test.Start(t)
 	_, hookURL := startWebhook(t)
-	for last, want := range map[string]int{hookURL + "\n": 0, "\x03": 3} {
+	for last, want := range map[string]int{hookURL + "\n\x04": 0, "\x03": 3, "\x04": 3} {
 		o := newOperator(t)
 		code, output := o.answerInit(t, [][2]string{
 			{"https://relay.example: ", "relay.example\n"}, {"https://relay.example: ", " " + o.url + "/ \n"},
@@ -82,6 +83,7 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 		{"https://relay.example: ", o.url + "\n"}, {"(empty for none): ", bucketURL + "\n"}, {"Amazon S3): ", bucket.URL + "\n"}, {"default): ", "\n"},
 		{"ID (not shown): ", "mistyped\n"}, {"key (not shown): ", s3test.SecretAccessKey + "\n"},
 		{"(empty for none): ", "webhook\n"}, {"channel (not shown): ", hookURL + "\n"},
+		{"none (not shown): ", "\n"}, {"invites): ", "\n"}, {"for no): ", "yes\n"},
 	}...)
 	kept := filepath.Join(o.dir, ".init-answers")
 	if info, err := os.Stat(kept); code != 5 || err != nil || info.Mode().Perm() != 0o600 {
@@ -90,6 +92,7 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	code, output = o.answerInit(t, [][2]string{
 		{"[" + o.url + "]: ", "\n"}, {"[" + bucketURL + "]: ", "\n"}, {"[" + bucket.URL + "]: ", "\n"}, {"default): ", "\n"},
 		{"ID (not shown) [as before]: ", s3test.AccessKeyID + "\n"}, {"key (not shown) [as before]: ", "\n"}, {"[webhook]: ", "-\n"},
+		{"none (not shown): ", "\x04"},
 	}...)
 	if _, err := os.Stat(kept); code != 0 || err == nil {
 		t.Fatalf("got exit code %d, %v; want 0 and the answers removed:\n%s", code, err, output)
@@ -97,13 +100,14 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	if got := o.run(nil, "config", "show", "--only-set"); !strings.Contains(got.out, bucketURL) || strings.Contains(got.out, "alerts") || strings.Contains(got.out, "bind") {
 		t.Errorf("got\n%s\nwant the bucket, no alert channel and no default", got.out)
 	}
+	o.run(nil, "config", "show", "--only-set").want(t, 0, "metrics.serve")
 }
 
 func TestRelayInitAsksAll(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
-	code, output := answerInitWith(t, []string{"--store-dir", o.dir, "--public-url", o.url, "--ask-all"}, [][2]string{
-		{"PREFIX (empty for none): ", "\n"}, {"webhook (empty for none): ", "\n"},
+	code, output := answerInitWith(t, []string{"--store-dir", o.dir, "--port", o.url[strings.LastIndex(o.url, ":")+1:]}, [][2]string{
+		{"https://relay.example: ", "https://relay.example\n"}, {"PREFIX (empty for none): ", "\n"}, {"webhook (empty for none): ", "\n"},
 		{"(not shown): ", "s3cret\n"}, {"(not shown): ", "http://127.0.0.1:1/s3cret\n"},
 		{"invites): ", "\n"}, {"for no): ", "No\n"}, {"for no): ", "y\n"},
 	})
@@ -112,6 +116,34 @@ func TestRelayInitAsksAll(t *testing.T) {
 		t.Fatalf("got exit code %d and\n%s\nwant 0 and no proxy:\n%s", code, got, output)
 	}
 	wantSubstrings(t, got, "heartbeat_url", "metrics.serve", "approval")
+}
+
+func TestRelayInitDefaultsMatchAScript(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	first := [][2]string{{"https://relay.example: ", o.url + "\n"}, {"PREFIX (empty for none): ", "\n"}, {"webhook (empty for none): ", "\n"}}
+	var want []string
+	for _, steps := range [][][2]string{
+		nil,
+		append(first, [2]string{"(not shown): ", "\x04"}),
+		append(first, [][2]string{{"(not shown): ", "\n"}, {"invites): ", "\n"}, {"port? (yes or no; empty for no): ", "\n"}}...),
+	} {
+		dir := filepath.Join(t.TempDir(), "relay")
+		flags := []string{"--store-dir", dir}
+		if steps == nil {
+			flags = append(flags, "--public-url", o.url)
+		}
+		if code, output := answerInitWith(t, flags, steps); code != 0 {
+			t.Fatalf("got exit code %d; want 0:\n%s", code, output)
+		}
+		got := strings.Fields(strings.ReplaceAll(runProgram(t, nil, "relay", "config", "show", "--only-set", "--store-dir", dir).out, dir, ""))
+		if steps == nil {
+			want = got
+		}
+		if !slices.Contains(got, "approval") || !slices.Equal(got, want) {
+			t.Errorf("after %q: got %q; want %q", steps, got, want)
+		}
+	}
 }
 
 func TestRailwayInitAsks(t *testing.T) {

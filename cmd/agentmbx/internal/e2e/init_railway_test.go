@@ -93,6 +93,17 @@ func (f linkedFolder) wantVariables(want map[string]string) {
 	}
 }
 
+// namesSet returns the MBX_ variables without that prefix, and after a failure the others too.
+func (f linkedFolder) namesSet(r commandResult) string {
+	var set []string
+	for _, name := range slices.Sorted(maps.Keys(f.variables())) {
+		if name, ok := strings.CutPrefix(name, "MBX_"); ok || r.code != 0 {
+			set = append(set, name)
+		}
+	}
+	return strings.Join(set, " ")
+}
+
 type railwaySetup func(f linkedFolder, env []string, args ...string) commandResult
 
 func forEachRailwaySetup(t *testing.T, test func(*testing.T, railwaySetup)) {
@@ -182,15 +193,58 @@ func TestRailwaySetupKeepsAnExistingRelay(t *testing.T) {
 			{`{"errors": {"message": "no"}}`, absentRelay, 1, ""},
 		} {
 			f := newLinkedFolder(t)
-			r := setUp(f, []string{"LISTING=" + tt.listing}, tt.flag)
-			var set []string
-			for _, name := range slices.Sorted(maps.Keys(f.variables())) {
-				if name, ok := strings.CutPrefix(name, "MBX_"); ok || r.code != 0 {
-					set = append(set, name)
-				}
-			}
-			if r.code != tt.code || strings.Join(set, " ") != tt.set {
+			r := setUp(f, []string{"LISTING=" + tt.listing, "DEPLOYMENTS="}, tt.flag)
+			if set := f.namesSet(r); r.code != tt.code || set != tt.set {
 				t.Errorf("%s on %s: got %+v and set %v; want exit code %d and %q", tt.flag, tt.listing, r, set, tt.code, tt.set)
+			}
+		}
+	})
+}
+
+//test:slow
+func TestRailwaySetupConsultsTheDeployments(t *testing.T) {
+	t.Parallel()
+	const (
+		failed     = `{"id": "1", "status": "FAILED", "meta": null}`
+		keep       = `"MBX_BACKUP_KEEP": "14"`
+		issuer     = `"MBX_RELAY_ISSUER": "http://127.0.0.1:1/accounts"`
+		accounts   = `"MBX_RELAY_AUTHORITY": "jwks",` + issuer
+		key        = `"MBX_RELAY_KEY": null`
+		encryption = "BACKUP_AGE_IDENTITY BACKUP_AGE_RECIPIENT "
+		asked      = "RELAY_PUBLIC_URL"
+		all        = "METRICS RELAY_AUTHORITY RELAY_INIT RELAY_KEY " + asked
+	)
+	forEachRailwaySetup(t, func(t *testing.T, setUp railwaySetup) {
+		for _, tt := range []struct{ listing, deployments, flag, set, output string }{
+			{"", `[{"status": "SUCCESS"}]`, "", asked, "already has a relay"},
+			{keep, "[" + failed + `, {"status": "REMOVED"}]`, "", asked, "already has a relay"},
+			{"", "[" + strings.Repeat(failed+",", 19) + failed + "]", "", asked, "already has a relay"},
+			{"", `[{"status": "CRASHED"}]`, absentIssuer, "", "who may enrol"},
+			{"", "[" + failed + "]", "", all, ""},
+			{"", "{}", "", all, ""},
+			{keep, "[" + failed + "]", "", "", "lists no key"},
+			{keep, "null", "", "", "lists no key"},
+			{keep, "[]", "", all, ""},
+			{`"MBX_RELAY_RESTORE_FROM": "latest"`, "[]", "", "", "lists no key"},
+			{key, "[]", "", "METRICS RELAY_AUTHORITY " + asked, "set MBX_RELAY_INIT"},
+			{key, "[" + failed + "]", "", asked, ""},
+			{key + `, "MBX_BACKUP_AGE_IDENTITY": null`, "[]", "--bucket=backups", "BACKUP_URL METRICS RELAY_AUTHORITY " + asked + " RELAY_RESTORE_IF_EMPTY", ""},
+			{accounts + `, "MBX_METRICS": "off"`, "[]", "", "RELAY_INIT RELAY_KEY " + asked, ""},
+			{accounts + `, "MBX_RELAY_INIT": "1"`, "[]", "", asked, ""},
+			{accounts, "[]", absentIssuer + "2", "", "different MBX_RELAY_ISSUER"},
+			{`"MBX_RELAY_AUTHORITY": "approval"`, "[]", absentIssuer, "", "different MBX_RELAY_AUTHORITY"},
+			{issuer, "[]", "", "", "--issuer"},
+		} {
+			f, code := newLinkedFolder(t), 0
+			r := setUp(f, []string{"LISTING={" + tt.listing + "}", "DEPLOYMENTS=" + tt.deployments}, strings.Fields(absentRelay+" "+tt.flag)...)
+			set := f.namesSet(r)
+			if tt.set == "" {
+				code = 3
+			} else if tt.set != asked && tt.flag == "" { // without --bucket, only init gives a new relay an age key
+				set = strings.TrimPrefix(set, encryption)
+			}
+			if r.code != code || set != tt.set || !strings.Contains(r.out+r.errw, tt.output) {
+				t.Errorf("got %+v and set %q; want exit code %d and %+v", r, set, code, tt)
 			}
 		}
 	})
@@ -226,8 +280,12 @@ func TestRailwaySetupResumes(t *testing.T) {
 			if len(f.variables()) > 0 {
 				f.wantVariables(map[string]string{"MBX_RELAY_AUTHORITY": "setup-unfinished", "MBX_RELAY_INIT": ""})
 			}
+			want, partial := maps.Clone(complete), f.variables()
+			if partial["MBX_BACKUP_AGE_IDENTITY"] != "" && partial["MBX_BACKUP_AGE_RECIPIENT"] == "" {
+				want["MBX_BACKUP_AGE_RECIPIENT"] = "" // the relay derives it from the identity
+			}
 			setUp(f, nil, args...).want(t, 0, "")
-			f.wantVariables(complete)
+			f.wantVariables(want)
 		}
 	})
 }

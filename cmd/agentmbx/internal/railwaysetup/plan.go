@@ -29,6 +29,7 @@ const (
 	EnvDenyURL   = "MBX_RELAY_DENY_URL"
 	EnvHeartbeat = "MBX_HEARTBEAT_URL"
 	EnvBucket    = "MBX_BACKUP_URL"
+	envPublicURL = "MBX_RELAY_PUBLIC_URL"
 	envMetrics   = "MBX_METRICS"
 )
 
@@ -41,13 +42,15 @@ const (
 	isUnfinished = "^" + EnvAuthority + ":" + unfinished + "$"
 	isSetting    = "^MBX_"
 	isFromConfig = "^MBX_(BACKUP_URL|RELAY_RESTORE_IF_EMPTY|RELAY_DATABASE_URL):" // .railway/railway.ts sets these
+	isKeyOrInit  = "^MBX_RELAY_(KEY|KEY_FILE|INIT):"                              // a set-up leaves both, but the key may be sealed since
+	isRecovery   = "^MBX_RELAY_(RESTORE|REKEY)_FROM:"
 	isEncryption = "^MBX_BACKUP_(AGE_|ALLOW_UNENCRYPTED:)"
 )
 
 // anyOf returns the pattern for these variables and their _FILE forms.
 func anyOf(names ...string) string { return "^(" + strings.Join(names, "|") + ")(_FILE)?:" }
 
-var enrolmentVariables = []string{EnvAuthority, EnvIssuer, EnvDenyURL, "MBX_RELAY_JWKS_URL", "MBX_RELAY_EXTRA_AUDIENCES"}
+var accountVariables = []string{EnvIssuer, EnvDenyURL, "MBX_RELAY_JWKS_URL", "MBX_RELAY_EXTRA_AUDIENCES"}
 
 // Options are what the operator asked for.
 type Options struct {
@@ -103,8 +106,9 @@ func (o Options) Vars() []railway.Var {
 }
 
 // A step sets variables, prints a note or refuses to go on. It applies if the service, as it was
-// before the first step, matches when and does not match unless. Either may be empty.
+// before the first step, is in the state only, matches when and does not match unless. Each may be empty.
 type step struct {
+	only          state
 	when, unless  string
 	set           []railway.Var
 	note, refusal string
@@ -113,57 +117,96 @@ type step struct {
 // Plan has the steps for a new service, and for one that has a relay. Refusals come first.
 type Plan struct{ fresh, existing []step }
 
+// groups are the variables of a new relay, by the rule that applies to them.
+type groups struct {
+	key, encryption, init, authority, accounts, metrics, asked []railway.Var
+
+	defaults []step
+}
+
 // NewPlan returns the plan that sets what o asks for.
 func NewPlan(o Options) Plan {
-	var key, identity, recipient, first, asked []railway.Var
-	var defaults, refusals []step
+	var g groups
 	for _, v := range o.Vars() {
-		_, isGiven := o.Given[v.Name]
 		switch {
 		case v.Name == EnvKey:
-			key = append(key, v)
-		case v.Name == EnvIdentity:
-			identity = append(identity, v)
-		case v.Name == EnvRecipient:
-			recipient = append(recipient, v)
+			g.key = append(g.key, v)
+		case v.Name == EnvIdentity, v.Name == EnvRecipient:
+			g.encryption = append(g.encryption, v)
 		case strings.HasPrefix(v.Name, "RAILWAY_"):
-			defaults = append(defaults, step{unless: anyOf(v.Name), set: []railway.Var{v}})
-		case v.Name == EnvInit, v.Name == envMetrics && !isGiven:
-			first = append(first, v)
-		case slices.Contains(enrolmentVariables, v.Name):
-			first = append(first, v)
-			if isGiven {
-				refusals = append(refusals, step{unless: "^" + v.Name + ":" + regexp.QuoteMeta(v.Value) + "$",
-					refusal: "the service already has a relay, and setting " + v.Name + ` would change who may enrol: see "Require accounts" in docs/deploy/railway.md`})
-			}
+			g.defaults = append(g.defaults, step{unless: anyOf(v.Name), set: []railway.Var{v}})
+		case v.Name == EnvInit:
+			g.init = append(g.init, v)
+		case v.Name == envMetrics && o.Given[v.Name] == "":
+			g.metrics = append(g.metrics, v)
+		case v.Name == EnvAuthority:
+			g.authority = append(g.authority, v)
+		case slices.Contains(accountVariables, v.Name):
+			g.accounts = append(g.accounts, v)
 		default:
-			asked = append(asked, v)
+			g.asked = append(g.asked, v)
 		}
 	}
+	return Plan{g.freshSteps(o), g.existingSteps(o)}
+}
 
-	fresh := slices.Concat([]step{
-		{set: []railway.Var{{Name: EnvAuthority, Value: unfinished}}},
-		{unless: anyOf(EnvKey), set: key},
-		{unless: anyOf(EnvIdentity), set: recipient},
-		{unless: anyOf(EnvIdentity), set: identity},
-	}, defaults, []step{{set: slices.Concat(first, asked)}})
+// chosenEnrolment returns the variables with which the operator has chosen who may enrol.
+func (g groups) chosenEnrolment(o Options) []railway.Var {
+	if o.Given[EnvAuthority] == "" && o.Given[EnvIssuer] == "" {
+		return g.accounts
+	}
+	return slices.Concat(g.accounts, g.authority)
+}
 
-	existing := append([]step{{unless: anyOf(EnvKey, EnvAuthority), refusal: mayHaveRelay}}, refusals...)
+func exactly(v railway.Var) string { return "^" + v.Name + ":" + regexp.QuoteMeta(v.Value) + "$" }
+
+// freshSteps keep what the owner has set beforehand. Only a blank service is marked as unfinished:
+// the mark would replace an authority, and would make an owner's key look like a generated one.
+func (g groups) freshSteps(o Options) (steps []step) {
+	for _, v := range g.chosenEnrolment(o) {
+		steps = append(steps, step{when: anyOf(v.Name), unless: exactly(v) + "|" + isUnfinished,
+			refusal: "the service has a different " + v.Name + ": to replace it, run railway variable delete " + v.Name + " first"})
+	}
+	if o.Given[EnvIssuer] == "" {
+		steps = append(steps, step{when: anyOf(EnvIssuer), unless: anyOf(EnvAuthority),
+			refusal: "the service has " + EnvIssuer + " but no authority: pass the same URL with --issuer, or delete the variable"})
+	}
+	return slices.Concat(steps, []step{
+		{only: blank, set: []railway.Var{{Name: EnvAuthority, Value: unfinished}}},
+		{unless: isEncryption, set: g.encryption},
+		{unless: "^" + envMetrics + "(_TOKEN_SHA256)?:", set: g.metrics},
+	}, g.defaults, []step{
+		{set: g.asked},
+		{only: withAuthority, set: g.accounts},
+		{unless: anyOf(EnvKey), set: g.key},
+		{only: blank, set: slices.Concat(g.init, g.authority, g.accounts)},
+		{only: withAuthority, set: g.init},
+		{only: withKey, set: slices.Concat(g.authority, g.accounts)},
+		{only: withKey, unless: anyOf(EnvInit), note: keyWasListed},
+	})
+}
+
+func (g groups) existingSteps(o Options) []step {
+	existing := []step{{only: unknown, refusal: mayHaveRelay}}
+	for _, v := range g.chosenEnrolment(o) {
+		existing = append(existing, step{unless: exactly(v),
+			refusal: "the service already has a relay, and setting " + v.Name + ` would change who may enrol: see "Require accounts" in docs/deploy/railway.md`})
+	}
 	if o.Bucket != "" || o.Given[EnvBucket] != "" {
 		// Older versions of the Railway CLI do not list sealed variables. A hidden relay key, or a
 		// bucket without encryption, suggests that there is a hidden identity.
 		existing = append(existing,
 			step{unless: isEncryption + "|" + anyOf(EnvKey), refusal: mayHaveIdentity},
 			step{when: anyOf(EnvBucket), unless: isEncryption, refusal: mayHaveIdentity},
-			step{unless: isEncryption, set: slices.Concat(identity, recipient)})
+			step{unless: isEncryption, set: g.encryption})
 	}
-	existing = slices.Concat(existing, defaults, []step{
-		{set: asked},
+	return slices.Concat(existing, g.defaults, []step{
+		{set: g.asked},
 		{note: "The service already has a relay. Its keys, who may enrol and " + EnvInit + " stay as they are."},
 		{when: anyOf(EnvInit), note: EnvInit + " is still set: delete it once the relay has started, so that it never starts empty."},
 		{unless: anyOf(EnvAuthority), note: EnvAuthority + " is not listed, so enrolment may be open to anyone: see docs/operate/access.md."},
+		{unless: anyOf(EnvKey, EnvAuthority), note: "If no deployment has ever started a relay, set " + EnvAuthority + "=" + unfinished + " and run this again."},
 	})
-	return Plan{fresh, existing}
 }
 
 const (
@@ -171,6 +214,8 @@ const (
 		" to that relay's authority; if none has ever started, set " + EnvAuthority + "=" + unfinished + "; then run this again"
 	mayHaveIdentity = "a bucket requires an age key, and the service may have a sealed one: if it does, set " + EnvRecipient +
 		" to its recipient; if not, set " + EnvIdentity + " with railway variable set --stdin; then run this again"
+	keyWasListed = "The service already had a key, so it may not start empty. For a new relay, set " + EnvInit + " to 1 for the first deploy only. " +
+		"To recover a relay instead, check that the service has that relay's bucket, age identity and authority."
 	nothingChanged = "nothing was changed: "
 )
 
@@ -188,15 +233,19 @@ func (p Plan) For(s Service) (c Changes, err error) {
 	}
 	for _, st := range steps {
 		switch {
+		case st.only != "" && st.only != s.state:
 		case st.when != "" && s.count(st.when) == 0:
 		case st.unless != "" && s.count(st.unless) > 0:
 		case st.refusal != "":
-			return Changes{}, errkind.Refused(errors.New(nothingChanged + st.refusal))
+			return Changes{}, errkind.Refused(errors.Join(errors.New(nothingChanged+st.refusal), s.historyErr))
 		case st.note != "":
 			c.Notes = append(c.Notes, st.note)
 		default:
 			c.batches = append(c.batches, slices.Clone(st.set))
 		}
+	}
+	if s.historyErr != nil {
+		c.Notes = append(c.Notes, "Only the variables were used to tell whether the service is new: "+s.historyErr.Error())
 	}
 	return c, nil
 }

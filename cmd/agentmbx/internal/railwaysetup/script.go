@@ -17,15 +17,14 @@ listing=$(printf %s "$listing" | tr -d '[:space:]')
 printf '%s\n' "$listing" | grep -Eq '^(null|[{]("[^"]*":(null|"([^"\\]|\\.)*"),?)*[}])$' || unlisted
 count() { printf '%s\n' "$listing" | grep -Eo '"[A-Z0-9_]+":(null|"[^"]+)' | tr -d '"' | grep -Ec "$1"; }
 has() { [ "$(count "$1")" != 0 ]; }
-if has '` + isUnfinished + `' ||
-  [ "$(count '` + isSetting + `')" = "$(count '` + isFromConfig + `')" ]; then
-# A new relay. It cannot start until the last command has run.
 `
 
 // Script returns an sh script that follows the plan. It stops at the first error.
 func (p Plan) Script() string {
 	var b strings.Builder
 	b.WriteString(scriptStart)
+	fmt.Fprintf(&b, scriptState, deploymentsListed)
+	b.WriteString("if [ $state != relay ] && [ $state != unknown ]; then\n# A new relay.\n")
 	for _, st := range p.fresh {
 		for _, v := range st.set {
 			if v.File != "" {
@@ -54,6 +53,9 @@ func writeSteps(b *strings.Builder, steps []step) {
 			continue
 		}
 		var conditions []string
+		if st.only != "" {
+			conditions = append(conditions, "[ $state = "+string(st.only)+" ]")
+		}
 		if st.when != "" {
 			conditions = append(conditions, "has "+input.ShellQuote(st.when))
 		}

@@ -1,6 +1,7 @@
 package railwaysetup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,37 +19,42 @@ import (
 	"github.com/agentmbx/agentmbx/railway"
 )
 
-// Service has the variables of a Railway service. A sealed one is "", or is absent with an
-// older Railway CLI.
-type Service map[string]string
+// Service describes a Railway service.
+type Service struct {
+	Variables map[string]string // a sealed one is "", or is absent with an older Railway CLI
+
+	state      state
+	historyErr error // why its deployments could not be listed
+}
 
 const cannotList = nothingChanged + "the variables cannot be listed; install the Railway CLI, and run railway login and railway service link in this folder"
 
-// List returns the variables of the service that the working directory is linked to.
+// List returns the service that the working directory is linked to.
 func List(ctx context.Context) (Service, error) {
 	out, err := runCLI(ctx, "", "variable", "list", "--json")
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", cannotList, err)
+		return Service{}, fmt.Errorf("%s: %w", cannotList, err)
 	}
 	var listed map[string]*string
 	if json.Unmarshal(out, &listed) != nil { // the error may quote a secret
-		return nil, errors.New(cannotList + ": railway variable list --json did not print a JSON object of variables")
+		return Service{}, errors.New(cannotList + ": railway variable list --json did not print a JSON object of variables")
 	}
-	s := Service{}
+	s := Service{Variables: map[string]string{}}
 	for name, value := range listed {
 		if value == nil {
-			s[name] = ""
+			s.Variables[name] = ""
 		} else if text := strings.TrimSpace(*value); text != "" {
-			s[name] = text
+			s.Variables[name] = text
 		}
 	}
-	return s, nil
+	s.state, s.historyErr = s.findState(ctx)
+	return s, ctx.Err()
 }
 
 // count returns the number of variables that match a step's pattern.
 func (s Service) count(pattern string) (n int) {
 	re := regexp.MustCompile(pattern)
-	for name, value := range s {
+	for name, value := range s.Variables {
 		if re.MatchString(name + ":" + value) {
 			n++
 		}
@@ -56,23 +62,30 @@ func (s Service) count(pattern string) (n int) {
 	return n
 }
 
-// Has reports whether the service lists a variable or its _FILE form.
-func (s Service) Has(name string) bool { return s.count(anyOf(name)) > 0 }
-
-// IsNew reports whether nothing suggests that the service has a relay. The lack of a key is not
-// enough, because it may be sealed or on the volume.
-func (s Service) IsNew() bool {
-	return s.count(isUnfinished) > 0 || s.count(isSetting) == s.count(isFromConfig)
+// Has reports whether the service lists a variable or its _FILE form, other than the mark of an unfinished set-up.
+func (s Service) Has(name string) bool {
+	return s.count(anyOf(name)) > 0 && s.Variables[name] != unfinished
 }
 
-// HasSameSettings reports whether two listings agree on the relay's own variables.
+// IsNew reports whether the service has yet to get a relay.
+func (s Service) IsNew() bool { return s.state != hasRelay && s.state != unknown }
+
+// PublicURL returns the relay's URL, or "" if the service lists none and has no domain.
+func (s Service) PublicURL() string {
+	if domain := s.Variables[railway.EnvDomain]; domain != "" {
+		return cmp.Or(s.Variables[envPublicURL], "https://"+domain)
+	}
+	return s.Variables[envPublicURL]
+}
+
+// HasSameSettings reports whether two listings agree on the relay's own variables, and on whether it exists.
 func (s Service) HasSameSettings(other Service) bool {
-	for name, value := range s {
-		if strings.HasPrefix(name, "MBX_") && other[name] != value {
+	for name, value := range s.Variables {
+		if strings.HasPrefix(name, "MBX_") && other.Variables[name] != value {
 			return false
 		}
 	}
-	return s.count(isSetting) == other.count(isSetting)
+	return s.state == other.state && s.count(isSetting) == other.count(isSetting)
 }
 
 // standIns replace the values that only Railway knows: references and sealed variables.
@@ -86,16 +99,14 @@ var standIns = map[string]string{
 // Settings returns the relay's settings after the changes, or why it would refuse them.
 func (s Service) Settings(changes map[string]string) (config.Settings, error) {
 	variables := map[string]string{}
-	maps.Copy(variables, s)
+	maps.Copy(variables, s.Variables)
 	maps.Copy(variables, changes)
 	for name, value := range variables {
 		if value == "" || strings.Contains(value, "${{") {
 			variables[name] = standIns[name]
 		}
 	}
-	if domain := s[railway.EnvDomain]; domain != "" && variables["MBX_RELAY_PUBLIC_URL"] == "" {
-		variables["MBX_RELAY_PUBLIC_URL"] = "https://" + domain
-	}
+	variables[envPublicURL] = Service{Variables: variables}.PublicURL()
 	settings, err := config.ParseVariables(variables)
 	if err != nil {
 		return settings, err

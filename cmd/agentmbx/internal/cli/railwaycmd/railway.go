@@ -230,7 +230,8 @@ func accountVariables(cmd *cobra.Command, publicURL string) (map[string]string, 
 		return nil, errkind.Usage(errors.New("--deny-url requires --issuer"))
 	}
 	// Without a public URL, the relay uses the service's domain.
-	service := railwaysetup.Service{railway.EnvDomain: "relay.example", "MBX_RELAY_PUBLIC_URL": publicURL, railwaysetup.EnvAuthority: relay.AuthorityJWKS}
+	service := railwaysetup.Service{Variables: map[string]string{
+		railway.EnvDomain: "relay.example", "MBX_RELAY_PUBLIC_URL": publicURL, railwaysetup.EnvAuthority: relay.AuthorityJWKS}}
 	_, err := service.Settings(given)
 	return given, err
 }

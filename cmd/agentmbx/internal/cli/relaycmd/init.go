@@ -36,8 +36,8 @@ func NewInit(e cmdutil.Streams) *cobra.Command {
 for new hosts, test the bucket and the alert channel, and save the settings. "relay serve"
 and the other operator commands then need no variables.
 
-On a terminal and without --public-url, it asks for the public URL, a bucket and an alert
-channel. With --ask-all, it also asks about a heartbeat, accounts, Cloudflare and metrics.
+On a terminal and without --public-url, it asks for the public URL, a bucket, an alert
+channel, a heartbeat, an accounts issuer, Cloudflare and private metrics.
 It saves every setting in the environment. Give the bucket's credentials in
 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or their _FILE forms, and a Telegram or email
 channel in MBX_ALERTS. For an http URL with a port, or an https URL with --tls-cert, the
@@ -48,7 +48,7 @@ The keys are saved in agentmbx.env in the store's folder or, for the installed s
 your earlier answers. The exit code is 3 if the relay is already set up differently or has a
 store, and 5 if a test fails.
 
-With --railway, it asks every question, saves the keys in relay.key and backup.key, and sets
+With --railway, it asks the same, saves the keys in relay.key and backup.key, and sets
 the linked service's variables with the Railway CLI, without deploying. It uses key files
 that exist. If the service has a relay, it sets only what you ask for: it never replaces a
 key, changes who may enrol or allows an empty start. See docs/deploy/railway.md.`,
@@ -62,6 +62,7 @@ key, changes who may enrol or allows an empty start. See docs/deploy/railway.md.
 	q := newQuestions(e, cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")
 	return q.reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		q.publicURL = s.PublicURL
 		if q.onRailway {
 			return initRailway(ctx, q, *dryRun)
 		}

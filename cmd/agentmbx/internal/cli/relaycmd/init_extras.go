@@ -1,30 +1,30 @@
 package relaycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"strconv"
+	"net"
+	"net/url"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
-// extras are the flags for the heartbeat, accounts, Cloudflare and metrics. On a server, their
-// questions require --ask-all, because a script that answers on a terminal would wait for ever at
-// a question that it does not expect.
+// extras are the flags for the heartbeat, accounts, Cloudflare and metrics.
 type extras struct {
-	all, heartbeat                 bool
+	heartbeat                      bool
 	heartbeatFile, issuer, denyURL string
+	inputEnded                     bool // a terminal reports that only once
 }
-
-const extrasOffer = "To set up a heartbeat, an accounts issuer or private metrics too, run this command with --ask-all."
 
 func (q *questions) bindExtraFlags() {
 	flags := q.cmd.Flags()
-	flags.BoolVar(&q.all, "ask-all", false, "also ask about the heartbeat, accounts, Cloudflare and metrics")
 	flags.BoolVar(&q.heartbeat, "heartbeat", false, "ask for the URL of a monitor that notices when the relay is down")
 	cmdutil.File.FlagVar(q.cmd, &q.heartbeatFile, "heartbeat-url-file", "", "`file` with that monitor's URL, which is a secret")
 	cmdutil.Word.FlagVar(q.cmd, &q.issuer, "issuer", "", "`URL` of the accounts issuer; hosts then need an account instead of an invite")
@@ -34,12 +34,30 @@ func (q *questions) bindExtraFlags() {
 	q.cmd.MarkFlagsMutuallyExclusive("cloudflare", "trust-proxy")
 }
 
-// offers reports whether to ask about one of the extra settings.
-func (q *questions) offers(key string) bool {
-	if q.isSet(key) || !q.asksQuestions() {
+// offer asks about an extra setting that has no value. The end of input counts as Enter, for
+// this question and the rest, because a script may answer only the questions before them.
+func (q *questions) offer(ctx context.Context, key, question string, secret bool, check func(string) (string, error)) (string, error) {
+	earlier := q.earlier[question]
+	switch {
+	case q.isSet(key), q.cmd.Flags().Changed("public-url") && earlier == "":
+		return "", nil
+	case !q.inputEnded:
+		if answer, err := q.ask(ctx, question, secret, check); !errors.Is(err, cmdutil.ErrEndOfInput) {
+			return answer, err
+		}
+	}
+	q.inputEnded, q.given[question] = true, earlier
+	return earlier, nil
+}
+
+// mayUseCloudflare reports whether the public URL is https, at a domain that the operator may own.
+func (q *questions) mayUseCloudflare() bool {
+	u, err := url.Parse(cmp.Or(q.publicURL, q.service.PublicURL()))
+	if err != nil || u.Scheme != "https" {
 		return false
 	}
-	return q.all || q.onRailway
+	name := u.Hostname()
+	return net.ParseIP(name) == nil && !loopback.Is(name) && !strings.HasSuffix(name, ".railway.app")
 }
 
 func (q *questions) askExtras(ctx context.Context) error {
@@ -49,10 +67,12 @@ func (q *questions) askExtras(ctx context.Context) error {
 	if err := q.askAccounts(ctx); err != nil {
 		return err
 	}
-	if err := q.askSwitch(ctx, "cloudflare", "trust_proxy", "cloudflare", "Does Cloudflare proxy the public URL?"); err != nil {
-		return err
+	if q.cmd.Flags().Changed("cloudflare") || q.mayUseCloudflare() {
+		if err := q.askSwitch(ctx, "cloudflare", "trust_proxy", "cloudflare", "Does Cloudflare proxy the public URL?"); err != nil {
+			return err
+		}
 	}
-	if q.onRailway && q.service.IsNew() { // its metrics are private
+	if q.onRailway && q.service.IsNew() && !q.cmd.Flags().Changed("private-metrics") { // they are private by default
 		return nil
 	}
 	return q.askSwitch(ctx, "private-metrics", "metrics.serve", "admin", "Keep metrics off the public port?")
@@ -75,8 +95,8 @@ func (q *questions) askHeartbeat(ctx context.Context) (err error) {
 		url, err = readURLFile("--heartbeat-url-file", q.heartbeatFile)
 	} else if required {
 		url, err = q.ask(ctx, "Heartbeat URL (not shown)", true, checkSetting(key))
-	} else if q.offers(key) {
-		url, err = q.ask(ctx, "Heartbeat URL of a monitor such as healthchecks.io, or empty for none (not shown)", true, checkSetting(key))
+	} else {
+		url, err = q.offer(ctx, key, "Heartbeat URL of a monitor such as healthchecks.io, or empty for none (not shown)", true, checkSetting(key))
 	}
 	switch {
 	case err != nil:
@@ -90,14 +110,14 @@ func (q *questions) askHeartbeat(ctx context.Context) (err error) {
 }
 
 func (q *questions) askAccounts(ctx context.Context) (err error) {
-	isUndecided := q.service.IsNew() && !q.reader.IsSet("authority")
-	if q.issuer == "" && isUndecided && q.offers("issuer") {
-		if q.issuer, err = q.ask(ctx, "URL of the accounts issuer (empty to use invites)", false, checkSetting("issuer")); err != nil {
+	isUndecided := q.service.IsNew() && !q.isSet("authority")
+	if q.issuer == "" && isUndecided {
+		if q.issuer, err = q.offer(ctx, "issuer", "URL of the accounts issuer (empty to use invites)", false, checkSetting("issuer")); err != nil {
 			return err
 		}
 	}
-	if q.issuer != "" && q.denyURL == "" && isUndecided && q.offers("deny_url") {
-		if q.denyURL, err = q.ask(ctx, "URL of its deny list (empty for none)", false, checkSetting("deny_url")); err != nil {
+	if q.issuer != "" && q.denyURL == "" && isUndecided {
+		if q.denyURL, err = q.offer(ctx, "deny_url", "URL of its deny list (empty for none)", false, checkSetting("deny_url")); err != nil {
 			return err
 		}
 	}
@@ -114,13 +134,19 @@ func (q *questions) askAccounts(ctx context.Context) (err error) {
 // askSwitch sets key to value if the flag is true, or the answer to the question is yes.
 func (q *questions) askSwitch(ctx context.Context, flag, key, value, question string) (err error) {
 	answer := q.cmd.Flag(flag).Value.String()
-	if !q.cmd.Flags().Changed(flag) && q.offers(key) {
-		answer, err = q.ask(ctx, question+" (yes or no; empty for no)", false, func(s string) (string, error) {
-			yes, err := input.Bool(s)
-			return strconv.FormatBool(yes), err
+	if !q.cmd.Flags().Changed(flag) {
+		answer, err = q.offer(ctx, key, question+" (yes or no; empty for no)", false, func(s string) (string, error) {
+			if _, err := input.Bool(s); err != nil {
+				return "", errors.New("answer yes or no")
+			}
+			return s, nil
 		})
 	}
-	if answer == "true" {
+	if answer == "" {
+		return err
+	}
+	yes, err := input.Bool(answer)
+	if yes {
 		q.reader.Set(key, value, "--"+flag)
 	}
 	return err

@@ -38,11 +38,11 @@ type questions struct {
 	cmd    *cobra.Command
 	reader *config.Reader
 
-	bucket, alertType, alertURLFile string
+	publicURL, bucket, alertType, alertURLFile string
 	extras
 
 	onRailway bool
-	service   railwaysetup.Service // nil unless onRailway
+	service   railwaysetup.Service // zero unless onRailway
 	options   railwaysetup.Options
 
 	earlier, given answers // of a failed run, and of this one
@@ -70,7 +70,7 @@ func (q *questions) isSet(key string) bool {
 
 // asksQuestions reports whether to ask for more than the secrets that the flags require.
 func (q *questions) asksQuestions() bool {
-	return q.all || len(q.earlier) > 0 || !q.cmd.Flags().Changed("public-url")
+	return len(q.earlier) > 0 || !q.cmd.Flags().Changed("public-url")
 }
 
 // ask repeats a question until check accepts the answer. It returns "" without asking if
@@ -118,9 +118,6 @@ func (q *questions) introduce(storeDir string) (err error) {
 	if q.earlier, err = readAnswers(storeDir); err != nil {
 		return err
 	}
-	if q.asksQuestions() && !q.all {
-		fmt.Fprintln(q.e.Err, extrasOffer)
-	}
 	if len(q.earlier) > 0 {
 		fmt.Fprintln(q.e.Err, "Press Enter to keep an earlier answer, or type - to remove it.")
 	}
@@ -141,7 +138,7 @@ func (q *questions) askPublicURL(ctx context.Context) error {
 	if q.isSet("public_url") || !q.service.IsNew() {
 		return nil
 	}
-	question, domain := "URL at which hosts will reach this relay, such as https://relay.example", q.service[railway.EnvDomain]
+	question, domain := "URL at which hosts will reach this relay, such as https://relay.example", q.service.Variables[railway.EnvDomain]
 	if domain != "" {
 		question += " (empty for https://" + cmdutil.Printable(domain) + ")"
 	}
@@ -149,6 +146,7 @@ func (q *questions) askPublicURL(ctx context.Context) error {
 	case err != nil:
 		return err
 	case url != "":
+		q.publicURL = url
 		q.reader.Set("public_url", url, "the public URL")
 	case domain == "":
 		return errkind.Usage(errors.New("the relay needs the URL at which hosts will reach it, such as --public-url https://relay.example"))

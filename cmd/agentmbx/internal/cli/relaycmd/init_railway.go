@@ -70,8 +70,8 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 		return nil, err
 	}
 	values := changes.Values()
-	out := railwayResult{DryRun: dryRun, Service: q.service[railway.EnvService], Environment: q.service[railway.EnvEnvironment],
-		New: q.service.IsNew(), Authority: cmp.Or(values[railwaysetup.EnvAuthority], q.service[railwaysetup.EnvAuthority]),
+	out := railwayResult{DryRun: dryRun, Service: q.service.Variables[railway.EnvService], Environment: q.service.Variables[railway.EnvEnvironment],
+		New: q.service.IsNew(), Authority: cmp.Or(values[railwaysetup.EnvAuthority], q.service.Variables[railwaysetup.EnvAuthority]),
 		Files: []string{}, Variables: slices.AppendSeq([]string{}, maps.Keys(values)), Notes: changes.Notes}
 	slices.Sort(out.Variables)
 	for _, f := range keys {
@@ -109,6 +109,8 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 	if s.Platform.Init {
 		out.Next = []string{"railway up --ci", "railway variable delete " + railwaysetup.EnvInit, "railway up --ci",
 			"railway ssh -- agentmbx relay backup", "railway ssh -- agentmbx relay drill", "railway ssh -- agentmbx railway check"}
+	} else if out.New {
+		out.Next = []string{"railway up --ci"}
 	}
 	return cmdutil.Lines(out, out.lines(keys)...), nil
 }
@@ -158,7 +160,7 @@ func (q *questions) takesFromEnvironment(name string, flags map[string]string) b
 	switch {
 	case isOfBucket && q.options.Bucket != "", name == config.EnvDatabaseURL && q.options.Database != "":
 		return false
-	case q.service.IsNew():
+	case q.service.IsNew() && !q.service.Has(name):
 		return true
 	case isOfBucket:
 		return flags[railwaysetup.EnvBucket] != ""
