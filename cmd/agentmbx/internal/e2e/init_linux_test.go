@@ -155,8 +155,9 @@ func TestRailwayInitAsks(t *testing.T) {
 	_, hookURL := startWebhook(t)
 	const issuer = "http://127.0.0.1:1"
 	code, output := answerInitWith(t, []string{"--railway", "--key", f.dir + "/relay.key", "--identity", f.dir + "/backup.key"}, [][2]string{
-		{"https://relay.example: ", "https://relay.example\n"}, {"project (empty for none): ", "backups\n"},
-		{"webhook (empty for none): ", "webhook\n"}, {"channel (not shown): ", hookURL + "\n"}, {"none (not shown): ", hookURL + "\n"},
+		{"https://relay.example: ", "https://relay.example\n"}, {"project (empty for none): ", "None\n"}, {"project (empty for none): ", "backups\n"},
+		{"webhook (empty for none): ", "webhook\n"}, {"channel (not shown): ", "s3cret\n"},
+		{"channel (not shown): ", hookURL + "\n"}, {"none (not shown): ", hookURL + "x\b\n"},
 		{"invites): ", issuer + "\n"}, {"list (empty for none): ", issuer + "/deny\n"}, {"for no): ", "yes\n"},
 	})
 	if code != 0 {

@@ -133,6 +133,7 @@ func TestRailwayInit(t *testing.T) {
 	f.init(nil, absentIssuer, "--public-url=http://relay.example").want(t, 2, "set an https URL")
 	f.init(nil, absentRelay, "--heartbeat").want(t, 2, "--heartbeat-url-file")
 	f.init(nil, absentRelay, "--port=1").want(t, 2, "does not apply")
+	f.init(nil, absentRelay, "--identity=./relay.key").want(t, 2, "different files")
 	hook.respond(http.StatusNotFound)
 	f.init(bucket.Env(), append(args, "--dry-run")...).want(t, 0, "would save   relay.key")
 	f.init(bucket.Env(), args...).want(t, 5, "alert channel ops")

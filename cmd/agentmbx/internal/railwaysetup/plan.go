@@ -214,7 +214,7 @@ const (
 		" to that relay's authority; if none has ever started, set " + EnvAuthority + "=" + unfinished + "; then run this again"
 	mayHaveIdentity = "a bucket requires an age key, and the service may have a sealed one: if it does, set " + EnvRecipient +
 		" to its recipient; if not, set " + EnvIdentity + " with railway variable set --stdin; then run this again"
-	keyWasListed = "The service already had a key, so it may not start empty. For a new relay, set " + EnvInit + " to 1 for the first deploy only. " +
+	keyWasListed = "The service already had a key, so an empty start was not allowed. For a new relay, set " + EnvInit + " to 1 for the first deploy only. " +
 		"To recover a relay instead, check that the service has that relay's bucket, age identity and authority."
 	nothingChanged = "nothing was changed: "
 )
@@ -237,7 +237,7 @@ func (p Plan) For(s Service) (c Changes, err error) {
 		case st.when != "" && s.count(st.when) == 0:
 		case st.unless != "" && s.count(st.unless) > 0:
 		case st.refusal != "":
-			return Changes{}, errkind.Refused(errors.Join(errors.New(nothingChanged+st.refusal), s.historyErr))
+			return Changes{}, errkind.Refused(errors.New(nothingChanged + st.refusal))
 		case st.note != "":
 			c.Notes = append(c.Notes, st.note)
 		default:

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // state says how far a service has been set up.
@@ -44,6 +46,14 @@ func (s Service) findState(ctx context.Context) (state, error) {
 		return blank, err
 	}
 	return unknown, err
+}
+
+// CheckState returns the refusal that any plan would give, so that no question is asked in vain.
+func (s Service) CheckState() error {
+	if s.state != unknown {
+		return nil
+	}
+	return errkind.Refused(errors.Join(errors.New(nothingChanged+mayHaveRelay), s.historyErr))
 }
 
 // deploymentsListed is the most that the Railway CLI lists by default.

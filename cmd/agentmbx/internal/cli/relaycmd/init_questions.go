@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/railwaysetup"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
@@ -162,6 +165,8 @@ func (q *questions) isBucketName(answer string) bool {
 func (q *questions) checkBucket(answer string) (_ string, err error) {
 	if !q.isBucketName(answer) {
 		_, err = offsite.ParseURL(answer)
+	} else if slices.Contains([]string{"y", "yes", "n", "no", "none"}, strings.ToLower(answer)) {
+		err = errors.New("type the bucket's name, or press Enter for none")
 	}
 	return answer, err
 }
@@ -235,7 +240,7 @@ func (q *questions) askAlerts(ctx context.Context) (err error) {
 	}
 	var url string
 	if q.alertURLFile == "" {
-		url, err = q.ask(ctx, "URL of the channel (not shown)", true, nil)
+		url, err = q.ask(ctx, "URL of the channel (not shown)", true, q.checkChannel(kind))
 	} else {
 		url, err = readURLFile("--alert-url-file", q.alertURLFile)
 	}
@@ -244,7 +249,24 @@ func (q *questions) askAlerts(ctx context.Context) (err error) {
 	} else if url == "" {
 		return errkind.Usage(errors.New("the alert channel needs a URL: put it in the file that --alert-url-file names"))
 	}
-	alerts, err := json.Marshal(map[string]any{"channels": map[string]any{"ops": map[string]string{"type": kind, "url": url}}})
-	q.reader.Set("alerts", string(alerts), "--alert")
-	return err
+	q.reader.Set("alerts", alertsFor(kind, url), "--alert")
+	return nil
+}
+
+// alertsFor returns the alert settings for one channel.
+func alertsFor(kind, url string) string {
+	alerts, _ := json.Marshal(map[string]any{"channels": map[string]any{"ops": map[string]string{"type": kind, "url": url}}}) // strings always encode
+	return string(alerts)
+}
+
+// checkChannel returns the check of a channel's URL. A script gets none, because it expects an
+// exit code instead of a second question.
+func (q *questions) checkChannel(kind string) func(string) (string, error) {
+	if q.cmd.Flags().Changed("public-url") {
+		return nil
+	}
+	return func(url string) (string, error) {
+		_, err := delivery.ParseSettings([]byte(alertsFor(kind, url)), delivery.ChannelOptions{})
+		return url, err
+	}
 }

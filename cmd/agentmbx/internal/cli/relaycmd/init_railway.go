@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -33,6 +34,9 @@ func (q *questions) bindRailwayFlags() {
 		}
 		if i := slices.IndexFunc(unusable, q.cmd.Flags().Changed); i >= 0 {
 			return errkind.Usage(fmt.Errorf("--%s %s", unusable[i], why))
+		}
+		if filepath.Clean(q.options.KeyFile) == filepath.Clean(q.options.IdentityFile) {
+			return errkind.Usage(errors.New("--key and --identity must name different files"))
 		}
 		if q.cmd.Flags().Changed("database") {
 			return railwaysetup.CheckDatabaseName(q.options.Database)
@@ -62,6 +66,9 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 	if q.service, err = railwaysetup.List(ctx); err != nil {
 		return nil, err
 	}
+	if err := q.service.CheckState(); err != nil {
+		return nil, err
+	}
 	if err := q.askAll(ctx); err != nil {
 		return nil, err
 	}
@@ -82,6 +89,9 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 		return nil, err
 	}
 	out.PublicURL = s.PublicURL
+	if out.New && s.BackupURL == "" {
+		out.Notes = append(out.Notes, "No backup leaves the service until you run this command with --bucket.")
+	}
 	if dryRun {
 		return cmdutil.Lines(out, out.lines(keys)...), nil
 	}
