@@ -34,7 +34,7 @@ func Prompt(ctx context.Context, e Streams, question string, secret bool) (strin
 		hidden.Lflag &^= syscall.ECHO
 		hidden.Lflag |= syscall.ICANON | syscall.ISIG
 		hidden.Iflag |= syscall.ICRNL
-		if err := term.SetState(fd, &hidden); err != nil {
+		if err := term.Restore(fd, &hidden); err != nil {
 			return "", fmt.Errorf("turn off the terminal's echo: %w", err)
 		}
 		defer term.Restore(fd, state)
