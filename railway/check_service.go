@@ -79,6 +79,8 @@ func (c *checker) checkTrustProxy() {
 		c.warn("cloudflare", summary+", but the mode is "+cmp.Or(mode, "none")+", so hosts behind one Cloudflare address share a limit", useCF)
 	case mode != "cloudflare" && cf > 0:
 		c.ok("cloudflare", summary+", too few to indicate a proxy")
+	case mode == "cloudflare" && calls == 0:
+		c.warn("cloudflare", "no host has connected since the relay started, so Cloudflare's header cannot be checked yet", "run this check again after a host has connected")
 	case mode == "cloudflare" && cf == 0:
 		c.warn("cloudflare", "no host request has had Cloudflare's header since the relay started; without Cloudflare, clients can forge their address", "check that Cloudflare proxies the domain; if it does not, unset MBX_RELAY_TRUST_PROXY")
 	case mode == "cloudflare" && cf < calls:
