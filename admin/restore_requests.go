@@ -21,6 +21,10 @@ const restorePlanLife = 15 * time.Minute
 // planStopTimeout limits the wait for a cancelled plan, whose backup may be on a share that hangs.
 const planStopTimeout = 5 * time.Second
 
+// planAbandonedAfter is how long nobody must have asked for the state of an unfinished plan
+// before another may replace it.
+const planAbandonedAfter = 5 * time.Second
+
 // RestorePlan is a restore that the serving process has checked; see Options.PlanRestore.
 type RestorePlan interface {
 	// Preview returns what the restore would do.
@@ -49,6 +53,7 @@ type restoreRequest struct {
 	state  RestoreState
 	action Action
 	force  bool
+	polled time.Time               // when its state was last read
 	cancel context.CancelCauseFunc // ends the planning
 	plan   RestorePlan             // nil unless it awaits confirmation
 	expiry *time.Timer             // of plan
@@ -94,6 +99,7 @@ type planFunc func(ctx context.Context, id string, progress func(stage string, d
 // begin makes a plan in the background. Unless it is a dry run, it replaces one that awaits
 // confirmation, whose operator may have lost the connection.
 func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (RestoreState, error) {
+	awaitPlanning(s.dropAbandoned())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.confirmed != nil || s.stopped {
@@ -111,7 +117,7 @@ func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	id := uuid.NewString()
-	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, cancel: cancel}
+	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, polled: time.Now(), cancel: cancel}
 	s.recent = append(s.recent, r)
 	ended := make(chan struct{})
 	s.planning = ended
@@ -208,6 +214,7 @@ func (s *Restores) stateOf(id string) (RestoreState, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.find(id); r != nil {
+		r.polled = time.Now()
 		return r.state, true
 	}
 	return RestoreState{}, false
@@ -221,6 +228,24 @@ func (s *Restores) Stop() {
 	s.dropAll("the relay has restarted")
 	planning := s.planning
 	s.mu.Unlock()
+	awaitPlanning(planning)
+}
+
+// dropAbandoned cancels an unfinished plan whose operator has gone, and then returns s.planning.
+func (s *Restores) dropAbandoned() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.recent {
+		if r.state.Phase == RestorePlanning && time.Since(r.polled) >= planAbandonedAfter {
+			r.drop("a later restore has replaced this plan")
+			return s.planning
+		}
+	}
+	return nil
+}
+
+// awaitPlanning waits for a cancelled plan to end, if there is one.
+func awaitPlanning(planning <-chan struct{}) {
 	if planning == nil {
 		return
 	}

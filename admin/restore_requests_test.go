@@ -81,6 +81,26 @@ func TestStopEndsThePlanningOfARestore(t *testing.T) {
 	})
 }
 
+func TestAnAbandonedRestorePlanIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Restores{}
+		defer s.Stop()
+		state, err := s.begin(RestoreAction{}, slog.New(slog.DiscardHandler), func(ctx context.Context, _ string, _ func(string, int64, int64)) (RestorePlan, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		testkit.NoError(t, err)
+		<-time.After(planAbandonedAfter)
+		s.stateOf(state.ID)
+		if _, err := new(countingPlan).beginIn(s, RestoreAction{}); !errors.Is(err, ErrRefused) {
+			t.Errorf("while its operator waits: got %v; want a refusal", err)
+		}
+		<-time.After(planAbandonedAfter)
+		_, err = new(countingPlan).beginIn(s, RestoreAction{})
+		testkit.NoError(t, err)
+	})
+}
+
 // A backup folder on a share may hang in a call that no context ends.
 func TestStopOutlastsAHungRestorePlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
