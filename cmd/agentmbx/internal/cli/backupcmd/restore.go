@@ -43,7 +43,8 @@ A running relay requires --restart. It checks the backup, the key and the free s
 while it serves. The command shows the plan and asks; the relay then restarts itself and
 restores. If that fails, it serves the old store. A remote relay requires full access,
 and accepts only its listed backups and rollback copies. --dry-run shows only the plan.
-If no relay is running, the command restores the store itself, without asking.
+If no relay is running, the command restores the store itself, and asks only
+with --restart in a terminal.
 
 The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
 read their queues from the start, and duplicates are dropped.
@@ -149,12 +150,30 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if err != nil {
 		return err
 	}
+	if err := c.confirmStopped(ctx, s, file); err != nil {
+		return errkind.With(errkind.Of(err), err)
+	}
 	next := "start the relay, which takes a backup immediately: " + s.StartCommand()
 	if c.KeyLost {
 		next = "replace the lost key: agentmbx relay rekey --store-dir " + s.StoreDir
 	}
 	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r backup.RestoreReceipt) error { return c.print(r, next) })
 	return errkind.With(errkind.Of(err), err) // it is classified already
+}
+
+// confirmStopped asks an operator who gave --restart, and so expects a plan before any change.
+func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, file string) error {
+	if !c.restart || c.DryRun || c.flags.Yes || !cmdutil.Interactive(c.e.In) {
+		return nil
+	}
+	preview := c.RestoreOptions
+	preview.DryRun = true
+	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {
+		if err := cmdutil.PrintFacts(c.e.Err, describe.RestorePlan(plan)); err != nil {
+			return err
+		}
+		return c.flags.Confirm(c.e, "no relay is running on "+s.StoreDir+": replace its store with this backup")
+	})
 }
 
 func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
