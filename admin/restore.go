@@ -81,6 +81,10 @@ var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore 
 	"stop every replica, then run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM",
 	"set MBX_RELAY_RESTORE_FROM to the backup's s3:// URL, and follow docs/operate/replicas.md#on-railway")}
 
+// ErrRevokedByRestore is the refusal of a token that a restore has revoked, because neither an
+// intact store nor the bucket showed that it was still valid.
+var ErrRevokedByRestore error = &kindError{ErrRefused, "this admin token is revoked since the restore: create another on the relay's machine with agentmbx relay admin tokens create NAME"}
+
 // restoreLogEntry is the relay log entry of a request to restore, or of its failure.
 type restoreLogEntry struct {
 	logHeader
@@ -138,8 +142,19 @@ func (l *Local) findRestorable(ctx context.Context, name string) (string, error)
 	if err != nil {
 		return "", err
 	}
-	e, err := FindBackup(list, name)
-	return e.Path, err
+	found, err := FindBackup(list, name)
+	if filepath.Base(found.Path) == filepath.Base(name) {
+		return found.Path, err
+	}
+	// Only the restore can tell this relay's earlier key from another relay's.
+	for _, e := range list {
+		named := e.Path == name || filepath.Base(e.Path) == name
+		hasOtherKey := !e.Receipt.Key().IsZero() && e.Receipt.Key() != l.o.Backups.Key
+		if named && hasOtherKey {
+			return e.Path, nil
+		}
+	}
+	return found.Path, err
 }
 
 // ConfirmRestore implements [RestoreWriter].

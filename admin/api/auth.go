@@ -149,7 +149,8 @@ func (auth *authenticator) checkToken(ctx context.Context, token string) (grant 
 		return grant, &authFailure{http.StatusServiceUnavailable, errorResponse{Error: text, Code: admin.Kind(store.ErrUnavailable)}, "check the token: " + err.Error(), false}
 	case named.State != relay.TokenActive:
 		why := "the admin token " + named.Name + " is " + named.State
-		return grant, &authFailure{http.StatusUnauthorized, errorResponse{Error: why + ": ask the relay's operator for a new one", Code: "REFUSED"}, why, false}
+		response := errorResponse{Error: why + ": ask the relay's operator for a new one", Code: "REFUSED", RevokedByRestore: named.RevokedBy == store.ActorRestore}
+		return grant, &authFailure{http.StatusUnauthorized, response, why, false}
 	}
 	return named.TokenGrant, nil
 }

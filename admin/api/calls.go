@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -304,8 +305,15 @@ func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) 
 	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
 }
 
+var errCannotRestart = fmt.Errorf("%w: RELAY_RUNNING: a relay older than 0.10.0 cannot check or restore a backup while it runs: "+
+	"upgrade it, or restart it with MBX_RELAY_RESTORE_FROM set to the backup's full path or s3:// URL", admin.ErrRefused)
+
 func (c *Client) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
-	return invoke(ctx, c, planRestore, a)
+	state, err := invoke(ctx, c, planRestore, a)
+	if errors.As(err, new(unknownRouteError)) {
+		err = errCannotRestart
+	}
+	return state, err
 }
 
 func (c *Client) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {

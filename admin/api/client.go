@@ -192,8 +192,19 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	if failure.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
 		failure.Error = store.ErrUnknownOutcome.Error()
 	}
+	if failure.RevokedByRestore {
+		return admin.ErrRevokedByRestore
+	}
+	if resp.StatusCode == http.StatusNotFound && failure.Code == "" {
+		return unknownRouteError(failure.Error)
+	}
 	return admin.ErrorOfKind(failure.Code, failure.Error)
 }
+
+// unknownRouteError means that the relay's version lacks a call.
+type unknownRouteError string
+
+func (e unknownRouteError) Error() string { return string(e) }
 
 // unreachableError means that the relay could not be reached, or went away during the call.
 type unreachableError struct{ text string }

@@ -167,6 +167,8 @@ func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) err
 type errorResponse struct {
 	Error string `json:"error"`
 	Code  string `json:"code,omitempty"`
+	// RevokedByRestore marks admin.ErrRevokedByRestore, whose code older clients must recognise.
+	RevokedByRestore bool `json:"revoked_by_restore,omitempty"`
 }
 
 func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {

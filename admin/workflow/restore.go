@@ -53,7 +53,7 @@ func Restore(ctx context.Context, svc admin.API, a admin.RestoreAction, confirm 
 	if a.DryRun {
 		return plan, nil
 	}
-	return r.restart(ctx, restartSilence+restartFactor*took)
+	return r.restart(ctx, plan, restartSilence+restartFactor*took)
 }
 
 // restoreRun is one call of Restore.
@@ -84,7 +84,7 @@ func (r restoreRun) awaitPlan(ctx context.Context) (backup.RestoreReceipt, error
 }
 
 // restart confirms the plan, and waits for the outcome.
-func (r restoreRun) restart(ctx context.Context, timeout time.Duration) (none backup.RestoreReceipt, _ error) {
+func (r restoreRun) restart(ctx context.Context, plan backup.RestoreReceipt, timeout time.Duration) (none backup.RestoreReceipt, _ error) {
 	state, err := r.svc.ConfirmRestore(ctx, r.decision)
 	if errors.Is(err, admin.ErrNotFound) {
 		return none, errRestoreForgotten
@@ -93,6 +93,7 @@ func (r restoreRun) restart(ctx context.Context, timeout time.Duration) (none ba
 		r.cancel(ctx)
 		return none, fmt.Errorf("%w; nothing was restored", err)
 	}
+	accepted := err == nil // so no other restore can have come first
 	for began := time.Now(); ; {
 		switch {
 		case err == nil && state.Phase == admin.RestoreDone:
@@ -101,6 +102,10 @@ func (r restoreRun) restart(ctx context.Context, timeout time.Duration) (none ba
 			return none, admin.ErrorOfKind(state.Code, state.Error+"; the relay serves its old store")
 		case errors.Is(err, admin.ErrNotFound):
 			return none, errRestoreForgotten
+		case accepted && errors.Is(err, admin.ErrRevokedByRestore): // only the restored store can say so
+			plan.To, plan.Rollback, plan.RollbackBytes, plan.Undo = r.decision.ID, "", 0, "" // the copy's name is unknown
+			plan.Warnings = append(plan.Warnings, err.Error()+"; these figures are the plan's, and agentmbx relay log --op restore has the final ones")
+			return plan, nil
 		case errors.Is(err, admin.ErrRefused): // the token was revoked, or lost with a damaged store
 			return none, fmt.Errorf("%v; %w", err, ErrRestoreUnknown)
 		case time.Since(began) > timeout:

@@ -163,6 +163,23 @@ func TestRestoreWithRestartOfADamagedStore(t *testing.T) {
 	}
 }
 
+// Without a bucket, a forced restore revokes the token that asks for its outcome.
+func TestRestoreWithRestartThatRevokesItsOwnToken(t *testing.T) {
+	t.Parallel()
+	p, dir, _, _ := serveWithBackup(t)
+	run, token, address := relayCommandIn(t, dir), filepath.Join(t.TempDir(), "token"), "127.0.0.1:"+quietPort(t)
+	run("backup").want(t, 0, "")
+	writeFile(t, token, run("admin", "tokens", "create", "owner").out)
+	p.Stop()
+	eraseTables(t, filepath.Join(dir, "relay.db"), "dedup")
+	serve(t, dir, "MBX_ADMIN_LISTEN="+address)
+	args := []string{"restore", "latest", "--restart", "--force", "--yes", "--json", "--url", "http://" + address, "--token-file", token}
+	result := run(args...)
+	result.want(t, 0, "this admin token is revoked")
+	run(args...).want(t, cmdutil.CodeRefused, "this admin token is revoked")
+	wantServedEpoch(t, dir, decode[backup.RestoreReceipt](t, result).To)
+}
+
 // eraseTables overwrites the root pages of some tables of a closed store.
 func eraseTables(t *testing.T, path string, tables ...string) {
 	content := []byte(readFile(t, path))
