@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -181,6 +182,14 @@ func TestWrongRestoreValueLeavesTheStoreServing(t *testing.T) {
 	wantPull(t, r.beta, r.process, 2)
 	r.awaitBackup()
 	r.run("status").want(t, 0, "")
+}
+
+// Without a shell, only the log can name a backup that needs no bucket.
+func TestVariablesNameLocalBackupsWhileTheBucketIsDown(t *testing.T) {
+	r := serveWithoutShell(t)
+	r.Stop()
+	r.bucket.SetFault(s3test.Down)
+	r.wantHeld([]string{restoreLatest}, "the newest local backups are relay-")
 }
 
 // Up to 0.9.0, a name was recorded as a path in the working directory.

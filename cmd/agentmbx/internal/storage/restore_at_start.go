@@ -103,6 +103,7 @@ func (s startup) runRestore(ctx context.Context, setting string, do func(*restor
 	r, identityErr := newRestorer(s.settings, s.key, "", setting, s.Log)
 	show, finish := cmdutil.ProgressBar(s.Streams, "restore")
 	r.target, r.ownStore, r.o.Progress = s.target, s.ownStore, show
+	r.recordsTimeout = firstRecordsTimeout(s.settings)
 	r.o.ForceHint = forcedRestoreStep(s.settings)
 	if !s.oldKey.IsZero() {
 		r.o.Key, r.o.PrivateKey = s.oldKey, wire.PrivateKey{}

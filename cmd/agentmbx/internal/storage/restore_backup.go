@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -16,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
-	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,6 +44,11 @@ type restorer struct {
 
 	configActive bool // a restored configuration file now applies
 
+	// recordsTimeout limits a read of the revocation records if a store is being replaced, because
+	// the relay is down meanwhile. 0 means no limit.
+	recordsTimeout time.Duration
+	lastRecords    map[string]bucketRecords // by the folder's URL
+
 	// These let a PlannedRestore restore exactly what it has previewed.
 	keepDownload bool
 	copyOf       string // the name to show for a file that is a temporary copy
@@ -59,7 +64,7 @@ type chosenBackup struct {
 
 // newRestorer uses the identities in identityFile or, if that is "", those of s.
 func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor string, log *slog.Logger) (r *restorer, err error) {
-	r = &restorer{s: s, o: backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
+	r = &restorer{s: s, lastRecords: map[string]bucketRecords{}, o: backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
 		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}}
 	r.o.Identities, err = s.Identities(identityFile)
 	return r, err
@@ -175,51 +180,6 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 		}
 	}
 	return receipt, err
-}
-
-// readRevocations reads the revocation records. They are required only if no store is being
-// replaced: an outage of the bucket must not block the restore of a local backup.
-func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []revocation.Record, err error) {
-	folders := slices.Clone(r.folders)
-	key := r.o.Key
-	if key.IsZero() {
-		key = in.RelayKey
-	}
-	own := r.s.Offsite(key)
-	isListed := own != nil && len(folders) > 0 && folders[0].URL() == own.URL()
-	if own != nil && !isListed {
-		own.ReadAs(r.lineage)
-		folders = append(folders, own)
-	}
-	required := !r.hadStore && !r.o.Force
-	for _, f := range folders {
-		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
-		var review offsite.Review
-		if err == nil {
-			review, err = f.ReviewRestore(ctx, records, r.o.Identities)
-			warnings, r.advice = slices.Concat(warnings, review.Losses, review.Advice), append(r.advice, review.Advice...)
-		}
-		switch {
-		case err == nil:
-		case required || ctx.Err() != nil:
-			step := "run agentmbx relay restore FILE with --force"
-			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {
-				step = r.o.ForceHint
-			}
-			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
-		default:
-			warnings = append(warnings, "the revocations in the bucket were not merged: "+err.Error())
-		}
-		r.warnings = append(r.warnings, warnings...)
-		for _, record := range records {
-			list = append(list, record.Access)
-			if r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
-				r.newest = &record
-			}
-		}
-		list = append(list, review.Merge...)
-	}
-	return list, nil
 }
 
 // writeConfig puts back the configuration file of a lost volume. Wherever that could

@@ -130,7 +130,7 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt bac
 	used, err := f.wasUsed(ctx, r)
 	switch {
 	case err != nil:
-		return receipt, false, fmt.Errorf("check whether the backup was already restored: %w", err)
+		return receipt, false, r.withBackupNames(ctx, fmt.Errorf("check whether the backup was already restored: %w", err))
 	case used:
 		return f.skip(ctx, r)
 	case f.ownStore && r.s.RestoreSource() == admin.LatestBackup: // this start has just restored it
@@ -268,6 +268,8 @@ func (r *restorer) withBackupNames(ctx context.Context, err error) error {
 	}
 	list, where := r.localBackups(ctx), "local backups"
 	if !isUnreachable {
+		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+		defer cancel()
 		if all, listErr := ListBackups(ctx, r.s, r.o.Key); listErr != nil {
 			r.o.Log.Warn("cannot list all backups", "err", listErr)
 		} else {

@@ -182,6 +182,9 @@ func (r *restorer) usedInBucket(ctx context.Context, key wire.PublicKey, knownEp
 	if folder == nil || key.IsZero() || r.s.S3.ReadOnly {
 		return nil, nil
 	}
+	if err := r.checkResponds(ctx, folder); err != nil {
+		return nil, err
+	}
 	folder.ReadAs(r.lineage)
 	list, err := folder.List(ctx)
 	if err != nil {

@@ -58,6 +58,7 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	}
 	r.target = servingFolder{lockedFolder{s: s}, o.Store, p.folder}
 	r.dryRun, r.keepDownload, r.copyOf = true, true, o.CopyOf
+	r.recordsTimeout = firstRecordsTimeout(s)
 	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
 	r.o.Accept = func(_ backup.RestoreReceipt, restored store.Reader) error { return o.CanServe(restored) }
 	if p.Preview, err = r.restoreSource(ctx, o.File); err == nil {
@@ -109,6 +110,7 @@ func (p *PlannedRestore) Run(ctx context.Context, actor string, log *slog.Logger
 		return backup.RestoreReceipt{}, errkind.FromStore(err)
 	}
 	r.target, r.dryRun, r.ownStore = lockedFolder{r.s, lock}, false, true
+	r.recordsTimeout = recordsRereadTimeout
 	r.o.Actor, r.o.Log, r.o.Progress, r.o.Accept = actor, log, nil, p.accept
 	r.warnings = slices.Clone(r.chosen.warnings)
 	r.readLineage(ctx)

@@ -1,0 +1,117 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
+)
+
+// recordsRereadTimeout is how long a relay that restarts for a restore waits for the revocation
+// records, in addition to twice the time in which its plan read them.
+const recordsRereadTimeout = 10 * time.Second
+
+// bucketRecords is the result of reading a folder's revocation records.
+type bucketRecords struct {
+	records  []offsite.Record
+	review   offsite.Review
+	warnings []string
+	took     time.Duration
+}
+
+// firstRecordsTimeout allows for the thousands of objects that an append-only bucket may have.
+func firstRecordsTimeout(s config.Settings) time.Duration {
+	if s.S3.AppendOnly {
+		return 4 * recordTimeout
+	}
+	return recordTimeout
+}
+
+// readRevocations reads the revocation records. They are required only if no store is being
+// replaced: an outage of the bucket must not block the restore of a local backup.
+func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []revocation.Record, err error) {
+	folders := slices.Clone(r.folders)
+	key := r.o.Key
+	if key.IsZero() {
+		key = in.RelayKey
+	}
+	own := r.s.Offsite(key)
+	isListed := own != nil && len(folders) > 0 && folders[0].URL() == own.URL()
+	if own != nil && !isListed {
+		own.ReadAs(r.lineage)
+		folders = append(folders, own)
+	}
+	required := !r.hadStore && !r.o.Force
+	for _, f := range folders {
+		read, err := r.readRecords(ctx, f, in)
+		earlier, wasRead := r.lastRecords[f.URL()]
+		switch {
+		case err == nil:
+			r.lastRecords[f.URL()] = read
+		case required || ctx.Err() != nil:
+			step := "run agentmbx relay restore FILE with --force"
+			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {
+				step = r.o.ForceHint
+			}
+			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
+		case wasRead && len(read.records) == 0: // a damaged store may lack the revocations that the plan has shown
+			read = earlier
+			r.warnings = append(r.warnings, "the revocations in the bucket were merged only as they were when the backup was checked: "+err.Error())
+		default:
+			r.warnings = append(r.warnings, "the revocations in the bucket were not merged: "+err.Error())
+		}
+		r.warnings = slices.Concat(r.warnings, read.warnings, read.review.Losses, read.review.Advice)
+		r.advice = append(r.advice, read.review.Advice...)
+		for _, record := range read.records {
+			list = append(list, record.Access)
+			if r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
+				r.newest = &record
+			}
+		}
+		list = append(list, read.review.Merge...)
+	}
+	return list, nil
+}
+
+// readRecords returns what it has read, even with an error.
+func (r *restorer) readRecords(ctx context.Context, f *offsite.Folder, in store.Info) (read bucketRecords, err error) {
+	began := time.Now()
+	err = r.withRecordsTimeout(ctx, f, func(ctx context.Context) (err error) {
+		read.records, read.warnings, err = f.Records(ctx, in.CreatedAt, r.o.Identities)
+		if err == nil {
+			read.review, err = f.ReviewRestore(ctx, read.records, r.o.Identities)
+		}
+		return err
+	})
+	read.took = time.Since(began)
+	return read, err
+}
+
+// checkResponds fails early for a bucket that hangs, which the client retries for five minutes.
+func (r *restorer) checkResponds(ctx context.Context, f *offsite.Folder) error {
+	return r.withRecordsTimeout(ctx, f, func(ctx context.Context) error {
+		_, err := f.NewestRecord(ctx)
+		return err
+	})
+}
+
+// withRecordsTimeout sets no deadline, which would also shorten the time that each object may take.
+func (r *restorer) withRecordsTimeout(ctx context.Context, f *offsite.Folder, read func(context.Context) error) error {
+	if !r.hadStore || r.recordsTimeout == 0 {
+		return read(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(r.recordsTimeout+2*r.lastRecords[f.URL()].took, func() {
+		cancel(fmt.Errorf("read %s: %w: timed out", f.URL(), offsite.ErrUnavailable))
+	})
+	defer timer.Stop()
+	err := read(ctx)
+	return cmp.Or(context.Cause(ctx), err)
+}
