@@ -104,7 +104,7 @@ func (r restoreRun) restart(ctx context.Context, plan backup.RestoreReceipt, tim
 			return none, errRestoreForgotten
 		case accepted && errors.Is(err, admin.ErrRevokedByRestore): // only the restored store can say so
 			plan.To, plan.Rollback, plan.RollbackBytes, plan.Undo = r.decision.ID, "", 0, "" // the copy's name is unknown
-			plan.Warnings = append(plan.Warnings, err.Error()+"; these figures are the plan's, and agentmbx relay log --op restore has the final ones")
+			plan.Warnings = append(plan.Warnings, err.Error()+"; these figures are the plan's: for the final ones, run agentmbx relay log --op restore")
 			return plan, nil
 		case errors.Is(err, admin.ErrRefused): // the token was revoked, or lost with a damaged store
 			return none, fmt.Errorf("%v; %w", err, ErrRestoreUnknown)
