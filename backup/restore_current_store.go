@@ -123,6 +123,9 @@ func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err err
 
 // forceHint returns the instruction for overriding a refusal, introduced by what.
 func (job *restoreJob) forceHint(what string) string {
+	if job.Consume && job.ForceHint == "" {
+		return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + RestoreCommand(job.Source, job.StoreDir, job.report.Encrypted) + " --force"
+	}
 	return what + ", " + cmp.Or(job.ForceHint, "use --force")
 }
 
