@@ -222,7 +222,7 @@ func TestCreateWithoutFreeSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	need := z.Data + z.Log - z.Reusable + reservedSpace(0)
-	free := int64(0)
+	free := int64(1) // the error rounds it down
 	f.Free = func(string) (int64, error) { return free, nil }
 
 	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {

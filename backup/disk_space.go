@@ -31,7 +31,7 @@ func (f *Folder) freeSpace(dir string) (free, size int64, err error) {
 }
 
 func noSpaceError(dir string, need, free int64, what string) error {
-	return fmt.Errorf("%w in %s %s: %s needed, %s free", ErrNoSpace, dir, what, mebibytes(need), mebibytes(free))
+	return fmt.Errorf("%w in %s %s: %s needed, %d MiB free", ErrNoSpace, dir, what, mebibytes(need), max(free, 0)>>20)
 }
 
 // mebibytes formats n, rounding up so that freeing the stated amount is enough.

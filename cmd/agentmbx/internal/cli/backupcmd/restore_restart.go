@@ -177,6 +177,6 @@ func (c *restoreCommand) confirm(plan backup.RestoreReceipt) error {
 	if err := c.flags.Confirm(c.e, "restart the relay and replace its store with this backup"); err != nil {
 		return err
 	}
-	fmt.Fprintln(c.e.Err, "restarting the relay; the restore continues even if this command is interrupted")
+	fmt.Fprintln(c.e.Err, "asking the relay to restart; it then restores even if this command is interrupted")
 	return nil
 }
