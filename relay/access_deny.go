@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,7 +39,7 @@ const (
 	// expiredDenialRetention is how long an expired denial is still listed.
 	expiredDenialRetention = 24 * time.Hour
 	// denyListRetention is the longest that an applied list's ID is kept. After that, a
-	// replay is refused because of its iat.
+	// replay counts as a late list.
 	denyListRetention = 7 * 24 * time.Hour
 	// denyBatch limits the entries in one transaction, because other writes wait for it.
 	denyBatch = 500
@@ -116,7 +117,7 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 	err = r.runAdminAction(ctx, op, act, func(tx *txn, entry *actionEntry) (bool, error) {
 		changed = false
 		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: act.Reason, Source: SourceOperator, AddedAt: entry.at, Until: s.Until}
-		fps, err := tx.withSuccessors(s.HostFP)
+		fps, err := withSuccessors(tx, s.HostFP)
 		if err != nil {
 			return false, err
 		}
@@ -234,6 +235,9 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, act Action) (was sto
 		if was, err = tx.removeMatchingDenial(ref); err != nil {
 			return false, fmt.Errorf("denial %d: %w", id, err)
 		}
+		if err := tx.recordLift(was, entry.at); err != nil {
+			return false, err
+		}
 		e := Effect{Kind: Undenied, At: entry.at}
 		if hosts, _, err := tx.hostsDeniedBy(was); err != nil {
 			return false, err
@@ -262,177 +266,19 @@ func (tx *txn) removeMatchingDenial(ref DenialRef) (store.Denial, error) {
 	return found, tx.RemoveDenial(ref.ID)
 }
 
-var (
-	errListSeen  = newError(Conflict, "SEEN", "this deny list was taken before")
-	errListOlder = newError(Conflict, "OLDER", "a newer deny list was taken before")
-)
-
-// DenyResult is the result of [Relay.ApplyDenyList].
-type DenyResult struct {
-	Added int64 // number of new denials
-	Known bool  // the list had already been applied, and nothing changed
-}
-
-// ApplyDenyList verifies an issuer's deny token and adds its entries. It never replaces existing
-// ones. It refuses a list that is older than the source's newest. A list that was
-// already applied is refused if it was pushed, and reported as Known if it was fetched.
-//
-// A long list takes several transactions and counts as applied after the last. Entries
-// are never added twice, so a failed call can be repeated.
-func (r *Relay) ApplyDenyList(ctx context.Context, source, token string) (res DenyResult, err error) {
-	if r.issuer == nil {
-		return res, newError(NotFound, "NOT_FOUND", "this relay has no accounts issuer")
-	}
-	list, err := r.issuer.VerifyDenials(ctx, token)
-	if err != nil {
-		return res, err
-	}
-	check := func(v store.Reader) error { return checkDenyList(v, source, list) } // anyone can replay a list
-	for rest := list.Deny; ; {
-		n := min(r.batchSize(denyBatch), len(rest))
-		var added int64
-		err := r.updateIf(ctx, check, func(tx *txn) (err error) {
-			added, err = tx.applyDenyEntries(source, list, rest[:n], n == len(rest))
-			return err
-		})
-		res.Known = errors.Is(err, errListSeen) && source == SourceIssuerList
-		if err != nil && !res.Known {
-			return DenyResult{}, err
-		}
-		res.Added += added
-		rest = rest[n:]
-		if res.Known || len(rest) == 0 {
-			break
-		}
-	}
-	if res.Added > 0 {
-		r.log.Info("the accounts issuer denied hosts", "source", source, "list", quoteForLog(list.ID), "added", res.Added)
-	}
-	return res, nil
-}
-
-// applyDenyEntries adds a batch of a list's entries. If last is set, it also records the
-// list as applied.
-func (tx *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry, last bool) (added int64, err error) {
-	if err := checkDenyList(tx, source, list); err != nil {
-		return 0, err
-	}
-	entry := newActionEntry("deny", source, "deny list "+quoteForLog(list.ID), tx.r.now())
-	for _, e := range entries {
-		d := store.Denial{
-			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.TruncateUTF16(e.Reason, 200), "denied by the accounts issuer"),
-			Source: source, AddedAt: entry.at, Until: storeio.Time(e.Until),
-		}
-		n, err := tx.addIssuerDenial(d, &entry)
-		if err != nil {
-			return 0, err
-		}
-		added += n
-	}
-	if added > 0 {
-		entry.Added = added
-		if err := tx.logAction(entry); err != nil {
-			return 0, err
-		}
-		if err := tx.emitEffect(Effect{Kind: DenyListed, At: entry.at, Count: added, Actor: source}); err != nil {
-			return 0, err
-		}
-	}
-	if !last {
-		return added, nil
-	}
-	expires := list.Expires.Add(tokenLeeway)
-	if limit := entry.at.Add(denyListRetention); expires.After(limit) {
-		expires = limit
-	}
-	return added, tx.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storeio.Time(expires)})
-}
-
-// checkDenyList refuses a list that was already applied or is older than the source's newest.
-func checkDenyList(v store.Reader, source string, list DenyList) error {
-	_, err := v.DenyList(list.ID)
-	if err == nil {
-		return errListSeen
-	}
-	if !errors.Is(err, store.ErrNotFound) {
-		return err
-	}
-	newest, err := v.NewestDenyList(source)
-	if err != nil {
-		return ignoreNotFound(err)
-	}
-	if list.IAT.Before(newest.IAT) {
-		return errListOlder
-	}
-	return nil
-}
-
-// addIssuerDenial adds an issuer's denial. If the host has rotated, it also denies the
-// current key, so that a rotation cannot evade the denial.
-func (tx *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, err error) {
-	fps, err := tx.withSuccessors(d.HostFP)
-	if err != nil {
-		return 0, err
-	}
-	for _, fp := range fps {
-		d.HostFP = fp
-		exists, err := tx.hasLongerDenial(d)
-		if err != nil {
-			return added, err
-		}
-		if exists {
-			continue
-		}
-		put := d
-		if least := d.AddedAt.Add(minDenialLife); !put.Until.IsZero() && put.Until.Before(least) {
-			put.Until = least
-		}
-		if err := tx.AddDenial(put); err != nil {
-			return added, err
-		}
-		added++
-		if len(entry.Denials) < maxLoggedDenials {
-			entry.Denials = append(entry.Denials, newDenialEntry(put))
-		}
-		if err := tx.reportDenied(put); err != nil {
-			return added, err
-		}
-	}
-	return added, nil
-}
-
-// hasLongerDenial reports whether d's source already has a matching denial, even an expired
-// one, that ends no earlier than d. This stops repeated fetches of a list from adding old
-// entries again.
-func (tx *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
-	err = tx.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
-		exists = o.Source == d.Source && !endsEarlier(o, d)
-		return !exists
-	})
-	return exists, err
-}
-
-// endsEarlier reports whether a ends before b. A denial whose Until is zero never ends.
-func endsEarlier(a, b store.Denial) bool {
-	if a.Until.IsZero() {
-		return false
-	}
-	return b.Until.IsZero() || a.Until.Before(b.Until)
-}
-
 // withSuccessors returns fp, followed by the current fingerprints of the hosts that have
 // rotated away from it. An empty fp, which matches any host, is returned alone.
-func (tx *txn) withSuccessors(fp string) (list []string, err error) {
+func withSuccessors(v store.Reader, fp string) (list []string, err error) {
 	list = []string{fp}
 	if fp == "" {
 		return list, nil
 	}
-	hosts, err := tx.ByFingerprint(fp, maxDeniedEffects)
+	hosts, err := v.ByFingerprint(fp, maxDeniedEffects)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := tx.CurrentKey(e.Key)
+		current, err := capability.ReaderOf(v).CurrentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -464,12 +310,7 @@ func (tx *txn) reportDenied(d store.Denial) error {
 // hostsDeniedBy returns the live hosts that d matches, examining at most maxDeniedEffects
 // keys. more reports whether there are further keys.
 func (tx *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool, err error) {
-	var all []store.Enrolment
-	if d.HostFP != "" {
-		all, err = tx.ByFingerprint(d.HostFP, maxDeniedEffects+1)
-	} else {
-		all, err = tx.ByClientID(d.ClientID, maxDeniedEffects+1)
-	}
+	all, err := enrolmentsNamedBy(tx, d, maxDeniedEffects+1)
 	more = len(all) > maxDeniedEffects
 	if more {
 		all = all[:maxDeniedEffects]
@@ -483,6 +324,19 @@ func (tx *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool
 	return hosts, more, err
 }
 
+// enrolmentsNamedBy returns up to limit enrolments with d's fingerprint or, if it has none, its
+// client ID. They include revoked ones.
+func enrolmentsNamedBy(v store.Reader, d store.Denial, limit int) ([]store.Enrolment, error) {
+	if d.HostFP != "" {
+		return v.ByFingerprint(d.HostFP, limit)
+	}
+	return v.ByClientID(d.ClientID, limit)
+}
+
+// errDenialsNotSaved rolls back a prune that must wait for saveExpiredDenials. That reads the
+// whole deny table, so it runs only when there is something to prune.
+var errDenialsNotSaved = errors.New("the expired denials are not saved yet")
+
 // PruneDenials removes the denials that expired more than a day ago, and the records of
 // deny lists that are too old to be applied again. It removes nothing after a clock jump,
 // so that a denial applies again once the clock is corrected.
@@ -491,19 +345,30 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	ended, saved := now.Add(-expiredDenialRetention), false
 	for {
 		var n int64
 		err := r.update(ctx, func(tx *txn) (err error) {
 			if jump, err := r.clockWatch.currentJump(tx); jump != nil || err != nil {
 				return err
 			}
-			if n, err = tx.PruneDenials(now.Add(-expiredDenialRetention), now.Add(-minDenialLife), denyBatch); err != nil {
+			if n, err = tx.PruneDenials(ended, now.Add(-minDenialLife), denyBatch); err != nil {
 				return err
+			}
+			if n > 0 && !saved {
+				return errDenialsNotSaved
 			}
 			tx.MarkRoutine()
 			_, err = tx.ForgetDenyLists(now)
 			return err
 		})
+		if errors.Is(err, errDenialsNotSaved) {
+			if err := r.saveExpiredDenials(ctx, ended); err != nil {
+				return 0, err
+			}
+			saved = true
+			continue
+		}
 		pruned += n
 		if err != nil || n < denyBatch {
 			return pruned, err

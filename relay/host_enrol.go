@@ -168,6 +168,9 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 	if err := cmp.Or(errDenied, errBlocked); err != nil || known {
 		return e, was, err
 	}
+	if old, err := hostToReplace(v, e, r.now()); err != nil || !old.IsZero() { // a replacement adds no host
+		return e, was, err
+	}
 	totals, err := v.Totals()
 	if err == nil && totals.Enrolments >= r.limits.Load().Enrolments {
 		err = errEnrolmentsFull
@@ -185,6 +188,12 @@ func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	}
 	if was.Key.IsZero() && !tx.Room() {
 		return store.ErrFull
+	}
+	if err := tx.replaceDeniedHost(was, e); err != nil {
+		return err
+	}
+	if err := tx.recordReadmission(was, e); err != nil {
+		return err
 	}
 	errRename := tx.recordRename(was, e.Name)
 	errIndex := tx.setIndexed(key, false)
