@@ -70,3 +70,9 @@ func SignCloudProof(cloud PrivateKey, challenge string, host PublicKey, aud stri
 func VerifyCloudProof(cloud PublicKey, sig, challenge string, host PublicKey, aud string) bool {
 	return cloud.Verify(CloudProofPayload(challenge, host, cloud, aud), sig)
 }
+
+// Reasons of an enrolment's 403 DENIED from a hosted relay, for a token that is valid.
+const (
+	ReasonSignInUsed  = "SIGN_IN_USED" // the token's cloud key belongs to another host
+	ReasonAccountFull = "ACCOUNT_FULL" // the account has reached its limit of hosts
+)
