@@ -40,7 +40,7 @@ type HostOutcome struct {
 // ForgetHosts removes live enrolments with empty queues in one transaction. Their keys
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
 // Unless idleSince is zero, it skips the hosts that were seen since then. A former key
-// selects its host.
+// selects its host. For a host that has left, it removes what [Relay.Leave] kept.
 func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, act Action) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
@@ -74,7 +74,7 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcom
 	if key, err = CurrentKey(tx, key); err != nil {
 		return o, err
 	}
-	e, err := tx.Enrolment(key)
+	e, err := lastEnrolment(tx, key)
 	o = HostOutcome{Key: key, Name: e.Name}
 	if errors.Is(err, store.ErrNotFound) {
 		o.Problem = ProblemNotEnrolled
@@ -83,20 +83,30 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcom
 	if err != nil {
 		return o, err
 	}
-	if o.Problem, err = tx.forgetProblem(e, idleSince); err != nil || o.Problem != "" {
+	if o.Problem, err = tx.forgetProblem(e.Enrolment, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
-	if err := tx.RemoveEnrolment(key); err != nil {
-		return o, err
+	if e.hasLeft() {
+		if err := tx.reinstate(e); err != nil {
+			return o, err
+		}
 	}
 	if err := tx.removeHostRecords(key); err != nil {
 		return o, err
 	}
-	if err := tx.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {
-		return o, err
-	}
 	o.Done = true
-	return o, tx.emitEffect(Effect{Kind: Forgotten, Host: key})
+	return o, tx.endEnrolment(e.Enrolment)
+}
+
+// endEnrolment removes a live enrolment, so that no restore brings it back.
+func (tx *txn) endEnrolment(e store.Enrolment) error {
+	if err := tx.RemoveEnrolment(e.Key); err != nil {
+		return err
+	}
+	if err := tx.setPolicy(store.PolicyForgotten, e.Key.String(), forgottenHost{e.Account}); err != nil {
+		return err
+	}
+	return tx.emitEffect(Effect{Kind: Forgotten, Host: e.Key})
 }
 
 func (tx *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem string, err error) {
@@ -125,6 +135,13 @@ func (tx *txn) removeHostRecords(key wire.PublicKey) error {
 // clearForgotten removes the record of a forgotten key that is enrolled again.
 func (tx *txn) clearForgotten(key wire.PublicKey) error {
 	if _, forgotten, err := readPolicy[forgottenHost](tx, store.PolicyForgotten, key.String()); err != nil || !forgotten {
+		return err
+	}
+	_, left, err := readPolicy[departedHost](tx, store.PolicyLeft, key.String())
+	if left {
+		err = tx.removePolicy(store.PolicyLeft, key.String())
+	}
+	if err != nil {
 		return err
 	}
 	return tx.removePolicy(store.PolicyForgotten, key.String())

@@ -60,14 +60,19 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 	for _, k := range keys {
 		// Only an enrolment can be revoked. A key has none if it was forgotten, if a
 		// restore lost it, or if the relay knows it only from a published rotation.
-		_, err := tx.Enrolment(k)
+		last, err := lastEnrolment(tx, k)
 		if errors.Is(err, store.ErrNotFound) {
 			err = tx.PutEnrolment(store.Enrolment{Key: k, Name: name, EnrolledAt: entry.at})
+		} else if last.hasLeft() {
+			err = tx.reinstate(last)
 		}
 		if err != nil {
 			return nil, false, err
 		}
 		wasLive, err := tx.Revoke(k, entry.at)
+		if err == nil && last.hasLeft() {
+			err = tx.PutEnrolment(last.Enrolment) // gives the revoked key its account back
+		}
 		if err == nil && wasLive {
 			changed, err = true, tx.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: k})
 		}
@@ -82,7 +87,7 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 // for a forgotten host. It returns store.ErrNotFound for any other host.
 func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 	for _, key := range keys {
-		if e, err := tx.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+		if e, err := lastEnrolment(tx, key); !errors.Is(err, store.ErrNotFound) {
 			return e.Name, err
 		}
 	}

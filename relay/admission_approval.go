@@ -113,10 +113,13 @@ func checkRejected(v store.Reader, key wire.PublicKey, kind Kind) error {
 // use the name that it is enrolled with, and the name in its approval. An approval
 // without a name, which was given in advance, covers the name of the first enrolment.
 func admittedBy(v store.Reader, key wire.PublicKey, name string) (string, error) {
-	e, errEnrolment := v.Enrolment(key)
+	e, errEnrolment := lastEnrolment(v, key)
 	a, err := readAdmission(v, key)
 	if err := cmp.Or(ignoreNotFound(errEnrolment), err); err != nil {
 		return "", err
+	}
+	if e.hasLeft() && a.State != StateApproved { // it left before approval was required
+		return "", nil
 	}
 	enrolled := errEnrolment == nil
 	if !enrolled {

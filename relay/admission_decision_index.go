@@ -195,16 +195,20 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 	return more && err == nil, err
 }
 
-// Applicants returns the pending keys with a name, and the approved ones that have not enrolled.
+// Applicants returns the pending keys with a name, and the approved ones that have neither enrolled nor left.
 func (r *Relay) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
 	list, err := r.Pending(v)
 	if err != nil {
 		return nil, err
 	}
 	list = slices.DeleteFunc(list, func(j JoinRequest) bool { return !strings.EqualFold(j.Name, name) })
+	var errLeft error
 	err = r.FindDecisions(v, []string{StateApproved + ":" + wire.FoldName(name)}, wire.PublicKey{}, func(j JoinRequest) bool {
-		list = append(list, j)
-		return len(list) < maxFormerNames
+		var left bool
+		if _, left, errLeft = ReadDeparture(v, j.Key); !left {
+			list = append(list, j)
+		}
+		return errLeft == nil && len(list) < maxFormerNames
 	})
-	return list, err
+	return list, cmp.Or(err, errLeft)
 }

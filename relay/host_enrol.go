@@ -162,6 +162,10 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 	if known {
 		e.EnrolledAt = was.EnrolledAt
 		preserveEnrolment(&e, was)
+	} else if d, left, err := ReadDeparture(v, key); err != nil {
+		return e, was, err
+	} else if left {
+		preserveEnrolment(&e, d.Enrolment)
 	}
 	errDenied := r.checkNotDenied(v, key, e.ClientID, Forbidden)
 	errBlocked := checkAccounts(v, key, e.Account, Forbidden)
@@ -183,6 +187,12 @@ func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if err != nil {
 		return err
 	}
+	last := Departure{Enrolment: was}
+	if was.Key.IsZero() {
+		if last, _, err = ReadDeparture(tx, key); err != nil {
+			return err
+		}
+	}
 	if err := tx.clearForgotten(key); err != nil || e == was {
 		return err
 	}
@@ -195,7 +205,7 @@ func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if err := tx.recordReadmission(was, e); err != nil {
 		return err
 	}
-	errRename := tx.recordRename(was, e.Name)
+	errRename := tx.recordRename(last.Enrolment, e.Name)
 	errIndex := tx.setIndexed(key, false)
 	if err := cmp.Or(errRename, errIndex); err != nil {
 		return err

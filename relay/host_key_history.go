@@ -20,7 +20,7 @@ func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 		if err != nil {
 			return key, err
 		}
-		if _, err := v.Enrolment(current); !errors.Is(err, store.ErrNotFound) {
+		if _, err := lastEnrolment(v, current); !errors.Is(err, store.ErrNotFound) {
 			return current, err
 		}
 		if key, err = publishedSuccessor(v, current); err != nil {

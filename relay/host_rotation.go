@@ -26,6 +26,10 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	check := func(v store.Reader) error { _, err := r.planRotation(v, rot); return err }
 	err = r.updateIf(ctx, check, func(tx *txn) error {
 		old, err := r.planRotation(tx, rot)
+		if err == nil && old.hasLeft() {
+			moved, err = tx.rotateDeparted(old, rot)
+			return err
+		}
 		if err == nil && old.Key.IsZero() { // enrol it, so that its approval passes to the new key and it is retired
 			err = tx.enrolHost(EnrolRequest{Host: old.Name}, rot.OldPub, Grant{By: old.AuthorizedBy})
 		}
@@ -49,12 +53,10 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 // applyRotation records rot and moves the host to current, which is rot's new key unless that
 // has been rotated already.
 func (r *Relay) applyRotation(tx *txn, rot wire.Rotation, name string, current wire.PublicKey) (moved int64, err error) {
-	if err := tx.clearForgotten(current); err != nil {
-		return 0, err
-	}
-	next, err := tx.Enrolment(current) // if it is enrolled, it takes the old key's name
-	errRename := tx.recordRename(next, name)
-	if err := cmp.Or(ignoreNotFound(err), errRename); err != nil {
+	next, err := lastEnrolment(tx, current) // if it is enrolled, it takes the old key's name
+	errRename := tx.recordRename(next.Enrolment, name)
+	errForgotten := tx.clearForgotten(current)
+	if err := cmp.Or(ignoreNotFound(err), errRename, errForgotten); err != nil {
 		return 0, err
 	}
 	moved, err = tx.RotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
@@ -85,10 +87,10 @@ func (r *Relay) applyRotation(tx *txn, rot wire.Rotation, name string, current w
 	return moved, tx.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: current, Count: moved})
 }
 
-// planRotation returns the old key's enrolment, or the reason to refuse the rotation. For a
+// planRotation returns the old key's last enrolment, or the reason to refuse the rotation. For a
 // key that is approved but has not enrolled, only Name and AuthorizedBy are set.
-func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (store.Enrolment, error) {
-	old, err := v.Enrolment(rot.OldPub)
+func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (Departure, error) {
+	old, err := lastEnrolment(v, rot.OldPub)
 	if errors.Is(err, store.ErrNotFound) {
 		old.Name = rot.Host
 		old.AuthorizedBy, err = r.approvalForRotation(v, rot)
@@ -99,7 +101,12 @@ func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (store.Enrolment
 	if err != nil || !old.Live() {
 		return old, refuseOldKey(v, rot)
 	}
-	errKeys := r.checkMayRotate(v, old, rot)
+	if old.hasLeft() { // an enrolled key cannot be rejected
+		if err := checkRejected(v, rot.OldPub, BadRequest); err != nil {
+			return old, err
+		}
+	}
+	errKeys := r.checkMayRotate(v, old.Enrolment, rot)
 	errBlocked := checkAccounts(v, rot.NewPub, old.Account, BadRequest)
 	errLimit := r.checkRotationLimit(v, rot)
 	return old, cmp.Or(errKeys, errBlocked, errLimit)
@@ -130,7 +137,7 @@ func (r *Relay) checkMayRotate(v store.Reader, old store.Enrolment, rot wire.Rot
 	if wire.FoldName(old.Name) != wire.FoldName(rot.Host) {
 		return newError(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
 	}
-	next, err := v.Enrolment(rot.NewPub)
+	next, err := lastEnrolment(v, rot.NewPub)
 	if ignoreNotFound(err) != nil {
 		return err
 	}

@@ -130,10 +130,10 @@ func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, er
 	return link, err
 }
 
-// knowsKey reports whether a key is enrolled, revoked or denied. Only a recorded
+// knowsKey reports whether a key is enrolled, revoked or denied, or has left. Only a recorded
 // rotation may give such a key a successor.
 func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
-	_, err := v.Enrolment(key)
+	_, err := lastEnrolment(v, key)
 	if errors.Is(err, store.ErrNotFound) {
 		_, err = v.Denied(key.Fingerprint(), "", r.now())
 	}

@@ -112,6 +112,9 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 		if err := r.pruneSlots(ctx, now); err != nil {
 			return total, fmt.Errorf("prune pairing slots: %w", err)
 		}
+		if err := r.pruneDepartures(ctx); err != nil {
+			return total, fmt.Errorf("prune the hosts that have left: %w", err)
+		}
 	}
 	if clockTrusted && r.Shared() {
 		if err := r.rejections.RemoveStored(ctx, r.pastHorizon(now)); err != nil {

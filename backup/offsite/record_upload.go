@@ -53,7 +53,7 @@ func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored,
 	complete, stored := r.Access, Stored{At: o.Now}
 	r.Access, stored.Omitted = limitHistory(complete, maxHistory)
 	var err error
-	if r.Access.Policies, stored.OmittedItems, err = limitWithheld(r.Access.Policies); err != nil {
+	if r.Access.Policies, stored.OmittedItems, err = limitWithheld(r.Access.RecentPolicies()); err != nil {
 		return Stored{}, err
 	}
 	e, s, err := f.prepareRecord(ctx, r, o)

@@ -47,7 +47,16 @@ func (c *call) handleChallenge() error {
 	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
 	}
-	ch, err := c.relay.ChallengeContext(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey))
+	return c.sendChallenge(stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey))
+}
+
+// handleSignedChallenge serves an enrolled host, which does not count against its address's rate limit.
+func (c *call) handleSignedChallenge() error {
+	return c.sendChallenge(c.caller.Name, c.caller.Key.String())
+}
+
+func (c *call) sendChallenge(host, key string) error {
+	ch, err := c.relay.ChallengeContext(c.ctx, host, key)
 	if err != nil {
 		return err
 	}
@@ -78,6 +87,16 @@ func (c *call) handleEnrol() error {
 	return c.sendOK(c.relay.Enrol(c.ctx, relay.EnrolRequest{
 		Host: stringOrEmpty(q.Host), Key: stringOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof, Addr: clientAddr(c.r, c.trust),
 	}))
+}
+
+func (c *call) handleLeave() error {
+	var q struct {
+		Challenge jsonField `json:"challenge"`
+	}
+	if err := c.decodeBody(&q); err != nil {
+		return err
+	}
+	return c.sendOK(c.relay.Leave(c.ctx, c.caller, stringOrEmpty(q.Challenge)))
 }
 
 func (c *call) handleRotate() error {

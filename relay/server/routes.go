@@ -36,6 +36,9 @@ var routes = map[string]func(*call) error{
 	"POST /v2/relay/rotations/lookup": requireSignature((*call).handleLookUpRotations),
 	"POST /v2/relay/pairing/offers":   requireSignature((*call).handleOfferPairings),
 	"POST /v2/relay/pairing/requests": requireSignature((*call).handleRequestPairing),
+
+	"POST /v2/relay/challenge": withAuthentication((*relay.Relay).LeaveCandidates, (*call).handleSignedChallenge),
+	"POST /v2/relay/leave":     withAuthentication((*relay.Relay).LeaveCandidates, (*call).handleLeave),
 }
 
 // bodyLimit returns the largest body of a signed request. No setting changes the size of
@@ -53,7 +56,8 @@ func bodyLimit(method, path string) int {
 		return 128 << 10
 	case "/v2/relay/rotations/lookup", "/v2/relay/pairing/offers": // 200 keys, or 50 slots
 		return 64 << 10
-	case "/v2/relay/ack", "/v1/relay/ack", "/v2/relay/enc-key", "/v1/relay/enc-key", "/v2/relay/pairing/requests":
+	case "/v2/relay/ack", "/v1/relay/ack", "/v2/relay/enc-key", "/v1/relay/enc-key", "/v2/relay/pairing/requests",
+		"/v2/relay/challenge", "/v2/relay/leave":
 		return smallBody
 	}
 	return 1 << 20 // a newer host detects a missing endpoint by its 404
@@ -72,7 +76,7 @@ func (c *call) findHandler() func(*call) error {
 	return handleUnknownPath
 }
 
-// findCandidates is relay.Relay.Candidates or MailCandidates.
+// findCandidates is relay.Relay.Candidates, MailCandidates or LeaveCandidates.
 type findCandidates func(*relay.Relay, context.Context, relay.SignedHeaders) ([]relay.Candidate, error)
 
 // requireSignature wraps an endpoint that requires a signed request.

@@ -26,6 +26,13 @@ func (e Enrolment) Purged() bool {
 // enrols again. A restore removes the live enrolment of such a key.
 const PolicyForgotten = "forgotten"
 
+// PolicyLeft is the kind of the policy that holds the last enrolment of a host that has left. Such
+// a key also has a PolicyForgotten. Both are kept for at least the latest KeepDepartures hosts.
+const (
+	PolicyLeft     = "left"
+	KeepDepartures = 10_000
+)
+
 // AccountReader finds the enrolments of accounts. It is optional.
 type AccountReader interface {
 	// NextAccount returns the first account greater than after that has an
@@ -50,7 +57,8 @@ type AccountTx interface {
 	AccountReader
 	// RemoveEnrolment deletes a live enrolment with its encryption keys, sender list,
 	// published rotations and last-seen time. Its queue, sequence numbers, dedup rows
-	// and recorded rotations stay. It returns ErrNotFound if the key is not live.
+	// and recorded rotations stay, as do the published rotations of a key with a PolicyLeft.
+	// It returns ErrNotFound if the key is not live.
 	RemoveEnrolment(key wire.PublicKey) error
 	// MarkPurging revokes a key, enrolled or not, and replaces its enrolment with one
 	// that is AuthorizedPurging and names only the account.

@@ -47,6 +47,19 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 	return c.sendExpectingOK(ctx, request{operation: what, method: "POST", target: "/v1/relay/enrol", body: append(b, '}'), secret: proof})
 }
 
+// Leave ends the caller's enrolment. A [*StatusError] has the code [wire.CodeHasMail] or
+// [wire.CodeHasHeldMail] if the queue is not empty, the status 401 without a code if the caller is not
+// enrolled, and the status 404 if the relay is too old.
+func (c *Client) Leave(ctx context.Context, caller Caller) error {
+	q := request{operation: "leave", method: "POST", target: "/v2/relay/challenge", body: []byte("{}"), caller: &caller, maxBytes: maxSmallResponse}
+	challenge, err := fetch(ctx, c, q, parseChallenge)
+	if err != nil {
+		return err
+	}
+	q.target, q.body = "/v2/relay/leave", append(wire.AppendString([]byte(`{"challenge":`), challenge), '}')
+	return c.sendExpectingOK(ctx, q)
+}
+
 // sendExpectingOK sends a request whose response must be {"ok":true}.
 func (c *Client) sendExpectingOK(ctx context.Context, r request) error {
 	r.maxBytes = maxSmallResponse

@@ -35,6 +35,7 @@ type optionalMethods interface {
 	store.StateLister
 	store.TraceReader
 	store.TraceTx
+	PruneDeparted(key wire.PublicKey) error
 	PruneWithheld(before time.Time) error
 	Place() (string, error)
 }

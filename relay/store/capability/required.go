@@ -289,6 +289,15 @@ func (t Tx) PruneEntries(kind string, before time.Time, limit int) (pruned int64
 	return shared.PruneEntries(kind, before, limit)
 }
 
+// PruneDeparted deletes what the store has kept of a host with a [store.PolicyLeft] and an empty queue.
+func (t Tx) PruneDeparted(key wire.PublicKey) error {
+	pruner, err := Require[departurePruner](t.Tx)
+	if err != nil {
+		return err
+	}
+	return pruner.PruneDeparted(key)
+}
+
 // PruneWithheld removes the [store.PolicyWithheld] rows that last changed before the given time.
 func (t Tx) PruneWithheld(before time.Time) error {
 	pruner, err := Require[withheldPruner](t.Tx)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Reader is a read transaction with the methods of every optional interface. Each method is
@@ -98,6 +99,9 @@ func has[T any](r Reader) (bool, error) {
 
 // These optional interfaces have no name in package store.
 type (
+	departurePruner interface {
+		PruneDeparted(key wire.PublicKey) error
+	}
 	withheldPruner interface{ PruneWithheld(before time.Time) error }
 	placeReader    interface{ Place() (string, error) }
 )

@@ -70,11 +70,11 @@ func (rec Record) policiesByName() map[policyName]Policy {
 	return have
 }
 
-// countMissingPolicies counts the policies that merging old would change. It skips the holds
-// and discards that rec may have pruned by the given time.
+// countMissingPolicies counts the policies that merging old would change. It skips the holds,
+// discards and departures that rec may have pruned by the given time.
 func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
 	have := rec.policiesByName()
-	for _, p := range old.Policies {
+	for _, p := range withoutDepartures(old.Policies, rec.departureCutoff().Add(time.Millisecond)) {
 		pruned := p.Kind == store.PolicyWithheld && at.Sub(p.ChangedAt) > store.WithheldFor
 		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
 			n++

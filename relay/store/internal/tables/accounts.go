@@ -48,6 +48,18 @@ func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
 	return t.deletePublished(key)
 }
 
+// PruneDeparted deletes the policies, published rotations and sequence numbers of a host that has
+// left. Its queue must be empty.
+func (t *Tx) PruneDeparted(key wire.PublicKey) error {
+	if err := t.deleteQueue(key); err != nil {
+		return err
+	}
+	if err := t.Conn.Run("DELETE FROM policies WHERE subject = ? AND kind IN (?, ?)", key.String(), store.PolicyLeft, store.PolicyForgotten); err != nil {
+		return err
+	}
+	return t.deletePublished(key)
+}
+
 // deleteEnrolment deletes the row of an enrolment and updates the counters.
 func (t *Tx) deleteEnrolment(e store.Enrolment) error {
 	if err := t.Conn.Run("DELETE FROM enrolments WHERE host_pubkey = ?", e.Key); err != nil {
@@ -66,10 +78,17 @@ func (t *Tx) deletePublished(key wire.PublicKey) error {
 	if err := t.dropSenderList(key); err != nil {
 		return err
 	}
+	// The peers of a host that has left need its rotations to verify the mail that it sent.
+	_, err := t.Policy(store.PolicyLeft, key.String())
+	if errors.Is(err, store.ErrNotFound) {
+		err = t.execAll(key, "DELETE FROM published_rotations WHERE publisher = ?")
+	}
+	if err != nil {
+		return err
+	}
 	return t.execAll(key,
 		"DELETE FROM enc_ads WHERE host_pubkey = ?",
 		"DELETE FROM enc_ad_records WHERE host_pubkey = ?",
-		"DELETE FROM published_rotations WHERE publisher = ?",
 		"DELETE FROM last_seen WHERE host_pubkey = ?")
 }
 
@@ -97,7 +116,8 @@ func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error
 	})
 }
 
-func (t *Tx) FinishPurge(key wire.PublicKey) error {
+// deleteQueue deletes the sequence numbers of an empty queue.
+func (t *Tx) deleteQueue(key wire.PublicKey) error {
 	q, err := t.counters.loadQueue(key)
 	if err != nil {
 		return err
@@ -105,13 +125,20 @@ func (t *Tx) FinishPurge(key wire.PublicKey) error {
 	if q.value.Items > 0 {
 		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.value.Items)
 	}
+	setCounter(t.counters, q, queueRow{})
+	if err := writeIfChanged(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+		return err
+	}
+	return t.execAll(key, "DELETE FROM acked WHERE target_pubkey = ?")
+}
+
+func (t *Tx) FinishPurge(key wire.PublicKey) error {
 	return t.Erasing(func() error {
 		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+isPurging, store.AuthorizedPurged, key)
 		if err := requireFound(n > 0, err); err != nil {
 			return err
 		}
-		setCounter(t.counters, q, queueRow{})
-		if err := writeIfChanged(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+		if err := t.deleteQueue(key); err != nil {
 			return err
 		}
 		if err := t.deletePublished(key); err != nil {
@@ -119,7 +146,6 @@ func (t *Tx) FinishPurge(key wire.PublicKey) error {
 		}
 		const itsLineage = "id = (SELECT lineage FROM former_keys WHERE host_pubkey = ?)"
 		return t.execAll(key,
-			"DELETE FROM acked WHERE target_pubkey = ?",
 			"DELETE FROM rotations WHERE old_pubkey = ?",
 			"DELETE FROM published_rotations WHERE old_pubkey = ?",
 			"DELETE FROM lineages WHERE size = 1 AND "+itsLineage,

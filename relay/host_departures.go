@@ -1,0 +1,186 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Departure is the last enrolment of a host that has left, without its session. The relay keeps it
+// so that the operator can still find the host, and so that its restrictions apply if it returns.
+type Departure struct {
+	store.Enrolment
+	LeftAt time.Time
+}
+
+// departedHost is the value of store.PolicyLeft.
+type departedHost struct {
+	Name         string    `json:"name"`
+	Account      string    `json:"account,omitempty"`
+	Org          string    `json:"org,omitempty"`
+	ClientID     string    `json:"client_id,omitempty"`
+	AuthorizedBy string    `json:"authorized_by"`
+	EnrolledAt   time.Time `json:"enrolled_at"`
+	LeftAt       time.Time `json:"left_at"`
+}
+
+// recordDeparture replaces the live enrolment of d.Key with d.
+func (tx *txn) recordDeparture(d Departure) error {
+	value := departedHost{d.Name, d.Account, d.Org, d.ClientID, d.AuthorizedBy, d.EnrolledAt, d.LeftAt}
+	if err := tx.setPolicy(store.PolicyLeft, d.Key.String(), value); err != nil {
+		return err
+	}
+	if err := tx.endEnrolment(d.Enrolment); err != nil {
+		return err
+	}
+	return tx.setIndexed(d.Key, true)
+}
+
+// ReadDeparture reports whether key's host has left, and has neither returned nor been revoked.
+func ReadDeparture(v store.Reader, key wire.PublicKey) (d Departure, left bool, err error) {
+	d, err = lastEnrolment(v, key)
+	if err != nil || !d.hasLeft() {
+		return Departure{}, false, ignoreNotFound(err)
+	}
+	return d, true, nil
+}
+
+func (d Departure) hasLeft() bool { return !d.LeftAt.IsZero() }
+
+// lastEnrolment returns a key's enrolment with a zero LeftAt, or else its departure, or store.ErrNotFound.
+func lastEnrolment(v store.Reader, key wire.PublicKey) (Departure, error) {
+	if e, err := v.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+		return Departure{Enrolment: e}, err
+	}
+	h, found, err := readPolicy[departedHost](v, store.PolicyLeft, key.String())
+	if !found {
+		return Departure{}, cmp.Or(err, store.ErrNotFound)
+	}
+	e := store.Enrolment{Key: key, Name: h.Name, Account: h.Account, Org: h.Org, ClientID: h.ClientID, AuthorizedBy: h.AuthorizedBy, EnrolledAt: h.EnrolledAt}
+	return Departure{e, h.LeftAt}, nil
+}
+
+// DepartedKeys returns up to limit keys that left with a name or key that match accepts.
+func DepartedKeys(v store.Reader, limit int, match func(key wire.PublicKey, name string) bool) (keys []wire.PublicKey, err error) {
+	err = listPolicies(v, store.PolicyLeft, "", func(subject string, h departedHost) bool {
+		if key, err := wire.ParsePublicKey(subject); err == nil && match(key, h.Name) {
+			keys = append(keys, key)
+		}
+		return len(keys) < limit
+	})
+	return keys, err
+}
+
+// reinstate enrols a host that has left, for a transaction that goes on to retire its key. It omits
+// the account, in which another host may have the name by now.
+func (tx *txn) reinstate(d Departure) error {
+	d.Account = ""
+	errRecord := tx.clearForgotten(d.Key)
+	errIndex := tx.setIndexed(d.Key, false)
+	errEnrol := tx.PutEnrolment(d.Enrolment)
+	return cmp.Or(errRecord, errIndex, errEnrol)
+}
+
+// rotateDeparted gives the history and restrictions of a host that has left to its new key. It does
+// not enrol that key, because no authority has been asked.
+func (tx *txn) rotateDeparted(d Departure, rot wire.Rotation) (moved int64, err error) {
+	next, err := tx.Enrolment(rot.NewPub)
+	if ignoreNotFound(err) != nil {
+		return 0, err
+	}
+	if err := tx.reinstate(d); err != nil {
+		return 0, err
+	}
+	if moved, err = tx.r.applyRotation(tx, rot, d.Name, rot.NewPub); err != nil {
+		return 0, err
+	}
+	if err := tx.PutEnrolment(d.Enrolment); err != nil { // gives the retired key its account back
+		return 0, err
+	}
+	if !next.Key.IsZero() {
+		return moved, nil
+	}
+	d.Key = rot.NewPub
+	return moved, tx.recordDeparture(d)
+}
+
+// pruneDepartures deletes the hosts that left before the latest store.KeepDepartures, unless they
+// still matter. It finds them in a read transaction, so that the search does not block writes.
+func (r *Relay) pruneDepartures(ctx context.Context) error {
+	keys, err := storeio.View(ctx, r.store, prunableDepartures)
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
+		if err := r.update(ctx, func(tx *txn) error { return tx.deleteDepartures(batch) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
+	var all []store.Policy
+	err = capability.ReaderOf(v).Policies(store.PolicyLeft, "", func(p store.Policy) bool {
+		all = append(all, store.Policy{Subject: p.Subject, ChangedAt: p.ChangedAt})
+		return true
+	})
+	if err != nil || len(all) <= store.KeepDepartures {
+		return nil, err
+	}
+	slices.SortFunc(all, func(p, q store.Policy) int { return q.ChangedAt.Compare(p.ChangedAt) })
+	for _, p := range all[store.KeepDepartures:] {
+		key, err := wire.ParsePublicKey(p.Subject)
+		if err != nil {
+			return nil, err
+		}
+		if prunable, err := isPrunable(v, key); err != nil {
+			return nil, err
+		} else if prunable {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}
+
+// isPrunable reports whether a host has left, and no policy, mail or sender list refers to it. A thief
+// therefore cannot push out a key that peers still trust.
+func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
+	policies, err := capability.ReaderOf(v).PoliciesOf(key.String())
+	isDecision := func(p store.Policy) bool { return p.Kind != store.PolicyLeft && p.Kind != store.PolicyForgotten }
+	if err != nil || slices.ContainsFunc(policies, isDecision) {
+		return false, err
+	}
+	d, left, errLeft := ReadDeparture(v, key)
+	account, errAccount := ReadAccountState(v, d.Account)
+	queue, errQueue := v.QueueUsage(key)
+	peers, errPeers := capability.ReaderOf(v).ListedBy(key)
+	keys, errKeys := HostKeys(v, key)
+	sent, errSent := nextQueue(v, keys, wire.PublicKey{})
+	hasMail := queue.Items > 0 || !sent.Target.IsZero()
+	prunable := left && !hasMail && len(peers) == 0 && account.Block == nil
+	return prunable, cmp.Or(errLeft, errAccount, errQueue, errPeers, errKeys, errSent)
+}
+
+func (tx *txn) deleteDepartures(keys []wire.PublicKey) error {
+	for _, key := range keys {
+		if prunable, err := isPrunable(tx, key); err != nil {
+			return err
+		} else if !prunable {
+			continue
+		}
+		errNames := tx.removeFormerNames(key)
+		errRows := tx.PruneDeparted(key)
+		if err := cmp.Or(errNames, errRows); err != nil {
+			return err
+		}
+	}
+	return nil
+}

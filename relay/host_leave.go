@@ -1,0 +1,89 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var (
+	errHasMail     = newError(Conflict, wire.CodeHasMail, "this host's queue has mail: pull and ack it first")
+	errHasHeldMail = newError(Conflict, wire.CodeHasHeldMail, "the relay holds mail for this host, which its operator must release or discard")
+	errCannotLeave = newError(NotFound, "NOT_FOUND", "this relay's store cannot remove hosts")
+)
+
+// LeaveCandidates is [Relay.Candidates] for the requests of a host that is leaving, which need no session.
+func (r *Relay) LeaveCandidates(ctx context.Context, h SignedHeaders) ([]Candidate, error) {
+	list, err := r.Candidates(ctx, h)
+	for i := range list {
+		if errors.Is(list[i].refusal, errSessionExpired) {
+			list[i].refusal = nil
+		}
+	}
+	return list, err
+}
+
+// Leave ends the caller's enrolment, unless its queue has mail. Unlike [Relay.ForgetHosts], it keeps
+// the operator's decisions about the host. It uses up the challenge, which is from
+// [Relay.ChallengeContext], so that the request cannot be replayed.
+func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) error {
+	if _, err := r.useChallenge(ctx, caller.Key, func(open string) bool { return open == challenge }); err != nil {
+		return err
+	}
+	var refusal error // returned after the commit, which uses up a shared challenge
+	err := r.update(ctx, func(tx *txn) error {
+		refusal = nil
+		e, err := tx.checkMayLeave(caller.Key)
+		if err == nil && r.Shared() {
+			err = tx.consumeSharedChallenge(e.Key, challenge)
+		}
+		if err != nil {
+			return err
+		}
+		switch q, err := tx.Queue(e.Key); {
+		case err != nil:
+			return err
+		case q.Items > q.Held.Items:
+			refusal = errHasMail
+		case q.Items > 0:
+			refusal = errHasHeldMail
+		default:
+			return tx.leave(e)
+		}
+		return nil
+	})
+	return cmp.Or(err, refusal)
+}
+
+// checkMayLeave is recheckCaller without the session. It returns the key's enrolment.
+func (tx *txn) checkMayLeave(key wire.PublicKey) (store.Enrolment, error) {
+	if supported, err := tx.Supports(capability.HostRemoval); !supported {
+		return store.Enrolment{}, cmp.Or[error](err, errCannotLeave)
+	}
+	e, err := liveEnrolment(tx, key, errUnauthenticated)
+	if err != nil {
+		return e, err
+	}
+	if err := tx.r.checkAccess(tx, e, tx.r.now()); !errors.Is(err, errSessionExpired) {
+		return e, err
+	}
+	return e, nil
+}
+
+func (tx *txn) leave(e store.Enrolment) error {
+	// The log keeps each kind separately, so hosts that leave cannot displace other entries.
+	entry := newActionEntry("leave", "host", "the host has left", tx.r.now())
+	entry.Host = &hostEntry{e.Key, e.Key.Fingerprint(), e.Name}
+	if err := tx.recordDeparture(Departure{e, entry.at}); err != nil {
+		return err
+	}
+	errLegacy := tx.removeLegacyState(e.Key)
+	errSlots := tx.saveSlots(staterow.Pairing+e.Key.String(), nil)
+	errLog := tx.logAction(entry)
+	return cmp.Or(errLegacy, errSlots, errLog)
+}
