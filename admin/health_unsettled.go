@@ -32,7 +32,7 @@ func (s *survey) checkUnsettled() {
 	mark(s.lastOutcome(JobEvidence) == store.OutcomeCrashed, health.EvidenceWaiting)
 	mark(s.l.o.Now().Sub(s.l.started).Abs() < shortageTime, health.MemoryShort)
 	if s.Issuer != nil {
-		mark(s.Issuer.FetchedAt.Before(s.l.started.Truncate(time.Second)), health.IssuerFailing, health.IssuerUnusable)
+		mark(s.Issuer.FetchedAt.Before(s.l.started.Truncate(time.Second)), health.IssuerFailing, health.IssuerUnusable, health.IssuerNoKeys)
 		mark(s.lastOutcome(JobDeny) != store.OutcomeOK, health.DenyListStale)
 	}
 	for _, c := range findSettingProblems(s.live) { // a deploy hides them for a while

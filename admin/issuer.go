@@ -111,6 +111,8 @@ func (i *issuerSync) listConditions(s Status) (found []health.Condition) {
 		fetchProblem = "the last fetch failed: " + st.Trouble
 	}
 	switch {
+	case !st.Usable && len(st.Keys) == 0 && !st.FetchedAt.IsZero():
+		found = append(found, health.IssuerNoKeys.When("enrolments and renewals are refused: the accounts issuer publishes no usable key; "+cmp.Or(fetchProblem, "check "+st.URL)))
 	case !st.Usable:
 		what := "were never fetched"
 		switch {

@@ -139,6 +139,7 @@ func TestIssuerProblems(t *testing.T) {
 	const (
 		tooOld = "new hosts are refused: the keys of the accounts issuer are too old"
 		bad    = "the last fetch of the accounts issuer's keys failed"
+		noKeys = "enrolments and renewals are refused: the accounts issuer publishes no usable key"
 		noList = "the deny list has not been fetched for over 10 minutes"
 	)
 	for _, tt := range []struct {
@@ -157,6 +158,7 @@ func TestIssuerProblems(t *testing.T) {
 			f.state.Usable, f.state.Trouble, f.state.TroubleAt = false, "timeout", r.Now()
 			f.state.FetchedAt = r.Now().Add(-62 * time.Minute)
 		}, []string{"new hosts are refused: the keys of the accounts issuer were fetched 1h2m0s ago, and expire after an hour; the last fetch failed: timeout"}, []string{tooOld}},
+		{"no keys", func(_ *rig, f *fakeIssuer) { f.state.Usable, f.state.Keys = false, nil }, []string{noKeys + "; check "}, []string{noKeys}},
 		{"fetched in the future", func(r *rig, f *fakeIssuer) { f.state.Usable, f.state.FetchedAt = false, r.Now().Add(time.Hour) },
 			[]string{"new hosts are refused: the keys of the accounts issuer have a fetch time in the future"}, []string{tooOld}},
 		{"no deny list since the start", func(r *rig, _ *fakeIssuer) { r.Clock.Advance(11 * time.Minute) },

@@ -146,6 +146,28 @@ func (tx *txn) recordReadmission(was, e store.Enrolment) error {
 	return tx.setPolicyIfSupported(policyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
 }
 
+// readmittedAfter reports whether a host that an entry names was readmitted after the entry's end.
+func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
+	named, err := enrolmentsNamedBy(v, store.Denial{HostFP: entry.HostFP, ClientID: entry.ClientID}, maxDeniedEffects)
+	if err != nil {
+		return false, err
+	}
+	for _, e := range named {
+		key, err := capability.ReaderOf(v).CurrentKey(e.Key)
+		if err != nil {
+			return false, err
+		}
+		history, _, err := readPolicy[denialHistory](v, policyDenialHistory, key.String())
+		if err != nil {
+			return false, err
+		}
+		if !history.ReadmittedAt.Before(entry.Until) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // setPolicyIfSupported is setPolicy for actions that also work on a store without policies.
 func (tx *txn) setPolicyIfSupported(kind, subject string, value any) error {
 	if err := tx.setPolicy(kind, subject, value); !errors.Is(err, capability.ErrUnsupported) {

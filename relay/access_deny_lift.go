@@ -59,13 +59,10 @@ func (tx *txn) recordLift(d store.Denial, at time.Time) error {
 	return tx.setPolicyIfSupported(policyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
 }
 
-// maxLoggedLifts is how many entries of one kind the relay log keeps.
-const maxLoggedLifts = 1000
-
 // loggedLiftsAfter returns the subjects of the lifts in the relay log that follow a list. Releases
 // before 0.10.0 recorded their times only there.
 func loggedLiftsAfter(v store.Reader, list DenyList, now time.Time) (subjects []string, err error) {
-	ops, err := v.Log("unblock", 0, maxLoggedLifts)
+	ops, err := v.Log("unblock", 0, store.LogKeep)
 	for _, op := range ops {
 		if lift := (denialLift{At: unlessFuture(op.At, now)}); !lift.follows(list) {
 			continue

@@ -169,8 +169,8 @@ func (b denyListBatch) addDenials(tx *txn) (counts denyCounts, err error) {
 // newDenials returns the denials that an entry adds, or reports that it was lifted. If the host has
 // rotated, its current key is denied too, so that a rotation cannot evade the denial.
 func (b denyListBatch) newDenials(v store.Reader, e DenyEntry) (list []store.Denial, lifted bool, err error) {
-	if end := denialEnd(e.Until, b.list.IAT); b.late && !end.IsZero() && !end.After(b.now) {
-		return nil, false, nil
+	if expired, err := b.hasExpired(v, e); err != nil || expired {
+		return nil, false, err
 	}
 	fps, err := withSuccessors(v, e.HostFP)
 	if err != nil {
@@ -197,6 +197,22 @@ func (b denyListBatch) newDenials(v store.Reader, e DenyEntry) (list []store.Den
 		return nil, lifted, err
 	}
 	return list, false, nil
+}
+
+// hasExpired reports whether an entry is too old to add. In a late list, it is if it would have
+// ended by now. In any list, it is if its denial may have been pruned and its host was readmitted,
+// or an issuer that keeps listing it would deny that host again every day.
+func (b denyListBatch) hasExpired(v store.Reader, e DenyEntry) (bool, error) {
+	if e.Until.IsZero() {
+		return false, nil
+	}
+	if b.late && !denialEnd(e.Until, b.list.IAT).After(b.now) {
+		return true, nil
+	}
+	if b.list.IAT.Sub(e.Until) < expiredDenialRetention {
+		return false, nil
+	}
+	return readmittedAfter(v, e)
 }
 
 // denialEnd extends the end of an issuer's denial to minDenialLife after its start.

@@ -104,7 +104,8 @@ func TestDeniedCredentialIsReplaced(t *testing.T) {
 	testkit.Equal(t, "client", e.ClientID, "c-2")
 }
 
-// A replayed or older list is refused. Fetching the same list again is not an error.
+// A replayed list is refused, as is an older one that adds nothing.
+// Fetching the same list again is not an error.
 func TestDenyListIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -118,7 +119,7 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	before := r.dump()
 	again("the same again", list("l-1", 0, byKey(h)), "SEEN")
 	again("its jti with a newer iat", list("l-1", time.Minute, byKey(wiretest.NewHost("x"))), "SEEN")
-	again("an older one", list("l-0", -time.Second, byKey(wiretest.NewHost("x"))), "OLDER")
+	again("an older one with nothing new", list("l-0", -time.Second, byKey(h)), "OLDER")
 	testkit.Equal(t, "the store", r.dump(), before)
 	testkit.Equal(t, "of the same second", r.deny(relay.SourceIssuer, list("l-2", 0, byKey(h))).Added, 0)
 	_, err := r.Relay.ApplyDenyList(t.Context(), relay.SourceIssuer, "junk")

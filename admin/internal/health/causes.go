@@ -16,6 +16,7 @@ var consequences = map[*Kind][]*Kind{
 	StoreReplaced: {PublicURLFailing, BackupFailed},
 
 	IssuerUnusable: {IssuerFailing, DenyListStale},
+	IssuerNoKeys:   {IssuerUnusable, IssuerFailing, DenyListStale},
 	IssuerFailing:  {DenyListStale},
 
 	BackupFolder:      {BackupFailed, BackupIncomplete, BackupMissing, DrillFailed},

@@ -109,6 +109,8 @@ var (
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "docs/operate/access.md#approve-a-host"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
 		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "docs/integrations/accounts.md#what-happens-when"})
+	IssuerNoKeys = declare(Kind{ID: "issuer-no-keys", Severity: Critical,
+		Summary: "enrolments and renewals are refused: the accounts issuer publishes no usable key", Next: "publish a signing key at the issuer", Docs: "docs/integrations/accounts.md#keys"})
 	IssuerFailing = declare(Kind{ID: "issuer-failing", Severity: Warning, AlertAfter: afterRetry,
 		Summary: "the last fetch of the accounts issuer's keys failed", Next: "repair the issuer within an hour", Docs: "docs/integrations/accounts.md#what-happens-when"})
 	TokenCheckFailing = declare(Kind{ID: "token-check-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,

@@ -54,6 +54,9 @@ func (s *keySet) fetchKeys(ctx context.Context) (keys map[string]publicKey, disc
 		return nil, "", err
 	}
 	keys, err = s.fetcher.getKeySet(ctx, discovered)
+	if isNoKeys(err) {
+		return nil, discovered, err
+	}
 	return keys, discovered, inStep("discovered jwks_uri", err)
 }
 
@@ -76,7 +79,7 @@ func (f *fetcher) getKeySet(ctx context.Context, address string) (map[string]pub
 // with their home page. It is false for a key set that was found but rejected.
 func isNoKeySet(err error) bool {
 	var t fetchError
-	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]fetchError{errTooManyKeys, errNoUsableKey, errDuplicateKid, errPrivateKey}, t)
+	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]fetchError{errTooManyKeys, errNoUsableKey, errOnlyPrivate, errDuplicateKid, errPrivateKey}, t)
 }
 
 // discoverKeysURL returns the jwks_uri of the first valid discovery document.

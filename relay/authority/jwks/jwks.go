@@ -4,8 +4,8 @@
 //
 // Checks run in a fixed order, and each has its own code. An unknown key ID causes at most
 // one fetch a minute, shared by all waiting requests. A successful fetch replaces the set,
-// so a removed key stops working at once. The last good set is stored, so the relay can
-// restart while the issuer is down. It is usable for an hour after its fetch.
+// so a removed key stops working at once, even if it was the last. The set is stored, so the
+// relay can restart while the issuer is down. It is usable for an hour after its fetch.
 package jwks
 
 import (

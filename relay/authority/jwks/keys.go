@@ -6,6 +6,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -34,8 +35,15 @@ const (
 	errTooManyKeys  = fetchError("the key set has more than 100 keys")
 	errNoUsableKey  = fetchError("the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid")
 	errDuplicateKid = fetchError("two keys in the key set have the same kid")
+	errOnlyPrivate  = fetchError("the key set has a private key and no usable signing key: replace that key at the issuer")
 	errPrivateKey   = fetchError("the key set contains a private key: replace that key at the issuer")
 )
+
+// isNoKeys reports whether err is about a valid key set without a usable key. Unlike other
+// errors, that shows that the issuer has withdrawn its earlier keys.
+func isNoKeys(err error) bool {
+	return errors.Is(err, errNoUsableKey) || errors.Is(err, errOnlyPrivate)
+}
 
 // verifiers holds a verifier for each accepted algorithm.
 var verifiers = map[string]jws.Verifier{
@@ -102,6 +110,7 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 	usable := map[string]publicKey{}
 	kidCount := map[string]int{}
 	var rsaKeys []jwkMembers
+	var invalid fetchError
 	for _, raw := range set.Keys {
 		var k jwkMembers
 		if !decodeObject(raw, &k) {
@@ -116,7 +125,7 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 		case readString(k.Kty).value == "RSA":
 			rsaKeys = append(rsaKeys, k)
 		case k.D != nil:
-			return nil, errPrivateKey
+			invalid = errPrivateKey
 		default:
 			if key, ok := k.curveKey(); ok {
 				usable[kid.value] = key
@@ -125,12 +134,18 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 	}
 	for kid := range usable {
 		if kidCount[kid] > 1 { // counts keys of every type
-			return nil, errDuplicateKid
+			return nil, cmp.Or(invalid, errDuplicateKid)
 		}
 	}
 	skipped := addRSAKeys(usable, rsaKeys)
 	if len(usable) == 0 {
+		if cmp.Or(invalid, skipped) == errPrivateKey {
+			return nil, errOnlyPrivate
+		}
 		return nil, cmp.Or(skipped, errNoUsableKey)
+	}
+	if invalid != "" {
+		return nil, invalid
 	}
 	return usable, nil
 }

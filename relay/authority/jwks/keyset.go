@@ -139,17 +139,22 @@ func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 	f.err = errors.New("the key set fetch was interrupted")
 	at := s.now() // date the set from the start of the request
 	keys, discovered, err := s.fetchKeys(ctx)
-	if err != nil {
+	if err == nil {
+		f.detail, f.err = s.replaceKeys(keys, discovered, at), nil
+		s.clearFailure()
+	} else {
 		f.err = fmt.Errorf("fetch the key set: %w", err)
 		s.recordFailure(err)
-		return
+		if !isNoKeys(err) {
+			f.err = errors.Join(f.err, s.loadNewerKeys(ctx))
+			return
+		}
+		s.replaceKeys(nil, discovered, at)
 	}
-	f.detail, f.err = s.replaceKeys(keys, discovered, at), nil
 	fault.Task(s.log, "save the key set", s.saveKeys(ctx, keys, discovered, at))
 }
 
-// recordFailure records a failed fetch and keeps the current keys. It logs only when the
-// error changes.
+// recordFailure records a failed fetch. It logs only when the error changes.
 func (s *keySet) recordFailure(err error) {
 	var t fetchError
 	if !errors.As(err, &t) {
@@ -163,22 +168,31 @@ func (s *keySet) recordFailure(err error) {
 	s.lastErr = t
 	since := s.fetchedAt
 	s.mu.Unlock()
-	if changed {
+	if changed && isNoKeys(err) {
+		s.log.Warn("the issuer publishes no usable key; enrolments and renewals fail until it does", "err", string(t))
+	} else if changed {
 		s.log.Warn("cannot fetch the issuer's key set; enrolments and renewals fail unless the cached keys are under an hour old", "err", string(t), "last_good", since)
+	}
+}
+
+func (s *keySet) clearFailure() {
+	s.mu.Lock()
+	failed := s.lastErr != ""
+	s.lastErr, s.failingSince = "", time.Time{}
+	s.mu.Unlock()
+	if failed {
+		s.log.Info("the issuer's key set is available again")
 	}
 }
 
 // replaceKeys installs a new set atomically and returns a summary of the changes.
 func (s *keySet) replaceKeys(keys map[string]publicKey, discovered string, at time.Time) (detail string) {
 	s.mu.Lock()
-	was, lastErr, moved := s.keys, s.lastErr, discovered != s.discovered
-	s.keys, s.discovered, s.fetchedAt, s.lastErr, s.failingSince = keys, discovered, at, "", time.Time{}
+	was, moved := s.keys, discovered != s.discovered
+	s.keys, s.discovered, s.fetchedAt = keys, discovered, at
 	s.mu.Unlock()
 	if moved && discovered != "" {
 		s.log.Info("discovered the issuer's key set", "jwks_uri", discovered)
-	}
-	if lastErr != "" {
-		s.log.Info("the issuer's key set is available again")
 	}
 	var added, changed, removed []string
 	for kid, key := range keys {
@@ -213,39 +227,83 @@ type savedKeySet struct {
 	Keys       []publicJWK `json:"keys"`
 }
 
+// saveKeys stores a set, unless another replica has stored a newer one during its fetch.
 func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discovered string, at time.Time) error {
-	row := savedKeySet{Issuer: s.issuer, URL: s.url, Discovered: discovered, FetchedAt: at}
+	if s.store == nil { // in Probe
+		return nil
+	}
+	row := savedKeySet{Issuer: s.issuer, URL: s.url, Discovered: discovered, FetchedAt: at, Keys: []publicJWK{}}
 	for _, kid := range slices.Sorted(maps.Keys(keys)) {
 		row.Keys = append(row.Keys, keys[kid].jwk)
 	}
-	return s.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, staterow.IssuerKeys, row) })
+	return s.store.Update(ctx, func(tx store.Tx) error {
+		b, err := storeio.State(tx, staterow.IssuerKeys)
+		if err != nil || s.isNewerSet(b, at) {
+			return err
+		}
+		return storeio.SetStateJSON(tx, staterow.IssuerKeys, row)
+	})
 }
 
-// loadKeys loads the saved set. It ignores one that is unreadable or belongs to another
-// issuer or URL.
-func (s *keySet) loadKeys(ctx context.Context) error {
+// isNewerSet reports whether a saved set of this issuer was fetched between at and now.
+func (s *keySet) isNewerSet(saved []byte, at time.Time) bool {
+	var row savedKeySet
+	return json.Unmarshal(saved, &row) == nil && s.ownsSaved(row) && row.FetchedAt.After(at) && !row.FetchedAt.After(s.now())
+}
+
+// readSaved returns the saved set, or nil.
+func (s *keySet) readSaved(ctx context.Context) ([]byte, error) {
 	b, err := storeio.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(staterow.IssuerKeys) })
 	if errors.Is(err, store.ErrNotFound) {
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return fmt.Errorf("read the saved key set: %w", err)
+		return nil, fmt.Errorf("read the saved key set: %w", err)
 	}
+	return b, nil
+}
+
+// loadKeys loads the saved set.
+func (s *keySet) loadKeys(ctx context.Context) error {
+	b, err := s.readSaved(ctx)
+	if b != nil {
+		s.useSaved(b)
+	}
+	return err
+}
+
+// loadNewerKeys loads the saved set if another replica has fetched it since this one did, so that
+// a replica that cannot reach the issuer also stops using a withdrawn key.
+func (s *keySet) loadNewerKeys(ctx context.Context) error {
+	if s.store == nil || ctx.Err() != nil { // Probe has no store
+		return nil
+	}
+	b, err := s.readSaved(ctx)
+	if s.isNewerSet(b, s.issuerState().FetchedAt) {
+		s.useSaved(b)
+	}
+	return err
+}
+
+// useSaved installs a saved set. It ignores one that is unreadable or belongs to another
+// issuer or URL.
+func (s *keySet) useSaved(b []byte) {
 	var row savedKeySet
 	if err := json.Unmarshal(b, &row); err != nil {
 		s.log.Warn("the saved key set cannot be read; the next fetch replaces it")
-		return nil
+		return
 	}
 	if !s.ownsSaved(row) {
-		return nil
+		return
 	}
 	keys, err := readKeySet(b) // reads only the keys member
-	if err != nil {
+	if err != nil && !isNoKeys(err) {
 		s.log.Warn("the saved key set cannot be used; the next fetch replaces it", "err", err)
-		return nil
+		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.keys, s.discovered, s.fetchedAt = keys, row.Discovered, row.FetchedAt.UTC()
-	return nil
 }
 
 // ownsSaved reports whether the current settings could have fetched a saved set.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -48,9 +49,6 @@ func jwkWith(k jwkstest.Key, change obj) obj {
 func TestBadSets(t *testing.T) {
 	ed, es := jwkstest.NewKey("EdDSA", "new-ed"), jwkstest.NewKey("ES256", "new-es")
 	good := string(jwkstest.Set(ed, es))
-	rsa := obj{"kty": "RSA", "kid": "rsa", "n": "AQAB", "e": "AQAB"}
-	p256 := elliptic.P256().Params()
-	off := jwkstest.B64(new(big.Int).Sub(p256.P, big.NewInt(2)).Bytes())
 	hundred := func(n int) (keys []any) {
 		for i := range n {
 			keys = append(keys, jwkWith(ed, obj{"kid": fmt.Sprint(i)}))
@@ -76,23 +74,7 @@ func TestBadSets(t *testing.T) {
 		{"keys null", serveJSON(`{"keys":null}`), "the response is not a JSON Web Key Set"},
 		{"a key a text", setOf(ed.JWK(), "key"), "the response is not a JSON Web Key Set"},
 		{"empty", setOf(), "the response is not a JSON Web Key Set"},
-		{"only a weak RSA key", setOf(rsa), noUsableKey},
-		{"only for encryption", setOf(jwkWith(ed, obj{"use": "enc"})), noUsableKey},
-		{"use null", setOf(jwkWith(ed, obj{"use": jsonNull})), noUsableKey},
-		{"only X25519", setOf(jwkWith(ed, obj{"crv": "X25519"})), noUsableKey},
-		{"only P-384", setOf(jwkWith(es, obj{"crv": "P-384"})), noUsableKey},
-		{"alg of another", setOf(jwkWith(ed, obj{"alg": "ES256"}), jwkWith(es, obj{"alg": "HS256"})), noUsableKey},
-		{"only to sign", setOf(jwkWith(ed, obj{"key_ops": []string{"sign"}})), noUsableKey},
-		{"no kid", setOf(jwkWith(ed, obj{"kid": nil}), jwkWith(es, obj{"kid": ""})), noUsableKey},
-		{"kid of 129", setOf(jwkWith(ed, obj{"kid": strings.Repeat("k", 129)})), noUsableKey},
-		{"31 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 31))})), noUsableKey},
-		{"33 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 33))})), noUsableKey},
-		{"x padded", setOf(jwkWith(ed, obj{"x": ed.JWK()["x"].(string) + "="})), noUsableKey},
-		{"x missing", setOf(jwkWith(ed, obj{"x": nil}), jwkWith(es, obj{"x": nil})), noUsableKey},
-		{"y padded", setOf(jwkWith(es, obj{"y": es.JWK()["y"].(string) + "="})), noUsableKey},
-		{"y missing", setOf(jwkWith(es, obj{"y": nil})), noUsableKey},
-		{"not on the curve", setOf(jwkWith(es, obj{"x": off})), noUsableKey},
-		{"the point of nothing", setOf(jwkWith(es, obj{"x": jwkstest.B64(make([]byte, 32)), "y": jwkstest.B64(make([]byte, 32))})), noUsableKey},
+		{"an empty object", serveJSON("{}"), "the response is not a JSON Web Key Set"},
 		{"a kid twice", setOf(ed.JWK(), jwkWith(es, obj{"kid": "new-ed"})), "two keys in the key set have the same kid"},
 		{"the same key twice", setOf(ed.JWK(), ed.JWK()), "two keys in the key set have the same kid"},
 		{"a kid twice, once of RSA", setOf(ed.JWK(), jwkWith(ed, obj{"kty": "RSA", "n": "AQAB", "e": "AQAB"})), "two keys in the key set have the same kid"},
@@ -140,6 +122,96 @@ func TestBadSets(t *testing.T) {
 		if s := r.auth.State(); s.Trouble != "" || !s.TroubleAt.IsZero() {
 			t.Errorf("%s, over: got %+v; want no trouble", c.name, s)
 		}
+	}
+}
+
+// A key set without a usable key withdraws the earlier keys until the issuer publishes one.
+func TestSetsWithoutKeys(t *testing.T) {
+	ed, es := jwkstest.NewKey("EdDSA", "new-ed"), jwkstest.NewKey("ES256", "new-es")
+	rsa := obj{"kty": "RSA", "kid": "rsa", "n": "AQAB", "e": "AQAB"}
+	p256 := elliptic.P256().Params()
+	off := jwkstest.B64(new(big.Int).Sub(p256.P, big.NewInt(2)).Bytes())
+	r := newFreshRig(t)
+	for _, c := range []struct {
+		name     string
+		response http.Handler
+		want     string
+	}{
+		{"no keys", serveJSON(`{"keys":[]}`), noUsableKey},
+		{"only a private key", setOf(jwkWith(r.ed, obj{"d": "AA"})), "the key set has a private key and no usable signing key: replace that key at the issuer"},
+		{"only a weak RSA key", setOf(rsa), noUsableKey},
+		{"only for encryption", setOf(jwkWith(ed, obj{"use": "enc"})), noUsableKey},
+		{"use null", setOf(jwkWith(ed, obj{"use": jsonNull})), noUsableKey},
+		{"only X25519", setOf(jwkWith(ed, obj{"crv": "X25519"})), noUsableKey},
+		{"only P-384", setOf(jwkWith(es, obj{"crv": "P-384"})), noUsableKey},
+		{"alg of another", setOf(jwkWith(ed, obj{"alg": "ES256"}), jwkWith(es, obj{"alg": "HS256"})), noUsableKey},
+		{"only to sign", setOf(jwkWith(ed, obj{"key_ops": []string{"sign"}})), noUsableKey},
+		{"no kid", setOf(jwkWith(ed, obj{"kid": nil}), jwkWith(es, obj{"kid": ""})), noUsableKey},
+		{"kid of 129", setOf(jwkWith(ed, obj{"kid": strings.Repeat("k", 129)})), noUsableKey},
+		{"31 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 31))})), noUsableKey},
+		{"33 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 33))})), noUsableKey},
+		{"x padded", setOf(jwkWith(ed, obj{"x": ed.JWK()["x"].(string) + "="})), noUsableKey},
+		{"x missing", setOf(jwkWith(ed, obj{"x": nil}), jwkWith(es, obj{"x": nil})), noUsableKey},
+		{"y padded", setOf(jwkWith(es, obj{"y": es.JWK()["y"].(string) + "="})), noUsableKey},
+		{"y missing", setOf(jwkWith(es, obj{"y": nil})), noUsableKey},
+		{"not on the curve", setOf(jwkWith(es, obj{"x": off})), noUsableKey},
+		{"the point of nothing", setOf(jwkWith(es, obj{"x": jwkstest.B64(make([]byte, 32)), "y": jwkstest.B64(make([]byte, 32))})), noUsableKey},
+	} {
+		r.issuer.Serve(c.response)
+		if got := r.refreshFails(); got != c.want {
+			t.Errorf("%s: got trouble %q; want %q", c.name, got, c.want)
+		}
+		r.wantCode(c.name, r.ed, "KEYS_UNAVAILABLE")
+		r.issuer.Serve(jwkstest.Status(500))
+		r.restart()
+		r.wantCode(c.name+", after a restart", r.ed, "KEYS_UNAVAILABLE")
+		if s := r.auth.State(); s.Usable || len(s.Keys) > 0 || s.FetchedAt.IsZero() {
+			t.Errorf("%s: got %+v; want a fetched set without keys", c.name, s)
+		}
+		r.issuer.Publish(r.ed)
+		r.refresh()
+		r.wantCode(c.name+", after the key returned", r.ed, "")
+	}
+}
+
+func TestDiscoveredSetWithoutKeys(t *testing.T) {
+	r, s := discoveryRig(t, realm)
+	s.pages[openID] = metadata(realm, certs)
+	r.refresh()
+	s.pages[certs] = serveJSON(`{"keys":[]}`)
+	r.refreshFails()
+	r.wantCode("the last key", r.ed, "KEYS_UNAVAILABLE")
+}
+
+// A slow fetch does not overwrite the empty set that another replica has saved, and a replica that
+// cannot reach the issuer uses that set.
+func TestReplicasShareAnEmptySet(t *testing.T) {
+	r := newFreshRig(t)
+	other := r.authority(r.options())
+	r.issuer.Serve(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		r.clock.Advance(time.Second)
+		r.issuer.Serve(serveJSON(`{"keys":[]}`))
+		if _, err := other.Refresh(q.Context()); err == nil {
+			t.Error("the other replica found a key")
+		}
+		setOf(r.ed.JWK()).ServeHTTP(w, q)
+	}))
+	r.refresh()
+	r.issuer.Serve(jwkstest.Status(500))
+	r.refreshFails()
+	r.wantCode("the last key", r.ed, "KEYS_UNAVAILABLE")
+}
+
+// The deny list's unknown key starts a second fetch, which has no store to save its result in.
+func TestProbeFetchesAgainWithoutStore(t *testing.T) {
+	r := newRig(t)
+	token := jwkstest.NewKey("EdDSA", "unknown").DenyToken(r.issuer.URL, aud, "list-1", t0)
+	lists := httptest.NewServer(jwkstest.Text("text/plain", []byte(token)))
+	defer lists.Close()
+	o := r.options()
+	o.Store, o.DenyURL = nil, lists.URL
+	if why, ok := errors.AsType[*relay.Error](jwks.Probe(t.Context(), o)); !ok || why.Code != "TOKEN_KEY" {
+		t.Errorf("got %v; want TOKEN_KEY", why)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -101,6 +102,13 @@ var healthFaults = []healthFault{
 		h := &hosted{t: r.t, accounts: r.t.TempDir(), relayURL: "http://127.0.0.1:" + r.port, basePort: quietPort(r.t)}
 		r.serve("MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL="+h.relayURL, "MBX_RELAY_ISSUER=http://127.0.0.1:"+h.basePort)
 		return h.startIssuer
+	}},
+	{name: "issuer without keys", condition: "issuer-no-keys", cause: "no usable signing key", inject: func(r *watchedRelay) func() {
+		key := jwkstest.NewKey("EdDSA", "last")
+		issuer := jwkstest.NewIssuer(r.t, key)
+		r.serve("MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL=http://127.0.0.1:"+r.port, "MBX_RELAY_ISSUER="+issuer.URL)
+		issuer.Serve(jwkstest.Text("application/json", []byte(`{"keys":[]}`)))
+		return func() { issuer.Publish(key) }
 	}},
 	{name: "changed database password", condition: "database-login", cause: "password", inject: func(r *watchedRelay) func() {
 		server, name := r.useDatabase()
