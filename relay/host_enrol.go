@@ -96,7 +96,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 
 func (r *Relay) commitEnrolment(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant, challenge string) error {
 	check := func(v store.Reader) error { _, _, err := r.planEnrolment(v, q, key, g); return err }
-	return r.updateIf(ctx, check, func(tx *txn) error {
+	return r.updateIf(r.withRenewalPrefetch(ctx, key, g), check, func(tx *txn) error {
 		if r.Shared() {
 			if err := tx.consumeSharedChallenge(key, challenge); err != nil {
 				return err

@@ -3,6 +3,7 @@ package relay_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,15 +19,16 @@ func credential(client string) string {
 	return session{Account: "acme", Client: client, For: 15 * time.Minute}.proof()
 }
 
-// onHostedStores runs a test on SQLite and PostgreSQL. Both stores use the rig's clock.
+// onHostedStores runs a test on SQLite and PostgreSQL. The clock starts in the past, because
+// PostgreSQL deletes nothing that is recent by its own clock.
 func onHostedStores(t *testing.T, test func(*testing.T, *rig), change ...func(*setup)) {
 	t.Parallel()
 	change = append(change, hosted)
 	t.Run("SQLite", func(t *testing.T) { test(t, newRig(t, change...)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		c := newCluster(t)
-		c.began = c.began.Truncate(time.Second)
-		test(t, c.start(append(change, func(s *setup) { s.StoreNow = s.Now })...))
+		c.began = c.began.Add(-30 * day).Truncate(time.Second)
+		test(t, c.start(change...))
 	})
 }
 
@@ -195,7 +197,7 @@ func TestReplacementRevokesTheOldHost(t *testing.T) {
 		o.refuse, o.seen = "", nil
 		testkit.Succeeds(t, "replace", r.TryEnrol(next, "", credential("new")))
 		testkit.Equal(t, "observed", slices.ContainsFunc(o.seen, func(e relay.Effect) bool { return e.Kind == relay.Revoked }), true)
-		testkit.Equal(t, "logged", r.lastLogEntry("revoke").Host.Fingerprint, old.Pub().Fingerprint())
+		testkit.Equal(t, "logged", strings.Contains(string(r.log("revoke")[0].Receipt), old.Pub().Fingerprint()), true)
 		r.View(func(v store.Reader) error {
 			subjects, _, err := relay.PendingAccessSubjects(v)
 			testkit.Equal(t, "waits for the bucket", slices.Contains(subjects, old.Pub().String()), true)

@@ -32,6 +32,15 @@ func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, 
 	})
 }
 
+// withRenewalPrefetch is withPrefetch for a host that enrols again with the same credential.
+func (r *Relay) withRenewalPrefetch(ctx context.Context, key wire.PublicKey, g Grant) context.Context {
+	e, now := store.Enrolment{Key: key, Account: g.Account, ClientID: g.ClientID, SessionEnds: g.SessionEnds}, r.now()
+	return r.withPrefetch(ctx, Caller{e}, now, func(p prefetcher) {
+		_, _ = issuerDenied(p.Reader, e, now)
+		_, _, _ = readPolicy[forgottenHost](p.Reader, store.PolicyForgotten, key.String())
+	})
+}
+
 func (p prefetcher) readForPush(items []preparedItem) {
 	_ = checkNotInMaintenance(p.Reader)
 	_, _ = hasLostWithheld(p.Reader, p.caller)
