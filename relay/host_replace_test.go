@@ -28,7 +28,10 @@ func onHostedStores(t *testing.T, test func(*testing.T, *rig), change ...func(*s
 	t.Run("PostgreSQL", func(t *testing.T) {
 		c := newCluster(t)
 		c.began = c.began.Add(-30 * day).Truncate(time.Second)
-		test(t, c.start(change...))
+		r := c.open(append(change, func(s *setup) { s.StoreNow = s.Now })...)
+		r.ageHeartbeat(0) // or the store's age would look like a clock jump
+		r.StartRelay()
+		test(t, r)
 	})
 }
 
