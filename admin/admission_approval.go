@@ -172,7 +172,11 @@ func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
 		if !e.Live() {
 			state = StateRevoked
 		}
-		if e.Key != key {
+		_, left, err := relay.ReadDeparture(f.Reader, e.Key)
+		if err != nil {
+			return key, err
+		}
+		if e.Key != key && !left {
 			others = append(others, fmt.Sprintf("%s %s (%s)", e.Name, e.Key.Fingerprint(), state))
 		}
 	}

@@ -85,7 +85,7 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 	defer stop()
 	err = l.view(ctx, func(snap *snapshot) error {
 		h, errHost := snap.currentHost(a.Key)
-		e, errEnrolment := snap.findEnrolment(h.Key)
+		e, errEnrolment := snap.lastEnrolment(h.Key)
 		if err := cmp.Or(errHost, errEnrolment); err != nil {
 			return err
 		}

@@ -55,9 +55,11 @@ func (e Enrolment) HistoryFields(formatTime func(time.Time) string) (fields [][2
 func (snap *snapshot) detailedView(e store.Enrolment) (Enrolment, error) {
 	view, errView := snap.enrolmentView(e)
 	keys, errKeys := relay.HostKeys(snap.Reader, e.Key)
-	if err := cmp.Or(errView, errKeys); err != nil {
+	departure, _, errLeft := relay.ReadDeparture(snap.Reader, e.Key)
+	if err := cmp.Or(errView, errKeys, errLeft); err != nil {
 		return view, err
 	}
+	view.LeftAt = departure.LeftAt
 	var h HostHistory
 	for i, key := range keys {
 		names, errNames := relay.FormerNames(snap.Reader, key)

@@ -25,6 +25,7 @@ type Enrolment struct {
 	SessionOver    bool      `json:"session_over,omitempty"` // the host has no current session and must enrol again
 	EnrolledAt     time.Time `json:"enrolled_at"`
 	RevokedAt      time.Time `json:"revoked_at,omitzero"`
+	LeftAt         time.Time `json:"left_at,omitzero"` // the host has ended this enrolment, and is in no list
 	LastSeen       time.Time `json:"last_seen,omitzero"`
 	Denial         *Denial   `json:"denial,omitempty"` // the newest active denial
 	AccountBlocked bool      `json:"account_blocked,omitempty"`

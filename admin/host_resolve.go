@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -54,7 +55,8 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 
 // resolveHosts finds hosts by a current or former key, fingerprint or name, live hosts first.
 // It returns each host once, under its current key. If that key is not enrolled, as when
-// the host was forgotten, it returns the former key that matched.
+// the host was forgotten, it returns the former key that matched. A host that has left is found
+// too, because a thief may leave before the operator revokes it.
 func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
 	keys, err := snap.matchingKeys(text)
 	if err != nil {
@@ -63,7 +65,7 @@ func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err er
 	seen := map[wire.PublicKey]bool{}
 	for _, key := range keys {
 		host, errHost := snap.currentHost(key)
-		current, errCurrent := snap.findEnrolment(host.Key)
+		current, errCurrent := snap.lastEnrolment(host.Key)
 		matched, errMatched := snap.findEnrolment(key)
 		if err := cmp.Or(errHost, errCurrent, errMatched); err != nil {
 			return nil, err
@@ -72,8 +74,46 @@ func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err er
 			seen[host.Key], found = true, append(found, *e)
 		}
 	}
+	if found, err = snap.withoutSucceeded(found); err != nil {
+		return nil, err
+	}
 	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revokedRank(a), revokedRank(b)) })
 	return found[:min(len(found), MaxResolved)], nil
+}
+
+// lastEnrolment is like findEnrolment, and also finds a host that has left.
+func (snap *snapshot) lastEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
+	if e, err := snap.findEnrolment(key); e != nil || err != nil {
+		return e, err
+	}
+	d, left, err := relay.ReadDeparture(snap.Reader, key)
+	if !left {
+		return nil, err
+	}
+	return &d.Enrolment, nil
+}
+
+// withoutSucceeded drops each host that has left if an enrolled one among the namesakes has its name now.
+// An earlier host of another account does not count, or a revocation by name could hit the wrong host.
+func (snap *snapshot) withoutSucceeded(namesakes []store.Enrolment) (kept []store.Enrolment, err error) {
+	leftAt := map[wire.PublicKey]time.Time{}
+	for _, e := range namesakes {
+		d, _, err := relay.ReadDeparture(snap.Reader, e.Key)
+		if err != nil {
+			return nil, err
+		}
+		leftAt[e.Key] = d.LeftAt
+	}
+	for _, e := range namesakes {
+		succeeds := func(other store.Enrolment) bool {
+			tookName := other.Account == e.Account || !other.EnrolledAt.Before(leftAt[e.Key])
+			return tookName && other.Live() && leftAt[other.Key].IsZero()
+		}
+		if leftAt[e.Key].IsZero() || !slices.ContainsFunc(namesakes, succeeds) {
+			kept = append(kept, e)
+		}
+	}
+	return kept, nil
 }
 
 // matchingKeys returns the keys that text may mean. A match on a key or fingerprint
@@ -87,17 +127,27 @@ func (snap *snapshot) matchingKeys(text string) (keys []wire.PublicKey, err erro
 		if rows, err = snap.ByFingerprint(fp, MaxResolved); err != nil {
 			return nil, err
 		}
+		if len(rows) == 0 {
+			keys, err = relay.DepartedKeys(snap.Reader, 1, func(key wire.PublicKey, _ string) bool { return key.Fingerprint() == fp })
+		}
+		if err != nil || len(keys) > 0 {
+			return keys, err
+		}
 	}
+	var departed []wire.PublicKey
 	if len(rows) == 0 && wire.ValidHostName(text) {
 		if rows, err = snap.enrolmentsNamed(text); err != nil {
 			return nil, err
 		}
-		keys, err = relay.RenamedKeys(snap.Reader, text)
+		if keys, err = relay.RenamedKeys(snap.Reader, text); err != nil {
+			return nil, err
+		}
+		departed, err = relay.DepartedKeys(snap.Reader, MaxResolved, func(_ wire.PublicKey, name string) bool { return strings.EqualFold(name, text) })
 	}
 	for _, e := range rows {
 		keys = append(keys, e.Key)
 	}
-	return keys, err
+	return append(keys, departed...), err
 }
 
 func revokedRank(e store.Enrolment) int {

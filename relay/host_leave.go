@@ -72,7 +72,12 @@ func (tx *txn) checkMayLeave(key wire.PublicKey) (store.Enrolment, error) {
 	if err := tx.r.checkAccess(tx, e, tx.r.now()); !errors.Is(err, errSessionExpired) {
 		return e, err
 	}
-	return e, nil
+	// Even after the issuer's denial has expired, a new host with this name must revoke this one.
+	denied, err := issuerDenied(tx, e, tx.r.now())
+	if denied {
+		return e, errSessionExpired
+	}
+	return e, err
 }
 
 func (tx *txn) leave(e store.Enrolment) error {

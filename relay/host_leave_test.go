@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -52,4 +53,126 @@ func TestLeaveFreesTheNameAndKeepsMail(t *testing.T) {
 	refused(t, "with held mail", r.tryLeave(bob), relay.Conflict, wire.CodeHasHeldMail)
 	r.block(bob.Pub(), time.Time{}, operator)
 	refused(t, "blocked", r.tryLeave(bob), relay.Unauthorized, "DENIED")
+}
+
+func checkLeaveReplays(t *testing.T, a, b *rig) {
+	ann := a.Enrol("ann")
+	a.pushed(ann, relaytest.Mail(ann, ann), "accepted")
+	tooEarly := a.leaveRequest(ann)
+	refused(t, "with mail", tooEarly(b), relay.Conflict, wire.CodeHasMail)
+	a.ack(ann, a.queue(ann)[0].Seq)
+	refused(t, "a refused request", tooEarly(a), relay.Unauthorized, "BAD_CHALLENGE")
+
+	delayed, applied := a.leaveRequest(ann), a.leaveRequest(ann)
+	testkit.Succeeds(t, "leave", applied(b))
+	testkit.Succeeds(t, "return", a.TryEnrol(ann, ""))
+	for _, to := range []*rig{a, b} {
+		refused(t, "a delayed request", delayed(to), relay.Unauthorized, "BAD_CHALLENGE")
+		refused(t, "an applied request", applied(to), relay.Unauthorized, "BAD_CHALLENGE")
+	}
+}
+
+func TestLeaveCannotBeReplayed(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	checkLeaveReplays(t, r, r)
+}
+
+func TestLeaveCannotBeReplayedOnAReplica(t *testing.T) {
+	a, b := twoReplicas(t)
+	checkLeaveReplays(t, a, b)
+}
+
+func TestLeaveAndRotationEvadeNothing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.RotationsPerDay = 1 }))
+	published, first, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
+	r.publishChain(published, first)
+	r.setQuota(relay.QuotaSubject{Host: first.Pub()}, relay.Quota{Items: 1})
+	r.leave(first)
+	successor := r.Enrol("ann", "acme")
+	ann := r.rotated(first)
+	_, enrolled := r.enrolment(ann)
+	testkit.Equal(t, "enrolled by the rotation", enrolled, false)
+	r.wantChain(published, first, ann)
+	_, err := r.rotate(ann, wiretest.NewHost("ann"))
+	refused(t, "second rotation", err, relay.TooMany, "ROTATION_LIMIT")
+
+	r.leave(successor)
+	testkit.Succeeds(t, "return", r.TryEnrol(ann, ""))
+	e, _ := r.enrolment(ann)
+	testkit.Equal(t, "account", e.Account, "acme")
+	r.fillQueue(bob, ann)
+	testkit.Equal(t, "items within the quota", r.usage(ann).Items, 1)
+	r.ack(ann, 1)
+	r.leave(ann)
+	r.block(first.Pub(), time.Time{}, operator)
+	refused(t, "blocked by a former key", r.TryEnrol(ann, ""), relay.Forbidden, "DENIED")
+	r.purge("acme")
+	refused(t, "purged", r.TryEnrol(successor, "", "other"), relay.Forbidden, "REVOKED")
+	testkit.Equal(t, "departures after the purge", r.countDepartures(), 0)
+}
+
+func TestLeaveKeepsAnApprovalUntilForget(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	ann := wiretest.NewHost("ann")
+	r.approve(ann)
+	for range 2 {
+		testkit.Succeeds(t, "enrol", r.TryEnrol(ann, ""))
+		r.leave(ann)
+	}
+	renamed := *ann
+	renamed.Name = "bob"
+	r.wantRefusedJoin(&renamed, "", wire.ReasonPending)
+	testkit.Equal(t, "forget", r.forget(ann), "")
+	r.wantRefusedJoin(ann, "", wire.ReasonPending)
+}
+
+func TestLeaveSurvivesARestore(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withAccounts)
+	published, ann, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
+	r.publishChain(published, ann)
+	r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
+	before := r.snapshot()
+	r.leave(ann)
+	successor := r.Enrol("ann", "acme")
+	r.restore(before, withOldStore)
+	testkit.Succeeds(t, "the new holder of the name", r.TryEnrol(successor, "", "acme"))
+	testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
+	r.wantChain(published, ann)
+}
+
+func (r *rig) countDepartures() (n int) {
+	r.View(func(v store.Reader) error {
+		return v.(store.PolicyReader).Policies(store.PolicyLeft, "", func(store.Policy) bool { n++; return true })
+	})
+	return n
+}
+
+//test:slow
+func TestSweepPrunesOldDepartures(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	idle, sender, trusted, limited, bob := r.Enrol("idle"), r.Enrol("sender"), r.Enrol("trusted"), r.Enrol("limited"), r.Enrol("bob")
+	r.pushed(bob, relaytest.Mail(bob, idle), "accepted")
+	r.ack(idle, 1)
+	r.pushed(sender, relaytest.Mail(sender, bob), "accepted")
+	testkit.Succeeds(t, "publish", r.publish(bob, t0, trusted))
+	r.setQuota(relay.QuotaSubject{Host: limited.Pub()}, relay.Quota{Items: 1})
+	r.leave(idle, sender, trusted, limited)
+	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
+		for i := range store.KeepDepartures {
+			later := store.Policy{Kind: store.PolicyLeft, Subject: fmt.Sprint(i), Value: []byte("{}"), ChangedAt: t0.Add(time.Second)}
+			if err := tx.(store.PolicyTx).SetPolicy(later); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+	r.sweep()
+	testkit.Equal(t, "departures", r.countDepartures(), store.KeepDepartures+3)
+	_, err := r.Relay.RevokeHost(t.Context(), idle.Pub(), operator)
+	testkit.ErrorIs(t, "the pruned host", err, store.ErrNotFound)
 }

@@ -21,6 +21,8 @@ func HostState(h admin.Enrolment) string {
 		return admin.StateRevoked
 	case h.Denial != nil || h.AccountBlocked:
 		return admin.StateBlocked
+	case !h.LeftAt.IsZero():
+		return "left"
 	}
 	return admin.StateLive
 }

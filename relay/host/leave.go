@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,11 @@ type Departure struct {
 	Members     int      `json:"members"`      // of this host's group, which loses its introducer
 	Unacked     int64    `json:"unacked"`      // mail from other hosts, which stays readable in the home
 	Abandoned
+
+	Relay       string `json:"relay,omitempty"`       // the relay's URL
+	Enrolment   string `json:"enrolment,omitempty"`   // such as EnrolmentEnded; "" in a plan or without a relay
+	Problem     string `json:"problem,omitempty"`     // the cause of EnrolmentFailed
+	Quarantined int    `json:"quarantined,omitempty"` // fetched items that this host could not accept
 }
 
 // ErrCannotNotify is returned by [Host.Leave] if the relay is unusable.
@@ -25,10 +31,10 @@ var ErrCannotNotify = errors.New("cannot notify the peers")
 
 // PlanLeave returns what [Host.Leave] would give up, apart from mail that it has yet to fetch.
 func (h *Host) PlanLeave(ctx context.Context) (Departure, error) {
-	return hostdb.ReadValue(ctx, h.db, planDeparture)
+	return hostdb.ReadValue(ctx, h.db, h.planDeparture)
 }
 
-func planDeparture(t *tx) (d Departure, err error) {
+func (h *Host) planDeparture(t *tx) (d Departure, err error) {
 	peers, errPeers := hostdb.AllPeers(t)
 	g, errGroups := hostdb.LoadGroups(t)
 	queued, atRelay, errMail := hostdb.CountOnItsWay(t)
@@ -37,22 +43,69 @@ func planDeparture(t *tx) (d Departure, err error) {
 		d.Peers = append(d.Peers, p.Name)
 	}
 	d.Unacked, err = hostdb.CountUnacked(t)
-	return d, errors.Join(errPeers, errGroups, errMail, err)
+	left, errLeft := hostdb.LoadLeft(t)
+	d.Relay = cmp.Or(h.relayURL(), left.Relay)
+	return d, errors.Join(errPeers, errGroups, errMail, errLeft, err)
 }
 
-// Leave notifies every peer, removes them all, and stops using the relay. It first fetches the mail
-// that waits there, and it deletes no mail or file. If the relay is unusable, it returns
-// ErrCannotNotify and removes nothing, unless force is set.
-func (h *Host) Leave(ctx context.Context, force bool) (d Departure, err error) {
-	notified, err := h.notifyPeers(ctx, force)
+// Leave notifies every peer, ends the enrolment, removes the peers, and stops using the relay. It first
+// fetches the mail that waits there, and it deletes no mail or file. If the relay is unusable, it returns
+// ErrCannotNotify and removes nothing, unless force is set. If only the enrolment cannot be ended, the
+// result says so, and a later call tries again.
+func (h *Host) Leave(ctx context.Context, force bool) (Departure, error) {
+	plan, err := h.PlanLeave(ctx)
+	if err != nil {
+		return Departure{}, err
+	}
+	exit := &relayExit{Host: h, url: plan.Relay}
+	hasPeers := len(plan.Peers) > 0
+	d, err := exit.depart(ctx, hasPeers, force)
+	if err != nil && hasPeers {
+		err = errors.Join(err, h.undoLeave(context.WithoutCancel(ctx)))
+	}
+	if err != nil || exit.url == "" {
+		return d, err
+	}
+	if d.Enrolment != EnrolmentEnded && exit.session != nil {
+		_, err := h.relay.connectTo(ctx, exit.url) // publishes the empty sender list
+		if err != nil && !errors.Is(err, errLeft) {
+			h.log.Warn("the relay accepts mail for this host until its operator revokes it", "err", err)
+		}
+	}
+	return d, h.UnsetRelay()
+}
+
+// depart removes the peers last, so that it can still accept the mail that arrives meanwhile.
+func (x *relayExit) depart(ctx context.Context, hasPeers, force bool) (d Departure, err error) {
+	var notified []string
+	if hasPeers {
+		notified, err = x.notifyPeers(ctx, force)
+	} else {
+		err = x.open(ctx)
+	}
 	if err != nil {
 		return d, err
 	}
+	outcome, problem := x.endEnrolment(ctx)
+	if outcome == EnrolmentEnded {
+		if err := x.db.Write(ctx, func(t *tx) error { return hostdb.EndEnrolment(t, x.url) }); err != nil {
+			return d, err
+		}
+	}
+	d, err = x.removeAllPeers(ctx, notified)
+	d.Enrolment, d.Quarantined = outcome, x.fetched.Quarantined
+	if problem != nil {
+		d.Problem = problem.Error()
+	}
+	return d, err
+}
+
+func (h *Host) removeAllPeers(ctx context.Context, notified []string) (d Departure, err error) {
 	if _, _, err := h.CancelPairing(ctx); err != nil {
 		return d, err
 	}
 	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, _ *group.State) (err error) {
-		if d, err = planDeparture(t); err != nil {
+		if d, err = h.planDeparture(t); err != nil {
 			return err
 		}
 		p.Joins = nil
@@ -68,61 +121,52 @@ func (h *Host) Leave(ctx context.Context, force bool) (d Departure, err error) {
 				d.NotNotified = append(d.NotNotified, peer.Name)
 			}
 		}
+		if err := (hostdb.Left{Relay: d.Relay, Unpaired: true}).Save(t); err != nil {
+			return err
+		}
 		return hostdb.Audit(t, "host.left", "")
 	})
-	if err != nil || h.relayURL() == "" {
-		return d, err
-	}
-	if _, err := h.relay.connectNow(ctx); err != nil { // publishes the empty sender list
-		h.log.Warn("the relay accepts mail for this host until its operator revokes it", "err", err)
-	}
-	return d, h.UnsetRelay()
+	return d, err
 }
 
 // notifyPeers returns the names of the peers that it has notified, through the relay or over the LAN.
-func (h *Host) notifyPeers(ctx context.Context, force bool) (notified []string, err error) {
-	notified, err = withCurrentKey(ctx, h, func() ([]string, error) { return h.notifyThroughRelay(ctx) })
+func (x *relayExit) notifyPeers(ctx context.Context, force bool) (notified []string, err error) {
+	notified, err = withCurrentKey(ctx, x.Host, func() ([]string, error) { return x.notifyThroughRelay(ctx) })
 	if err != nil && !force {
 		return nil, fmt.Errorf("%w: %w", ErrCannotNotify, err)
 	}
 	if err != nil {
-		h.log.Warn("leaving without the relay: mail that waits there for this host is not counted", "err", err)
+		x.log.Warn("leaving without the relay: mail that waits there for this host is not counted", "err", err)
 	}
-	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	peers, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
 	for _, p := range peers {
 		// A peer that unpaired now would quarantine the mail that is still at the relay.
-		if !slices.Contains(notified, p.Name) && h.notifyOverLAN(ctx, p) {
+		if !slices.Contains(notified, p.Name) && x.notifyOverLAN(ctx, p) {
 			notified = append(notified, p.Name)
 		}
 	}
 	return notified, err
 }
 
-func (h *Host) notifyThroughRelay(ctx context.Context) (notified []string, err error) {
-	hasPeers, err := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
-	if err != nil || !hasPeers || h.relayURL() == "" {
+func (x *relayExit) notifyThroughRelay(ctx context.Context) (notified []string, err error) {
+	if x.url == "" {
+		return nil, nil
+	}
+	if err := x.reopen(ctx); err != nil || x.session.v1 {
 		return nil, err
 	}
-	s, err := h.relay.connectNow(ctx)
-	if err != nil || s.v1 {
+	if err := x.fetchMail(ctx); err != nil {
 		return nil, err
 	}
-	for more := true; more; {
-		var report RelayReport
-		if more, err = s.receiveMail(ctx, 0, &report); err != nil {
-			return nil, err
-		}
-		more = more && report.receivedAny()
-	}
-	peers, err := h.Peers(ctx)
+	peers, err := x.Peers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var notices []*controlMail
 	for _, p := range peers {
-		notices = append(notices, h.newLeaveNotice(p))
+		notices = append(notices, x.newLeaveNotice(p))
 	}
-	if err := s.pushControl(ctx, notices); err != nil {
+	if err := x.session.pushControl(ctx, notices); err != nil {
 		return nil, err
 	}
 	for _, m := range notices {

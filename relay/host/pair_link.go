@@ -55,6 +55,11 @@ func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error
 }
 
 func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
+	if h.relayURL() != "" {
+		if err := h.undoLeave(ctx); err != nil {
+			return wire.Link{}, err
+		}
+	}
 	s, err := h.relay.connectNow(ctx)
 	if err != nil {
 		return wire.Link{}, err

@@ -32,6 +32,9 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 		if err := h.saveLinkInvite(ctx, current.URL, link); err != nil { // followLink may have to enrol
 			return err
 		}
+		if err := h.undoLeave(ctx); err != nil {
+			return err
+		}
 		if err := h.followLink(ctx, current, url); err != nil {
 			return err
 		}
@@ -76,8 +79,9 @@ func (h *Host) pinLinkRelay(ctx context.Context, url, fingerprint string) error 
 	}
 	if url != h.relayURL() || r.PinSource != "owner" {
 		_, err = h.SetRelay(ctx, url, fingerprint)
+		return err
 	}
-	return err
+	return h.undoLeave(ctx)
 }
 
 func (h *Host) saveLinkInvite(ctx context.Context, url string, link wire.Link) error {

@@ -130,6 +130,10 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 	} else if c.text, err = s.client.Challenge(ctx, caller); err != nil {
 		return err
 	}
+	// Leaving closes any earlier challenge, so no enrolment can pass this check and arrive after it.
+	if err := s.checkNotLeft(ctx); err != nil {
+		return err
+	}
 	var proof jsontext.Value
 	if cred != nil {
 		proof = cred.token.Proof(caller.Key, cred.cloud, c.text, s.url, s.now())

@@ -52,9 +52,10 @@ func (r RelayReport) receivedAny() bool { return r.Received+r.Receipts+r.Notices
 // failure.
 func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool) (report RelayReport, more bool, err error) {
 	url := rt.relayURL()
-	if url == "" {
+	left, err := hostdb.ReadValue(ctx, rt.db, hostdb.HasLeft)
+	if url == "" || left || err != nil {
 		rt.setSession(nil)
-		return report, false, nil
+		return report, false, err
 	}
 	defer settleBehind(rows)
 	// While the long poll shows that the relay is up, new rows use the open session and save a
@@ -174,6 +175,9 @@ func (s *session) translateError(err error) error {
 		return err
 	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
 		if err := s.checkKey(); err != nil {
+			return err
+		}
+		if err := s.checkNotLeft(context.Background()); err != nil {
 			return err
 		}
 		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {

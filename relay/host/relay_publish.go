@@ -90,11 +90,15 @@ const sendersAhead = 4 * time.Minute
 // publishSenderList publishes the keys of this host's peers as the senders that it accepts.
 // A host that has never had a peer publishes nothing.
 func (s *session) publishSenderList(ctx context.Context) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	keys, err := hostdb.ReadValue(ctx, s.db, hostdb.PeerKeys)
 	if err != nil {
 		return err
 	}
-	keys, err := hostdb.ReadValue(ctx, s.db, hostdb.PeerKeys)
+	return s.publishSenders(ctx, keys)
+}
+
+func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) error {
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 			err = ctx.Err()
 		}
 		return false, err
-	case errors.Is(err, errKeyRotated):
+	case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
 		return false, err
 	case errors.Is(err, errRestarted):
 		return false, s.transport.recordBehind(ctx, s.url, false, "")

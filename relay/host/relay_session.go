@@ -203,6 +203,9 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 	if err := s.checkKey(); err != nil || you != nil {
 		return you, err
 	}
+	if err := s.checkNotLeft(ctx); err != nil {
+		return nil, err
+	}
 	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
 		l, err := hostdb.LoadLink(t, s.url)
 		if err != nil {

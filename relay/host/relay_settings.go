@@ -82,6 +82,9 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		if err != nil {
 			return err
 		}
+		if err := hostdb.ClearLeft(t); err != nil {
+			return err
+		}
 		if !out.Reachable {
 			if want == "" {
 				if !r.Key.IsZero() {
@@ -190,7 +193,10 @@ func (e *env) saveInvite(ctx context.Context, url string, invite wire.Invite) er
 // connectNow opens a session for a command, without waiting for an earlier failure's backoff.
 // A refusal matches ErrNotEnrolled, and other failures of the relay match ErrRelayUnusable.
 func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
-	url := rt.relayURL()
+	return rt.connectTo(ctx, rt.relayURL())
+}
+
+func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, error) {
 	if url == "" {
 		return nil, ErrNoRelay
 	}
@@ -201,6 +207,9 @@ func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
 	if err == nil {
 		rt.dropInvite(url)
 		return s, rt.recordState(ctx, s.url, hostdb.RelayOK, nil)
+	}
+	if errors.Is(err, errLeft) {
+		return nil, fmt.Errorf("%w: %w", ErrNotEnrolled, err)
 	}
 	failure, ok := errors.AsType[*relayError](err)
 	if !ok {

@@ -182,7 +182,7 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, errKeyRotated):
+		case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
 			rt.dropSession(s)
 			rt.requestTick()
 		case errors.As(err, &failure):
@@ -205,7 +205,7 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 // recordState stores the outcome of the last pass. It rewrites an unchanged state only
 // occasionally, to avoid a write every two seconds.
 func (rt *relayTransport) recordState(ctx context.Context, url, state string, failure *relayError) error {
-	if failure == errKeyRotated {
+	if failure == errKeyRotated || failure == errLeft {
 		return nil
 	}
 	if failure == nil {

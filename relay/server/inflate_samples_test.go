@@ -107,6 +107,11 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 			body["proof"] = session
 			return body
 		}}},
+		"POST /v2/relay/challenge": {{body: fixed(m{})}},
+		"POST /v2/relay/leave": {{body: func() m {
+			r.tryEnrolWith(h, session).wantStatus(200)
+			return m{"challenge": r.challenge(h)}
+		}}},
 		"POST /v2/relay/deny": {{limit: 64 << 10, body: func() m { return m{"token": denyList(fmt.Sprint(nextMilli()), r.Clock.Now())} }}},
 		"POST /v2/relay/rotate": {{body: func() m {
 			old, next = newHost(), newHost()

@@ -139,6 +139,7 @@ func (x inflation) run() {
 	}
 	limit := cmp.Or(x.limit, 8<<10)
 	if x.method == "POST" {
+		x.body() // prepares the next request, for which a host that has left must enrol again
 		x.call(x.from, x.method, x.path, padded(limit+1)).wantStatus(413, "TOO_LARGE")
 		if x.call(x.from, x.method, x.path, padded(limit)).code() == "TOO_LARGE" {
 			x.t.Errorf("a body of %d bytes is too large", limit)

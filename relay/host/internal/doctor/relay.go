@@ -29,6 +29,16 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		c.info("relay", "not set: mail is sent over the LAN only", "to use one: agentmbx join LINK, with an invite from its operator")
 		return nil
 	}
+	switch left, err := hostdb.LoadLeft(t); {
+	case err != nil:
+		return err
+	case left.Unpaired:
+		c.info("relay", "not used: this host has left it", "to use it again: agentmbx join LINK")
+		return nil
+	case left.Relay != "":
+		c.fail("relay", "not used: agentmbx leave has not finished", "run agentmbx leave again, or agentmbx relay set URL to stay")
+		return nil
+	}
 	if _, err := relayclient.ParseURL(url); err != nil {
 		c.fail("relay", "the saved setting is "+err.Error(), "run agentmbx relay set URL, or correct MBX_RELAY_URL if it is set")
 		return nil

@@ -30,6 +30,7 @@ var factKinds = []factKind{
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
 	{moveFact, "0.8.0", notPurged, isDamage},
 	{NewestMoveFact + "*", "0.8.0", notPurged, unchecked},
+	{leftFact, "0.10.0", notPurged, isDamage},
 	{fetchedFact, "0.8.0", notPurged, isDamage},
 	{lostKeyFact + "*", "0.9.0", notPurged, isDamage},
 	{receiptSeqFact, "0.6.0", notPurged, unchecked},
@@ -96,6 +97,8 @@ const (
 	moveFact = "move"
 	// NewestMoveFact is followed by a relay's key, and is the time of the newest announcement followed.
 	NewestMoveFact = "move_at "
+	// leftFact is a Left. After a restore, the owner must leave again.
+	leftFact = "left"
 	// fetchedFact is a Fetched. A restore shows as a gap in it.
 	fetchedFact = "fetched"
 	// lostKeyFact is followed by a key, and is a LostKey.

@@ -131,6 +131,13 @@ func UpdatePeer(t *Tx, hostID, name, ownerKey, addr string) error {
 // InsertPeer stores a new peer.
 func InsertPeer(t *Tx, name string, key wire.PublicKey, ownerKey, addr string) (err error) {
 	hostID := wire.FoldName(name)
+	left, err := LoadLeft(t)
+	if left.Unpaired {
+		err = ClearLeft(t)
+	}
+	if err != nil {
+		return err
+	}
 	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now)
 	if err != nil {
 		return err

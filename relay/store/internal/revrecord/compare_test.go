@@ -1,10 +1,13 @@
 package revrecord
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,4 +35,17 @@ func TestAccessLacks(t *testing.T) {
 			t.Errorf("%s: got %d; want %d", c.name, got, c.want)
 		}
 	}
+}
+
+func TestPrunedDeparturesAreNotLacked(t *testing.T) {
+	var all Record
+	for i := range int64(store.KeepDepartures + 5) {
+		for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten} {
+			all.Policies = append(all.Policies, Policy{kind, fmt.Sprint(i), "{}", time.Unix(i, 0)})
+		}
+	}
+	pruned, rolledBack := Record{Policies: all.RecentPolicies()}, Record{Policies: all.Policies[:len(all.Policies)-2]}
+	testkit.Equal(t, "kept", len(pruned.Policies), 2*store.KeepDepartures)
+	testkit.Equal(t, "lacked after pruning", pruned.Lacks(all, time.Time{}), 0)
+	testkit.Equal(t, "lacked after a rollback", rolledBack.Lacks(all, time.Time{}), 2)
 }

@@ -25,12 +25,13 @@ func NewLeave(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Notify all peers and stop using this host",
-		Long: `Retire this host: fetch its mail from the relay, notify its peers, remove them, and stop
-using the relay. The peers remove this host when their daemons next run. If a peer does not
-support that, its owner gets a message that asks for the removal.
+		Long: `Retire this host: fetch its mail from the relay, notify its peers, remove them, and end
+its enrolment, which frees its name. The peers remove this host when their daemons next run.
+If a peer does not support that, its owner gets a message that asks for the removal.
 
 The plan counts the mail that is abandoned. No file is deleted, and you can still read the
-mail that is here. The command lists what is left for you to stop and delete.`,
+mail that is here. The command lists what is left for you to stop and delete. If the
+enrolment could not be ended, it says why, and you can run it again.`,
 		Example: `  agentmbx leave --dry-run
   agentmbx leave --yes`,
 	}
@@ -56,8 +57,9 @@ mail that is here. The command lists what is left for you to stop and delete.`,
 					return err
 				}
 			}
+			out.Remaining = append(stepsAtRelay(out.Departure, h.Key().Fingerprint()), steps...)
 			lines := append(describeDeparture(f.Would("left", "leave"), out.Departure), "to finish:")
-			for _, step := range steps {
+			for _, step := range out.Remaining {
 				lines = append(lines, "  "+step)
 			}
 			return cmdutil.Lines(out, lines...).Write(e, *asJSON)
@@ -86,16 +88,38 @@ func describeDeparture(verb string, d host.Departure) []string {
 	if len(d.NotNotified) > 0 {
 		lines = append(lines, "  not notified, so run agentmbx peers remove NAME there: "+strings.Join(d.NotNotified, ", "))
 	}
+	if d.Quarantined > 0 {
+		lines = append(lines, fmt.Sprintf("  fetched into quarantine: %d; see agentmbx relay quarantine", d.Quarantined))
+	}
+	switch d.Enrolment {
+	case host.EnrolmentEnded:
+		lines = append(lines, "  the enrolment at "+d.Relay+" has ended, and the name is free")
+	case host.EnrolmentHeldMail:
+		lines = append(lines, "  still enrolled at "+d.Relay+": the relay has held mail for this host")
+	case host.EnrolmentFailed:
+		lines = append(lines, "  may still be enrolled at "+d.Relay+": "+display.Line(d.Problem))
+	}
 	return lines
+}
+
+// stepsAtRelay returns the step that ends an enrolment which remains.
+func stepsAtRelay(d host.Departure, fingerprint string) []string {
+	revoke := fmt.Sprintf("ask the operator of %s to run this without --stolen, which would hold the notices: agentmbx relay admin hosts revoke %s --reason left", d.Relay, fingerprint)
+	switch d.Enrolment {
+	case host.EnrolmentHeldMail:
+		return []string{fmt.Sprintf("ask the operator of %s to release or discard the held mail for %s, then run agentmbx leave again", d.Relay, fingerprint)}
+	case host.EnrolmentFailed:
+		return []string{"run agentmbx leave again, or " + revoke}
+	case host.EnrolmentUnsupported:
+		return []string{revoke}
+	}
+	return nil
 }
 
 func stepsAfterLeaving(ctx context.Context, h *host.Host, dir string) (steps []string, err error) {
 	runs, _, err := h.DaemonRuns(ctx)
 	if runs {
 		steps = append(steps, "stop the daemon, and disable its service if it has one")
-	}
-	if url := h.RelayURL(); url != "" {
-		steps = append(steps, fmt.Sprintf("ask the operator of %s to run this without --stolen, which would hold the notices: agentmbx relay admin hosts revoke %s --reason left", url, h.Key().Fingerprint()))
 	}
 	if _, err := h.AccountRelay(); !errors.Is(err, account.ErrNoRecord) {
 		steps = append(steps, "revoke this host in your account at the issuer")

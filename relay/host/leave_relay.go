@@ -1,0 +1,156 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Values of Departure.Enrolment.
+const (
+	EnrolmentEnded       = "ended"       // the relay no longer serves this host, and its name is free
+	EnrolmentHeldMail    = "held-mail"   // the relay's operator must first release or discard held mail
+	EnrolmentUnsupported = "unsupported" // the relay is too old, so its operator must revoke this host
+	EnrolmentFailed      = "failed"      // see Departure.Problem
+)
+
+// maxLeaveRequests limits the attempts to end an enrolment while mail arrives or responses are lost.
+const maxLeaveRequests = 6
+
+// errLeft stops a host that has left from enrolling by itself.
+var errLeft = &relayError{state: hostdb.RelayUnavailable, detail: "this host has left the relay: to use it again, run agentmbx join LINK"}
+
+func (e *env) checkNotLeft(ctx context.Context) error {
+	left, err := hostdb.ReadValue(ctx, e.db, hostdb.HasLeft)
+	if left {
+		return errLeft
+	}
+	return err
+}
+
+// undoLeave lets a host that has left enrol again.
+func (e *env) undoLeave(ctx context.Context) error {
+	return e.db.WriteIf(ctx, hostdb.HasLeft, hostdb.ClearLeft)
+}
+
+// relayExit is the part of [Host.Leave] that uses the relay.
+type relayExit struct {
+	*Host
+	url     string   // "" if this host has no relay
+	session *session // nil if openErr is set
+	openErr error
+	fetched RelayReport
+}
+
+// open opens a session, and then stops the daemon from using the relay: a peer would quarantine
+// what followed the notice. It returns only local errors.
+func (x *relayExit) open(ctx context.Context) error {
+	x.session, x.openErr = x.relay.connectTo(ctx, x.url)
+	return x.db.Write(ctx, hostdb.Left{Relay: x.url}.Save)
+}
+
+// reopen is like open, but enrols even after an earlier attempt to leave, and also returns openErr.
+func (x *relayExit) reopen(ctx context.Context) error {
+	errUndo := x.undoLeave(ctx)
+	errOpen := x.open(ctx)
+	return cmp.Or(errUndo, errOpen, x.openErr)
+}
+
+func (x *relayExit) fetchMail(ctx context.Context) error {
+	for {
+		var report RelayReport
+		more, err := x.session.receiveMail(ctx, 0, &report)
+		x.fetched.add(report)
+		if err != nil || !more || !report.receivedAny() {
+			return err
+		}
+	}
+}
+
+// endEnrolment returns a value for Departure.Enrolment, and the cause of EnrolmentFailed.
+func (x *relayExit) endEnrolment(ctx context.Context) (outcome string, err error) {
+	if x.url == "" {
+		return "", nil
+	}
+	if x.session != nil && x.session.v1 {
+		return EnrolmentUnsupported, nil
+	}
+	// A host that cannot renew its session can still leave.
+	if x.openErr != nil && !errors.Is(x.openErr, ErrNotEnrolled) {
+		return EnrolmentFailed, x.openErr
+	}
+	client, err := x.relay.clientFor(x.url)
+	if err != nil {
+		return EnrolmentFailed, err
+	}
+	lost := false
+	for range maxLeaveRequests {
+		caller := relayclient.Caller{Host: x.Name(), Key: x.self.Keyring().Key}
+		if err = client.Leave(ctx, caller); err == nil {
+			return EnrolmentEnded, nil
+		}
+		status, responded := errors.AsType[*relayclient.StatusError](err)
+		switch {
+		case !responded || status.Status >= http.StatusInternalServerError:
+			if lost {
+				return EnrolmentFailed, err
+			}
+			lost = true
+		case status.Status == http.StatusNotFound:
+			return EnrolmentUnsupported, nil
+		case status.Code == wire.CodeHasHeldMail:
+			return EnrolmentHeldMail, nil
+		case status.Code == wire.CodeHasMail:
+			if err := x.emptyQueue(ctx); err != nil {
+				return EnrolmentFailed, err
+			}
+		case status.Status == http.StatusUnauthorized && status.Code == "":
+			if err := x.confirmNotEnrolled(ctx, caller, status); err != nil {
+				return EnrolmentFailed, err
+			}
+			return EnrolmentEnded, nil
+		case !isChallengeLost(err):
+			return EnrolmentFailed, err
+		}
+	}
+	return EnrolmentFailed, err
+}
+
+// confirmNotEnrolled returns an error if a refusal may have another cause: a wrong clock, or an
+// enrolment under another of this host's keys.
+func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller relayclient.Caller, refusal *relayclient.StatusError) error {
+	if x.self.HasReplaced(caller.Key.Public()) {
+		return errKeyRotated
+	}
+	if x.session != nil { // the relay has just accepted this key and clock
+		return nil
+	}
+	if !refusal.Date.IsZero() && x.now().Sub(refusal.Date).Abs() > wire.HopSkew {
+		return errors.New("the relay's clock differs from this host's: correct the clock that is wrong")
+	}
+	unsent, err := hostdb.ReadValue(ctx, x.db, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, x.url) })
+	if len(unsent) > 0 {
+		return errors.New("the relay has not accepted this host's key rotation")
+	}
+	errIdentity := x.checkIdentity(ctx)
+	return cmp.Or(err, errIdentity)
+}
+
+// emptyQueue makes the relay refuse further mail for this host, and fetches what it has.
+func (x *relayExit) emptyQueue(ctx context.Context) error {
+	if x.session == nil { // this host is still enrolled, so it may renew its session
+		if err := x.reopen(ctx); err != nil {
+			return fmt.Errorf("fetch the mail that waits at the relay: %w", err)
+		}
+	}
+	if err := x.session.publishSenders(ctx, nil); err != nil {
+		return err
+	}
+	return x.fetchMail(ctx)
+}
