@@ -24,7 +24,8 @@ type Account struct {
 	State    string    `json:"state"`
 	Hosts    int       `json:"hosts"`        // live enrolments
 	Revoked  int       `json:"revoked_keys"` // including rotated ones
-	Items    int64     `json:"items"`        // queued and held for its hosts
+	Rotated  int       `json:"rotated_keys,omitempty"`
+	Items    int64     `json:"items"` // queued and held for its hosts
 	Bytes    int64     `json:"bytes"`
 	LastSeen time.Time `json:"last_seen,omitzero"`
 	relay.AccountState
@@ -87,7 +88,11 @@ func (snap *snapshot) readAccount(name string) (a Account, err error) {
 	if err := relay.AccountEnrolments(snap.Reader, name, func(e store.Enrolment) error {
 		if !e.Live() {
 			a.Revoked++
-			return nil
+			current, err := relay.CurrentKey(snap.Reader, e.Key)
+			if current != e.Key {
+				a.Rotated++
+			}
+			return err
 		}
 		a.Hosts++
 		seen, err := snap.relay.LastSeen(snap.Reader, e.Key)
@@ -172,7 +177,7 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 	facts := [][2]string{
 		{"account", a.Name},
 		{"state", a.State},
-		{"hosts", fmt.Sprintf("%d live, %s", a.Hosts, display.Plural(a.Revoked, "revoked key"))},
+		{"hosts", fmt.Sprintf("%d live, %s", a.Hosts, display.Plural(a.Revoked-a.Rotated, "revoked key"))},
 		{"queues", fmt.Sprintf("%s, %s", display.Plural(a.Items, "item"), display.Size(a.Bytes))},
 		{"last seen", formatTime(a.LastSeen)},
 	}

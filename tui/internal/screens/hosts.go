@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -135,7 +136,7 @@ func (v hostsView) tableColumns() []widget.Column {
 func fetchHosts(svc admin.API, f admin.EnrolmentFilter, q kit.Query) kit.Fetch[admin.Enrolment] {
 	return refine(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Enrolment], error) {
 		f.Paging, f.Text = p, q.Search()
-		return svc.Enrolments(ctx, f)
+		return workflow.ListHosts(ctx, svc, f)
 	}, q, func(h admin.Enrolment) []string {
 		return []string{h.Name, h.Fingerprint, h.Key.String(), h.Account, h.Org, h.ClientID}
 	})

@@ -33,7 +33,10 @@ func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 		Short:   "List, approve, block, revoke and forget hosts",
 		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
 last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.
-A former name or key selects the host that had it.`,
+A former name or key selects the host that had it.
+
+The table has one row for each host. With --state, --json or --json-lines, each key that
+a host has rotated away from is listed too, as revoked.`,
 		Example: `  agentmbx relay admin hosts --text lap
   agentmbx relay admin hosts --state blocked --json
   agentmbx relay admin hosts block laptop --for 24h --reason "flooding"`,
@@ -48,9 +51,10 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	states := cmdutil.Choice(admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	states.FlagVar(cmd, &f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
-	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
-	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
-		return cmdutil.List[admin.Enrolment]{
+	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d; outages and the time before a restore do not count")
+	listing := cmdutil.BindListing(cmd, "after")
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, _ []string) error {
+		return cmdutil.PrintList(e, listing, cmdutil.List[admin.Enrolment]{
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
 			Cells: func(h admin.Enrolment) []string {
@@ -59,9 +63,12 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
 				f.Paging = p
-				return svc.Enrolments(ctx, f)
+				if listing.JSON || listing.JSONLines || cmd.Flags().Changed("state") {
+					return svc.Enrolments(ctx, f)
+				}
+				return workflow.ListHosts(ctx, svc, f)
 			},
-		}, nil
+		})
 	})
 }
 
