@@ -54,7 +54,7 @@ type EnrolmentFilter struct {
 	Account string `json:"account,omitempty"`
 	State   string `json:"state,omitempty"` // "" means all
 	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
-	// They are live ones unless State is StateRevoked.
+	// They are live ones unless State is StateRevoked. See [relay.Relay.AbsenceCutoff].
 	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
 	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
 	// an announcement, it causes ErrNotFound.
@@ -84,8 +84,12 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 		return page, err
 	}
 	return readLists(ctx, l, f.Paging, lists, func(snap *snapshot, p *pager[Enrolment], at cursor) error {
+		var err error
+		f := f // the store may repeat the read
+		if f.NotSeenSince, err = snap.relay.AbsenceCutoff(snap.Reader, f.NotSeenSince); err != nil {
+			return err
+		}
 		if f.NotMoved {
-			var err error
 			if snap.move, err = relay.ReadMove(snap.Reader); err != nil {
 				return err
 			}

@@ -129,7 +129,11 @@ func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	t.Result = r
-	return fmt.Sprintf("%d expired, %d notices, %d dedup rows pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, r.Notices, r.Pruned), nil
+	detail := fmt.Sprintf("%d expired, %d notices, %d dedup rows pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, r.Notices, r.Pruned)
+	if r.Forgotten > 0 {
+		detail += ", " + display.Plural(r.Forgotten, "host") + " forgotten"
+	}
+	return detail, nil
 }
 
 func (l *Local) runCheckpoint(ctx context.Context, _ *jobs.Task) (string, error) {

@@ -137,12 +137,7 @@ func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
 	case state == nil:
 		return Plan{}, fmt.Errorf("%w: %.80q", jobs.ErrNoJob, q.Job)
 	case q.Job == JobSweep:
-		var expired int64
-		expired, err = l.o.Relay.PlanSweep(ctx, q.Confirm)
-		if errors.As(err, new(*relay.HeldSweepError)) {
-			err = fmt.Errorf("%w: %w", ErrRefused, err)
-		}
-		effect = "delete " + display.Plural(expired, "expired item") + ", notify their senders and prune old dedup rows"
+		effect, err = l.planSweep(ctx, q.Confirm)
 	case effect == "":
 		effect, err = l.planBackupJob(ctx, q)
 	}
@@ -150,4 +145,20 @@ func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
 		effect += "; the job is running now"
 	}
 	return Plan{true, effect}, err
+}
+
+func (l *Local) planSweep(ctx context.Context, confirmed bool) (effect string, err error) {
+	expired, err := l.o.Relay.PlanSweep(ctx, confirmed)
+	effect = "delete " + display.Plural(expired, "expired item") + ", notify their senders and prune old dedup rows"
+	if errors.As(err, new(*relay.HeldSweepError)) {
+		err = fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	if err != nil {
+		return effect, err
+	}
+	absent, err := l.o.Relay.PlanForget(ctx, confirmed)
+	if absent > 0 {
+		effect += "; forget " + display.Plural(absent, "host")
+	}
+	return effect, err
 }

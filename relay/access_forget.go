@@ -27,6 +27,7 @@ const (
 	ProblemRevoked     = "it is revoked, and a revocation is permanent"
 	ProblemHasMail     = "its queue has mail: hold and discard the items, or let them expire"
 	ProblemSeen        = "it has been seen since"
+	problemUnobserved  = "it may have been seen since: the count began again at a restore, a new epoch or a clock change"
 )
 
 // HostOutcome reports whether an action was applied to a host.
@@ -39,13 +40,26 @@ type HostOutcome struct {
 
 // ForgetHosts removes live enrolments with empty queues in one transaction. Their keys
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
-// Unless idleSince is zero, it skips the hosts that were seen since then. A former key
-// selects its host. For a host that has left, it removes what [Relay.Leave] kept.
+// Unless idleSince is zero, it skips the hosts that were seen since its
+// [Relay.AbsenceCutoff]. A former key selects its host.
+// For a host that has left, it removes what [Relay.Leave] kept.
 func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, act Action) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
 	}
+	return r.forgetChosen(ctx, act, func(tx *txn) ([]wire.PublicKey, time.Time, error) {
+		cutoff, err := r.AbsenceCutoff(tx, idleSince)
+		return keys, cutoff, err
+	})
+}
+
+// forgetChosen forgets the hosts that choose returns, in the same transaction.
+func (r *Relay) forgetChosen(ctx context.Context, act Action, choose func(*txn) (keys []wire.PublicKey, idleSince time.Time, err error)) (list []HostOutcome, err error) {
 	err = r.runAdminAction(ctx, "forget", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		keys, idleSince, err := choose(tx)
+		if err != nil {
+			return false, err
+		}
 		list = make([]HostOutcome, len(keys))
 		var logged hostsEntry
 		for i, key := range keys {
@@ -83,7 +97,7 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcom
 	if err != nil {
 		return o, err
 	}
-	if o.Problem, err = tx.forgetProblem(e.Enrolment, idleSince); err != nil || o.Problem != "" {
+	if o.Problem, err = tx.r.forgetProblem(tx, e.Enrolment, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
 	if e.hasLeft() {
@@ -109,16 +123,19 @@ func (tx *txn) endEnrolment(e store.Enrolment) error {
 	return tx.emitEffect(Effect{Kind: Forgotten, Host: e.Key})
 }
 
-func (tx *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem string, err error) {
+func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.Time) (problem string, err error) {
 	if !e.Live() {
 		return ProblemRevoked, nil
 	}
+	if idleSince.Equal(beforeAnyHost) {
+		return problemUnobserved, nil
+	}
 	if !idleSince.IsZero() {
-		if idle, err := tx.r.IdleSince(tx, e, idleSince); err != nil || !idle {
+		if idle, err := r.IdleSince(v, e, idleSince); err != nil || !idle {
 			return ProblemSeen, err
 		}
 	}
-	if u, err := tx.QueueUsage(e.Key); err != nil || u.Items > 0 {
+	if u, err := v.QueueUsage(e.Key); err != nil || u.Items > 0 {
 		return ProblemHasMail, err
 	}
 	return "", nil

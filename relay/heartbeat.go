@@ -28,6 +28,7 @@ type heartbeatResult struct {
 	epoch     string    // set if it rotated the epoch
 	reason    string    // why the epoch was rotated
 	clockJump string    // describes the clock jump, if one was recorded
+	uptime    *uptimeCursor
 }
 
 // writeHeartbeat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
@@ -45,9 +46,14 @@ func (tx *txn) writeHeartbeat(actor, reason string) (beat heartbeatResult, err e
 	}
 	beat.reason = cmp.Or(reason, staleReason(in.Heartbeat, beat.at))
 	if beat.reason == "" {
-		return beat, tx.SetHeartbeat(beat.at)
+		err = tx.SetHeartbeat(beat.at)
+	} else {
+		beat.epoch, err = tx.rotateEpoch(beat.at, actor, beat.reason)
 	}
-	beat.epoch, err = tx.rotateEpoch(beat.at, actor, beat.reason)
+	if err != nil || reason != "" { // commits were lost, so the uptime must not move to the new epoch
+		return beat, err
+	}
+	beat.uptime, err = tx.recordUptime(in, beat.at, cmp.Or(beat.epoch, in.Epoch))
 	return beat, err
 }
 
@@ -67,6 +73,7 @@ func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.T
 		return r.now(), fmt.Errorf("heartbeat: %w", err)
 	}
 	r.heartbeat.Store(local.UnixMilli())
+	r.uptime.Store(beat.uptime)
 	if r.Shared() {
 		r.skew.Store(int64(local.Sub(beat.at)))
 	}
@@ -98,6 +105,7 @@ func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 	refusals, sightings := r.refusals.Snapshot(), r.lastSeen.Due()
 	var hasSpace bool
 	var jump *clockJump
+	var cursor *uptimeCursor
 	err := r.update(ctx, func(tx *txn) (err error) {
 		if jump, err = r.clockWatch.currentJump(tx); err != nil {
 			return err
@@ -106,6 +114,13 @@ func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 			if err := tx.putClockJump(unsaved, now, "", ""); err != nil {
 				return err
 			}
+		}
+		in, err := tx.Info()
+		if err != nil {
+			return err
+		}
+		if cursor, err = tx.recordUptime(in, now, in.Epoch); err != nil {
+			return err
 		}
 		if err := tx.SetHeartbeat(now); err != nil {
 			return err
@@ -123,6 +138,7 @@ func (r *Relay) WriteHeartbeat(ctx context.Context) error {
 		return fmt.Errorf("heartbeat: %w", err)
 	}
 	r.heartbeat.Store(now.UnixMilli())
+	r.uptime.Store(cursor)
 	if !hasSpace {
 		return nil
 	}

@@ -155,7 +155,10 @@ func (r *Relay) Verify(candidates []Candidate, h SignedHeaders, method, path str
 	payload := wire.HopPayload(method, path, h.TS, body)
 	for _, c := range candidates {
 		if c.Key.Verify(payload, h.Sig) {
-			r.lastSeen.Record(c.Key, r.now())
+			r.recordSeen(c.Enrolment)
+			if c.refusal == nil {
+				r.lastServed.Store(r.now().UnixMilli())
+			}
 			return Caller{c.Enrolment}, c.refusal
 		}
 	}

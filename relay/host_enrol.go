@@ -62,11 +62,17 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 		return err
 	}
 	var approval bool
-	if err := r.store.View(ctx, func(v store.Reader) (err error) {
+	var was store.Enrolment
+	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		var errKey error
 		approval, err = r.needsApproval(v)
-		errKey := r.checkMayEnrol(v, key)
+		was, errKey = r.enrolmentToRenew(v, key)
 		return cmp.Or(errKey, err)
-	}); err != nil {
+	})
+	if was.Key == key && was.Live() { // a host that tries to renew is present, even if it is refused
+		r.recordSeen(was)
+	}
+	if err != nil {
 		return storeError(err)
 	}
 	grant, err := r.authority.Authorize(ctx, Applicant{Name: q.Host, Key: key, OwnerFP: q.OwnerFP, Challenge: challenge, Proof: q.Proof})
@@ -118,16 +124,22 @@ func (g Grant) refusalError() *Error {
 
 // checkMayEnrol refuses a key that is revoked, rejected, or denied regardless of its credential.
 func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
+	_, err := r.enrolmentToRenew(v, key)
+	return err
+}
+
+// enrolmentToRenew is checkMayEnrol that also returns the key's enrolment, or zero, even with a refusal.
+func (r *Relay) enrolmentToRenew(v store.Reader, key wire.PublicKey) (store.Enrolment, error) {
 	e, err := v.Enrolment(key)
 	if ignoreNotFound(err) != nil {
-		return err
+		return e, err
 	}
 	if !e.Live() {
-		return refuseRevokedKey(v, key)
+		return e, refuseRevokedKey(v, key)
 	}
 	errDenied := r.checkNotDenied(v, key, "", Forbidden)
 	errRejected := checkRejected(v, key, Forbidden)
-	return cmp.Or(errDenied, errRejected)
+	return e, cmp.Or(errDenied, errRejected)
 }
 
 // refuseRevokedKey returns the refusal to enrol a revoked key.

@@ -27,6 +27,8 @@ type SweepResult struct {
 	Skipped SkippedNotices `json:"skipped"`
 	Pruned  int64          `json:"dedup_pruned"`
 	More    bool           `json:"more"` // work remains for the next sweep
+	// Forgotten counts hosts; see [Relay.SetForgetAfter].
+	Forgotten int64 `json:"hosts_forgotten,omitempty"`
 }
 
 // ExpiredCounts counts dropped items by kind.
@@ -83,7 +85,7 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 	return r.writeCheckedHeartbeat(ctx, actorDatabase)
 }
 
-// runSweep expires items. It prunes dedup rows, pairing slots and rejections only if clockTrusted is set.
+// runSweep expires items. It prunes hosts, dedup rows, pairing slots and rejections only if clockTrusted is set.
 func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepResult, error) {
 	total := SweepResult{At: wire.FormatTime(now)}
 	if r.detached { // it may lack the key that signs the notices
@@ -114,6 +116,9 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 		}
 		if err := r.pruneDepartures(ctx); err != nil {
 			return total, fmt.Errorf("prune the hosts that have left: %w", err)
+		}
+		if err := r.forgetAbsentHosts(ctx, &total); err != nil {
+			return total, fmt.Errorf("forget absent hosts: %w", err)
 		}
 	}
 	if clockTrusted && r.Shared() {

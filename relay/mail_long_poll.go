@@ -52,6 +52,8 @@ func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page P
 	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
 	if p.epoch == "" {
 		p.epoch = page.Epoch
+	} else if err == nil { // the host was present while it waited
+		p.r.lastSeen.Record(p.caller.Key, p.r.now())
 	}
 	return page, last || err != nil || len(page.Items) > 0 || page.More || page.Epoch != p.epoch, err
 }
@@ -135,6 +137,12 @@ func (t *pollTable) setLimits(perKey, limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.perKey, t.limit = perKey, limit
+}
+
+func (t *pollTable) has(key wire.PublicKey) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.waiting[key]) > 0
 }
 
 // add registers a long poll, unless a limit is reached or the table is closed.

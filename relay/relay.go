@@ -87,6 +87,11 @@ type Relay struct {
 	lastSeen   telemetry.LastSeen
 	history    *telemetry.History
 
+	uptime       atomic.Pointer[uptimeCursor]    // nil before the first heartbeat
+	lastServed   atomic.Int64                    // when a host's request was last admitted, in Unix milliseconds
+	forgetAfter  atomic.Int64                    // a time.Duration
+	forgetCursor atomic.Pointer[store.Enrolment] // see findAbsentHosts
+
 	started     time.Time
 	heartbeat   atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
 	skew        atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration

@@ -98,12 +98,24 @@ func (r *Relay) LastSeen(v store.Reader, key wire.PublicKey) (time.Time, error) 
 }
 
 // IdleSince reports whether a host has neither enrolled nor made a request since the
-// given time. On a shared store it adds a margin of an hour, because another replica
-// may not have saved the host's last-seen time yet.
+// given time, and has no long poll here. It adds a margin of up to an hour if another
+// replica or an earlier process may not have saved the host's last-seen time.
 func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (bool, error) {
-	at, err := r.LastSeen(v, e.Key)
-	if r.Shared() && !at.IsZero() {
-		at = at.Add(telemetry.SeenEvery)
+	inMemory := r.lastSeen.Time(e.Key)
+	if !e.EnrolledAt.Before(since) || !inMemory.Before(since) || r.polls.has(e.Key) {
+		return false, nil
 	}
-	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err
+	at, err := r.LastSeen(v, e.Key)
+	switch {
+	case err != nil || !at.Before(since):
+		return false, err
+	case at.Add(telemetry.SeenEvery).Before(since):
+		return true, nil
+	case r.Shared():
+		return false, nil
+	case r.detached:
+		in, err := v.Info()
+		return err == nil && in.Heartbeat.Before(since), err
+	}
+	return !inMemory.IsZero() || r.started.Before(since), nil
 }

@@ -52,6 +52,7 @@ var Kinds = []Kind{
 	{JobRequest, "0.6.0", Replaced, Keep, Keep, AsSet},
 	{StatsCursor, "0.7.0", Newest, Keep, Keep, AsMissing},
 	{TokenUsed, "0.8.0", Newest, Keep, Keep, AsMissing},
+	{Uptime, "0.10.0", Newest, Keep, Keep, AsMissing},
 }
 
 // Rows that decide who is served.
@@ -166,4 +167,6 @@ const (
 	StatsCursor = "stats-cursor"
 	// TokenUsed is followed by an admin token's ID, and is when that was last used.
 	TokenUsed = "token-used "
+	// Uptime is a relay.uptime: the time that counts as a host's absence. A restore's new epoch voids it.
+	Uptime = "uptime"
 )

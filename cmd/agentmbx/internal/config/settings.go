@@ -25,6 +25,7 @@ type Settings struct {
 	PublicURL       string // without a trailing slash
 	CheckPublicURL  bool
 	InviteLinks     bool
+	ForgetAfter     time.Duration // 0 for off
 	LogFormat       string
 	LogLevel        string
 	HeartbeatURL    string // "" for none

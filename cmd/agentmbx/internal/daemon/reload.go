@@ -41,6 +41,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	lr.admin.SetConfigFile([]byte(s.File))
 	lr.output.applySettings(s)
 	lr.relay.SetLimits(s.Limits)
+	lr.relay.SetForgetAfter(s.ForgetAfter)
 	lr.relay.SetMemory(lr.applyMemory(s.Memory))
 	lr.adminServer.setTokens(s.Admin)
 	lr.hooks.applySettings(next)

@@ -288,6 +288,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		log.Warn("cannot record earlier holds and discards for the bucket; the next start tries again", "err", err)
 	}
 	r.SetMemory(s.memory)
+	r.SetForgetAfter(s.settings.ForgetAfter)
 	info, err := r.Info(ctx, nil)
 	if err != nil {
 		return nil, err

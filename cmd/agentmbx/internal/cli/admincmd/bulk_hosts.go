@@ -188,7 +188,7 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 	}
 	f := cmdutil.BindAction(cmd, true)
 	var since time.Time
-	bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d")
+	bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d; outages and the time before a restore do not count")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {

@@ -1,0 +1,192 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Limits of one sweep. The next sweep continues where it stopped.
+const (
+	sweepExamineHosts = 10_000
+	sweepForgetHosts  = 1000
+)
+
+// replicaLag covers another replica's longest poll, its next heartbeat and the skew of its clock.
+const replicaLag = 10 * time.Minute
+
+// SetForgetAfter makes sweeps forget the hosts that have been absent for d, unless they are
+// blocked or have mail. Zero, the default, turns that off.
+func (r *Relay) SetForgetAfter(d time.Duration) { r.forgetAfter.Store(int64(d)) }
+
+// PlanForget counts the hosts that [Relay.Sweep], or [Relay.SweepConfirmed] if confirmed is set,
+// would forget.
+func (r *Relay) PlanForget(ctx context.Context, confirmed bool) (int, error) {
+	jump, err := storeio.View(ctx, r.store, r.clockWatch.currentJump)
+	if err != nil {
+		return 0, storeError(err)
+	}
+	if jump != nil && !confirmed && !jump.holdEnded(r.now()) {
+		return 0, nil
+	}
+	keys, _, err := r.findAbsentHosts(ctx)
+	return len(keys), err
+}
+
+// forgetAbsentHosts is the part of a sweep that [Relay.SetForgetAfter] turns on.
+func (r *Relay) forgetAbsentHosts(ctx context.Context, total *SweepResult) error {
+	keys, next, err := r.findAbsentHosts(ctx)
+	if err != nil {
+		return err
+	}
+	act := Action{Actor: "sweep", Reason: "not seen for " + display.Duration(time.Duration(r.forgetAfter.Load()))}
+	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
+		outcomes, err := r.forgetChosen(ctx, act, func(tx *txn) ([]wire.PublicKey, time.Time, error) { return tx.stillAbsent(batch) })
+		if err != nil {
+			return err
+		}
+		for _, o := range outcomes {
+			if o.Done {
+				total.Forgotten++
+			}
+		}
+	}
+	r.forgetCursor.Store(next)
+	total.More = total.More || len(keys) == sweepForgetHosts
+	return nil
+}
+
+// findAbsentHosts returns the hosts for one sweep, and the cursor for the next. It searches in
+// read transactions, which do not block writes.
+func (r *Relay) findAbsentHosts(ctx context.Context) (keys []wire.PublicKey, next *store.Enrolment, err error) {
+	if r.forgetAfter.Load() <= 0 {
+		return nil, nil, nil
+	}
+	next = r.forgetCursor.Load()
+	for examined := 0; examined < sweepExamineHosts && len(keys) < sweepForgetHosts; {
+		limit := min(MaxForget, sweepForgetHosts-len(keys))
+		var page []store.Enrolment
+		var absent []wire.PublicKey
+		if err := r.view(ctx, func(v store.Reader) error {
+			page, absent = nil, nil
+			cutoff, err := r.sweepCutoff(v)
+			if err != nil || cutoff.Equal(beforeAnyHost) {
+				return err
+			}
+			if err := v.Enrolments(next, func(e store.Enrolment) bool { page = append(page, e); return len(page) < limit }); err != nil {
+				return err
+			}
+			absent, err = r.absentAmong(v, page, cutoff)
+			return err
+		}); err != nil {
+			return nil, nil, err
+		}
+		keys = append(keys, absent...)
+		if len(page) < limit {
+			return keys, nil, nil
+		}
+		examined += limit
+		next = &page[limit-1]
+	}
+	return keys, next, nil
+}
+
+// stillAbsent repeats the search's checks in the transaction that forgets the hosts.
+func (tx *txn) stillAbsent(keys []wire.PublicKey) (absent []wire.PublicKey, cutoff time.Time, err error) {
+	if cutoff, err = tx.r.sweepCutoff(tx); err != nil || !tx.Room() {
+		return nil, cutoff, err
+	}
+	var hosts []store.Enrolment
+	for _, key := range keys {
+		if e, err := tx.Enrolment(key); err == nil {
+			hosts = append(hosts, e)
+		} else if ignoreNotFound(err) != nil {
+			return nil, cutoff, err
+		}
+	}
+	absent, err = tx.r.absentAmong(tx, hosts, cutoff)
+	return absent, cutoff, err
+}
+
+// absentAmong returns the hosts that the operator could forget, except the blocked ones, which
+// are not absent by choice.
+func (r *Relay) absentAmong(v store.Reader, hosts []store.Enrolment, cutoff time.Time) (keys []wire.PublicKey, err error) {
+	for _, e := range hosts {
+		problem, err := r.forgetProblem(v, e, cutoff)
+		if err != nil {
+			return nil, err
+		}
+		if problem != "" {
+			continue
+		}
+		if err := checkHostNotBlocked(v, e, r.now()); err == nil {
+			keys = append(keys, e.Key)
+		} else if _, blocked := errors.AsType[*Error](err); !blocked {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
+
+// sweepCutoff returns the time since which a host must have been idle for a sweep to forget it.
+func (r *Relay) sweepCutoff(v store.Reader) (time.Time, error) {
+	after, cursor := time.Duration(r.forgetAfter.Load()), r.uptime.Load()
+	if after <= 0 || cursor == nil {
+		return beforeAnyHost, nil
+	}
+	in, errInfo := v.Info()
+	now, errTime := r.databaseTime(v)
+	serving, errServing := r.servesHosts(v, in.Epoch)
+	if err := cmp.Or(errInfo, errTime, errServing); err != nil || !serving {
+		return beforeAnyHost, err
+	}
+	u, err := readUptime(v, in, now)
+	if err != nil || r.isUnused(u, now) {
+		return beforeAnyHost, err
+	}
+	u.addOutage(cmp.Or(cursor.downSince, now), now)
+	// A gap may be a crash or a rollback that lost a host's return, so hosts get time to reconnect.
+	for _, g := range u.InUse.Gaps {
+		if now.Sub(g.To) < min(g.length()+maxHeartbeatGap, time.Hour, after) {
+			return beforeAnyHost, nil
+		}
+	}
+	since := now.Add(-after)
+	if r.Shared() {
+		since = since.Add(-replicaLag)
+	}
+	return u.InUse.cutoff(since), nil
+}
+
+// recordSeen notes a request that an enrolled host has signed. If another replica's sweep might
+// forget the host before the next heartbeat, it saves the time at once.
+func (r *Relay) recordSeen(e store.Enrolment) {
+	now, after := r.now(), time.Duration(r.forgetAfter.Load())
+	longAgo := now.Add(-max(after/2, replicaLag/2))
+	mayHaveReturned := after > 0 && r.Shared() && e.EnrolledAt.Before(longAgo) && r.lastSeen.Time(e.Key).Before(longAgo)
+	r.lastSeen.Record(e.Key, now)
+	if !mayHaveReturned {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	stored, err := storeio.View(ctx, r.store, func(v store.Reader) (time.Time, error) { return v.Seen(e.Key) })
+	if err == nil && stored.Before(longAgo) {
+		err = r.update(ctx, func(tx *txn) error {
+			if _, err := liveEnrolment(tx, e.Key, store.ErrNotFound); err != nil {
+				return ignoreNotFound(err)
+			}
+			return tx.SetSeen(e.Key, now)
+		})
+	}
+	if err != nil {
+		r.log.Warn("cannot save a host's last-seen time; the next heartbeat tries again", "key", e.Key.Fingerprint(), "err", err)
+	}
+}
