@@ -118,6 +118,18 @@ func QuotaText(q relay.Quota) string {
 	return display.Count(q.Items) + noun + display.Size(q.Bytes)
 }
 
+// AllowanceText describes the mail of an account that has an allowance outside its quota, or returns "".
+func AllowanceText(u relay.QuotaUsage) string {
+	var parts []string
+	if u.Inactive.Items > 0 {
+		parts = append(parts, QuotaText(u.Inactive)+" for revoked or denied hosts")
+	}
+	if u.Unpaired.Items > 0 {
+		parts = append(parts, QuotaText(u.Unpaired)+" from unpaired senders")
+	}
+	return strings.Join(parts, "; ")
+}
+
 // maxNamedQueues is how many queues a status line or an alert names.
 const maxNamedQueues = 3
 

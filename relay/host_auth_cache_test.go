@@ -149,7 +149,7 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 		{"account quota", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
 			return err
-		}, "", "rejected:quota:owner queue depth exceeded for bob"},
+		}, "", "rejected:quota:sender share exceeded for bob" + notPaired},
 		{"maintenance", func(r *cacheRig, d relay.Action) error {
 			_, _, err := r.Relay.SetMaintenance(ctx, true, d)
 			return err

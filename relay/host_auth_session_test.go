@@ -173,10 +173,12 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 		r := newRig(t, hosted, limits(func(l *relay.Limits) { l.MaxOwnerItems = 3 }))
 		alpha := r.Enrol("alpha", of("globex", "c-9"))
 		one, two := r.Enrol("one", of("acme", "c-1")), r.Enrol("two", of("acme", "c-2"))
+		r.listSenders(one, alpha)
+		r.listSenders(two, alpha)
 		for _, h := range []*wiretest.Host{one, two, one} {
 			r.pushed(alpha, relaytest.Mail(alpha, h), "accepted")
 		}
-		r.pushed(alpha, relaytest.Mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
+		r.pushed(alpha, relaytest.Mail(alpha, two), "rejected:quota:owner queue depth exceeded for two's account")
 		// A token for another account moves the host's usage to that account.
 		testkit.Succeeds(t, "enrol again", r.TryEnrol(one, "", of("initech", "c-1")))
 		testkit.Equal(t, "usage of the old account", r.accountUsage("acme").Items, 1)

@@ -61,7 +61,10 @@ func (tx *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) 
 
 // dropItem removes an item as expired or discarded, and queues its notice if there is one.
 func (tx *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) error {
-	if err := tx.DropAs(it, state, now); err != nil || noticeResult != NoticeQueued {
+	if err := tx.DropAs(it, state, now); err != nil {
+		return err
+	}
+	if err := tx.countChange(it, -1); err != nil || noticeResult != NoticeQueued {
 		return err
 	}
 	return tx.queueNotice(notice)
@@ -69,6 +72,9 @@ func (tx *txn) dropItem(it store.Item, state string, now time.Time, notice store
 
 func (tx *txn) queueNotice(notice store.Item) (err error) {
 	if notice.Seq, err = tx.Insert(notice); err != nil {
+		return err
+	}
+	if err := tx.countChange(notice, 1); err != nil {
 		return err
 	}
 	return tx.emitEffect(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})

@@ -133,6 +133,7 @@ func TestDiscardNotifiesTheSender(t *testing.T) {
 				}
 			})
 			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta")
+			r.listSenders(alpha, beta)
 			it, rcpt := relaytest.Mail(alpha, beta), relaytest.Receipt(alpha, beta, relaytest.Mail(beta, alpha).ID, 1)
 			r.push(alpha, it, rcpt)
 			r.mustApply(r.Relay.Hold, ref(beta, 1, it), ref(beta, 2, rcpt))

@@ -217,6 +217,7 @@ type pushBatch struct {
 type pushTarget struct {
 	store.Enrolment
 	refusal     *itemError
+	unpaired    bool          // see isUnpaired
 	formerShare *store.Usage  // usage by the sender's former keys; nil until read
 	limits      *targetLimits // nil until read
 }
@@ -259,7 +260,8 @@ func (b *pushBatch) lookUpTarget(key wire.PublicKey) (*pushTarget, error) {
 	if listed && !named {
 		t.refusal = errSenderNotAccepted
 	}
-	return t, nil
+	t.unpaired, err = isUnpaired(b, e, b.from.Key)
+	return t, err
 }
 
 // pushItem checks one item and stores it. All checks precede the first write, so a rejected
@@ -329,7 +331,10 @@ func (b *pushBatch) insertCopy(it store.Item, redeliver bool) (seq int64, err er
 			return 0, err
 		}
 	}
-	return b.Insert(it)
+	if seq, err = b.Insert(it); err != nil {
+		return 0, err
+	}
+	return seq, b.countChange(it, 1)
 }
 
 func containsTarget(before []preparedTarget, key wire.PublicKey) bool {

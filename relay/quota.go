@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/big"
 
-	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -36,6 +35,10 @@ func (q Quota) percentUsed(u store.Usage) int {
 
 func addUsage(a, b store.Usage) store.Usage {
 	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
+}
+
+func subtractUsage(a, b store.Usage) store.Usage {
+	return store.Usage{Items: a.Items - b.Items, Bytes: a.Bytes - b.Bytes}
 }
 
 // QuotaDefaults are the limits that apply where no quota is set.
@@ -116,121 +119,4 @@ func (r *Relay) limitsOf(v store.Reader, e store.Enrolment) (l targetLimits, err
 		l.account, _, err = d.effectiveLimit(v, QuotaSubject{Account: e.Account})
 	}
 	return l, err
-}
-
-// checkQuotas checks that every new copy of an item fits, and rejects the item for the
-// first limit that it exceeds. Usage is counted only by verified identities: the target's
-// key, the sender's key within that queue, and the target's account.
-func (b *pushBatch) checkQuotas(targets []preparedTarget, known []store.Dedup) (pushOutcome, error) {
-	pending := map[string]store.Usage{} // by account: copies of this item
-	for i, pt := range targets {
-		if known[i].Seq != 0 {
-			continue
-		}
-		t := b.targets[pt.key]
-		which, err := b.exceededLimit(t, store.Usage{Items: 1, Bytes: int64(len(pt.wire))}, pending)
-		if err != nil {
-			return pushOutcome{}, err
-		}
-		if which != "" {
-			return rejectedOutcome(&itemError{class: telemetry.ClassQuota, reason: telemetry.ReasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
-		}
-	}
-	return pushOutcome{}, nil
-}
-
-// exceededLimit names the first limit of a target that one more copy would exceed.
-func (b *pushBatch) exceededLimit(t *pushTarget, one store.Usage, pending map[string]store.Usage) (string, error) {
-	if t.limits == nil {
-		l, err := b.r.limitsOf(b, t.Enrolment)
-		if err != nil {
-			return "", err
-		}
-		t.limits = &l
-	}
-	fits := func(id queueID, limit Quota, used, more store.Usage) bool {
-		after := addUsage(used, more)
-		if !limit.allows(after) {
-			b.r.fullQueues.recordRejection(id, b.now, more)
-			return false
-		}
-		if limit.percentUsed(after) >= nearlyFullPercent {
-			b.r.fullQueues.watchQueue(id, b.now)
-		}
-		return true
-	}
-	which := func(limit Quota, items int64) string {
-		if items > limit.Items {
-			return "queue depth"
-		}
-		return "queue bytes"
-	}
-	host := QuotaSubject{Host: t.Key}
-	queue, err := b.QueueUsage(t.Key)
-	if err != nil {
-		return "", err
-	}
-	if !fits(queueID{QuotaSubject: host}, t.limits.queue, queue, one) {
-		return which(t.limits.queue, queue.Items+1), nil
-	}
-	share, err := b.senderUsage(t)
-	if err != nil {
-		return "", err
-	}
-	if !fits(queueID{host, b.from.Key}, t.limits.share, share, one) {
-		return "sender share", nil
-	}
-	if t.Account == "" {
-		return "", nil
-	}
-	owner, err := b.AccountUsage(t.Account)
-	if err != nil {
-		return "", err
-	}
-	copies := addUsage(pending[t.Account], one)
-	pending[t.Account] = copies
-	if !fits(queueID{QuotaSubject: QuotaSubject{Account: t.Account}}, t.limits.account, owner, copies) {
-		return "owner " + which(t.limits.account, owner.Items+copies.Items), nil
-	}
-	return "", nil
-}
-
-// senderUsage returns what the sender has in a target's queue under all its keys.
-func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
-	if t.formerShare == nil {
-		former, err := b.FormerShareUsage(t.Key, b.from.Key)
-		if err != nil {
-			return former, err
-		}
-		t.formerShare = &former
-	}
-	u, err := b.ShareUsage(t.Key, b.from.Key)
-	return addUsage(u, *t.formerShare), err
-}
-
-// exceedsQuota reports whether adding an item of the given size, while removing leaving,
-// would exceed the quota of a host or its account.
-func (tx *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
-	l, err := tx.r.limitsOf(tx, e)
-	if err != nil {
-		return true, err
-	}
-	after := func(u store.Usage, leaves bool) store.Usage {
-		if leaves {
-			return addUsage(u, store.Usage{Bytes: size - leaving.Size})
-		}
-		return addUsage(u, store.Usage{Items: 1, Bytes: size})
-	}
-	u, err := tx.QueueUsage(e.Key)
-	if err != nil || !l.queue.allows(after(u, leaving.Target == e.Key)) {
-		return true, err
-	}
-	if e.Account == "" {
-		return false, nil
-	}
-	if u, err = tx.AccountUsage(e.Account); err != nil {
-		return true, err
-	}
-	target, err := tx.Enrolment(leaving.Target)
-	return !l.account.allows(after(u, target.Account == e.Account)), ignoreNotFound(err)
 }

@@ -164,11 +164,11 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 			continue
 		}
 		seen[id] = true
-		u, err := r.usageOf(v, id)
+		u, listed, err := r.checkWatched(v, id)
 		if err != nil {
 			return nil, err
 		}
-		if u.hasReached(drainedPercent) {
+		if listed {
 			list = append(list, u)
 		} else {
 			f.forgetQueue(id, now)
@@ -187,6 +187,30 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 		f.scannedAt, f.defaults, f.scanned = now, defaults, input
 	}
 	return list, nil
+}
+
+// checkWatched returns the usage of id if FullQueues should list it. The operator need not act
+// on the queue of a host that the issuer has denied, or on an unpaired sender's share.
+func (r *Relay) checkWatched(v store.Reader, id queueID) (u QuotaUsage, listed bool, err error) {
+	if u, err = r.storedUsage(v, id); err != nil || !u.hasReached(drainedPercent) {
+		return u, false, err
+	}
+	if u.Account == "" {
+		return u, true, nil
+	}
+	if u.Kind == QuotaOfAccount {
+		u, err = r.applyAllowances(v, u)
+		return u, u.hasReached(drainedPercent), err
+	}
+	host, err := v.Enrolment(id.Host)
+	if err != nil {
+		return u, false, err
+	}
+	ignored, err := issuerDenied(v, host, r.now())
+	if err == nil && !ignored && u.Kind == QuotaOfSender {
+		ignored, err = isUnpaired(v, host, id.sender)
+	}
+	return u, !ignored, err
 }
 
 // withoutRedundantShares drops each sender's share whose whole queue is at least as full.

@@ -44,6 +44,11 @@ type QuotaUsage struct {
 	Custom Quota `json:"custom,omitzero"`
 	// SenderLimit is one sender's share of a host's Limit.
 	SenderLimit Quota `json:"sender_limit,omitzero"`
+	// Inactive is an account's mail for revoked or denied hosts. Unpaired is its mail from other
+	// accounts for hosts without a sender list. Items and Bytes include only the part of each
+	// that exceeds its allowance.
+	Inactive Quota `json:"inactive,omitzero"`
+	Unpaired Quota `json:"unpaired,omitzero"`
 }
 
 // Subject returns the host or account whose quota determines the limit.
@@ -122,7 +127,38 @@ func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err er
 	return r.usageOf(v, queueID{QuotaSubject: s})
 }
 
-func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
+func (r *Relay) usageOf(v store.Reader, id queueID) (QuotaUsage, error) {
+	u, err := r.storedUsage(v, id)
+	if err != nil {
+		return u, err
+	}
+	return r.applyAllowances(v, u)
+}
+
+// applyAllowances reduces an account's stored usage to what counts against its quota.
+func (r *Relay) applyAllowances(v store.Reader, u QuotaUsage) (QuotaUsage, error) {
+	if u.Kind != QuotaOfAccount || u.Items == 0 {
+		return u, nil
+	}
+	m, err := readAccountMail(v, u.Account, r.now())
+	if err != nil {
+		return u, err
+	}
+	inactive, unpaired := m.total[inactiveMail], m.total[unpairedMail]
+	u.Inactive = Quota{Items: inactive.Items, Bytes: inactive.Bytes}
+	u.Unpaired = Quota{Items: unpaired.Items, Bytes: unpaired.Bytes}
+	r.setUsed(&u, m.total.counted(u.Limit))
+	return u, nil
+}
+
+func (r *Relay) setUsed(u *QuotaUsage, used store.Usage) {
+	rejected := r.fullQueues.lastRejected(queueID{u.Subject(), u.Sender.Key}, r.now())
+	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)
+	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, rejected))
+}
+
+// storedUsage returns the usage of id by the store's counters alone.
+func (r *Relay) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err error) {
 	d := r.QuotaDefaults()
 	if u.Limit, u.Custom, err = d.effectiveLimit(v, id.QuotaSubject); err != nil {
 		return u, err
@@ -150,8 +186,7 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 		former, errFormer := capability.ReaderOf(v).FormerShareUsage(id.Host, id.sender)
 		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
 	}
-	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)
-	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, r.fullQueues.lastRejected(id, r.now())))
+	r.setUsed(&u, used)
 	return u, err
 }
 

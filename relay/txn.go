@@ -16,6 +16,7 @@ type txn struct {
 	effects []Effect
 
 	prunedWithheld bool
+	accountMail    map[string]*accountMail // see mailOfAccount
 }
 
 func (r *Relay) newTxn(tx store.Tx) *txn { return &txn{Tx: capability.TxOf(tx), r: r} }

@@ -51,6 +51,23 @@ type AccountReader interface {
 	QueueItems(target wire.PublicKey, after int64, limit int) ([]Item, error)
 }
 
+// AccountQueue is the queued and held mail of a live host.
+type AccountQueue struct {
+	Host  Enrolment
+	Usage Usage
+	// Unpaired is the part of Usage that comes neither from the relay nor from a key, live or
+	// revoked, of the host's account. It is zero if the host has a sender list.
+	Unpaired Usage
+}
+
+// AccountQueueReader lists the queues of an account. It is optional; without it, all mail for
+// an account's hosts counts against its quota.
+type AccountQueueReader interface {
+	// AccountQueues returns the non-empty queues of an account's live hosts. It reads only
+	// those hosts' counters, and no items.
+	AccountQueues(account string) ([]AccountQueue, error)
+}
+
 // AccountTx removes the stored data of hosts. Its methods work when the disk is
 // too full for new mail.
 type AccountTx interface {

@@ -15,6 +15,7 @@ import (
 
 // optionalMethods has every optional interface of a transaction.
 type optionalMethods interface {
+	store.AccountQueueReader
 	store.AccountTx
 	store.AckPrefetcher
 	store.CopyScanner

@@ -19,6 +19,15 @@ func (r Reader) NextAccount(after string) (string, error) {
 	return accounts.NextAccount(after)
 }
 
+// AccountQueues implements [store.AccountQueueReader].
+func (r Reader) AccountQueues(account string) ([]store.AccountQueue, error) {
+	queues, err := Require[store.AccountQueueReader](r.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return queues.AccountQueues(account)
+}
+
 // AccountEnrolments implements [store.AccountReader].
 func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) ([]store.Enrolment, error) {
 	accounts, err := Require[store.AccountReader](r.Reader)

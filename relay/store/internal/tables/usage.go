@@ -80,6 +80,48 @@ func (t *Tx) AccountUsage(account string) (store.Usage, error) {
 	return currentValue(t.counters.loadAccount(account))
 }
 
+var _ store.AccountQueueReader = Reader{}
+
+// accountQueues has subqueries instead of joins, so that PostgreSQL looks up each row by its
+// key whatever the size of the tables was when it made the plan.
+const (
+	accountQueues = "SELECT " + EnrolmentColumns + ", (SELECT items" + ofHostQueue + "), (SELECT bytes" + ofHostQueue + `),
+		CASE WHEN ` + hasNoSenderList + " THEN (SELECT CAST(sum(items) AS bigint)" + ofOtherAccounts + `) END,
+		CASE WHEN ` + hasNoSenderList + " THEN (SELECT CAST(sum(bytes) AS bigint)" + ofOtherAccounts + `) END
+		FROM enrolments e INDEXED BY enrolments_account
+		WHERE account = ?1 AND revoked_at IS NULL AND (SELECT items` + ofHostQueue + ") > 0 ORDER BY lower(host_name)"
+
+	ofHostQueue     = " FROM seqs WHERE target_pubkey = e.host_pubkey"
+	hasNoSenderList = "(SELECT 1 FROM sender_lists WHERE target_pubkey = e.host_pubkey) IS NULL"
+	ofOtherAccounts = ` FROM shares WHERE target_pubkey = e.host_pubkey AND sender_pubkey <> ?2
+		AND coalesce((SELECT s.account FROM enrolments s WHERE s.host_pubkey = sender_pubkey), '') <> e.account`
+)
+
+func (r Reader) AccountQueues(account string) ([]store.AccountQueue, error) {
+	return r.readAccountQueues(account, r.Info)
+}
+
+func (t *Tx) AccountQueues(account string) ([]store.AccountQueue, error) {
+	if err := t.counters.flush(); err != nil {
+		return nil, err
+	}
+	return t.readAccountQueues(account, t.Info)
+}
+
+func (r Reader) readAccountQueues(account string, readInfo func() (store.Info, error)) ([]store.AccountQueue, error) {
+	in, err := readInfo()
+	if err != nil {
+		return nil, err
+	}
+	return Collect(r.Conn, func(row Row) store.AccountQueue {
+		return store.AccountQueue{
+			Host:     EnrolmentOf(row),
+			Usage:    store.Usage{Items: row.Int(10), Bytes: row.Int(11)},
+			Unpaired: store.Usage{Items: row.Int(12), Bytes: row.Int(13)},
+		}
+	}, r.Conn.EnrolmentQuery(accountQueues), account, in.RelayKey)
+}
+
 // AccountOf returns the account that a target's queue counts against, or "" if there is none.
 func (t *Tx) AccountOf(target wire.PublicKey) (string, error) {
 	e, err := t.Enrolment(target)
