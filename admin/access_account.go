@@ -31,6 +31,7 @@ type Account struct {
 	relay.AccountState
 	Progress *relay.PurgeProgress `json:"progress,omitempty"`
 	Remains  *Remains             `json:"remains,omitempty"` // after a purge; not in lists
+	Quota    relay.QuotaUsage     `json:"quota,omitzero"`    // not in lists
 }
 
 // AccountFilter selects accounts.
@@ -134,7 +135,13 @@ func (l *Local) readAccount(ctx context.Context, name string) (a Account, err er
 	if err := relay.CheckAccount(name); err != nil {
 		return a, err
 	}
-	err = l.view(ctx, func(snap *snapshot) (err error) { a, err = snap.readAccount(name); return err })
+	err = l.view(ctx, func(snap *snapshot) (err error) {
+		if a, err = snap.readAccount(name); err != nil {
+			return err
+		}
+		a.Quota, err = snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Account: name})
+		return err
+	})
 	return a, err
 }
 
@@ -180,6 +187,10 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 		{"hosts", fmt.Sprintf("%d live, %s", a.Hosts, display.Plural(a.Revoked-a.Rotated, "revoked key"))},
 		{"queues", fmt.Sprintf("%s, %s", display.Plural(a.Items, "item"), display.Size(a.Bytes))},
 		{"last seen", formatTime(a.LastSeen)},
+	}
+	if separate := AllowanceText(a.Quota); separate != "" {
+		used := fmt.Sprintf("%d%% of %s", a.Quota.Percent, QuotaText(a.Quota.Limit))
+		facts = append(facts, [2]string{"quota used", used}, [2]string{"counted separately", separate})
 	}
 	if b := a.Block; b != nil {
 		facts = append(facts, [2]string{"blocked", fmt.Sprintf("%s, by %s: %s", formatTime(b.Since), b.Actor, b.Reason)})

@@ -71,6 +71,24 @@ func TestAccountLists(t *testing.T) {
 	wantPages(t, r.hostsWith("blocked", admin.EnrolmentFilter{State: admin.StateBlocked}), "d1", "a2", "a1", "a3")
 }
 
+func TestAccountShowsMailOutsideItsQuota(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.enrolIn("acme", "desk", "lost")
+	r.enrolIn("globex", "x")
+	r.put("lost", "1", "desk")
+	r.put("desk", "2", "lost")
+	r.put("desk", "3", "x")
+	_, err := r.Revoke(t.Context(), admin.HostAction{Action: admin.Action{Actor: "ann", Reason: "lost"}, Key: key("lost")})
+	testkit.NoError(t, err)
+	a, err := r.Account(t.Context(), "acme")
+	testkit.NoError(t, err)
+	testkit.Equal(t, "stored and counted items", fmt.Sprint(a.Items, a.Quota.Items), "3 1")
+	for _, want := range []string{"for revoked or denied hosts; 1 item and", "from unpaired senders"} {
+		testkit.Contains(t, "facts", fmt.Sprint(a.Facts(time.Time.String)), want)
+	}
+}
+
 func TestNotSeen(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -23,7 +23,7 @@ func credential(client string) string {
 // PostgreSQL deletes nothing that is recent by its own clock.
 func onHostedStores(t *testing.T, test func(*testing.T, *rig), change ...func(*setup)) {
 	t.Parallel()
-	change = append(change, hosted)
+	change = append([]func(*setup){hosted}, change...)
 	t.Run("SQLite", func(t *testing.T) { test(t, newRig(t, change...)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		c := newCluster(t)
