@@ -114,11 +114,12 @@ type hostMail struct {
 
 func readAccountMail(v store.Reader, account string, now time.Time) (*accountMail, error) {
 	m := &accountMail{v: v, now: now, queues: map[wire.PublicKey]*hostMail{}}
-	rest, err := v.AccountUsage(account)
-	if err != nil {
+	rest, errUsage := v.AccountUsage(account)
+	in, errInfo := v.Info()
+	if err := cmp.Or(errUsage, errInfo); err != nil {
 		return nil, err
 	}
-	queues, err := capability.ReaderOf(v).AccountQueues(account)
+	queues, err := capability.ReaderOf(v).AccountQueues(account, in.RelayKey)
 	if errors.Is(err, capability.ErrUnsupported) || errors.Is(err, capability.ErrHidden) {
 		m.allOrdinary, m.total[ordinaryMail] = true, rest
 		return m, nil

@@ -65,7 +65,7 @@ type AccountQueue struct {
 type AccountQueueReader interface {
 	// AccountQueues returns the non-empty queues of an account's live hosts. It reads only
 	// those hosts' counters, and no items.
-	AccountQueues(account string) ([]AccountQueue, error)
+	AccountQueues(account string, relayKey wire.PublicKey) ([]AccountQueue, error)
 }
 
 // AccountTx removes the stored data of hosts. Its methods work when the disk is

@@ -20,12 +20,12 @@ func (r Reader) NextAccount(after string) (string, error) {
 }
 
 // AccountQueues implements [store.AccountQueueReader].
-func (r Reader) AccountQueues(account string) ([]store.AccountQueue, error) {
+func (r Reader) AccountQueues(account string, relayKey wire.PublicKey) ([]store.AccountQueue, error) {
 	queues, err := Require[store.AccountQueueReader](r.Reader)
 	if err != nil {
 		return nil, err
 	}
-	return queues.AccountQueues(account)
+	return queues.AccountQueues(account, relayKey)
 }
 
 // AccountEnrolments implements [store.AccountReader].

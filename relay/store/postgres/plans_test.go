@@ -12,6 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
+type revokedWriter interface{ PutRevoked(store.Enrolment) error }
+
 // The statistics are those of an almost empty store, as they are when a backlog builds up.
 func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 	t.Parallel()
@@ -29,7 +31,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 			_, err = tx.Insert(it)
 			err = errors.Join(err, tx.SetState("index/"+id, []byte("true")), tx.AppendLog(at, fmt.Sprint("op", min(i, 1)), []byte("{}")))
 			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
-			err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: storetest.Key("old" + id), Name: "old", Account: "acme", EnrolledAt: at, RevokedAt: at}))
+			err = errors.Join(err, tx.(revokedWriter).PutRevoked(store.Enrolment{Key: storetest.Key("old" + id), Name: "old", Account: "acme", EnrolledAt: at, RevokedAt: at}))
 		}
 		return errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: bob, Name: "bob", Account: "acme", EnrolledAt: at}))
 	})
@@ -41,7 +43,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		"page":      func(x *tx) error { return x.Page(bob, 500, limit, func(store.Item) bool { return true }) },
 		"enrolment": func(x *tx) error { _, err := x.Enrolment(storetest.Key("999")); return err },
 		"name":      func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
-		"account":   func(x *tx) error { _, err := x.AccountQueues("acme"); return err },
+		"account":   func(x *tx) error { _, err := x.AccountQueues("acme", storetest.Key("relay")); return err },
 		"state":     func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
 		"log":       func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
 		"expired":   func(x *tx) error { _, err := x.Expired(at, later, limit); return err },

@@ -194,7 +194,7 @@ func TestPlans(t *testing.T) {
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
 		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },
 			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // scans its bounded subqueries
-		{"queues of an account", func(tx store.Tx) error { _, err := txImpl(tx).AccountQueues("acme"); return err },
+		{"queues of an account", func(tx store.Tx) error { _, err := txImpl(tx).AccountQueues("acme", a); return err },
 			[]string{"enrolments_account (account=?)", "shares USING PRIMARY KEY (target_pubkey=?)"}, false},
 		{"was acked", func(tx store.Tx) error {
 			_, err := txImpl(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})

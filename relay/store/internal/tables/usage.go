@@ -97,29 +97,21 @@ const (
 		AND coalesce((SELECT s.account FROM enrolments s WHERE s.host_pubkey = sender_pubkey), '') <> e.account`
 )
 
-func (r Reader) AccountQueues(account string) ([]store.AccountQueue, error) {
-	return r.readAccountQueues(account, r.Info)
-}
-
-func (t *Tx) AccountQueues(account string) ([]store.AccountQueue, error) {
+func (t *Tx) AccountQueues(account string, relayKey wire.PublicKey) ([]store.AccountQueue, error) {
 	if err := t.counters.flush(); err != nil {
 		return nil, err
 	}
-	return t.readAccountQueues(account, t.Info)
+	return t.Reader.AccountQueues(account, relayKey)
 }
 
-func (r Reader) readAccountQueues(account string, readInfo func() (store.Info, error)) ([]store.AccountQueue, error) {
-	in, err := readInfo()
-	if err != nil {
-		return nil, err
-	}
+func (r Reader) AccountQueues(account string, relayKey wire.PublicKey) ([]store.AccountQueue, error) {
 	return Collect(r.Conn, func(row Row) store.AccountQueue {
 		return store.AccountQueue{
 			Host:     EnrolmentOf(row),
 			Usage:    store.Usage{Items: row.Int(10), Bytes: row.Int(11)},
 			Unpaired: store.Usage{Items: row.Int(12), Bytes: row.Int(13)},
 		}
-	}, r.Conn.EnrolmentQuery(accountQueues), account, in.RelayKey)
+	}, r.Conn.EnrolmentQuery(accountQueues), account, relayKey)
 }
 
 // AccountOf returns the account that a target's queue counts against, or "" if there is none.
