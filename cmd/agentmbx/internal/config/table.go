@@ -65,7 +65,7 @@ func (s *Settings) Table() []Setting {
 			doc: "request the public URL every 30 seconds, and report when it stops reaching this relay; also check a URL before it is announced"},
 		{Key: "invite_links", Env: []string{"MBX_RELAY_INVITE_LINKS"}, value: boolean(&s.InviteLinks), def: "false",
 			doc: "print a new invite as a link even if the output is not a terminal; needs the public URL"},
-		{Key: "forget_after", Env: []string{"MBX_RELAY_FORGET_AFTER"}, value: retention(&s.ForgetAfter), def: "off", reloadable: true, agreed: true,
+		{Key: "forget_after", Env: []string{"MBX_RELAY_FORGET_AFTER"}, value: retention(&s.ForgetAfter, "never"), def: "off", reloadable: true, agreed: true,
 			doc: "forget hosts that were not seen for this long, unless they are blocked or have mail; outages do not count"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},

@@ -228,9 +228,9 @@ func duration(to *time.Duration, low, high time.Duration) value {
 }
 
 // retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
-func retention(to *time.Duration) value {
+func retention(to *time.Duration, alsoOff ...string) value {
 	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off"}, func(s string) (time.Duration, error) {
-		if _, err := input.Choice(s, "off", "false", "forever"); err == nil {
+		if _, err := input.Choice(s, append([]string{"off", "false", "forever"}, alsoOff...)...); err == nil {
 			return 0, nil
 		}
 		d, err := input.Duration(s, 0)
