@@ -192,6 +192,9 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 		used := fmt.Sprintf("%d%% of %s", a.Quota.Percent, QuotaText(a.Quota.Limit))
 		facts = append(facts, [2]string{"quota used", used}, [2]string{"counted separately", separate})
 	}
+	if l := a.Quota.Hosts; l.Limit > 0 {
+		facts = append(facts, [2]string{"host limit", display.Count(l.Used) + " of " + display.Count(l.Limit) + " used"})
+	}
 	if b := a.Block; b != nil {
 		facts = append(facts, [2]string{"blocked", fmt.Sprintf("%s, by %s: %s", formatTime(b.Since), b.Actor, b.Reason)})
 	}

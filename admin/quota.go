@@ -27,6 +27,7 @@ type QuotaAction struct {
 type SetQuotaAction struct {
 	QuotaAction
 	relay.Quota
+	Hosts int64 `json:"hosts,omitzero"` // an account's limit of hosts; 0 keeps it
 }
 
 // QuotaResult is the state after a QuotaAction.
@@ -64,7 +65,7 @@ func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, er
 	if err := a.validate(reasonRequired); err != nil {
 		return QuotaResult{}, err
 	}
-	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.toRelayAction(a.DryRun))
+	u, changed, err := l.o.Relay.SetQuotaAndHosts(ctx, a.QuotaSubject, a.Quota, a.Hosts, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return QuotaResult{}, translateError(err)
 	}
@@ -83,11 +84,14 @@ func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, err
 	return QuotaResult{u, changed, overQuotaWarnings(u), a.DryRun}, nil
 }
 
-func overQuotaWarnings(u relay.QuotaUsage) []string {
-	if u.Percent < 100 {
-		return nil
+func overQuotaWarnings(u relay.QuotaUsage) (list []string) {
+	if u.Percent >= 100 {
+		list = append(list, "usage is at or above the limit: queued mail is kept, and new mail is rejected until it drains")
 	}
-	return []string{"usage is at or above the limit: queued mail is kept, and new mail is rejected until it drains"}
+	if u.Hosts.Limit > 0 && u.Hosts.Used >= u.Hosts.Limit {
+		list = append(list, "the account is at or above its limit of hosts: its hosts keep working, and new ones are refused")
+	}
+	return list
 }
 
 // lowerLimitWarnings warns of limits that are reached before the quota that was just set.

@@ -132,8 +132,9 @@ func (tx *txn) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64
 		return moved, err
 	}
 	errIndex := tx.setIndexed(current, false)
+	errSignIns := tx.moveSignIns(r.Old, current)
 	errPolicies := tx.movePolicies(r.Old, current)
-	if err := errors.Join(errIndex, errPolicies); err != nil {
+	if err := errors.Join(errIndex, errSignIns, errPolicies); err != nil {
 		return moved, err
 	}
 	return moved, tx.countAccessChange(r.Old.String())

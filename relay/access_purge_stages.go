@@ -279,8 +279,9 @@ func (p *purger) removeMetadata() (bool, error) {
 	}
 	for _, key := range keys {
 		errRecords := p.removeHostRecords(key)
+		errSignIns := p.setSignIns(key, nil)
 		errSlots := p.saveSlots(staterow.Pairing+key.String(), nil)
-		if err := cmp.Or(errRecords, errSlots); err != nil {
+		if err := cmp.Or(errRecords, errSignIns, errSlots); err != nil {
 			return false, err
 		}
 		if err := p.FinishPurge(key); err != nil {

@@ -37,6 +37,7 @@ type Grant struct {
 	SessionEnds time.Time // when the host must enrol again; zero means never
 	Code        string    // stable code of a refusal
 	Reason      string    // explains a refusal to the host's owner
+	CloudKey    string    // thumbprint of the key that the credential is bound to; if set, it enrols only one host
 }
 
 // Issuer is an [EnrolmentAuthority] that verifies accounts. A relay with an Issuer is a

@@ -24,6 +24,7 @@ type stubIssuer struct{ now func() time.Time }
 
 type session struct {
 	Account, Org, Client string
+	CloudKey             string
 	For                  time.Duration // duration of the session
 }
 
@@ -38,7 +39,7 @@ func (i stubIssuer) Authorize(_ context.Context, a relay.Applicant) (relay.Grant
 	if err := errors.Join(json.Unmarshal(a.Proof, &text), json.Unmarshal([]byte(text), &s)); err != nil {
 		return relay.Grant{}, &relay.Error{Kind: relay.Unavailable, Code: "KEYS_UNAVAILABLE", Text: "no keys", Reason: "KEYS_UNAVAILABLE"}
 	}
-	return relay.Grant{OK: true, By: "account-token", Account: s.Account, Org: s.Org, ClientID: s.Client, SessionEnds: i.now().Add(s.For)}, nil
+	return relay.Grant{OK: true, By: "account-token", Account: s.Account, Org: s.Org, ClientID: s.Client, CloudKey: s.CloudKey, SessionEnds: i.now().Add(s.For)}, nil
 }
 
 func (stubIssuer) VerifyDenials(_ context.Context, token string) (l relay.DenyList, err error) {
@@ -104,10 +105,10 @@ func TestSessionsAreRenewed(t *testing.T) {
 		next session
 		want time.Duration
 	}{
-		{"a later end", session{"acme", "", "c-1", 20 * time.Minute}, 20 * time.Minute},
-		{"an older token of the same credential", session{"acme", "", "c-1", time.Minute}, 15 * time.Minute},
-		{"another credential", session{"acme", "", "c-2", time.Minute}, time.Minute},
-		{"an expired token", session{"acme", "", "c-2", -time.Minute}, -time.Minute},
+		{"a later end", session{"acme", "", "c-1", "", 20 * time.Minute}, 20 * time.Minute},
+		{"an older token of the same credential", session{"acme", "", "c-1", "", time.Minute}, 15 * time.Minute},
+		{"another credential", session{"acme", "", "c-2", "", time.Minute}, time.Minute},
+		{"an expired token", session{"acme", "", "c-2", "", -time.Minute}, -time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

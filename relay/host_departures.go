@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -154,7 +155,9 @@ func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 // therefore cannot push out a key that peers still trust.
 func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	policies, err := capability.ReaderOf(v).PoliciesOf(key.String())
-	isDecision := func(p store.Policy) bool { return p.Kind != store.PolicyLeft && p.Kind != store.PolicyForgotten }
+	isDecision := func(p store.Policy) bool {
+		return p.Kind != store.PolicyLeft && p.Kind != store.PolicyForgotten && p.Kind != staterow.PolicySignIns
+	}
 	if err != nil || slices.ContainsFunc(policies, isDecision) {
 		return false, err
 	}
@@ -174,6 +177,11 @@ func (tx *txn) deleteDepartures(keys []wire.PublicKey) error {
 		if prunable, err := isPrunable(tx, key); err != nil {
 			return err
 		} else if !prunable {
+			continue
+		}
+		if released, err := tx.releaseSignIns(key); err != nil {
+			return err
+		} else if !released {
 			continue
 		}
 		errNames := tx.removeFormerNames(key)

@@ -181,7 +181,13 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 	}
 	errDenied := r.checkNotDenied(v, key, e.ClientID, Forbidden)
 	errBlocked := checkAccounts(v, key, e.Account, Forbidden)
-	if err := cmp.Or(errDenied, errBlocked); err != nil || known {
+	if err := cmp.Or(errDenied, errBlocked); err != nil {
+		return e, was, err
+	}
+	if _, err := checkSignIn(v, key, was, g, r.now()); err != nil {
+		return e, was, err
+	}
+	if _, err := r.checkHostLimit(v, was, e); err != nil || known {
 		return e, was, err
 	}
 	if old, err := hostToReplace(v, e, r.now()); err != nil || !old.IsZero() { // a replacement adds no host
@@ -204,6 +210,12 @@ func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 		if last, _, err = ReadDeparture(tx, key); err != nil {
 			return err
 		}
+	}
+	if err := tx.takeSlot(was, e); err != nil { // first, because it depends on the previous sign-in
+		return err
+	}
+	if err := tx.bindSignIn(key, was, g); err != nil {
+		return err
 	}
 	if err := tx.clearForgotten(key); err != nil || e == was {
 		return err

@@ -30,8 +30,8 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 			moved, err = tx.rotateDeparted(old, rot)
 			return err
 		}
-		if err == nil && old.Key.IsZero() { // enrol it, so that its approval passes to the new key and it is retired
-			err = tx.enrolHost(EnrolRequest{Host: old.Name}, rot.OldPub, Grant{By: old.AuthorizedBy})
+		if err == nil && old.Key.IsZero() { // enrol it, so that its approval or sign-in passes to the new key and it is retired
+			err = tx.enrolHost(EnrolRequest{Host: old.Name}, rot.OldPub, Grant{By: old.AuthorizedBy, ClientID: old.ClientID})
 		}
 		if err != nil {
 			return err
@@ -88,12 +88,11 @@ func (r *Relay) applyRotation(tx *txn, rot wire.Rotation, name string, current w
 }
 
 // planRotation returns the old key's last enrolment, or the reason to refuse the rotation. For a
-// key that is approved but has not enrolled, only Name and AuthorizedBy are set.
+// key without one, it returns the result of unenrolledOldKey.
 func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (Departure, error) {
 	old, err := lastEnrolment(v, rot.OldPub)
 	if errors.Is(err, store.ErrNotFound) {
-		old.Name = rot.Host
-		old.AuthorizedBy, err = r.approvalForRotation(v, rot)
+		old.Enrolment, err = r.unenrolledOldKey(v, rot)
 	}
 	if ignoreNotFound(err) != nil {
 		return old, err
@@ -110,6 +109,21 @@ func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (Departure, erro
 	errBlocked := checkAccounts(v, rot.NewPub, old.Account, BadRequest)
 	errLimit := r.checkRotationLimit(v, rot)
 	return old, cmp.Or(errKeys, errBlocked, errLimit)
+}
+
+// unenrolledOldKey describes an old key that may rotate without an enrolment, because it is approved
+// or still has a sign-in. The result has no Key. It returns store.ErrNotFound for any other key.
+func (r *Relay) unenrolledOldKey(v store.Reader, rot wire.Rotation) (e store.Enrolment, err error) {
+	lost, err := lostSignIn(v, rot.OldPub)
+	if err != nil {
+		return e, err
+	}
+	if lost.CloudKey != "" && r.Hosted() { // the new key has no session until it presents a token
+		return store.Enrolment{Name: rot.Host, Account: lost.Account, ClientID: lost.ClientID, AuthorizedBy: "account-token"}, nil
+	}
+	e.Name = rot.Host
+	e.AuthorizedBy, err = r.approvalForRotation(v, rot)
+	return e, err
 }
 
 // refuseOldKey returns the refusal of a rotation whose old key is not live. Older hosts

@@ -9,6 +9,7 @@ const (
 
 	// The largest quota, as a default or for one host or account.
 	maxQuotaItems = 10_000_000
+	maxQuotaHosts = 10_000_000
 	maxQuotaBytes = 1024 * gib
 )
 
@@ -38,6 +39,7 @@ type Limits struct {
 	Polls             int64 // long polls waiting in total
 	MaxWaitS          int64 // longest wait of one long poll, in seconds; 0 disables waiting
 	RotationsPerDay   int64 // key rotations of one host in any 24 hours; 0 means the default
+	AccountHosts      int64 // hosts of one account; 0 means no limit
 }
 
 // LimitField describes one limit. The settings, the relay's info response and the
@@ -80,6 +82,7 @@ func LimitFields(l *Limits) []LimitField {
 		{"polls", &l.Polls, 1, 1_000_000, 20_000, unserved, "concurrent long polls in total"},
 		{"max_wait_s", &l.MaxWaitS, 0, 120, 25, served, "seconds a long poll may wait (0 disables waiting)"},
 		{"rotations_per_day", &l.RotationsPerDay, 1, 10_000, 24, served, "key rotations of one host in any 24 hours"},
+		{"account_hosts", &l.AccountHosts, 0, maxQuotaHosts, 0, unserved, "hosts of one account (0 means no limit)"},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -50,7 +51,8 @@ func (tx *txn) setPolicy(kind, subject string, value any) error {
 
 func (tx *txn) removePolicy(kind, subject string) error { return tx.putPolicy(kind, subject, nil) }
 
-// removePolicies removes every policy about a host key.
+// removePolicies removes every policy about a host key except its sign-ins, to which a denial or
+// revocation of the key must still apply.
 func (tx *txn) removePolicies(key wire.PublicKey) error {
 	list, errList := tx.PoliciesOf(key.String())
 	errIndex := tx.setIndexed(key, false)
@@ -58,6 +60,9 @@ func (tx *txn) removePolicies(key wire.PublicKey) error {
 		return err
 	}
 	for _, p := range list {
+		if p.Kind == staterow.PolicySignIns {
+			continue
+		}
 		if err := tx.removePolicy(p.Kind, p.Subject); err != nil {
 			return err
 		}

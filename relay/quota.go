@@ -46,6 +46,8 @@ type QuotaDefaults struct {
 	Host    Quota `json:"host"`
 	Sender  Quota `json:"sender"` // one sender's share of a host's queue
 	Account Quota `json:"account"`
+
+	AccountHosts int64 `json:"account_hosts,omitempty"` // 0 means no limit
 }
 
 // QuotaDefaults returns the defaults, which come from the relay's Limits.
@@ -55,6 +57,8 @@ func (r *Relay) QuotaDefaults() QuotaDefaults {
 		Host:    Quota{l.MaxQueueItems, l.MaxQueueBytes},
 		Sender:  Quota{l.MaxSenderItems, l.MaxSenderBytes},
 		Account: Quota{l.MaxOwnerItems, l.MaxOwnerBytes},
+
+		AccountHosts: l.AccountHosts,
 	}
 }
 

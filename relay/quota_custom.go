@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,17 @@ import (
 
 // maxQuotas is how many hosts, and how many accounts, may have a quota of their own.
 const maxQuotas = 1000
+
+// customQuota is the stored quota of a host or an account. A zero field selects the default.
+type customQuota struct {
+	Quota
+	Hosts int64 `json:"hosts,omitempty"`
+}
+
+func (u QuotaUsage) customQuota() customQuota { return customQuota{u.Custom, u.Hosts.Custom} }
+
+// HasCustom reports whether the operator has set any of the limits.
+func (u QuotaUsage) HasCustom() bool { return u.customQuota() != customQuota{} }
 
 // customQuotas lists the hosts and accounts that have a quota of their own.
 func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
@@ -33,16 +45,29 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 // It applies from the next push and drops nothing that is queued. It returns
 // store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
 func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, act Action) (u QuotaUsage, changed bool, err error) {
-	if q == (Quota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
+	return r.SetQuotaAndHosts(ctx, s, q, 0, act)
+}
+
+// SetQuotaAndHosts is like [Relay.SetQuota]. Unless maxHosts is 0, it also sets an account's limit
+// of hosts, which removes no host.
+func (r *Relay) SetQuotaAndHosts(ctx context.Context, s QuotaSubject, q Quota, maxHosts int64, act Action) (u QuotaUsage, changed bool, err error) {
+	if maxHosts != 0 && s.Account == "" {
+		return u, false, fmt.Errorf("%w: only an account can have a limit of hosts", ErrBadAction)
+	}
+	if maxHosts < 0 || maxHosts > maxQuotaHosts {
+		return u, false, fmt.Errorf("%w: a limit of hosts must be 1 to %s", ErrBadAction, display.Count(maxQuotaHosts))
+	}
+	given := customQuota{q, maxHosts}
+	if given == (customQuota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
 		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
 			ErrBadAction, display.Count(maxQuotaItems), maxQuotaBytes/gib)
 	}
-	return r.changeQuota(ctx, "set-quota", s, act, func(tx *txn, was QuotaUsage) (Quota, error) {
+	return r.changeQuota(ctx, "set-quota", s, act, func(tx *txn, was QuotaUsage) (customQuota, error) {
 		if !was.receivesMail() {
-			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, was.Name())
+			return given, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, was.Name())
 		}
-		if was.Custom != (Quota{}) {
-			return q.withDefaults(was.Custom), nil
+		if was.HasCustom() {
+			return customQuota{q.withDefaults(was.Custom), cmp.Or(maxHosts, was.Hosts.Custom)}, nil
 		}
 		hosts, accounts, err := customQuotas(tx)
 		sameKind := hosts
@@ -52,17 +77,17 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, act Actio
 		if len(sameKind) >= maxQuotas {
 			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadAction, maxQuotas, was.Kind)
 		}
-		return q, err
+		return given, err
 	})
 }
 
 // UnsetQuota returns a host or an account to the default limits.
 func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, act Action) (u QuotaUsage, changed bool, err error) {
-	return r.changeQuota(ctx, "unset-quota", s, act, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
+	return r.changeQuota(ctx, "unset-quota", s, act, func(*txn, QuotaUsage) (customQuota, error) { return customQuota{}, nil })
 }
 
 // changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act Action, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act Action, next func(*txn, QuotaUsage) (customQuota, error)) (u QuotaUsage, changed bool, err error) {
 	if err := s.Check(); err != nil {
 		return u, false, err
 	}
@@ -72,12 +97,12 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act 
 		}
 		was := u
 		q, err := next(tx, was)
-		changed = err == nil && q != was.Custom
+		changed = err == nil && q != was.customQuota()
 		if !changed {
 			return false, err
 		}
 		kind, subject := was.Subject().policyKey()
-		if q == (Quota{}) {
+		if q == (customQuota{}) {
 			err = tx.removePolicy(kind, subject)
 		} else {
 			err = tx.setPolicy(kind, subject, q)
@@ -87,11 +112,11 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act 
 		}
 		u, err = r.QuotaUsage(tx, s)
 		entry.Change = struct {
-			Host    QuotaHost `json:"host,omitzero"`
-			Account string    `json:"account,omitempty"`
-			From    Quota     `json:"from"`
-			To      Quota     `json:"to"`
-		}{u.Host, s.Account, was.Limit, u.Limit}
+			Host    QuotaHost   `json:"host,omitzero"`
+			Account string      `json:"account,omitempty"`
+			From    customQuota `json:"from"`
+			To      customQuota `json:"to"`
+		}{u.Host, s.Account, customQuota{was.Limit, was.Hosts.Limit}, customQuota{u.Limit, u.Hosts.Limit}}
 		return true, err
 	})
 	if changed && !act.Dry {

@@ -49,6 +49,8 @@ type QuotaUsage struct {
 	// that exceeds its allowance.
 	Inactive Quota `json:"inactive,omitzero"`
 	Unpaired Quota `json:"unpaired,omitzero"`
+	// Hosts is an account's limit of hosts. It does not affect Percent or Full.
+	Hosts HostLimit `json:"hosts,omitzero"`
 }
 
 // Subject returns the host or account whose quota determines the limit.
@@ -124,7 +126,18 @@ func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err er
 			return u, err
 		}
 	}
-	return r.usageOf(v, queueID{QuotaSubject: s})
+	if u, err = r.usageOf(v, queueID{QuotaSubject: s}); err != nil {
+		return u, err
+	}
+	return r.withHostLimit(v, u)
+}
+
+// withHostLimit sets u.Hosts for an account. usageOf omits it, because the scan for full queues does not need it.
+func (r *Relay) withHostLimit(v store.Reader, u QuotaUsage) (_ QuotaUsage, err error) {
+	if u.Kind == QuotaOfAccount {
+		u.Hosts, err = r.hostLimit(v, u.Account)
+	}
+	return u, err
 }
 
 func (r *Relay) usageOf(v store.Reader, id queueID) (QuotaUsage, error) {
@@ -197,13 +210,21 @@ func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
 	if err != nil {
 		return nil, err
 	}
-	list = slices.DeleteFunc(list, func(u QuotaUsage) bool { return u.Custom != Quota{} || !u.NearlyFull() })
+	for i, u := range list {
+		if list[i], err = r.withHostLimit(v, u); err != nil {
+			return nil, err
+		}
+	}
+	list = slices.DeleteFunc(list, func(u QuotaUsage) bool { return u.HasCustom() || !u.NearlyFull() })
 	hosts, accounts, err := customQuotas(v)
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range slices.Concat(hosts, accounts) {
 		u, err := r.usageOf(v, queueID{QuotaSubject: s})
+		if err == nil {
+			u, err = r.withHostLimit(v, u)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -38,6 +38,8 @@ func (r *Relay) withRenewalPrefetch(ctx context.Context, key wire.PublicKey, g G
 	return r.withPrefetch(ctx, Caller{e}, now, func(p prefetcher) {
 		_, _ = issuerDenied(p.Reader, e, now)
 		_, _, _ = readPolicy[forgottenHost](p.Reader, store.PolicyForgotten, key.String())
+		_, _ = readSignIns(p.Reader, key)
+		_, _ = isDisplaced(p.Reader, key)
 	})
 }
 

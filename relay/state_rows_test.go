@@ -132,6 +132,10 @@ func TestPurgeFollowsTheStateRules(t *testing.T) {
 	live, forgotten := d.keys[2], d.keys[3]
 	key := live.Pub().String()
 	r.setState(staterow.PendingHosts, fmt.Sprintf(`[{"key":%q,"name":"secret-1"}]`, key))
+	r.setState(staterow.SignInHosts+"cloud", fmt.Sprintf("[%q]", key))
+	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
+		return capability.TxOf(tx).SetPolicy(store.Policy{Kind: staterow.PolicySignIns, Subject: key, Value: []byte(`[{"jkt":"cloud"}]`), ChangedAt: t0})
+	}))
 	r.restart()
 	live.Name = "secret-3"
 	testkit.Succeeds(t, "rename", r.TryEnrol(live, "", "acme"))

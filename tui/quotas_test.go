@@ -16,9 +16,9 @@ func TestQuotasScreen(t *testing.T) {
 	r.sendMessage(alpha, beta)
 	r.command("quotas").sees("per host", "10,000", "50 MiB", "a add").lacks("beta").lacks("u unset").fits()
 
-	r.press("a").fits().press("enter", "enter", "enter", "enter").types("abuse").press("enter", "y").sees("either a host or an account")
-	r.types("beta").press("enter", "enter").types("many").press("enter", "enter", "enter", "y").sees("items is \"many\"")
-	r.press("esc", "a").types("beta").press("enter", "enter").types("1").press("enter", "enter").types("abuse").press("enter", "y")
+	r.press("a").fits().press("enter", "enter", "enter", "enter", "enter").types("abuse").press("enter", "y").sees("either a host or an account")
+	r.types("beta").press("enter", "enter").types("many").press("enter", "enter", "enter", "enter", "y").sees("items is \"many\"")
+	r.press("esc", "a").types("beta").press("enter", "enter").types("1").press("enter", "enter", "enter").types("abuse").press("enter", "y")
 	r.sees("queued mail is kept").press("esc", "g").sees("beta", "1*", "full").fits()
 	r.press("enter").sees("1/1*", "100% full", "50 MiB").fits()
 
@@ -31,7 +31,10 @@ func TestQuotasScreen(t *testing.T) {
 
 	r.press("u").types("done").press("enter", "y").sees("the limit is 10,000 items").lacks("25%")
 	r.command("quotas beta").sees("beta", "0%", "s set")
-	r.press("a").types("nobody").press("enter", "enter").types("1").press("enter", "enter").types("x").press("enter", "y").sees("no host matches")
+
+	r.command("quotas").press("a", "enter").types("acme").press("enter", "enter", "enter").types("3").press("enter").types("plan").press("enter", "y")
+	r.press("g").sees("acme", "0/3*", "u unset").fits()
+	r.press("a").types("nobody").press("enter", "enter").types("1").press("enter", "enter", "enter").types("x").press("enter", "y").sees("no host matches")
 }
 
 func TestStatsScreen(t *testing.T) {

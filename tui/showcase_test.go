@@ -62,7 +62,7 @@ func newShowcaseWith(t *testing.T, hookStatus int) showcase {
 	r.press("5", "b", "y", "d", "y", "esc")
 	r.command("invites").press("n", "5", "enter", "enter").types("new runners").press("enter", "y", "esc")
 	r.command("tokens").press("n").types("on-call").press("enter", "enter", "enter", "y", "esc")
-	r.command("quotas").press("a").types("studio").press("enter", "enter").types("500").press("enter", "enter").types("small disk").press("enter", "y")
+	r.command("quotas").press("a").types("studio").press("enter", "enter").types("500").press("enter", "enter", "enter").types("small disk").press("enter", "y")
 	r.command("alerts").press("t").types("ops").press("enter", "y")
 	testkit.Must(dispatcher.Pass(t.Context()))
 	r.advance(90 * time.Second)

@@ -123,7 +123,7 @@ func Quota(u relay.QuotaUsage) (list Facts) {
 	list.add("kind", u.Kind)
 	list.add("name", name)
 	list.add("fingerprint", u.Host.Fingerprint)
-	list.add("limit", limit)
+	list.add("limit", limit+AndHosts(u.Hosts.Limit))
 	if u.Kind == relay.QuotaOfHost {
 		list.add("from one sender", admin.QuotaText(u.SenderLimit))
 	}
@@ -131,7 +131,18 @@ func Quota(u relay.QuotaUsage) (list Facts) {
 	list.add("bytes", usage(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes))
 	list.addAs(criticalIf(u.NearlyFull()), "used", used)
 	list.add("counted separately", admin.AllowanceText(u))
+	if u.Hosts.Limit > 0 {
+		list.add("hosts", usage(display.Count, u.Hosts.Used, u.Hosts.Limit, u.Hosts.Custom))
+	}
 	return list
+}
+
+// AndHosts returns the text that adds a limit of hosts to an account's quota, or "" if there is none.
+func AndHosts(limit int64) string {
+	if limit == 0 {
+		return ""
+	}
+	return ", and " + display.Plural(limit, "host")
 }
 
 func usage(format func(int64) string, used, limit, custom int64) string {

@@ -62,6 +62,16 @@ func ParseQuota(items, bytes string) (q relay.Quota, err error) {
 	return q, err
 }
 
+// ParseLimits is like [ParseQuota], and also parses an account's limit of hosts. The caller sets
+// the result's QuotaAction.
+func ParseLimits(items, bytes, hosts string) (a admin.SetQuotaAction, err error) {
+	if a.Quota, err = ParseQuota(items, bytes); err != nil {
+		return a, err
+	}
+	a.Hosts, err = parseLimit("hosts", hosts, input.Int)
+	return a, err
+}
+
 func parseLimit(name, value string, parse func(string) (int64, error)) (int64, error) {
 	if value == "" {
 		return 0, nil

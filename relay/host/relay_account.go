@@ -286,8 +286,16 @@ func (s *session) renewToken(ctx context.Context) error {
 
 // Login signs this host in at an accounts issuer; see account.Login.
 func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt) error) (account.Record, error) {
+	url := h.relayURL()
+	last, err := hostdb.Load(ctx, h.db, hostdb.LoadSession, url)
+	if err != nil {
+		return account.Record{}, err
+	}
+	source := h.relay.tokens.For(url)
 	r, err := account.Login(ctx, account.LoginOptions{
-		Home: h.opts.Home, Base: base, Host: h.Name(), Key: h.self.Keyring().Key, Show: show, Now: h.now,
+		NewKey:  last.Reason == wire.ReasonSignInUsed,
+		KeepKey: source == account.ByCommand || source == account.ByFile, // their tokens are bound to the current key
+		Home:    h.opts.Home, Base: base, Host: h.Name(), Key: h.self.Keyring().Key, Show: show, Now: h.now,
 		Noted: func(text string) {
 			h.log.Warn("sign-out failed: revoke this login's session in your account at the issuer", "reason", text)
 		},

@@ -10,8 +10,34 @@ const refuse = (status, error, description) => new APIError(status, { error, err
 const isKey = (key) => typeof key === "string" && /^[A-Za-z0-9+/]{43}=$/.test(key);
 const nonceID = (ctx, nonce) => `host-enrolment:${ctx.context.session.session.id}:${nonce}`;
 
-// The members are in the order that a thumbprint (RFC 7638) requires.
 const toJWK = (key) => ({ crv: "Ed25519", kty: "OKP", x: Buffer.from(key, "base64").toString("base64url") });
+
+// The members are in the order that RFC 7638 requires.
+const thumbprint = ({ crv, kty, x }) => createHash("sha256").update(JSON.stringify({ crv, kty, x })).digest("base64url");
+
+// Better Auth verifies a DPoP proof, but accepts any key. A copied sign-in could then get tokens for
+// new cloud keys, each of which enrols a host. Pass this in oauthProvider's extensions.
+export const requireCloudKey = {
+  claims: {
+    accessToken({ ctx, client }) {
+      const proof = ctx.headers?.get("dpop");
+      if (proof && proofKey(proof) !== client.softwareId) {
+        throw refuse("BAD_REQUEST", "invalid_dpop_proof", "the DPoP proof must be signed by the client's cloud key");
+      }
+    },
+  },
+};
+
+function proofKey(proof) {
+  try {
+    return thumbprint(JSON.parse(Buffer.from(proof.split(".")[0], "base64url")).jwk);
+  } catch {
+    throw refuse("BAD_REQUEST", "invalid_dpop_proof", "the DPoP proof is malformed");
+  }
+}
+
+// Database adapters return a client's metadata as text or as an object.
+const hostOf = ({ metadata }) => (typeof metadata === "string" ? JSON.parse(metadata) : metadata)?.host_pub;
 
 function signedBy(key, message, signature) {
   const publicKey = createPublicKey({ key: toJWK(key), format: "jwk" });
@@ -56,10 +82,13 @@ export const hostEnrolment = ({ relay, createClient }) => ({
 
       // software_id holds the key's thumbprint, so a second login finds the same client.
       const jwk = toJWK(cloud_pub);
-      const kid = createHash("sha256").update(JSON.stringify(jwk)).digest("base64url");
+      const kid = thumbprint(jwk);
       const clients = await adapter.findMany({ model: "oauthClient", where: [{ field: "softwareId", value: kid }] });
       if (clients.some((client) => client.disabled)) {
         throw refuse("FORBIDDEN", "access_denied", "this cloud key was revoked");
+      }
+      if (clients.some((client) => (hostOf(client) ?? host_pub) !== host_pub)) {
+        throw refuse("CONFLICT", "invalid_request", "this cloud key belongs to another host: move cloud.key and account.json away and sign in again");
       }
       const account = session.user.id;
       let id = clients.find((client) => client.userId === account)?.clientId;
@@ -72,7 +101,7 @@ export const hostEnrolment = ({ relay, createClient }) => ({
           grant_types: ["client_credentials"],
           client_credentials_scopes: ["relay"],
           resources: [relay],
-          metadata: { account, org: account },
+          metadata: { account, org: account, host_pub },
         };
         id = (await createClient({ headers: ctx.headers, body })).client_id;
       }

@@ -6,7 +6,7 @@ import { betterAuth } from "better-auth";
 import { getMigrations } from "better-auth/db/migration";
 import { toNodeHandler } from "better-auth/node";
 import { bearer, deviceAuthorization, jwt } from "better-auth/plugins";
-import { hostEnrolment } from "./host-enrolment.mjs";
+import { hostEnrolment, requireCloudKey } from "./host-enrolment.mjs";
 
 // Better Auth reads BETTER_AUTH_URL and BETTER_AUTH_SECRET itself.
 const {
@@ -39,6 +39,7 @@ const options = {
       // Users must not edit clients: a client's metadata decides its account.
       clientPrivileges: ({ action }) => ["create", "configure-client-credentials-scopes"].includes(action),
       resourcePrivileges: ({ action }) => action === "link",
+      extensions: [requireCloudKey],
       customAccessTokenClaims: ({ metadata }) => ({ account: metadata?.account, org: metadata?.org }),
     }),
     hostEnrolment({ relay, createClient: (request) => auth.api.adminCreateOAuthClient(request) }),

@@ -122,6 +122,7 @@ func TestGrant(t *testing.T) {
 		g, err := r.auth.Authorize(context.Background(), r.applicant(r.proof(k.Sign(nil, r.claims()))))
 		want := relay.Grant{
 			OK: true, By: "account-token", Account: "acc-1", Org: "org-1", ClientID: "client-1", SessionEnds: t0.Add(10 * time.Minute),
+			CloudKey: r.host.Cloud.Public().Thumbprint(),
 		}
 		if err != nil || g != want {
 			t.Errorf("%s: got %+v, %v; want %+v", k.Alg, g, err, want)

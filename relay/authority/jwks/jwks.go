@@ -137,7 +137,7 @@ func (a *Authority) Authorize(ctx context.Context, applicant relay.Applicant) (r
 	}
 	c := e.token.claims
 	return relay.Grant{
-		OK: true, By: "account-token",
+		OK: true, By: "account-token", CloudKey: c.jkt.value,
 		Account: c.account.value, Org: c.org.value, ClientID: c.clientName().value, SessionEnds: c.exp.at,
 	}, nil
 }

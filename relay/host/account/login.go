@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/outbound"
@@ -41,6 +43,10 @@ type LoginOptions struct {
 	Base string // the issuer's URL; see ParseBase
 	Host string
 	Key  wire.PrivateKey
+
+	// By default, the cloud key is replaced only if the issuer refuses it and accepts a new one.
+	NewKey  bool // do not try the current key
+	KeepKey bool // never replace it; overrides NewKey
 
 	// Show displays the prompt to the user. It must not wait for the approval.
 	Show func(Prompt) error
@@ -88,11 +94,36 @@ func Login(ctx context.Context, o LoginOptions) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r, err := enrolCloudKey(ctx, c, base, bearer, cloud, o)
+	r, err := enrolOrReplaceKey(ctx, c, base, bearer, cloud, o)
 	if err != nil {
 		return Record{}, err
 	}
 	return r, r.writeFile(o.Home)
+}
+
+// enrolOrReplaceKey enrols cloud, or a new key if cloud was revoked or belongs to another host.
+func enrolOrReplaceKey(ctx context.Context, c *issuerClient, base, bearer string, cloud wire.PrivateKey, o LoginOptions) (Record, error) {
+	if o.KeepKey || !o.NewKey {
+		r, err := enrolCloudKey(ctx, c, base, bearer, cloud, o)
+		status := issuerError(err).Status
+		refused := status == http.StatusForbidden || status == http.StatusConflict
+		if o.KeepKey || !refused {
+			return r, err
+		}
+	}
+	cloud, err := wire.GenerateKey()
+	if err != nil {
+		return Record{}, err
+	}
+	r, err := enrolCloudKey(ctx, c, base, bearer, cloud, o)
+	if err != nil {
+		return Record{}, err
+	}
+	// This replaces a symbolic link and not its target, which may be another host's key.
+	if err := homefile.Write(filepath.Join(o.Home, KeyFile), wire.FormatKeyFile(cloud)); err != nil {
+		return Record{}, fmt.Errorf("store %s: %w", KeyFile, err)
+	}
+	return r, nil
 }
 
 const (

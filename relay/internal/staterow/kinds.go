@@ -21,6 +21,7 @@ var Kinds = []Kind{
 	{DecisionIndex, "0.8.0", Newest, Keep, Keep, AsMissing},
 	{FormerNames, "0.8.0", Newest, Remove, Keep, AsMissing},
 	{RenamedKeys, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{SignInHosts, "0.10.0", Newest, Remove, Keep, AsMissing},
 	{LegacyHost, "0.8.0", Newest, Remove, Keep, AsMissing},
 	{Pairing, "0.8.0", Newest, Remove, Keep, AsMissing},
 	{PurgeCursor, "0.7.0", Newest, Remove, Keep, AsMissing},
@@ -92,6 +93,9 @@ const (
 	FormerNames = "former-names/"
 	// RenamedKeys is followed by a folded name, and lists the keys that had it.
 	RenamedKeys = "renamed-keys/"
+	// SignInHosts is followed by a cloud key's thumbprint, and lists the host keys whose PolicySignIns
+	// has it. Every restore and merge writes these rows again.
+	SignInHosts = "sign-in/"
 	// LegacyHost is followed by a key, and is a relay.legacyState.
 	LegacyHost = "legacy-host/"
 	// Pairing is followed by a key, and is a list of wire.PairSlot. Both hosts repeat their messages

@@ -36,6 +36,7 @@ type optionalMethods interface {
 	store.StateLister
 	store.TraceReader
 	store.TraceTx
+	AccountHosts(account string) ([]store.Enrolment, error)
 	PruneDeparted(key wire.PublicKey) error
 	PruneWithheld(before time.Time) error
 	Place() (string, error)

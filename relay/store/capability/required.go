@@ -37,6 +37,15 @@ func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit in
 	return accounts.AccountEnrolments(account, after, limit)
 }
 
+// AccountHosts lists the live enrolments of an account by name.
+func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
+	lister, err := Require[accountHostLister](r.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return lister.AccountHosts(account)
+}
+
 // QueueItems implements [store.AccountReader].
 func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]store.Item, error) {
 	accounts, err := Require[store.AccountReader](r.Reader)

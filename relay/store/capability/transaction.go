@@ -99,6 +99,9 @@ func has[T any](r Reader) (bool, error) {
 
 // These optional interfaces have no name in package store.
 type (
+	accountHostLister interface {
+		AccountHosts(account string) ([]store.Enrolment, error)
+	}
 	departurePruner interface {
 		PruneDeparted(key wire.PublicKey) error
 	}

@@ -25,6 +25,7 @@ func newQuotas(host string) kit.Screen {
 		Columns: []widget.Column{
 			{Title: "KIND"}, {Title: "NAME", IsName: true, Min: 32}, {Title: "FINGERPRINT", Drop: 1},
 			{Title: "ITEMS", AlignRight: true}, {Title: "BYTES", AlignRight: true}, {Title: "USED", AlignRight: true},
+			{Title: "HOSTS", AlignRight: true},
 		},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[relay.QuotaUsage] {
 			return kit.OnePage(func(ctx context.Context) ([]relay.QuotaUsage, error) {
@@ -34,7 +35,7 @@ func newQuotas(host string) kit.Screen {
 		Actions: []kit.Action[relay.QuotaUsage]{
 			{Key: keyAdd, NoRow: true, Dialog: addQuotaDialog},
 			{Key: widget.Bind("set", "s"), Applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, Dialog: editQuotaDialog},
-			{Key: widget.Bind("unset", "u"), Applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, Dialog: unsetQuotaDialog},
+			{Key: widget.Bind("unset", "u"), Applies: relay.QuotaUsage.HasCustom, Dialog: unsetQuotaDialog},
 			{Key: keySenders, Applies: hasQueue, Run: openSenders},
 		},
 	}, host)
@@ -72,39 +73,46 @@ func fetchQuotas(ctx context.Context, svc admin.API, host string) ([]relay.Quota
 	return append(q.Items,
 		relay.QuotaUsage{Kind: defaultQuota, Account: "per host", Limit: q.Defaults.Host},
 		relay.QuotaUsage{Kind: defaultQuota, Account: "per sender", Limit: q.Defaults.Sender},
-		relay.QuotaUsage{Kind: defaultQuota, Account: "per account", Limit: q.Defaults.Account}), nil
+		relay.QuotaUsage{Kind: defaultQuota, Account: "per account", Limit: q.Defaults.Account, Hosts: relay.HostLimit{Limit: q.Defaults.AccountHosts}}), nil
 }
 
 func quotaRow(_ kit.Env, u relay.QuotaUsage) widget.Row {
 	if u.Kind == defaultQuota {
-		return widget.Row{Faint: true, Cells: []string{u.Kind, u.Account, "", display.Count(u.Limit.Items), display.Size(u.Limit.Bytes), ""}}
+		hosts := ""
+		if u.Hosts.Limit > 0 {
+			hosts = display.Count(u.Hosts.Limit)
+		}
+		return widget.Row{Faint: true, Cells: []string{u.Kind, u.Account, "", display.Count(u.Limit.Items), display.Size(u.Limit.Bytes), "", hosts}}
 	}
 	facts := describe.Quota(u)
-	return widget.Row{Alarm: facts.IsCritical(), Cells: facts.Values("kind", "name", "fingerprint", "items", "bytes", "used")}
+	return widget.Row{Alarm: facts.IsCritical(), Cells: facts.Values("kind", "name", "fingerprint", "items", "bytes", "used", "hosts")}
 }
 
 func quotaFacts(_ kit.Env, u relay.QuotaUsage) describe.Facts {
 	switch u.Kind {
 	case defaultQuota:
-		return describe.Facts{fact("default", admin.QuotaText(u.Limit)+" "+u.Account), fact("to change it", "edit the relay's limits.* settings, then run agentmbx relay config reload")}
+		return describe.Facts{fact("default", admin.QuotaText(u.Limit)+describe.AndHosts(u.Hosts.Limit)+" "+u.Account), fact("to change it", "edit the relay's limits.* settings, then run agentmbx relay config reload")}
 	case relay.QuotaOfSender:
 		return append(describe.Quota(u), fact("to raise it", "raise the host's quota: each sender's share grows in proportion"))
 	}
 	return describe.Quota(u)
 }
 
-func parseQuota(f kit.Form) (relay.Quota, error) {
-	q, err := workflow.ParseQuota(f.Value("items"), f.Value("bytes"))
-	if err == nil && q == (relay.Quota{}) {
-		err = errors.New("fill in items, bytes or both")
+func parseQuota(f kit.Form) (admin.SetQuotaAction, error) {
+	q, err := workflow.ParseLimits(f.Value("items"), f.Value("bytes"), f.Value("hosts"))
+	if err == nil && q.Quota == (relay.Quota{}) && q.Hosts == 0 {
+		err = errors.New("fill in at least one limit")
 	}
 	return q, err
 }
 
 // setQuotaDialog adds the limit fields and the write to d, which already identifies the
 // quota's subject.
-func setQuotaDialog(e kit.Env, d kit.Dialog, subject func(context.Context, kit.Form) (relay.QuotaSubject, error)) kit.Dialog {
+func setQuotaDialog(e kit.Env, d kit.Dialog, mayBeAccount bool, subject func(context.Context, kit.Form) (relay.QuotaSubject, error)) kit.Dialog {
 	d.Fields = append(d.Fields, kit.Field{Label: "items", Hint: "such as 5000; empty keeps the limit"}, kit.Field{Label: "bytes", Hint: "such as 200MB; empty keeps the limit"})
+	if mayBeAccount {
+		d.Fields = append(d.Fields, kit.Field{Label: "hosts", Hint: "of an account; empty keeps the limit"})
+	}
 	d.Reason = kit.RequiredReason
 	if d.Validate == nil {
 		d.Validate = validWith(parseQuota)
@@ -115,7 +123,8 @@ func setQuotaDialog(e kit.Env, d kit.Dialog, subject func(context.Context, kit.F
 			return kit.Result{}, err
 		}
 		q, _ := parseQuota(f) // already validated
-		return quotaResult(e.Service.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: q}))
+		q.QuotaAction = a
+		return quotaResult(e.Service.SetQuota(ctx, q))
 	}
 	return d
 }
@@ -135,7 +144,7 @@ func addQuotaDialog(e kit.Env, _ []relay.QuotaUsage) kit.Dialog {
 			}
 			return validWith(parseQuota)(f)
 		},
-	}, func(ctx context.Context, f kit.Form) (relay.QuotaSubject, error) {
+	}, true, func(ctx context.Context, f kit.Form) (relay.QuotaSubject, error) {
 		if account := f.Value("account"); account != "" {
 			return relay.QuotaSubject{Account: account}, nil
 		}
@@ -146,11 +155,11 @@ func addQuotaDialog(e kit.Env, _ []relay.QuotaUsage) kit.Dialog {
 
 func editQuotaDialog(e kit.Env, rows []relay.QuotaUsage) kit.Dialog {
 	u := rows[0]
-	lines := []string{u.Name() + " is limited to " + admin.QuotaText(u.Limit) + "."}
+	lines := []string{u.Name() + " is limited to " + admin.QuotaText(u.Limit) + describe.AndHosts(u.Hosts.Limit) + "."}
 	if u.Kind == relay.QuotaOfSender {
 		lines = []string{"This sets the quota of " + u.Host.Name + ". A sender's share grows in proportion to it."}
 	}
-	return setQuotaDialog(e, kit.Dialog{Title: "Set the quota?", Lines: lines},
+	return setQuotaDialog(e, kit.Dialog{Title: "Set the quota?", Lines: lines}, u.Kind == relay.QuotaOfAccount,
 		func(context.Context, kit.Form) (relay.QuotaSubject, error) { return u.Subject(), nil })
 }
 

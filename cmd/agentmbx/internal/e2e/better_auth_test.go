@@ -5,11 +5,13 @@ package e2e
 import (
 	"crypto/rand"
 	"database/sql"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,7 +21,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // betterAuth is the example server in .ci/services/better-auth, and a browser in which
@@ -202,7 +206,38 @@ func TestBetterAuthRefusals(t *testing.T) {
 		out, _ := home.command("doctor").CombinedOutput()
 		return strings.Contains(string(out), "invalid_client: client is disabled")
 	})
-	if exit, out := a.login(home, "approve"); exit != 1 || !strings.Contains(out, "this cloud key was revoked") {
-		t.Errorf("login with a disabled client: got exit code %d, %s; want 1 and the reason", exit, out)
+	if a.join(home) == client {
+		t.Error("login after the revocation returned the disabled client; want a new one")
+	}
+}
+
+func TestBetterAuthBindsAClientToOneKey(t *testing.T) {
+	t.Parallel()
+	a := startBetterAuth(t)
+	home := newHome(t, "home")
+	client, endpoint := a.join(home), a.base+"/oauth2/token"
+	if a.join(shareSignIn(t, home, "copy")) == client {
+		t.Error("login with a copied cloud key returned the original's client; want a new one")
+	}
+	cloud, encode := testkit.Must(account.ReadKey(home.dir)), base64.RawURLEncoding.EncodeToString
+	sign := func(key wire.PrivateKey, header, claims string) string {
+		now := time.Now().Unix()
+		text := encode(fmt.Appendf(nil, `{"alg":"EdDSA",%s}`, header)) + "." +
+			encode(fmt.Appendf(nil, `{"jti":%q,"iat":%d,"exp":%d,%s}`, rand.Text(), now, now+60, claims))
+		return text + "." + encode(testkit.Must(wire.DecodeBase64(key.Sign([]byte(text)))))
+	}
+	for want, key := range map[int]wire.PrivateKey{http.StatusOK: cloud, http.StatusBadRequest: testkit.Must(wire.GenerateKey())} {
+		assertion := sign(cloud, fmt.Sprintf(`"kid":%q`, cloud.Public().Thumbprint()), fmt.Sprintf(`"iss":%q,"sub":%q,"aud":%q`, client, client, endpoint))
+		form := url.Values{
+			"grant_type": {"client_credentials"}, "client_id": {client}, "resource": {a.relayURL}, "client_assertion": {assertion},
+			"client_assertion_type": {"urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
+		}
+		req, public := testkit.Must(http.NewRequest("POST", endpoint, strings.NewReader(form.Encode()))), key.Public()
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		req.Header.Set("DPoP", sign(key, fmt.Sprintf(`"typ":"dpop+jwt","jwk":{"kty":"OKP","crv":"Ed25519","x":%q}`, encode(public[:])),
+			fmt.Sprintf(`"htm":"POST","htu":%q`, endpoint)))
+		res := testkit.Must(http.DefaultClient.Do(req))
+		res.Body.Close()
+		testkit.Equal(t, "status of the token request", res.StatusCode, want)
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // RecentPolicies returns the policies without the hosts that left before the latest store.KeepDepartures.
 func (rec Record) RecentPolicies() []Policy {
-	return withoutDepartures(rec.Policies, rec.departureCutoff())
+	return rec.withoutDepartures(rec.departureCutoff())
 }
 
 // departureCutoff returns the time up to which rec may have dropped the hosts that left.
@@ -27,16 +29,28 @@ func (rec Record) departureCutoff() time.Time {
 	return times[len(times)-store.KeepDepartures]
 }
 
-// withoutDepartures returns the policies without the hosts that left before the given time.
-func withoutDepartures(policies []Policy, before time.Time) []Policy {
+// withoutDepartures returns the policies without the hosts that left before the given time. It
+// keeps the sign-ins of those that are revoked or denied.
+func (rec Record) withoutDepartures(before time.Time) []Policy {
 	old := map[string]bool{}
-	for _, p := range policies {
+	for _, p := range rec.Policies {
 		if p.Kind == store.PolicyLeft && p.Value != "" && p.ChangedAt.Before(before) {
 			old[p.Subject] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(policies), func(p Policy) bool {
-		isDeparture := p.Kind == store.PolicyLeft || p.Kind == store.PolicyForgotten
-		return isDeparture && old[p.Subject]
+	revoked, denied := rec.revokedByKey(), map[string]bool{}
+	for _, d := range rec.Denials {
+		denied[d.HostFP] = true
+	}
+	return slices.DeleteFunc(slices.Clone(rec.Policies), func(p Policy) bool {
+		if !old[p.Subject] {
+			return false
+		}
+		if p.Kind == staterow.PolicySignIns {
+			key, err := wire.ParsePublicKey(p.Subject)
+			_, isRevoked := revoked[key]
+			return err == nil && !isRevoked && !denied[key.Fingerprint()]
+		}
+		return p.Kind == store.PolicyLeft || p.Kind == store.PolicyForgotten
 	})
 }

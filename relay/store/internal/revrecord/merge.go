@@ -26,7 +26,7 @@ func Merge(ctx context.Context, tx *tables.Tx, records []Record, at time.Time) (
 	if lacked == 0 {
 		return 0, nil, nil
 	}
-	for _, step := range slices.Concat(m.EntrySteps(), m.HoldSteps(), m.RemovalSteps(), m.LogSteps()) {
+	for _, step := range slices.Concat(m.EntrySteps(), m.HoldSteps(), m.RemovalSteps(), m.LogSteps(), m.IndexSteps()) {
 		if err := ctx.Err(); err != nil {
 			return lacked, warnings, err
 		}
@@ -70,7 +70,7 @@ type Counts struct {
 }
 
 // A Merger merges revocation records into a store. Run its steps in this order: EntrySteps,
-// HoldSteps, RemovalSteps, LogSteps.
+// HoldSteps, RemovalSteps, LogSteps, IndexSteps.
 type Merger struct {
 	Options
 	Counts Counts
@@ -139,4 +139,9 @@ func (m *Merger) RemovalSteps() []Step {
 // LogSteps add the entries that the relay log must not lose.
 func (m *Merger) LogSteps() []Step {
 	return []Step{{"rekeys", m.logMissingRekeys}}
+}
+
+// IndexSteps write the state rows that are derived from the merged policies.
+func (m *Merger) IndexSteps() []Step {
+	return []Step{{"sign-ins", m.indexSignIns}}
 }

@@ -2,10 +2,13 @@ package revrecord
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // mergePolicies keeps the newest change of each policy. In a tie the later source wins.
@@ -112,5 +115,36 @@ func (m *Merger) revokeUnconfirmedTokens() error {
 	}
 	m.Warn("revoked %s, because revocations since the backup are unknown: create new ones with agentmbx relay admin tokens create NAME",
 		display.Plural(len(unconfirmed), "admin token"))
+	return nil
+}
+
+// indexSignIns writes the staterow.SignInHosts rows. It leaves those of other cloud keys, because the
+// relay confirms each entry with its host's policy.
+func (m *Merger) indexSignIns() error {
+	hosts := map[string][]wire.PublicKey{}
+	if err := m.Tx.Policies(staterow.PolicySignIns, "", func(p store.Policy) bool {
+		var list []staterow.SignIn
+		key, err := wire.ParsePublicKey(p.Subject)
+		if err != nil || json.Unmarshal(p.Value, &list) != nil {
+			m.Warn("the sign-ins of %q are malformed", p.Subject)
+			return true
+		}
+		for _, s := range list {
+			hosts[s.CloudKey] = append(hosts[s.CloudKey], key)
+		}
+		return true
+	}); err != nil {
+		return err
+	}
+	for cloudKey, keys := range hosts {
+		value, err := json.Marshal(slices.Compact(keys))
+		if err != nil {
+			return err
+		}
+		if err := m.Tx.Conn.Send("INSERT INTO state (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
+			staterow.SignInHosts+cloudKey, string(value)); err != nil {
+			return err
+		}
+	}
 	return nil
 }

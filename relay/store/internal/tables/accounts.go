@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,6 +23,12 @@ func (r Reader) NextAccount(after string) (string, error) {
 func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) ([]store.Enrolment, error) {
 	return Collect(r.Conn, EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE account = ? AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?"), account, after, limit)
+}
+
+// AccountHosts lists the live enrolments of an account by name. The partial index skips its revoked keys.
+func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
+	return Collect(r.Conn, EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+
+		" FROM enrolments INDEXED BY enrolments_account WHERE account = ? AND revoked_at IS NULL ORDER BY lower(host_name)"), account)
 }
 
 // isPurging is the condition of the index enrolments_purging.
@@ -54,7 +61,8 @@ func (t *Tx) PruneDeparted(key wire.PublicKey) error {
 	if err := t.deleteQueue(key); err != nil {
 		return err
 	}
-	if err := t.Conn.Run("DELETE FROM policies WHERE subject = ? AND kind IN (?, ?)", key.String(), store.PolicyLeft, store.PolicyForgotten); err != nil {
+	if err := t.Conn.Run("DELETE FROM policies WHERE subject = ? AND kind IN (?, ?, ?)",
+		key.String(), store.PolicyLeft, store.PolicyForgotten, staterow.PolicySignIns); err != nil {
 		return err
 	}
 	return t.deletePublished(key)

@@ -83,7 +83,7 @@ func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 
 func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 	err := cmdutil.PrintFields(e.Out, [2]string{"default per host", admin.QuotaText(q.Defaults.Host)},
-		[2]string{"  from one sender", admin.QuotaText(q.Defaults.Sender)}, [2]string{"default per account", admin.QuotaText(q.Defaults.Account)})
+		[2]string{"  from one sender", admin.QuotaText(q.Defaults.Sender)}, [2]string{"default per account", admin.QuotaText(q.Defaults.Account) + describe.AndHosts(q.Defaults.AccountHosts)})
 	if err != nil {
 		return err
 	}
@@ -91,8 +91,12 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 		_, err := fmt.Fprintln(e.Err, "no quota is set, and no queue is nearly full")
 		return err
 	}
-	err = cmdutil.PrintTable(e.Out, "\nKIND\tNAME\tFINGERPRINT\tITEMS\tBYTES\tUSED", q.Items, func(u relay.QuotaUsage) []string {
-		return describe.Quota(u).Values("kind", "name", "fingerprint", "items", "bytes", "used")
+	columns := []string{"kind", "name", "fingerprint", "items", "bytes", "used"}
+	if slices.ContainsFunc(q.Items, func(u relay.QuotaUsage) bool { return u.Hosts.Limit > 0 }) {
+		columns = append(columns, "hosts")
+	}
+	err = cmdutil.PrintTable(e.Out, "\n"+strings.ToUpper(strings.Join(columns, "\t")), q.Items, func(u relay.QuotaUsage) []string {
+		return describe.Quota(u).Values(columns...)
 	})
 	if err != nil {
 		return err
@@ -102,7 +106,7 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 }
 
 func newQuotasSet(e cmdutil.Streams) *cobra.Command {
-	var items, size string
+	var items, size, hosts string
 	cmd := &cobra.Command{
 		Use:   "set [HOST]",
 		Short: "Set the quota of a host or an account",
@@ -111,17 +115,20 @@ the next push and follows a key rotation. A limit that you omit stays as it is.
 
 Lowering a quota drops nothing: new mail is rejected until the queue has drained.
 Raising a host's quota raises each sender's share of its queue in proportion. Mail
-must fit both the host's quota and its account's.`,
+must fit both the host's quota and its account's.
+
+An account at its limit of hosts keeps those that it has, and cannot add another.`,
 		Example: `  agentmbx relay admin quotas set laptop --items 50000 --bytes 200MiB --reason "away for a month" --yes
-  agentmbx relay admin quotas set --account acme --bytes 1GB --reason "paid plan" --dry-run`,
+  agentmbx relay admin quotas set --account acme --bytes 1GB --hosts 20 --reason "paid plan" --dry-run`,
 	}
 	cmdutil.Word.FlagVar(cmd, &items, "items", "", "the maximum `number` of queued items")
 	cmdutil.Word.FlagVar(cmd, &size, "bytes", "", "the maximum `size` of the queued items, such as 200MB")
-	return changeQuota(e, cmd, true, func() (q relay.Quota, err error) {
-		if items == "" && size == "" {
-			return q, errkind.Usage(errors.New("no limit was given: add --items, --bytes or both"))
+	cmdutil.Word.FlagVar(cmd, &hosts, "hosts", "", "the maximum `number` of hosts in the account")
+	return changeQuota(e, cmd, true, func() (q admin.SetQuotaAction, err error) {
+		if items == "" && size == "" && hosts == "" {
+			return q, errkind.Usage(errors.New("no limit was given: add --items, --bytes or both, or --hosts for an account"))
 		}
-		q, err = workflow.ParseQuota(items, size)
+		q, err = workflow.ParseLimits(items, size, hosts)
 		return q, cmdutil.BadFlag(err)
 	})
 }
@@ -132,17 +139,20 @@ func newQuotasUnset(e cmdutil.Streams) *cobra.Command {
 		Short: "Return a host or an account to the default limits",
 		Example: `  agentmbx relay admin quotas unset laptop --yes
   agentmbx relay admin quotas unset --account acme --reason "plan ended" --dry-run`,
-	}, false, func() (relay.Quota, error) { return relay.Quota{}, nil })
+	}, false, func() (admin.SetQuotaAction, error) { return admin.SetQuotaAction{}, nil })
 }
 
 // changeQuota completes the command "set" or "unset".
-func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits func() (relay.Quota, error)) *cobra.Command {
+func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits func() (admin.SetQuotaAction, error)) *cobra.Command {
 	cmd.Args = cmdutil.NArgs(0, 1, "the name, fingerprint or key of a host")
 	f := cmdutil.BindAction(cmd, set)
 	account := bindQuotaSubject(cmd, true)
-	var limits relay.Quota
+	var limits admin.SetQuotaAction
 	cmdutil.Check(cmd, func([]string) (err error) {
 		limits, err = parseLimits()
+		if limits.Hosts > 0 && *account == "" {
+			return errkind.Usage(errors.New("--hosts limits an account: give --account instead of a HOST"))
+		}
 		return err
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
@@ -156,7 +166,8 @@ func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits fu
 		a := admin.QuotaAction{Action: f.Action(), QuotaSubject: subject, DryRun: f.DryRun}
 		var r admin.QuotaResult
 		if set {
-			r, err = svc.SetQuota(ctx, admin.SetQuotaAction{QuotaAction: a, Quota: limits})
+			limits.QuotaAction = a
+			r, err = svc.SetQuota(ctx, limits)
 		} else {
 			r, err = svc.UnsetQuota(ctx, a)
 		}
@@ -167,16 +178,21 @@ func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits fu
 }
 
 // limitsText describes the limits that were given, for the confirmation.
-func limitsText(q relay.Quota) string {
-	switch {
-	case q == relay.Quota{}:
-		return ""
-	case q.Items == 0:
-		return " to " + display.Size(q.Bytes)
-	case q.Bytes == 0:
-		return " to " + display.Plural(q.Items, "item")
+func limitsText(q admin.SetQuotaAction) string {
+	var given []string
+	if q.Items > 0 {
+		given = append(given, display.Plural(q.Items, "item"))
 	}
-	return " to " + admin.QuotaText(q)
+	if q.Bytes > 0 {
+		given = append(given, display.Size(q.Bytes))
+	}
+	if q.Hosts > 0 {
+		given = append(given, display.Plural(q.Hosts, "host"))
+	}
+	if len(given) == 0 {
+		return ""
+	}
+	return " to " + strings.Join(given, " and ")
 }
 
 func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error {

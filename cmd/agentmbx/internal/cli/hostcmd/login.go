@@ -41,8 +41,8 @@ and a code. Open the URL on any machine and enter the code to approve this host.
 
 It saves two files in the host's home: cloud.key, the private key that the host uses
 to request tokens, and account.json, which contains no secrets. An existing cloud.key
-is reused. Before it exits, the command revokes the user session that it created at
-the issuer, and warns if it cannot.`,
+is reused, unless it was revoked or belongs to another host. Before it exits, the
+command revokes the user session that it created at the issuer, and warns if it cannot.`,
 		Example: `  agentmbx login --base-url https://accounts.example
   agentmbx login --base-url https://example.com/api/auth
   agentmbx relay set`,

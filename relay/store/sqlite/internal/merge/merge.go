@@ -206,6 +206,7 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(2, "state", m.copyState),
 		m.stepSince(1, "log", m.mergeLog),
 		m.record.LogSteps(),
+		m.record.IndexSteps(),
 	)
 }
 

@@ -1,0 +1,263 @@
+package relay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// A sign-in is identified by its cloud key, because many hosts may share a subject or a client ID.
+// Each host's sign-ins are a policy, which survives a restore. State rows index them by cloud key.
+
+// maxSignIns is how many sign-ins are kept for a host, apart from those that are denied.
+const maxSignIns = 4
+
+// Older hosts print this text, and their login never replaces cloud.key.
+var errSignInUsed = Grant{Code: wire.ReasonSignInUsed, Reason: "this sign-in belongs to another host: delete cloud.key and account.json " +
+	"from this host's home, then run agentmbx login --base-url URL, or get tokens for the new cloud.key"}.refusalError()
+
+// signIns lists what a host has enrolled with, newest first.
+type signIns []staterow.SignIn
+
+func readSignIns(v store.Reader, key wire.PublicKey) (signIns, error) {
+	list, _, err := readPolicy[signIns](v, staterow.PolicySignIns, key.String())
+	return list, err
+}
+
+// current returns the newest sign-in, or the zero value.
+func (list signIns) current() staterow.SignIn { return cmp.Or(list...) }
+
+func (list signIns) has(cloudKey string) bool {
+	return slices.ContainsFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == cloudKey })
+}
+
+// signInDenied reports whether a denial matches a sign-in of key.
+func signInDenied(v store.Reader, key wire.PublicKey, s staterow.SignIn, now time.Time) (bool, error) {
+	_, err := v.Denied(key.Fingerprint(), s.ClientID, now)
+	if errors.Is(err, store.ErrNotFound) && s.DeniedAs != "" {
+		_, err = v.Denied(s.DeniedAs, s.ClientID, now)
+	}
+	return err == nil, ignoreNotFound(err)
+}
+
+// checkNotDenied refuses a return to a sign-in that was denied under a former key.
+func (list signIns) checkNotDenied(v store.Reader, key wire.PublicKey, g Grant, now time.Time) error {
+	for _, s := range list {
+		if s.DeniedAs == "" || s.CloudKey != g.CloudKey || s.ClientID != g.ClientID {
+			continue
+		}
+		if denied, err := signInDenied(v, key, s, now); err != nil || denied {
+			return cmp.Or[error](err, errSignInUsed)
+		}
+	}
+	return nil
+}
+
+// checkSignIn refuses a grant whose cloud key belongs to another host. was is key's current
+// enrolment. It returns the keys of the hosts that have left the sign-in behind.
+func checkSignIn(v store.Reader, key wire.PublicKey, was store.Enrolment, g Grant, now time.Time) (gone []wire.PublicKey, err error) {
+	if g.CloudKey == "" {
+		return nil, nil
+	}
+	own, err := readSignIns(v, key)
+	if err == nil {
+		err = own.checkNotDenied(v, key, g, now)
+	}
+	if err != nil || own.current().CloudKey == g.CloudKey {
+		return nil, err
+	}
+	// Releases before 0.10.0 recorded no sign-ins, and let hosts share one.
+	sameCredential := was.Account != "" && was.Account == g.Account && was.ClientID == g.ClientID
+	if len(own) == 0 && sameCredential {
+		return nil, nil
+	}
+	indexed, err := storeio.StateJSON[[]wire.PublicKey](v, staterow.SignInHosts+g.CloudKey)
+	if err != nil {
+		return nil, err
+	}
+	for _, other := range indexed {
+		// An older release or a restore may have rotated the host, with or without its policy.
+		current, err := capability.ReaderOf(v).CurrentKey(other)
+		if err != nil {
+			return nil, err
+		}
+		if current == key {
+			continue
+		}
+		for _, subject := range slices.Compact([]wire.PublicKey{other, current}) {
+			list, err := readSignIns(v, subject)
+			if err != nil {
+				return nil, err
+			}
+			if !list.has(g.CloudKey) {
+				continue
+			}
+			if free, err := list.areFree(v, current, now); err != nil || !free {
+				return nil, cmp.Or[error](err, errSignInUsed)
+			}
+			gone = append(gone, subject)
+		}
+	}
+	return gone, nil
+}
+
+// areFree reports whether the host with these sign-ins has left or was forgotten, and is neither
+// revoked nor denied. A host whose enrolment a restore has lost keeps its sign-ins.
+func (list signIns) areFree(v store.Reader, key wire.PublicKey, now time.Time) (bool, error) {
+	if _, err := v.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+		return false, err
+	}
+	for _, s := range list {
+		if denied, err := signInDenied(v, key, s, now); err != nil || denied {
+			return false, err
+		}
+	}
+	_, forgotten, err := accountOfKey(v, key)
+	return forgotten, err
+}
+
+// lostSignIn returns the current sign-in of a key that has no enrolment in an account, although it
+// has neither left nor been forgotten. A restore causes that. For any other key, it returns the zero value.
+func lostSignIn(v store.Reader, key wire.PublicKey) (staterow.SignIn, error) {
+	account, forgotten, err := accountOfKey(v, key)
+	if err != nil || forgotten || account != "" {
+		return staterow.SignIn{}, err
+	}
+	list, err := readSignIns(v, key)
+	return list.current(), err
+}
+
+// bindSignIn makes the grant's sign-in the current one of key. A renewal writes nothing.
+func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) error {
+	if g.CloudKey == "" {
+		return nil
+	}
+	gone, err := checkSignIn(tx, key, was, g, tx.r.now())
+	if err != nil {
+		return err
+	}
+	for _, other := range gone {
+		list, err := readSignIns(tx, other)
+		if err != nil {
+			return err
+		}
+		// Drop the older ones too, or one that other hosts share could become the current one.
+		i := slices.IndexFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == g.CloudKey })
+		if i < 0 {
+			continue
+		}
+		if err := tx.setSignIns(other, list[:i]); err != nil {
+			return err
+		}
+	}
+	own, err := readSignIns(tx, key)
+	next := staterow.SignIn{CloudKey: g.CloudKey, Account: g.Account, ClientID: g.ClientID}
+	if err != nil || own.current() == next {
+		return err
+	}
+	if err := tx.setSignIns(key, slices.Insert(own, 0, next)); !errors.Is(err, capability.ErrUnsupported) {
+		return err
+	}
+	return nil // a store without policies cannot bind sign-ins
+}
+
+// moveSignIns adds the sign-ins of a rotated key to those of its successor.
+func (tx *txn) moveSignIns(from, to wire.PublicKey) error {
+	moved, err := readSignIns(tx, from)
+	if err != nil || len(moved) == 0 {
+		return err
+	}
+	for i, s := range moved {
+		if _, err := tx.Denied(from.Fingerprint(), s.ClientID, tx.r.now()); err == nil {
+			moved[i].DeniedAs = from.Fingerprint()
+		} else if !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+	}
+	own, err := readSignIns(tx, to)
+	if err != nil {
+		return err
+	}
+	if err := tx.setSignIns(from, nil); err != nil {
+		return err
+	}
+	return tx.setSignIns(to, append(own, moved...))
+}
+
+// releaseSignIns removes the sign-ins of a host that has left. It returns false if a denial prevents that.
+func (tx *txn) releaseSignIns(key wire.PublicKey) (bool, error) {
+	list, err := readSignIns(tx, key)
+	if err != nil || len(list) == 0 {
+		return true, err
+	}
+	if free, err := list.areFree(tx, key, tx.r.now()); err != nil || !free {
+		return false, err
+	}
+	return true, tx.setSignIns(key, nil)
+}
+
+// setSignIns replaces the sign-ins of key, and updates the index.
+func (tx *txn) setSignIns(key wire.PublicKey, list signIns) error {
+	was, errRead := readSignIns(tx, key)
+	list, errTrim := tx.trimSignIns(key, list)
+	err := cmp.Or(errRead, errTrim)
+	if err != nil || slices.Equal(was, list) {
+		return err
+	}
+	if len(list) == 0 {
+		err = tx.removePolicy(staterow.PolicySignIns, key.String())
+	} else {
+		err = tx.setPolicy(staterow.PolicySignIns, key.String(), list)
+	}
+	if err != nil {
+		return err
+	}
+	for _, s := range slices.Concat(was, list) {
+		if err := tx.indexSignIn(s.CloudKey, key, list.has(s.CloudKey)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// trimSignIns removes duplicates and applies maxSignIns. A host cannot free a denied sign-in by
+// enrolling with others.
+func (tx *txn) trimSignIns(key wire.PublicKey, list signIns) (kept signIns, err error) {
+	for _, s := range list {
+		if slices.Contains(kept, s) {
+			continue
+		}
+		if len(kept) >= maxSignIns {
+			if denied, err := signInDenied(tx, key, s, tx.r.now()); err != nil {
+				return nil, err
+			} else if !denied {
+				continue
+			}
+		}
+		kept = append(kept, s)
+	}
+	return kept, nil
+}
+
+// indexSignIn adds key to the hosts of a cloud key, or removes it.
+func (tx *txn) indexSignIn(cloudKey string, key wire.PublicKey, present bool) error {
+	row := staterow.SignInHosts + cloudKey
+	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
+	if err != nil || slices.Contains(keys, key) == present {
+		return err
+	}
+	if present {
+		return storeio.SetStateJSON(tx, row, append(keys, key))
+	}
+	if len(keys) == 1 {
+		return tx.SetState(row, nil)
+	}
+	return storeio.SetStateJSON(tx, row, slices.DeleteFunc(keys, func(k wire.PublicKey) bool { return k == key }))
+}
