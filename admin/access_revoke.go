@@ -39,6 +39,16 @@ func (r StolenResult) Advice() []string {
 		"if a new machine has taken over the name, remove it only where the peer still has the old fingerprint")
 }
 
+// CredentialAdvice says what a revocation of the host leaves to do at its accounts issuer. It
+// returns "" for a host without a credential. The client ID and the account are untrusted text.
+func (e Enrolment) CredentialAdvice() string {
+	if e.ClientID == "" {
+		return ""
+	}
+	return fmt.Sprintf("also revoke its credential at the accounts issuer (account %s, client ID %s): the relay cannot do that",
+		e.Account, e.ClientID)
+}
+
 // Revoke implements [Service].
 func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
 	if err := a.validateWithKey(reasonRequired); err != nil {
@@ -48,7 +58,13 @@ func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err err
 	if err != nil {
 		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
 	}
-	return l.hostResult(ctx, a, was)
+	return l.revocationResult(ctx, a, was)
+}
+
+func (l *Local) revocationResult(ctx context.Context, a HostAction, changed bool) (HostResult, error) {
+	r, err := l.hostResult(ctx, a, changed)
+	r.Note = r.Enrolment.CredentialAdvice()
+	return r, err
 }
 
 // RevokeStolen implements StolenRevoker.
@@ -61,7 +77,7 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
 	}
 	r.Held = held
-	if r.HostResult, err = l.hostResult(ctx, a, was); err != nil {
+	if r.HostResult, err = l.revocationResult(ctx, a, was); err != nil {
 		return r, err
 	}
 	err = l.view(ctx, func(snap *snapshot) error {

@@ -74,6 +74,7 @@ type HostResult struct {
 	Enrolment Enrolment `json:"enrolment"` // after the action
 	Changed   bool      `json:"changed"`   // false if the host was already in that state
 	DryRun    bool      `json:"dry_run,omitempty"`
+	Note      string    `json:"note,omitempty"` // after a revocation, [Enrolment.CredentialAdvice]
 }
 
 // hostResult returns the details of a host after an action on it. The action has already

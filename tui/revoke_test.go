@@ -51,6 +51,14 @@ func TestRevokeStolenNamesTheInvite(t *testing.T) {
 	r.sees("admitted by invite "+invite.ID, "2 uses left")
 }
 
+func TestRevokeNamesTheCredential(t *testing.T) {
+	t.Parallel()
+	f := newHostedService()
+	f.enrolments[0].Account = "acme"
+	s := newDriver(t, f).showTab(atHosts).press("x").sees("does not revoke the credential", "client-1")
+	s.types("sold").press("enter").types("studio").press("enter").sees("also revoke its credential", "client-1")
+}
+
 // An old key that the relay knows only from a published rotation must be revoked too.
 func TestRevokeByATypedKey(t *testing.T) {
 	t.Parallel()

@@ -131,3 +131,21 @@ func NewInvite(r admin.InviteResult, link bool) (secret string, advice []string)
 	}
 	return r.Token, advice
 }
+
+// Credentials describes the credentials that a revocation of the hosts would leave at their accounts
+// issuer. It returns "" if there are none.
+func Credentials(hosts []admin.Enrolment) string {
+	var clients []string
+	for _, h := range hosts {
+		if h.ClientID != "" {
+			clients = append(clients, h.ClientID)
+		}
+	}
+	switch len(clients) {
+	case 0:
+		return ""
+	case 1:
+		return "this does not revoke the credential at the accounts issuer (client ID " + clients[0] + ")"
+	}
+	return fmt.Sprintf("this does not revoke the credentials of %d hosts at the accounts issuer: the result lists their client IDs", len(clients))
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -32,9 +33,13 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 	if v.stolen {
 		title, sentMail = "Revoke "+display.Plural(len(hosts), "stolen host")+" and hold the sent mail?", "It moves to the quarantine."
 	}
+	text := dialogText(hosts, hostLine, "A revoked key can never enrol again. Its queued mail ("+display.Plural(queued, "item")+") stays until it expires. For a temporary ban, use block (b).")
+	if line := describe.Credentials(hosts); line != "" {
+		text = append(text, "", "Note: "+line+".")
+	}
 	return kit.Dialog{
 		Title:       title,
-		Lines:       dialogText(hosts, hostLine, "A revoked key can never enrol again. Its queued mail ("+display.Plural(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
+		Lines:       text,
 		More:        func(ctx context.Context) ([]string, error) { return sentMailLines(ctx, e.Service, hosts, sentMail) },
 		ConfirmWord: oneOrMany(hosts, typeable(current.Name, current.Fingerprint), fmt.Sprintf("revoke %d", len(hosts))),
 		Reason:      kit.RequiredReason,
@@ -66,6 +71,9 @@ func (v revocation) revoke(ctx context.Context, svc admin.API, a admin.Action, k
 	r, notes, err = workflow.Revoke(ctx, svc, admin.HostAction{Action: a, Key: key}, v.stolen)
 	if !v.stolen {
 		notes = kit.Map(notes, func(note string) string { return note + ": to hold any that are queued, revoke it as stolen (X)" })
+	}
+	if advice := r.Enrolment.CredentialAdvice(); advice != "" {
+		notes = append(notes, advice)
 	}
 	return r, notes, err
 }

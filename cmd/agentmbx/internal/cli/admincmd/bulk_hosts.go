@@ -34,7 +34,7 @@ type hostsAction struct {
 	verb, past string
 	find       func(context.Context, cmdutil.Streams, admin.API, string) (admin.Enrolment, error)
 	apply      applyToHosts
-	sentMail   func(items int64) // if set, adds the mail that the hosts have sent to the plan
+	plan       func([]admin.Enrolment) // if set, prints more of the plan
 }
 
 type applyToHosts func(hosts []admin.Host, progress func(done int)) (admin.HostsResult, error)
@@ -49,14 +49,14 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) applyToHosts 
 // run finds all hosts before it changes any.
 func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
 	result := admin.HostsResult{DryRun: f.DryRun}
-	hosts, sentItems, err := a.resolveHosts(ctx, e, svc, texts, &result)
+	hosts, details, err := a.resolveHosts(ctx, e, svc, texts, &result)
 	if err != nil {
 		return nil, err
 	}
 	total := len(hosts) + result.Failed
 	if len(hosts) > 0 {
-		if a.sentMail != nil {
-			a.sentMail(sentItems)
+		if a.plan != nil {
+			a.plan(details)
 		}
 		if err := a.confirmHosts(e, f, hosts); err != nil {
 			return nil, err
@@ -82,9 +82,8 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.API, 
 	return out.FailWith(err), nil
 }
 
-// resolveHosts returns each host once, and the number of items that they have sent. It adds
-// the unknown hosts to result.
-func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.API, texts []string, result *admin.HostsResult) (hosts []admin.Host, sentItems int64, err error) {
+// resolveHosts returns each host once, with its details. It adds the unknown hosts to result.
+func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.API, texts []string, result *admin.HostsResult) (hosts []admin.Host, details []admin.Enrolment, err error) {
 	show, finish := cmdutil.ProgressBar(e, a.verb)
 	defer finish()
 	seen := map[wire.PublicKey]bool{}
@@ -95,13 +94,13 @@ func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc ad
 		case errors.Is(err, admin.ErrNotFound):
 			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
-			return nil, 0, fmt.Errorf("%w; nothing was done", err)
+			return nil, nil, fmt.Errorf("%w; nothing was done", err)
 		case !seen[h.Key]:
 			seen[h.Key], hosts = true, append(hosts, h.Host)
-			sentItems += h.HistoryOrZero().SentItems
+			details = append(details, h)
 		}
 	}
-	return hosts, sentItems, nil
+	return hosts, details, nil
 }
 
 func (a hostsAction) confirmHosts(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {

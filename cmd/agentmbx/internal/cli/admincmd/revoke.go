@@ -60,7 +60,7 @@ func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (
 		return nil, err
 	}
 	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", describe.HostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
-	r.planSentMail(h.HistoryOrZero().SentItems)
+	r.planRemains([]admin.Enrolment{h})
 	if err := r.flags.Confirm(r.e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 		return nil, err
 	}
@@ -81,10 +81,18 @@ func (r revocation) revokeList(ctx context.Context, svc admin.API, hosts []strin
 		}
 		return result.HostResult, err
 	})
-	return hostsAction{verb: "revoke", past: "revoked", find: r.findHost, apply: apply, sentMail: r.planSentMail}.run(ctx, r.e, svc, r.flags, hosts)
+	return hostsAction{verb: "revoke", past: "revoked", find: r.findHost, apply: apply, plan: r.planRemains}.run(ctx, r.e, svc, r.flags, hosts)
 }
 
-func (r revocation) planSentMail(items int64) {
+// planRemains prints what the hosts leave behind: their credentials and their sent mail.
+func (r revocation) planRemains(hosts []admin.Enrolment) {
+	if line := describe.Credentials(hosts); line != "" {
+		fmt.Fprintln(r.e.Err, cmdutil.Printable(line))
+	}
+	var items int64
+	for _, h := range hosts {
+		items += h.HistoryOrZero().SentItems
+	}
 	effect := "it is delivered unless it is held; --stolen holds it"
 	if r.stolen {
 		effect = "it will be held"
@@ -94,14 +102,18 @@ func (r revocation) planSentMail(items int64) {
 	}
 }
 
-// revokeKey revokes one host. With --stolen, it returns notes on its mail, invites and peers.
+// revokeKey revokes one host. It returns notes on its credential and, with --stolen, on its mail,
+// invites and peers.
 func (r revocation) revokeKey(ctx context.Context, svc admin.API, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
 	result, notes, err = workflow.Revoke(ctx, svc, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}, r.stolen)
-	if r.stolen {
-		return result, notes, err
+	if !r.stolen {
+		for _, note := range notes {
+			fmt.Fprintf(r.e.Err, "warning: %s: repeat with --stolen to hold any that are queued\n", cmdutil.Printable(note))
+		}
+		notes = nil
 	}
-	for _, note := range notes {
-		fmt.Fprintf(r.e.Err, "warning: %s: repeat with --stolen to hold any that are queued\n", cmdutil.Printable(note))
+	if advice := result.Enrolment.CredentialAdvice(); advice != "" { // an older relay sends no Note
+		notes = append(notes, advice)
 	}
-	return result, nil, err
+	return result, notes, err
 }
