@@ -62,7 +62,9 @@ func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind 
 	if err != nil {
 		return ignoreNotFound(err)
 	}
-	return deniedError(kind, d.Reason)
+	refusal := deniedError(kind, d.Reason)
+	refusal.ByIssuer = isIssuerSource(d.Source)
+	return refusal
 }
 
 func deniedError(kind Kind, reason string) *Error {

@@ -32,6 +32,8 @@ type Error struct {
 	At *Position
 	// RetryAfter is how long the refusal will last, or zero if that is unknown.
 	RetryAfter time.Duration
+	// ByIssuer is set if the refusal is a denial by the accounts issuer.
+	ByIssuer bool
 
 	cause error
 	fault error

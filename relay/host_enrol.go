@@ -235,7 +235,8 @@ func (tx *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 		return err
 	}
 	if err := tx.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {
-		return newError(Conflict, "NAME_TAKEN", "another host of this account has that name")
+		return newError(Conflict, "NAME_TAKEN", "another host of this account has that name: "+
+			"revoke that host at the accounts issuer, run agentmbx leave on it (0.10.0 or later), or set up this host with another name")
 	} else if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ type Info struct {
 	You      *You
 	Features Features
 	Move     *SignedMove // nil if no new URL is announced
+	Issuer   string      // the URL of the accounts issuer, or ""
 }
 
 // Features are the optional parts of the protocol that the relay's store supports.
@@ -38,6 +39,9 @@ type You struct {
 // Info describes the relay, and also the caller if caller is not nil.
 func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
+	if issuer, ok := r.issuer.(interface{ IssuerURL() string }); ok {
+		in.Issuer = issuer.IssuerURL()
+	}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		si, err := v.Info()
 		if err != nil {

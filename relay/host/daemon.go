@@ -162,13 +162,15 @@ type DaemonStatus struct {
 
 	// Cloudflare is set if Cloudflare refused the last sync, even if no daemon is running now.
 	Cloudflare string
+	// Account is set if a hosted relay refuses this host until its owner acts, even if no daemon is running.
+	Account string
 }
 
 // MailProblems returns the problems that delay mail from other hosts.
 func (s DaemonStatus) MailProblems() []string {
 	problems := []string{s.Version, s.Relay}
 	if !s.Runs {
-		problems = []string{"the daemon is not running, so no mail arrives from other hosts: run agentmbx daemon", s.Cloudflare}
+		problems = []string{"the daemon is not running, so no mail arrives from other hosts: run agentmbx daemon", s.Cloudflare, s.Account}
 	}
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
@@ -184,6 +186,11 @@ func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 		s.Cloudflare = "mail through the relay is delayed: " + display.Line(r.Detail)
 	}
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
+	account, errAccount := hostdb.ReadValue(ctx, h.db, func(t *tx) (string, error) { return h.accountStatus(t, runs) })
+	if errAccount != nil {
+		return s, errors.Join(err, errAccount)
+	}
+	s.Account = account
 	if !runs {
 		hasPeers, readErr := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
 		s.Missing = hasPeers
@@ -198,8 +205,8 @@ func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 	if problem, fix := doctor.DescribeLANProblem(d); problem != "" {
 		s.LAN = problem + ": " + fix
 	}
-	if hostdb.IsUnusable(r.State) {
-		s.Relay = cmp.Or(s.Cloudflare, "the daemon cannot use the relay ("+r.State+"), so mail through it is delayed: run agentmbx doctor")
+	if hostdb.IsUnusable(r.State) || s.Account != "" {
+		s.Relay = cmp.Or(s.Cloudflare, s.Account, "the daemon cannot use the relay ("+r.State+"), so mail through it is delayed: run agentmbx doctor")
 	}
 	return s, nil
 }

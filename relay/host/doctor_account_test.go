@@ -36,8 +36,7 @@ var accountStates = []struct {
 	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(20 * time.Minute) }},
 	{"session-over-at-the-relay", func(w *hosted, alpha *member) {
 		alpha.tick()
-		s := *alpha.relay.currentSession()
-		s.enrolled = false
+		s := alpha.relay.currentSession()
 		w.clock.Advance(20 * time.Minute)
 		_, err := s.ackThrough(context.Background(), 0)
 		testkit.NoError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))

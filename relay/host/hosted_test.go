@@ -166,8 +166,7 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	beta.tick()
 	alpha.issueToken(jwkstest.JSON{"exp": ends.Unix()})
 	alpha.tick()
-	s := *alpha.relay.currentSession()
-	s.enrolled = false // as in a pass after the one that enrolled
+	s := alpha.relay.currentSession()
 
 	w.clock.Advance(life - left)
 	began.Store(new(time.Now()))

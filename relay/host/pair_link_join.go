@@ -336,7 +336,7 @@ func (h *Host) endJoin(t *tx, p *hostdb.Pairings, g *group.State, link wire.Link
 	return h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, h.linkRefusal(result, join.PairLink).Error()+".\n")
 }
 
-// Rename gives another name to a host that a link has refused because its name was taken.
+// Rename gives another name to a host that a link or its relay has refused because its name was taken.
 // For any other host, it returns ErrExists.
 func (h *Host) Rename(ctx context.Context, name string) error {
 	if err := checkHostName(name); err != nil {
@@ -344,10 +344,12 @@ func (h *Host) Rename(ctx context.Context, name string) error {
 	}
 	refused, errFact := hostdb.Load(ctx, h.db, hostdb.Fact, hostdb.RefusedNameFact)
 	hasPeers, errPeers := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
-	if err := errors.Join(errFact, errPeers); err != nil {
+	r, errRelay := hostdb.Load(ctx, h.db, hostdb.LoadRelay, h.relayURL())
+	if err := errors.Join(errFact, errPeers, errRelay); err != nil {
 		return err
 	}
-	if refused == "" || hasPeers || len(h.self.Keyring().Rotations) > 0 { // a rotation record has the name
+	taken := refused != "" || r.Cause == hostdb.CauseNameTaken
+	if !taken || hasPeers || len(h.self.Keyring().Rotations) > 0 { // a rotation record has the name
 		return ErrExists
 	}
 	return h.self.SetName(name)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ const (
 	tokenTimeout     = 5 * time.Second  // how long a pass waits for a token, which delays the LAN too
 	onceTokenTimeout = 40 * time.Second // replaces tokenTimeout in Host.Once
 	renewPause       = time.Minute      // delay after the relay rejects a renewal
+	conflictRetry    = time.Minute      // delay while another host of the account is in the way
+	harmlessSkew     = 30 * time.Second // between the clocks of this host and its issuer
 	defaultTokenLife = 5 * time.Minute  // assumed for a token without an expiry time
 )
 
@@ -150,11 +153,20 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 // enrolChallenge is a challenge, with the relay and the enrolment that it is for.
 type enrolChallenge struct{ url, enrolment, text string }
 
+// shortRefusals replace the relay's texts that end with advice for older hosts.
+var shortRefusals = map[hostdb.Cause]string{
+	hostdb.CauseNoSignIn:  wire.ReasonProofMissing + ": this relay requires an account",
+	hostdb.CauseNameTaken: "another host of this account has that name",
+}
+
 func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
+	status.Reason = cmp.Or(shortRefusals[causeOf(status)], status.Reason)
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
 		failure.state, failure.hold, failure.wait = hostdb.RelayPending, false, approvalRetry
+	case failure.cause.IsConflict(): // the fix happens elsewhere, so it cannot end a long backoff
+		failure.hold, failure.wait = false, conflictRetry
 	case status.Status == http.StatusTooManyRequests:
 		failure.rateLimited = true
 	case status.ReasonCode == hostdb.ReasonKeysUnavailable:
@@ -192,6 +204,9 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 	now := s.now()
 	expired = stored.Expired(now.UnixMilli(), state)
 	cred, err = s.presentNewToken(ctx, stored, now)
+	if err != nil && cred != nil && now.Before(cred.token.Expires) && !s.now().Before(cred.token.Expires) { // the machine slept
+		cred, err = s.presentNewToken(ctx, stored, s.now())
+	}
 	var failure *relayError
 	if !errors.As(err, &failure) || failure == errKeyRotated {
 		return expired, cred, err
@@ -202,10 +217,15 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		failure.state = hostdb.RelayPending
 	}
 	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
-	if saveErr := s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }); saveErr != nil {
+	if saveErr := s.db.Write(ctx, func(t *tx) error { return s.saveSession(t, stored) }); saveErr != nil {
 		return expired, nil, saveErr
 	}
 	return expired, nil, err
+}
+
+// saveSession stores the outcome of an enrolment, and the issuer that later advice may name.
+func (s *session) saveSession(t *tx, row hostdb.Session) error {
+	return errors.Join(row.Save(t, s.url), hostdb.SetRelayIssuer(t, s.url, s.issuer))
 }
 
 // presentNewToken fetches a token and enrols with it. stored is the previous session.
@@ -228,6 +248,10 @@ func noTokenError(cause error) error {
 	failure := &relayError{state: hostdb.RelayNoToken, detail: cause.Error()}
 	if outbound.IsCloudflare(cause) {
 		failure.cause = hostdb.CauseCloudflare
+	}
+	// An issuer also returns invalid_client for an assertion from a wrong clock.
+	if e, ok := errors.AsType[*account.IssuerError](cause); ok && e.Code == "invalid_client" && e.Skew.Abs() < harmlessSkew {
+		failure.cause = hostdb.CauseIssuerDenied
 	}
 	if !errors.Is(cause, account.ErrWaiting) {
 		failure.wait = account.MinFetchInterval
@@ -281,7 +305,7 @@ func (s *session) renewToken(ctx context.Context) error {
 		s.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.RenewError)
 	}
 	s.renewAt = time.UnixMilli(row.RenewAt)
-	return s.db.Write(ctx, func(t *tx) error { return row.Save(t, s.url) })
+	return s.db.Write(ctx, func(t *tx) error { return s.saveSession(t, row) })
 }
 
 // Login signs this host in at an accounts issuer; see account.Login.
@@ -304,8 +328,7 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 		return r, err
 	}
 	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
-		// End any backoff from the relay, which may have rejected this host for lack of a token.
-		if err := hostdb.EndRelayBackoff(t, r.Resources.Relay); err != nil {
+		if err := hostdb.RecordLogin(t, r.Resources.Relay); err != nil {
 			return err
 		}
 		if err := hostdb.RenewSessionNow(t, r.Resources.Relay); err != nil {

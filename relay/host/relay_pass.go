@@ -84,14 +84,14 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		report.State = hostdb.RelayOK
 	case failed:
 		rt.setSession(nil)
-		report.State, report.Detail = failure.state, failure.detail
+		report.State, report.Detail = failure.state, rt.explainFailure(ctx, url, failure)
 		if s == nil || s.v1 { // otherwise receiveMail has recorded any failure to read the queue
 			if err := rt.recordBehind(ctx, url, true, ""); err != nil {
 				return report, false, err
 			}
 		}
 		if failure.backingOff {
-			rt.logState(url, failure.state, failure.detail)
+			rt.logState(ctx, url, failure.state, failure)
 			return report, false, nil
 		}
 	default:
@@ -183,12 +183,19 @@ func (s *session) translateError(err error) error {
 		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
+		token, readErr := hostdb.Load(context.Background(), s.db, hostdb.LoadSession, s.url)
+		if readErr != nil {
+			return readErr
+		}
+		// The machine may have slept since it enrolled.
+		justEnrolled := s.enrolled && !s.isRenewalDue()
+		mayHaveExpired := !justEnrolled || token.Expired(s.now().UnixMilli(), "")
 		switch {
 		case status.Code == codeDenied:
-			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error()}
-		case status.Code == codeSessionExpired && !s.enrolled:
+			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error(), cause: causeOf(err)}
+		case status.Code == codeSessionExpired && mayHaveExpired:
 			return &relayError{state: hostdb.RelaySessionExpired, detail: "the account token for this session has expired"}
-		case !s.enrolled:
+		case !justEnrolled:
 			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
 		if d := s.now().Sub(status.Date); !status.Date.IsZero() && d.Abs() > wire.HopSkew {
@@ -229,6 +236,12 @@ func causeOf(err error) hostdb.Cause {
 	switch {
 	case responded && status.Code == "REVOKED":
 		return hostdb.CauseRevoked
+	case responded && status.Code == "NAME_TAKEN" && status.Status == http.StatusConflict:
+		return hostdb.CauseNameTaken
+	case responded && status.ByIssuer:
+		return hostdb.CauseIssuerDenied
+	case responded && hostdb.CauseOfReason[status.ReasonCode] != "":
+		return hostdb.CauseOfReason[status.ReasonCode]
 	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
 		return hostdb.CauseProxy
 	case outbound.IsCloudflare(err):

@@ -27,6 +27,7 @@ type session struct {
 	hostKey    wire.PrivateKey // this host's key when the session was opened
 	epoch      string
 	version    string
+	issuer     string // see relayclient.Info
 	limits     relayclient.Limits
 	quotaBytes int64 // the most that may wait for one peer, by the published limits
 	shareItems int64 // the published max_sender_items, or 0
@@ -63,9 +64,10 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err != nil {
 		return nil, err
 	}
-	// A new process skips the wait for approval, so that daemon --once works right after the
-	// operator approves the host.
-	if first := !rt.triedRelay.Swap(true); first && r.State == hostdb.RelayPending {
+	// A new process skips the wait for a fix that happens elsewhere, so that daemon --once works
+	// right after an approval, or after another host has left.
+	fixedElsewhere := r.State == hostdb.RelayPending || r.Cause.IsConflict()
+	if first := !rt.triedRelay.Swap(true); first && fixedElsewhere {
 		urgent = true
 	}
 	// Ignore a backoff that has more than its full duration left, because the clock has been
@@ -98,7 +100,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		return nil, err
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
-	s.version = info.Version
+	s.version, s.issuer = info.Version, info.Issuer
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	s.shareItems = info.Served["max_sender_items"]
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
@@ -211,11 +213,8 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 		if err != nil {
 			return false, err
 		}
-		// An expired token also explains why the relay does not know the host, unless
-		// enrolling with a new token has failed.
 		token, err := hostdb.LoadSession(t, s.url)
-		explainedByToken := token.Expired(t.Now, before.State) && before.State != hostdb.RelayEnrolFailed
-		return l.Enrolled && !explainedByToken, err
+		return l.Enrolled && !s.isExplainedByToken(token, before, t.Now), err
 	})
 	if err != nil || !restored {
 		return nil, err
@@ -229,6 +228,20 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 		return nil, err
 	}
 	return s.ensureRotated(ctx, before, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
+}
+
+// isExplainedByToken reports whether the lack of a valid token explains why a hosted relay does not
+// know this host. It does not if the relay accepted a new token and still refused the host, whose
+// former key may be in the way after a restore.
+func (s *session) isExplainedByToken(token hostdb.Session, r *hostdb.Relay, now int64) bool {
+	if token.Ends <= 0 {
+		return false
+	}
+	tokenAccepted := token.Reason == "" || r.Cause.IsConflict()
+	if r.State == hostdb.RelayEnrolFailed && tokenAccepted && len(s.self.Keyring().Rotations) > 0 {
+		return false
+	}
+	return token.Expired(now, r.State) || hostdb.IsRefusal(r.State)
 }
 
 // enrolmentID returns the relay key, epoch and host key for which an enrolment is valid.
@@ -259,7 +272,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 	s.enrolled = true
 	return s.db.Write(ctx, func(t *tx) error {
 		row := newSessionRow(cred, s.now())
-		if err := row.Save(t, s.url); err != nil {
+		if err := s.saveSession(t, row); err != nil {
 			return err
 		}
 		if cred != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -43,7 +44,7 @@ type RelaySet struct {
 	Source      string `json:"source,omitempty"` // how the key was pinned: "owner" or "first-use"
 	Reachable   bool   `json:"reachable"`
 	Enrolled    bool   `json:"enrolled,omitempty"` // the result of UseInvite, if the caller used one
-	Fix         string `json:"fix,omitempty"`      // the next step, if TLS or a proxy is why it is unreachable
+	Fix         string `json:"fix,omitempty"`      // the next step, if TLS, a proxy or the account keeps this host out
 }
 
 // SetRelay makes url this host's relay and pins the relay's key. If key, a fingerprint or a
@@ -107,6 +108,9 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		if err := hostdb.RetryAllFaults(t); err != nil {
 			return err
 		}
+		if out.Fix, err = h.checkSignIn(t, r, info.Issuer); err != nil {
+			return err
+		}
 		out.Pinned, out.Fingerprint = true, served
 		out.Source, err = hostdb.PinRelay(t, r, info.RelayKey, want != "")
 		return err
@@ -115,6 +119,26 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		return RelaySet{}, err
 	}
 	return out, h.saveRelayURL(url)
+}
+
+// checkSignIn stores a relay's issuer, and returns a warning if the host is known to be refused for
+// its account. It does not enrol, because the owner may have yet to confirm the relay's key.
+func (h *Host) checkSignIn(t *tx, r *hostdb.Relay, issuer string) (warning string, err error) {
+	if err := hostdb.SetRelayIssuer(t, r.URL, issuer); err != nil {
+		return "", err
+	}
+	session, err := hostdb.LoadSession(t, r.URL)
+	if err != nil {
+		return "", err
+	}
+	daemonHasSource := session.Source == account.ByCommand || session.Source == account.ByFile
+	if issuer != "" && !daemonHasSource && h.relay.tokens.For(r.URL) == account.ByNone {
+		return h.accountWarning(t, r.URL, hostdb.CauseNoSignIn)
+	}
+	if warning, err = h.accountWarning(t, r.URL, r.Cause); warning != "" {
+		warning = "the last enrolment failed, because " + warning
+	}
+	return warning, err
 }
 
 func (h *Host) saveRelayURL(url string) error {
@@ -155,6 +179,9 @@ var (
 	ErrRelayUnusable    = errors.New("cannot use the relay")
 	ErrAwaitingApproval = errors.New("the relay's operator has not approved this host yet") // comes with ErrNotEnrolled
 	ErrRateLimited      = errors.New("the relay is limiting requests")                      // may come with any of the above
+
+	// ErrAccountRefused is an ErrNotEnrolled that the owner can fix. The error's text ends with the next step.
+	ErrAccountRefused = fmt.Errorf("%w", ErrNotEnrolled)
 )
 
 type savedInvite struct {
@@ -221,6 +248,8 @@ func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, 
 	switch {
 	case failure.state == hostdb.RelayPending && failure.reason != wire.ReasonBadInvite:
 		err = fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)
+	case failure.cause.IsAboutAccount():
+		err = fmt.Errorf("%w: %s", ErrAccountRefused, rt.explainFailure(ctx, url, failure))
 	case hostdb.IsRefusal(failure.state):
 		err = fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
 	default:

@@ -50,7 +50,7 @@ type relayTransport struct {
 	session     *session  // the session that was opened last
 	republished time.Time // when the relay was last found without this host's encryption key
 	lookedUp    time.Time // when the relay was last asked for peers' rotations
-	logged      string    // the URL and state that logState reported last
+	logged      string    // the URL, state and cause that logState reported last
 	drained     time.Time // when the relay's queue was last read to its end
 }
 
@@ -148,8 +148,10 @@ func (rt *relayTransport) dropSession(s *session) {
 // isFresh reports whether s is recent and still valid, so that a pass need not open another.
 func (rt *relayTransport) isFresh(s *session) bool {
 	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey.Public() == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
-		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
+		!s.isRenewalDue()
 }
+
+func (s *session) isRenewalDue() bool { return !s.renewAt.IsZero() && !s.now().Before(s.renewAt) }
 
 // usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
 func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
@@ -211,7 +213,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	if failure == nil {
 		failure = &relayError{}
 	}
-	rt.logState(url, state, failure.detail)
+	rt.logState(ctx, url, state, failure)
 	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
@@ -244,18 +246,23 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 
 // logState makes a daemon log each change of the relay's state. It does not compare with the
 // stored state, which commands change too.
-func (rt *relayTransport) logState(url, state, detail string) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	current := url + " " + state
-	if !rt.isDaemon.Load() || current == rt.logged {
+func (rt *relayTransport) logState(ctx context.Context, url, state string, failure *relayError) {
+	if !rt.isDaemon.Load() {
 		return
 	}
+	current := url + " " + state + " " + string(failure.cause)
+	rt.mu.Lock()
+	previous := rt.logged
 	rt.logged = current
-	if hostdb.IsWorking(state) {
+	rt.mu.Unlock()
+	switch {
+	case current == previous:
+	case hostdb.IsWorking(state):
 		rt.log.Info("connected to the relay", "relay", url, "state", state)
-	} else {
-		rt.log.Warn("cannot use the relay; will retry: see agentmbx doctor", "relay", url, "state", state, "err", display.Line(detail))
+	case state == hostdb.RelaySessionExpired:
+		rt.log.Info("the relay session has expired; renewing it", "relay", url, "state", state)
+	default:
+		rt.log.Warn("cannot use the relay; will retry: see agentmbx doctor", "relay", url, "state", state, "err", display.Line(rt.explainFailure(ctx, url, failure)))
 	}
 }
 

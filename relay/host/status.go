@@ -70,14 +70,37 @@ func (v View) Status(ctx context.Context) (Status, error) {
 	return s, err
 }
 
-func (h *Host) relayStatus(t *tx, daemonRuns bool) (*RelayStatus, error) {
+// currentRelay returns the relay that a running daemon uses, or else the one that is set.
+func (h *Host) currentRelay(t *tx, daemonRuns bool) (*hostdb.Relay, error) {
 	r, err := hostdb.RelayInUse(t) // a daemon may have its own MBX_RELAY_URL
 	if err != nil {
 		return nil, err
 	}
 	if !daemonRuns || r.URL == "" {
-		r, err = hostdb.LoadRelay(t, h.relayURL())
+		return hostdb.LoadRelay(t, h.relayURL())
 	}
+	return r, nil
+}
+
+// accountStatus returns [DaemonStatus.Account].
+func (h *Host) accountStatus(t *tx, daemonRuns bool) (string, error) {
+	r, err := h.currentRelay(t, daemonRuns)
+	if err != nil {
+		return "", err
+	}
+	session, err := hostdb.LoadSession(t, r.URL)
+	if err != nil {
+		return "", err
+	}
+	warning, err := h.accountWarning(t, r.URL, doctor.CurrentCause(t, h.opts.Home, r, session))
+	if warning == "" {
+		return "", err
+	}
+	return "mail through the relay is delayed, because " + warning, err
+}
+
+func (h *Host) relayStatus(t *tx, daemonRuns bool) (*RelayStatus, error) {
+	r, err := h.currentRelay(t, daemonRuns)
 	if err != nil || r.URL == "" {
 		return nil, err
 	}

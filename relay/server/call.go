@@ -104,7 +104,7 @@ func (c *call) handlePanic(p any) {
 		c.truncated = true
 		return
 	}
-	c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
+	c.sendError(http.StatusInternalServerError, &relay.Error{Code: "INTERNAL", Text: "internal error, request " + c.id})
 }
 
 // logRequest logs the request. It never logs the query, body, signature or full key.

@@ -47,6 +47,7 @@ type infoResponse struct {
 	Features []string     `json:"features"`
 	// This is outside Limits, because released versions of agentmbx bench refuse a load over any of those.
 	PushesPerMinute int64          `json:"pushes_per_minute"`
+	Issuer          string         `json:"issuer,omitzero"`
 	Move            jsontext.Value `json:"move,omitzero"`
 	You             *callerInfo    `json:"you,omitzero"`
 }
@@ -68,7 +69,7 @@ type encKeyInfo struct {
 
 func marshalInfo(in relay.Info) ([]byte, error) {
 	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
-		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute}
+		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer}
 	if in.Features.Rotations {
 		r.Features = append(r.Features, "rotations")
 	}

@@ -52,7 +52,7 @@ func (c *call) sendFailure(err error) {
 	var refusal *relay.Error
 	switch {
 	case errors.As(err, &httpErr):
-		c.sendError(httpErr.status, httpErr.code, "", httpErr.text, nil)
+		c.sendError(httpErr.status, &relay.Error{Code: httpErr.code, Text: httpErr.text})
 	case errors.As(err, &refusal):
 		c.failure = refusal.Fault()
 		if refusal.Code == relay.CodeStoreUnavailable {
@@ -64,28 +64,31 @@ func (c *call) sendFailure(err error) {
 			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
 			c.w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
 		}
-		c.sendError(statusOfKind[refusal.Kind], refusal.Code, refusal.Reason, refusal.Text, refusal.At)
+		c.sendError(statusOfKind[refusal.Kind], refusal)
 	case errors.Is(err, context.Canceled) && c.ctx.Err() != nil:
 		// Only a client that half-closed its connection will receive this.
 		c.clientClosed = true
-		c.sendError(errClientClosed.status, errClientClosed.code, "", errClientClosed.text, nil)
+		c.sendError(errClientClosed.status, &relay.Error{Code: errClientClosed.code, Text: errClientClosed.text})
 	default:
 		c.logFailure(err)
-		c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
+		c.sendError(http.StatusInternalServerError, &relay.Error{Code: "INTERNAL", Text: "internal error, request " + c.id})
 	}
 }
 
-func (c *call) sendError(status int, code, reason, text string, at *relay.Position) {
-	c.code = code
+func (c *call) sendError(status int, e *relay.Error) {
+	c.code = e.Code
 	b := append(make([]byte, 0, 160), `{"error":`...)
-	b = wire.AppendString(b, text)
-	if code != "" {
-		b = wire.AppendString(append(b, `,"code":`...), code)
+	b = wire.AppendString(b, e.Text)
+	if e.Code != "" {
+		b = wire.AppendString(append(b, `,"code":`...), e.Code)
 	}
-	if reason != "" {
-		b = wire.AppendString(append(b, `,"reason":`...), reason)
+	if e.Reason != "" {
+		b = wire.AppendString(append(b, `,"reason":`...), e.Reason)
 	}
-	if at != nil {
+	if e.ByIssuer { // not a reason, which older hosts would take for a refused token
+		b = append(b, `,"denied_by":"issuer"`...)
+	}
+	if at := e.At; at != nil {
 		b = wire.AppendString(append(b, `,"epoch":`...), at.Epoch)
 		b = appendInt(append(b, `,"head_seq":`...), at.Head)
 	}

@@ -10,6 +10,9 @@ import (
 // InvitePrefix starts every invite token.
 const InvitePrefix = "mbxi_"
 
+// ReasonProofMissing is the reason of a 403 DENIED for a host that has sent no account token.
+const ReasonProofMissing = "PROOF_MISSING"
+
 // Reasons of a 403 DENIED from a relay that requires approval.
 const (
 	ReasonPending   = "APPROVAL_PENDING"  // the key is in the pending list

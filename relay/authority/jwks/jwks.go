@@ -20,6 +20,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Options configures an Authority.
@@ -128,6 +129,9 @@ func (a *Authority) Authorize(ctx context.Context, applicant relay.Applicant) (r
 	if failed := firstFailed(ctx, accountChecks, e); failed != nil {
 		a.refusals.logRefusal(failed.code, e)
 		refused := relay.Grant{Code: failed.code, Reason: failed.text}
+		if failed.code == wire.ReasonProofMissing {
+			refused.Reason += a.loginURL()
+		}
 		if failed.code == keysUnavailable {
 			return refused, &relay.Error{
 				Kind: relay.Unavailable, Code: failed.code, Text: failed.code + ": " + failed.text, Reason: failed.code,
@@ -140,6 +144,14 @@ func (a *Authority) Authorize(ctx context.Context, applicant relay.Applicant) (r
 		OK: true, By: "account-token", CloudKey: c.jkt.value,
 		Account: c.account.value, Org: c.org.value, ClientID: c.clientName().value, SessionEnds: c.exp.at,
 	}, nil
+}
+
+// loginURL returns the issuer's URL, or a placeholder if a refusal's 200 characters would cut it off.
+func (a *Authority) loginURL() string {
+	if len(a.issuer) > 100 {
+		return "URL"
+	}
+	return a.issuer
 }
 
 // VerifyDenials verifies a deny token and returns its entries.
@@ -168,6 +180,9 @@ func (a *Authority) FetchDenials(ctx context.Context) (token string, err error) 
 // Taken records that a fetched deny list was applied, so that it is not downloaded
 // again until its ETag changes.
 func (a *Authority) Taken(token string) { a.denials.markApplied(token) }
+
+// IssuerURL returns the issuer's URL, which the relay publishes so that hosts can sign in there.
+func (a *Authority) IssuerURL() string { return a.issuer }
 
 // State returns the status of the key set.
 func (a *Authority) State() relay.IssuerState { return a.keys.issuerState() }

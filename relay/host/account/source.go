@@ -75,13 +75,23 @@ type Source struct {
 
 // fetchResult is the outcome of one fetch.
 type fetchResult struct {
-	relay string
-	kind  Kind
-	at    time.Time
-	token Token
-	cloud wire.PrivateKey
-	err   error
-	stale bool // the fetch failed, or its token is unchanged or about to expire
+	relay    string
+	kind     Kind
+	clientID string // of the sign-in, if there was one
+	at       time.Time
+	token    Token
+	cloud    wire.PrivateKey
+	err      error
+	stale    bool // the fetch failed, or its token is unchanged or about to expire
+}
+
+// isReusable reports whether it is too early for another fetch.
+func (r fetchResult) isReusable(now time.Time) bool {
+	age := now.Round(0).Sub(r.at) // the monotonic clock stops while the machine sleeps
+	if age < 0 || age >= MinFetchInterval {
+		return false
+	}
+	return r.stale || now.Before(r.token.RenewAt())
 }
 
 // NewSource returns a Source. It fetches nothing until Token is called.
@@ -124,12 +134,12 @@ func (s *Source) For(relay string) Kind {
 // later call gets the result.
 func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration) (Token, wire.PrivateKey, error) {
 	kind := s.For(relay)
+	record, _ := ReadRecord(s.o.Home) // a fetch that needs the record reports its error
 	s.mu.Lock()
 	if s.pending == nil {
 		now := s.client.now()
 		last := s.last
-		if age := now.Sub(last.at); last.relay == relay && last.kind == kind && 0 <= age && age < MinFetchInterval &&
-			(last.stale || now.Before(last.token.RenewAt())) {
+		if last.relay == relay && last.kind == kind && last.clientID == record.ClientID && last.isReusable(now) {
 			s.mu.Unlock()
 			return last.token, last.cloud, last.err
 		}
@@ -140,7 +150,10 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 			a := s.fetchResult(relay, kind)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			a.stale = a.err != nil || a.token.equals(s.last.token) || !a.at.Before(a.token.RenewAt())
+			// A token that expired during the fetch, as when the machine slept, is not the source's fault.
+			slept := now.Before(a.token.RenewAt()) && !a.at.Before(a.token.Expires)
+			due := !slept && !a.at.Before(a.token.RenewAt())
+			a.clientID, a.stale = record.ClientID, a.err != nil || a.token.equals(s.last.token) || due
 			s.last, s.pending = a, nil
 		})
 	} else {

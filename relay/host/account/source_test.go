@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -66,6 +68,37 @@ func TestTokenByLogin(t *testing.T) {
 			t.Errorf("a token prints as %s", text)
 		}
 	}
+}
+
+// Neither a fetch that the machine slept through nor the failure of an earlier sign-in delays the next token.
+func TestTokenIsFetchedAtOnce(t *testing.T) {
+	t.Parallel()
+	i, home := newIssuer(t), newHome(t)
+	record, _, _, err := i.login(t.Context(), home, nil)
+	testkit.NoError(t, err)
+	s := i.source(SourceOptions{Home: home, Transport: &sleepOnce{advance: func() { i.clock.Advance(time.Hour) }}})
+	isValid := func() bool {
+		token, _, err := s.Token(t.Context(), testRelay, longTimeout)
+		return err == nil && token.Expires.After(i.clock.Now())
+	}
+	testkit.Equal(t, "valid after the sleep", isValid(), false)
+	testkit.Equal(t, "the next is valid", isValid(), true)
+
+	testkit.NoError(t, os.WriteFile(filepath.Join(home, File), []byte("{}"), 0o600))
+	testkit.Equal(t, "valid with a bad sign-in", isValid(), false)
+	testkit.NoError(t, record.writeFile(home))
+	testkit.Equal(t, "valid with a new sign-in", isValid(), true)
+}
+
+// sleepOnce advances the clock while its first response is on the way.
+type sleepOnce struct {
+	once    sync.Once
+	advance func()
+}
+
+func (s *sleepOnce) RoundTrip(r *http.Request) (*http.Response, error) {
+	defer s.once.Do(s.advance)
+	return http.DefaultTransport.RoundTrip(r)
 }
 
 // A source that has no new token is read at most every 30 seconds.

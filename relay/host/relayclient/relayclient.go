@@ -31,6 +31,7 @@ type Info struct {
 	You      *You             // nil when the relay does not know the caller
 	Features Features
 	Move     []byte // the unverified announcement of a new URL, or nil; see wire.ParseMove
+	Issuer   string // the unchecked URL of the accounts issuer; "" without one, and before 0.10.0
 
 	// PushesPerMinute is the relay's rate limit for one host, or 0 if it is not published.
 	PushesPerMinute int
@@ -147,6 +148,7 @@ type StatusError struct {
 	Date       time.Time // the Date header, or zero
 	NeedsHTTPS bool      // the server rejected plain HTTP on a port that serves HTTPS
 	MaybeProxy bool      // the response may be an outbound proxy's own error page
+	ByIssuer   bool      // the accounts issuer has denied the caller
 }
 
 // Errors that callers can test for. Any other error also means that the relay cannot be

@@ -121,9 +121,11 @@ func (r *request) statusError(a response) error {
 		Check jsontext.Value `json:"reason"`
 		Epoch jsontext.Value `json:"epoch"`
 		Head  jsontext.Value `json:"head_seq"`
+		By    jsontext.Value `json:"denied_by"`
 	}
 	if wire.Decode(a.body, &m) == nil {
 		e.Reason = r.redactSecret(printable(jsonString(m.Error)))
+		e.ByIssuer = jsonString(m.By) == "issuer"
 		if s := jsonString(m.Code); validCode(s) && r.redactSecret(s) == s {
 			e.Code = s
 		}

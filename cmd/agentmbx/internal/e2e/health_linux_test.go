@@ -99,7 +99,7 @@ var healthFaults = []healthFault{
 		}
 	}},
 	{name: "unusable issuer", condition: "issuer-unusable", cause: "connection refused", inject: func(r *watchedRelay) func() {
-		h := &hosted{t: r.t, accounts: r.t.TempDir(), relayURL: "http://127.0.0.1:" + r.port, basePort: quietPort(r.t)}
+		h := &hosted{t: r.t, ttl: sessionLife.String(), accounts: r.t.TempDir(), relayURL: "http://127.0.0.1:" + r.port, basePort: quietPort(r.t)}
 		r.serve("MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL="+h.relayURL, "MBX_RELAY_ISSUER=http://127.0.0.1:"+h.basePort)
 		return h.startIssuer
 	}},

@@ -22,17 +22,21 @@ type hosted struct {
 	relayURL, base      string
 	relay, issuer       *process
 	relayPort, basePort string
+	ttl                 string // of tokens
 }
 
 // sessionLife is the lifetime of a token, and therefore of a session. It is long enough for
 // a slow machine to enrol, and short enough for several sessions in one test.
 const sessionLife = 10 * time.Second
 
-func newHosted(t *testing.T) *hosted {
-	h := &hosted{t: t, dir: t.TempDir(), accounts: t.TempDir(), relayPort: quietPort(t), basePort: quietPort(t)}
+func newHosted(t *testing.T) *hosted { return newHostedWith(t, sessionLife.String()) }
+
+// newHostedWith is newHosted with another token lifetime, and more settings for the relay.
+func newHostedWith(t *testing.T, ttl string, env ...string) *hosted {
+	h := &hosted{t: t, ttl: ttl, dir: t.TempDir(), accounts: t.TempDir(), relayPort: quietPort(t), basePort: quietPort(t)}
 	h.relayURL, h.base = "http://127.0.0.1:"+h.relayPort, "http://127.0.0.1:"+h.basePort
 	h.startIssuer()
-	h.startRelay()
+	h.startRelay(env...)
 	return h
 }
 
@@ -40,7 +44,7 @@ var issuerReadyLine = regexp.MustCompile(`(?m)listening on (http://\S+)`)
 
 func (h *hosted) startIssuer() {
 	h.issuer, _ = spawn(h.t, program(h.t, "accounts", "dev", "--dir", h.accounts, "--relay", h.relayURL,
-		"--listen", "127.0.0.1:"+h.basePort, "--ttl", sessionLife.String(), "--auto-approve", "--strict"), issuerReadyLine)
+		"--listen", "127.0.0.1:"+h.basePort, "--ttl", h.ttl, "--auto-approve", "--strict"), issuerReadyLine)
 }
 
 func (h *hosted) startRelay(more ...string) {

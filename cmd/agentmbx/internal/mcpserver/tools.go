@@ -249,6 +249,9 @@ func checkDaemon(ctx context.Context, a host.Agent, s host.Sent) (host.Sent, err
 	daemon, err := a.DaemonStatus(ctx)
 	if err == nil && !daemon.Runs {
 		err = errDaemonStopped
+		if daemon.Account != "" {
+			err = fmt.Errorf("%w; also, %s", err, daemon.Account)
+		}
 	}
 	if err != nil {
 		return s, fmt.Errorf("the message is queued as %s, so do not send it again; but %w", s.ID, err)

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -62,16 +63,23 @@ func (c *checker) checkSession(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
+	cause := CurrentCause(t, c.opts.Home, r, row)
+	accountFix, err := c.accountFix(t, url, cmp.Or(cause, hostdb.CauseOfReason[row.Reason]))
+	if err != nil {
+		return err
+	}
 	ends := time.UnixMilli(row.Ends)
 	by := fmt.Sprintf("with a token from %s", row.Source)
 	switch {
 	case !ends.After(c.now) && hostdb.IsRefusal(r.State):
 		c.info("session", "expired at "+wire.FormatTime(ends)+"; the relay check shows why it was not renewed", "")
+	case !ends.After(c.now) && cause == hostdb.CauseNoSignIn:
+		c.warn("session", "expired at "+wire.FormatTime(ends)+", and this host has logged out", accountFix)
 	case !ends.After(c.now):
 		c.info("session", "expired at "+wire.FormatTime(ends)+"; it is renewed at the next contact with the relay", c.nextSyncFix())
 	case row.RenewError != "":
 		c.warn("session", fmt.Sprintf("expires in %s, at %s, and renewal failed: %s", display.Approx(ends.Sub(c.now)), wire.FormatTime(ends), row.RenewError),
-			c.tokenFix(url, row.Source, row.Reason))
+			cmp.Or(accountFix, c.tokenFix(url, row.Source, row.Reason)))
 	default:
 		c.ok("session", fmt.Sprintf("valid until %s, in %s, %s; renews automatically", wire.FormatTime(ends), display.Approx(ends.Sub(c.now)), by))
 	}
@@ -108,8 +116,6 @@ func (c *checker) tokenFix(relay string, source account.Kind, reason string) str
 			return "write a new token to the file in MBX_ACCOUNT_TOKEN_FILE before the current one expires"
 		}
 		return "the host retries automatically; if the error persists, " + again
-	case "PROOF_MISSING":
-		return loginCommand + "; or set MBX_ACCOUNT_TOKEN_CMD for the daemon"
 	case "TOKEN_AUDIENCE":
 		return "the token is for another relay: request one for exactly " + relay + ", or switch relays with agentmbx relay set URL"
 	case "TOKEN_EXPIRED", "TOKEN_EARLY", "TOKEN_LIFETIME": // the same codes as timeReasons in package host

@@ -71,7 +71,11 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		if err != nil {
 			return err
 		}
-		c.reportRefusal(r, row, waiting)
+		accountFix, err := c.accountFix(t, url, CurrentCause(t, c.opts.Home, r, row))
+		if err != nil {
+			return err
+		}
+		c.reportRefusal(r, row, waiting, accountFix)
 	default:
 		c.reportOutage(ctx, r)
 	}
@@ -139,7 +143,7 @@ func (c *checker) reportInUse(r *hostdb.Relay) {
 	c.ok("relay", "enrolled at "+r.URL+": "+facts)
 }
 
-func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int64) {
+func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int64, accountFix string) {
 	own := ""
 	if c.keys != nil {
 		own = " (key " + c.keys.Key.Public().Fingerprint() + ")"
@@ -147,6 +151,10 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	fix := "ask the relay's operator to allow this host" + own + ", or use another relay: agentmbx relay set URL"
 	tokenRejected := r.State == hostdb.RelayEnrolFailed && row.Reason != ""
 	switch {
+	case row.Reason == wire.ReasonProofMissing && accountFix != "":
+		fix = accountFix + " (or set MBX_ACCOUNT_TOKEN_CMD for the daemon)"
+	case accountFix != "":
+		fix = accountFix
 	case r.State == hostdb.RelaySkew:
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(c.now)
 	case r.Cause == hostdb.CauseCloudflare: // in front of the issuer

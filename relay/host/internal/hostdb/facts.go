@@ -28,6 +28,7 @@ var factKinds = []factKind{
 
 	{RelayFact, "0.7.0", notPurged, unchecked},
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
+	{issuerFact + "*", "0.10.0", notPurged, unchecked},
 	{moveFact, "0.8.0", notPurged, isDamage},
 	{NewestMoveFact + "*", "0.8.0", notPurged, unchecked},
 	{leftFact, "0.10.0", notPurged, isDamage},
@@ -93,6 +94,8 @@ const (
 	RelayFact = "relay"
 	// causeFact is followed by a URL, and is that relay's state, a space and a Cause.
 	causeFact = "cause "
+	// issuerFact is followed by a URL, and is the accounts issuer that this relay last named.
+	issuerFact = "issuer "
 	// moveFact is a Move.
 	moveFact = "move"
 	// NewestMoveFact is followed by a relay's key, and is the time of the newest announcement followed.

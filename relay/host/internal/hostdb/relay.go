@@ -62,7 +62,33 @@ const (
 	CauseInvalidCert   Cause = "invalid-cert"   // the certificate has the wrong name or dates
 	CauseProxy         Cause = "proxy"          // the outbound proxy failed
 	CauseCloudflare    Cause = "cloudflare"     // Cloudflare challenged or blocked the request
+
+	CauseNoSignIn     Cause = "no-sign-in"    // the relay requires an account token, and this host has no source
+	CauseSignInUsed   Cause = "sign-in-used"  // another host has enrolled with this host's cloud key
+	CauseIssuerDenied Cause = "issuer-denied" // the issuer has denied this host, or refuses its credential
+	CauseNameTaken    Cause = "name-taken"    // another host of the account has this host's name
+	CauseAccountFull  Cause = "account-full"  // the account has reached its limit of hosts
 )
+
+// CauseOfReason maps the reasons for which a relay refuses an enrolment to their causes.
+var CauseOfReason = map[string]Cause{
+	wire.ReasonProofMissing: CauseNoSignIn,
+	wire.ReasonSignInUsed:   CauseSignInUsed,
+	wire.ReasonAccountFull:  CauseAccountFull,
+}
+
+// NeedsLogin reports whether a new sign-in fixes c.
+func (c Cause) NeedsLogin() bool {
+	return c == CauseNoSignIn || c == CauseSignInUsed || c == CauseIssuerDenied
+}
+
+// IsConflict reports whether c lasts until another enrolment of the account ends.
+func (c Cause) IsConflict() bool {
+	return c == CauseNameTaken || c == CauseSignInUsed || c == CauseAccountFull
+}
+
+// IsAboutAccount reports whether the owner of the host's account can fix c.
+func (c Cause) IsAboutAccount() bool { return c.NeedsLogin() || c.IsConflict() }
 
 // Relay is the host's stored state for one relay.
 type Relay struct {

@@ -61,3 +61,27 @@ func SessionInputs(t *Tx, url string) (string, error) {
 func RenewSessionNow(t *Tx, url string) error {
 	return t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", url)
 }
+
+// RelayIssuer returns the unchecked URL of the accounts issuer that a relay last named, or "".
+func RelayIssuer(t *Tx, url string) (string, error) { return Fact(t, issuerFact+url) }
+
+// SetRelayIssuer stores the result of RelayIssuer.
+func SetRelayIssuer(t *Tx, url, issuer string) error {
+	if issuer == "" {
+		return deleteFact(t, issuerFact+url)
+	}
+	return SetFact(t, issuerFact+url, issuer)
+}
+
+// RecordLogin ends a relay's backoff, and any refusal that a new sign-in fixes.
+func RecordLogin(t *Tx, url string) error {
+	r, err := LoadRelay(t, url)
+	if err != nil {
+		return err
+	}
+	if r.Cause.NeedsLogin() {
+		r.State, r.StateAt, r.Cause, r.Detail = RelaySessionExpired, t.Now, "", "this host has signed in, and has yet to enrol"
+	}
+	r.HoldUntil, r.Holds = 0, 0
+	return r.SaveState(t)
+}

@@ -73,7 +73,9 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 		fmt.Fprintln(e.Err, "warning: "+cmdutil.OneLine(err))
 		confirmed, err = true, nil
 	}
-	if errors.Is(err, host.ErrNotEnrolled) {
+	if errors.Is(err, host.ErrAccountRefused) {
+		err = fmt.Errorf("%w (then run agentmbx join again: this attempt did not use the link)", err)
+	} else if errors.Is(err, host.ErrNotEnrolled) {
 		err = fmt.Errorf("%w; run agentmbx join again once the relay admits it", err)
 	}
 	if err != nil {

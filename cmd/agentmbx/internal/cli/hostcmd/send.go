@@ -139,16 +139,16 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			return cmdutil.Lines(s).Write(e, *format.json)
 		}
 		if !wait.on {
-			warnOfCloudflare(ctx, e, a, s)
+			warnOfRefusal(ctx, e, a, s)
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s)).Write(e, *format.json)
 		}
 		return printReply(ctx, e, a, s.ID, wait, format)
 	})
 }
 
-// warnOfCloudflare warns if Cloudflare holds up a message. Unlike an outage, that lasts until the
-// operator acts. It cannot fail, because the message is queued and must not be sent again.
-func warnOfCloudflare(ctx context.Context, e cmdutil.Streams, a host.Agent, s host.Sent) {
+// warnOfRefusal warns if Cloudflare or the account holds up a message. Unlike an outage, that lasts
+// until someone acts. It cannot fail, because the message is queued and must not be sent again.
+func warnOfRefusal(ctx context.Context, e cmdutil.Streams, a host.Agent, s host.Sent) {
 	if len(s.Hosts) == 0 {
 		return
 	}
@@ -157,6 +157,8 @@ func warnOfCloudflare(ctx context.Context, e cmdutil.Streams, a host.Agent, s ho
 		fmt.Fprintln(e.Err, "warning: cannot check the daemon:", cmdutil.OneLine(err))
 	case daemon.Cloudflare != "":
 		fmt.Fprintln(e.Err, "warning:", daemon.Cloudflare)
+	case daemon.Account != "":
+		fmt.Fprintln(e.Err, "warning:", daemon.Account)
 	}
 }
 
