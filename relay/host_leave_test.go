@@ -31,28 +31,28 @@ func (r *rig) leave(hosts ...*wiretest.Host) {
 }
 
 func TestLeaveFreesTheNameAndKeepsMail(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.Enrolments = 2 }))
-	ann, bob := r.Enrol("ann", "acme"), r.Enrol("bob", "acme")
-	r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
-	r.pushed(bob, relaytest.Mail(bob, ann), "accepted")
-	refused(t, "with mail", r.tryLeave(ann), relay.Conflict, wire.CodeHasMail)
-	r.ack(ann, 1)
-	r.leave(ann)
-	refused(t, "again", r.tryLeave(ann), relay.Unauthorized, "")
-	testkit.Equal(t, "log entries", len(r.log("leave")), 1)
-	r.Enrol("ann", "acme")
-	testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
+	onEitherStore(t, func(t *testing.T, r *rig) {
+		ann, bob := r.Enrol("ann", "acme"), r.Enrol("bob", "acme")
+		r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
+		r.pushed(bob, relaytest.Mail(bob, ann), "accepted")
+		refused(t, "with mail", r.tryLeave(ann), relay.Conflict, wire.CodeHasMail)
+		r.ack(ann, r.queue(ann)[0].Seq)
+		r.leave(ann)
+		refused(t, "again", r.tryLeave(ann), relay.Unauthorized, "")
+		testkit.Equal(t, "log entries", len(r.log("leave")), 1)
+		r.Enrol("ann", "acme")
+		testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
 
-	_, held, err := r.Relay.RevokeStolen(t.Context(), ann.Pub(), operator)
-	testkit.Succeeds(t, "revoke", err)
-	testkit.Equal(t, "held", held, 1)
-	e, _ := r.enrolment(ann)
-	testkit.Equal(t, "revoked host", e.Name+" "+e.Account, "ann acme")
-	refused(t, "return", r.TryEnrol(ann, "", "other"), relay.Forbidden, "REVOKED")
-	refused(t, "with held mail", r.tryLeave(bob), relay.Conflict, wire.CodeHasHeldMail)
-	r.block(bob.Pub(), time.Time{}, operator)
-	refused(t, "blocked", r.tryLeave(bob), relay.Unauthorized, "DENIED")
+		_, held, err := r.Relay.RevokeStolen(t.Context(), ann.Pub(), operator)
+		testkit.Succeeds(t, "revoke", err)
+		testkit.Equal(t, "held", held, 1)
+		e, _ := r.enrolment(ann)
+		testkit.Equal(t, "revoked host", e.Name+" "+e.Account, "ann acme")
+		refused(t, "return", r.TryEnrol(ann, "", "other"), relay.Forbidden, "REVOKED")
+		refused(t, "with held mail", r.tryLeave(bob), relay.Conflict, wire.CodeHasHeldMail)
+		r.block(bob.Pub(), time.Time{}, operator)
+		refused(t, "blocked", r.tryLeave(bob), relay.Unauthorized, "DENIED")
+	}, withAccounts, limits(func(l *relay.Limits) { l.Enrolments = 2 }))
 }
 
 func checkLeaveReplays(t *testing.T, a, b *rig) {
@@ -84,49 +84,50 @@ func TestLeaveCannotBeReplayedOnAReplica(t *testing.T) {
 }
 
 func TestLeaveAndRotationEvadeNothing(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.RotationsPerDay = 1 }))
-	published, first, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
-	r.publishChain(published, first)
-	r.setQuota(relay.QuotaSubject{Host: first.Pub()}, relay.Quota{Items: 1})
-	r.leave(first)
-	successor := r.Enrol("ann", "acme")
-	ann := r.rotated(first)
-	_, enrolled := r.enrolment(ann)
-	testkit.Equal(t, "enrolled by the rotation", enrolled, false)
-	r.wantChain(published, first, ann)
-	_, err := r.rotate(ann, wiretest.NewHost("ann"))
-	refused(t, "second rotation", err, relay.TooMany, "ROTATION_LIMIT")
+	onEitherStore(t, func(t *testing.T, r *rig) {
+		published, first, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
+		r.publishChain(published, first)
+		r.setQuota(relay.QuotaSubject{Host: first.Pub()}, relay.Quota{Items: 1})
+		r.leave(first)
+		successor := r.Enrol("ann", "acme")
+		ann := wiretest.NewHost("ann")
+		testkit.Must(r.Relay.Rotate(t.Context(), chain(first, ann)[0]))
+		_, enrolled := r.enrolment(ann)
+		testkit.Equal(t, "enrolled by the rotation", enrolled, false)
+		r.wantChain(published, first, ann)
+		_, err := r.rotate(ann, wiretest.NewHost("ann"))
+		refused(t, "second rotation", err, relay.TooMany, "ROTATION_LIMIT")
 
-	r.leave(successor)
-	testkit.Succeeds(t, "return", r.TryEnrol(ann, ""))
-	e, _ := r.enrolment(ann)
-	testkit.Equal(t, "account", e.Account, "acme")
-	r.fillQueue(bob, ann)
-	testkit.Equal(t, "items within the quota", r.usage(ann).Items, 1)
-	r.ack(ann, 1)
-	r.leave(ann)
-	r.block(first.Pub(), time.Time{}, operator)
-	refused(t, "blocked by a former key", r.TryEnrol(ann, ""), relay.Forbidden, "DENIED")
-	r.purge("acme")
-	refused(t, "purged", r.TryEnrol(successor, "", "other"), relay.Forbidden, "REVOKED")
-	testkit.Equal(t, "departures after the purge", r.countDepartures(), 0)
+		r.leave(successor)
+		testkit.Succeeds(t, "return", r.TryEnrol(ann, ""))
+		e, _ := r.enrolment(ann)
+		testkit.Equal(t, "account", e.Account, "acme")
+		r.fillQueue(bob, ann)
+		testkit.Equal(t, "items within the quota", r.usage(ann).Items, 1)
+		r.ack(ann, r.queue(ann)[0].Seq)
+		r.leave(ann)
+		r.block(first.Pub(), time.Time{}, operator)
+		refused(t, "blocked by a former key", r.TryEnrol(ann, ""), relay.Forbidden, "DENIED")
+		r.purge("acme")
+		refused(t, "purged", r.TryEnrol(successor, "", "other"), relay.Forbidden, "REVOKED")
+		testkit.Equal(t, "departures after the purge", r.countDepartures(), 0)
+	}, withAccounts, limits(func(l *relay.Limits) { l.RotationsPerDay = 1 }))
 }
 
 func TestLeaveKeepsAnApprovalUntilForget(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withApproval)
-	ann := wiretest.NewHost("ann")
-	r.approve(ann)
-	for range 2 {
-		testkit.Succeeds(t, "enrol", r.TryEnrol(ann, ""))
-		r.leave(ann)
-	}
-	renamed := *ann
-	renamed.Name = "bob"
-	r.wantRefusedJoin(&renamed, "", wire.ReasonPending)
-	testkit.Equal(t, "forget", r.forget(ann), "")
-	r.wantRefusedJoin(ann, "", wire.ReasonPending)
+	onEitherStore(t, func(t *testing.T, r *rig) {
+		ann := wiretest.NewHost("ann")
+		r.approve(ann)
+		for range 2 {
+			testkit.Succeeds(t, "enrol", r.TryEnrol(ann, ""))
+			r.leave(ann)
+		}
+		renamed := *ann
+		renamed.Name = "bob"
+		r.wantRefusedJoin(&renamed, "", wire.ReasonPending)
+		testkit.Equal(t, "forget", r.forget(ann), "")
+		r.wantRefusedJoin(ann, "", wire.ReasonPending)
+	}, withApproval)
 }
 
 func TestLeaveSurvivesARestore(t *testing.T) {
@@ -153,26 +154,39 @@ func (r *rig) countDepartures() (n int) {
 
 //test:slow
 func TestSweepPrunesOldDepartures(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	idle, sender, trusted, limited, bob := r.Enrol("idle"), r.Enrol("sender"), r.Enrol("trusted"), r.Enrol("limited"), r.Enrol("bob")
-	r.pushed(bob, relaytest.Mail(bob, idle), "accepted")
-	r.ack(idle, 1)
-	r.pushed(sender, relaytest.Mail(sender, bob), "accepted")
-	testkit.Succeeds(t, "publish", r.publish(bob, t0, trusted))
-	r.setQuota(relay.QuotaSubject{Host: limited.Pub()}, relay.Quota{Items: 1})
-	r.leave(idle, sender, trusted, limited)
-	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
-		for i := range store.KeepDepartures {
-			later := store.Policy{Kind: store.PolicyLeft, Subject: fmt.Sprint(i), Value: []byte("{}"), ChangedAt: t0.Add(time.Second)}
-			if err := tx.(store.PolicyTx).SetPolicy(later); err != nil {
-				return err
+	onClockedStores(t, withAccounts, func(t *testing.T, r, _ *rig) {
+		idle, sender, trusted, limited, bob := r.Enrol("idle"), r.Enrol("sender"), r.Enrol("trusted"), r.Enrol("limited"), r.Enrol("bob")
+		r.pushed(bob, relaytest.Mail(bob, idle), "accepted")
+		r.ack(idle, r.queue(idle)[0].Seq)
+		r.pushed(sender, relaytest.Mail(sender, bob), "accepted")
+		testkit.Succeeds(t, "publish", r.publish(bob, r.Clock.Now(), trusted))
+		r.setQuota(relay.QuotaSubject{Host: limited.Pub()}, relay.Quota{Items: 1})
+		r.leave(idle, sender, trusted, limited)
+		testkit.NoError(t, r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
+			for i := range store.KeepDepartures {
+				later := store.Policy{Kind: store.PolicyLeft, Subject: fmt.Sprint(i), Value: []byte("{}"), ChangedAt: r.Clock.Now().Add(time.Second)}
+				if err := tx.(store.PolicyTx).SetPolicy(later); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
-	}))
-	r.sweep()
-	testkit.Equal(t, "departures", r.countDepartures(), store.KeepDepartures+3)
-	_, err := r.Relay.RevokeHost(t.Context(), idle.Pub(), operator)
-	testkit.ErrorIs(t, "the pruned host", err, store.ErrNotFound)
+			return nil
+		}))
+		r.sweep()
+		testkit.Equal(t, "departures", r.countDepartures(), store.KeepDepartures+3)
+		_, err := r.Relay.RevokeHost(t.Context(), idle.Pub(), operator)
+		testkit.ErrorIs(t, "the pruned host", err, store.ErrNotFound)
+	})
+}
+
+func TestLeaveNeedsNoSessionUnlessTheIssuerDenied(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		expired, denied := r.Enrol("expired", credential("expired")), r.Enrol("denied", credential("denied"))
+		r.denyBriefly(relay.SourceIssuer, byKey(denied))
+		r.Clock.Advance(time.Hour)
+		refused(t, "after its denial", r.tryLeave(denied), relay.Unauthorized, "SESSION_EXPIRED")
+		r.leave(expired)
+		r.denyBriefly(relay.SourceIssuer, relay.DenyEntry{ClientID: "expired"})
+		_, err := r.rotate(expired, wiretest.NewHost("expired"))
+		refused(t, "a rotation after a later denial", err, relay.BadRequest, "DENIED")
+	})
 }

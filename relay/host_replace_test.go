@@ -19,11 +19,14 @@ func credential(client string) string {
 	return session{Account: "acme", Client: client, For: 15 * time.Minute}.proof()
 }
 
-// onHostedStores runs a test on SQLite and PostgreSQL. The clock starts in the past, because
-// PostgreSQL deletes nothing that is recent by its own clock.
 func onHostedStores(t *testing.T, test func(*testing.T, *rig), change ...func(*setup)) {
+	onEitherStore(t, test, append([]func(*setup){hosted}, change...)...)
+}
+
+// onEitherStore runs a test on SQLite and PostgreSQL. The clock starts in the past, because
+// PostgreSQL deletes nothing that is recent by its own clock.
+func onEitherStore(t *testing.T, test func(*testing.T, *rig), change ...func(*setup)) {
 	t.Parallel()
-	change = append([]func(*setup){hosted}, change...)
 	t.Run("SQLite", func(t *testing.T) { test(t, newRig(t, change...)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		c := newCluster(t)

@@ -63,6 +63,7 @@ func TestMalformedFactsAreReadAsDeclared(t *testing.T) {
 				"mail x awaited x":    func() bool { return reportsDamage(LeaseOnReplies("x", "x").Load(tx)) },
 				"mail x answer x":     func() bool { return reportsDamage(AnswerTo("x", "x").Load(tx)) },
 				"move":                func() bool { return reportsDamage(LoadMove(tx)) },
+				"left":                func() bool { return reportsDamage(LoadLeft(tx)) },
 				"fetched":             func() bool { return reportsDamage(LoadFetched(tx)) },
 				"lost key x":          func() bool { return reportsDamage(LostKeys(tx, []wire.PublicKey{key}, "")) },
 				"link events":         func() bool { return reportsDamage(LoadLinkEvents(tx)) },
