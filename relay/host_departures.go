@@ -116,15 +116,15 @@ func (tx *txn) rotateDeparted(d Departure, rot wire.Rotation) (moved int64, err 
 // still matter. It finds them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDepartures(ctx context.Context) error {
 	keys, err := storeio.View(ctx, r.store, prunableDepartures)
-	if err != nil {
-		return err
-	}
 	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
-		if err := r.update(ctx, func(tx *txn) error { return tx.deleteDepartures(batch) }); err != nil {
-			return err
+		if err == nil {
+			err = r.update(ctx, func(tx *txn) error { return tx.deleteDepartures(batch) })
 		}
 	}
-	return nil
+	if errors.Is(err, capability.ErrUnsupported) {
+		return nil // such a store keeps them, like forgotten hosts
+	}
+	return err
 }
 
 func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // onClockedStores runs a test on SQLite, where a and b are one relay, and on two replicas. One
@@ -53,6 +54,7 @@ type replicaReader interface {
 	store.RotationReader
 	store.SharedReader
 	store.StateLister
+	ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error)
 }
 
 type replicaTx interface {
@@ -61,6 +63,7 @@ type replicaTx interface {
 	store.AccountTx
 	store.PolicyTx
 	store.SharedTx
+	PruneDeparted(key wire.PublicKey) error
 }
 
 type clockedReader struct {
