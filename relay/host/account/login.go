@@ -119,7 +119,6 @@ func enrolOrReplaceKey(ctx context.Context, c *issuerClient, base, bearer string
 	if err != nil {
 		return Record{}, err
 	}
-	// This replaces a symbolic link and not its target, which may be another host's key.
 	if err := homefile.Write(filepath.Join(o.Home, KeyFile), wire.FormatKeyFile(cloud)); err != nil {
 		return Record{}, fmt.Errorf("store %s: %w", KeyFile, err)
 	}

@@ -9,12 +9,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// shareSignIn returns a new home that has links to the sign-in of another.
+// shareSignIn returns a new home with a copy of another's sign-in.
 func shareSignIn(t *testing.T, from *homeDir, name string) *homeDir {
 	t.Helper()
 	home := newHome(t, name)
 	for _, file := range []string{"cloud.key", "account.json"} {
-		testkit.NoError(t, os.Symlink(filepath.Join(from.dir, file), filepath.Join(home.dir, file)))
+		data := testkit.Must(os.ReadFile(filepath.Join(from.dir, file)))
+		testkit.NoError(t, os.WriteFile(filepath.Join(home.dir, file), data, 0o600))
 	}
 	return home
 }
