@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -129,7 +128,7 @@ func TestImage(t *testing.T) {
 	testkit.NoError(t, os.Chmod(root, 0o755))
 	key, err := wire.GenerateKey()
 	testkit.NoError(t, err)
-	port := reservePort(t)
+	port := testkit.ReservePort(t).String()
 	env := []string{
 		"PORT=" + port, "RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_DEPLOYMENT_ID=dep-1",
 		"RAILWAY_VOLUME_MOUNT_PATH=/data", "RAILWAY_VOLUME_NAME=relay-volume", "RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_RELAY_KEY=" + key.Seed(),
@@ -208,21 +207,6 @@ func isStatic(t *testing.T, path string) {
 			t.Error("the binary wants a dynamic linker; want a static one")
 		}
 	}
-}
-
-// reservePort binds a port until the test ends, but does not listen on it. Linux then assigns
-// it to no other socket, yet lets a server with SO_REUSEADDR, as in Go, ask for it.
-func reservePort(t *testing.T) string {
-	t.Helper()
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-	testkit.NoError(t, err)
-	syscall.CloseOnExec(fd)
-	t.Cleanup(func() { _ = syscall.Close(fd) })
-	testkit.NoError(t, syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	testkit.NoError(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	addr, err := syscall.Getsockname(fd)
-	testkit.NoError(t, err)
-	return strconv.Itoa(addr.(*syscall.SockaddrInet4).Port)
 }
 
 func awaitReady(t *testing.T, url string, ended <-chan error, out fmt.Stringer) {

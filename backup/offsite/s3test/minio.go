@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -85,10 +84,10 @@ rm -rf "$dir"`
 
 func startMinIO(t testing.TB, program string) *minioProcess {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := testkit.NewPort()
 	testkit.NoError(t, err)
-	p := &minioProcess{address: l.Addr().String()}
-	testkit.NoError(t, l.Close())
+	defer port.Release() // the server listens by then
+	p := &minioProcess{address: port.Addr()}
 
 	p.shell = exec.Command("sh", "-c", serveScript, "sh", program, "server", "--quiet", "--address", p.address)
 	p.shell.Env = []string{"TMPDIR=" + os.TempDir(), "PATH=" + os.Getenv("PATH"), "MINIO_ROOT_USER=" + AccessKeyID, "MINIO_ROOT_PASSWORD=" + SecretAccessKey,

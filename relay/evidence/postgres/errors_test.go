@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/internal/pgdriver"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // No error about a bad DSN repeats any part of it.
@@ -23,16 +24,11 @@ func TestErrorsOmitTheDSN(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
 	for _, tt := range []struct{ name, dsn, want string }{
 		{"another password", strings.Replace(good, secret, secret+"2", 1), "password"},
 		{"no such database", strings.Replace(good, d.name, "marked_database", 1), "no such database"},
 		{"no such role", d.server.DSN("marked_role", secret, d.name), "password"},
-		{"nobody there", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database", secret, closed.Addr()), "connection refused"},
+		{"nobody there", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database", secret, testkit.RefusingAddr(t)), "connection refused"},
 		{"somebody who does not answer", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database", secret, silent.Addr()), "timed out"},
 		{"connect_timeout", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database?connect_timeout=1", secret, silent.Addr()), "timed out"},
 		{"unknown setting", good + "&marked_setting=1", "rejected a setting"},

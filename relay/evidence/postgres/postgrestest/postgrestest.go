@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/url"
 	"os"
 	"os/exec"
@@ -24,6 +23,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Required is an environment variable. When it is "required", a test fails instead of
@@ -39,11 +40,12 @@ const (
 // Server is a PostgreSQL server on a Unix socket in a temporary folder. It syncs to disk
 // as usual.
 type Server struct {
-	process *process
-	bin     string // the folder of its programs
-	port    int
-	version int
-	serial  atomic.Int64
+	process  *process
+	bin      string // the folder of its programs
+	port     int
+	reserved testkit.Port // zero without TCP
+	version  int
+	serial   atomic.Int64
 }
 
 // Shared returns the server that all tests of a binary share. Each test should create its
@@ -73,6 +75,7 @@ func StartTCP(t testing.TB, files map[string]string, settings ...string) (s *Ser
 	t.Helper()
 	s, address, err := Launch("", files, settings...)
 	requireServer(t, err)
+	t.Cleanup(s.reserved.Release)
 	t.Cleanup(func() { s.process.input.Close() })
 	return s, address
 }
@@ -80,17 +83,21 @@ func StartTCP(t testing.TB, files map[string]string, settings ...string) (s *Ser
 // Launch is [StartTCP] for a program that is not a test. The data is in a new folder in
 // parent, which the user postgres must be able to reach if the program runs as root.
 func Launch(parent string, files map[string]string, settings ...string) (s *Server, address string, err error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := testkit.NewPort()
 	if err != nil {
 		return nil, "", err
 	}
-	l.Close()
-	s, err = start(parent, l.Addr().(*net.TCPAddr).Port, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...)
-	return s, l.Addr().String(), err
+	if s, err = start(parent, port.Number, files, append([]string{"listen_addresses=127.0.0.1"}, settings...)...); err != nil {
+		port.Release()
+		return nil, "", err
+	}
+	s.reserved = port
+	return s, port.Addr(), nil
 }
 
 // Close stops the server and waits until its folder is removed.
 func (s *Server) Close() error {
+	defer s.reserved.Release()
 	s.process.input.Close()
 	<-s.process.ended
 	return os.RemoveAll(s.process.dir) // the server's user may lack permission to remove it

@@ -8,7 +8,6 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -19,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // Required is an environment variable. When it is "required", a test fails instead of
@@ -76,14 +77,9 @@ func start(t testing.TB, script string, profiles map[string]string) *Server {
 		// make test needs only Go. CI and make integration set Required, so they never skip.
 		t.Skipf("clickhouse-server is not installed: make integration installs it and runs this test, with %s=required", Required)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0") // find a free port, because the server does not accept port 0
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &Server{t: t, script: script, dir: t.TempDir(), address: l.Addr().String()}
-	l.Close()
-	_, port, _ := net.SplitHostPort(s.address)
-	s.writeFile("config.xml", strings.NewReplacer("PORT", port, "DIR", s.dir).Replace(config))
+	port := testkit.ReservePort(t) // the server does not accept port 0, and keeps its address in a restart
+	s := &Server{t: t, script: script, dir: t.TempDir(), address: port.Addr()}
+	s.writeFile("config.xml", strings.NewReplacer("PORT", port.String(), "DIR", s.dir).Replace(config))
 	xml := users
 	for name, settings := range profiles {
 		xml = strings.NewReplacer(
