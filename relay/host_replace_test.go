@@ -247,3 +247,16 @@ func TestReplacementRacesWithReadmission(t *testing.T) {
 		testkit.Succeeds(t, "the new host", errNew)
 	}
 }
+
+func TestDenialSaysWhetherItIsTheIssuers(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		r.denyBriefly(relay.SourceIssuer, relay.DenyEntry{ClientID: "pushed"})
+		r.denyBriefly(relay.SourceIssuerList, relay.DenyEntry{ClientID: "fetched"})
+		_, _, err := r.Relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "blocked"}, operator)
+		testkit.NoError(t, err)
+		for client, want := range map[string]bool{"pushed": true, "fetched": true, "blocked": false} {
+			e := refused(t, client, r.TryEnrol(wiretest.NewHost(client), "", credential(client)), relay.Forbidden, "DENIED")
+			testkit.Equal(t, client, e.ByIssuer, want)
+		}
+	})
+}

@@ -1,12 +1,12 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -153,15 +153,19 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 // enrolChallenge is a challenge, with the relay and the enrolment that it is for.
 type enrolChallenge struct{ url, enrolment, text string }
 
-// shortRefusals replace the relay's texts that end with advice for older hosts.
-var shortRefusals = map[hostdb.Cause]string{
-	hostdb.CauseNoSignIn:  wire.ReasonProofMissing + ": this relay requires an account",
-	hostdb.CauseNameTaken: "another host of this account has that name",
+// withoutAdvice returns a refusal's text without the next step that a relay appends for older hosts.
+func withoutAdvice(status relayclient.StatusError) string {
+	if i := strings.LastIndex(status.Reason, ": "); i > len(status.ReasonCode) {
+		status.Reason = status.Reason[:i]
+	}
+	return status.Error()
 }
 
 func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
-	status.Reason = cmp.Or(shortRefusals[causeOf(status)], status.Reason)
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
+	if failure.cause == hostdb.CauseNoSignIn || failure.cause.IsConflict() { // explainFailure gives a more exact step
+		failure.detail = withoutAdvice(*status)
+	}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
 		failure.state, failure.hold, failure.wait = hostdb.RelayPending, false, approvalRetry

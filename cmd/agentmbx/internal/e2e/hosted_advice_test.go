@@ -125,9 +125,39 @@ func TestStepsForATakenName(t *testing.T) {
 	tablet.wantStep(3, "run agentmbx join LINK --name NAME", "join", link)
 	tablet.joinUntilPaired(link, "--name", "tablet")
 
+	third, _ := h.newSignedIn("laptop")
+	link = studio.newLink("--replace", "laptop")
+	third.wantStep(3, "run agentmbx leave on it", "join", link)
+	second.run("leave", "--yes")
+	third.joinUntilPaired(link)
+
 	for _, flags := range []string{"--dry-run", "--dry-run --json", "--dry-run --stolen", "--dry-run --stolen --json", "--yes"} {
 		_, result, plan := runOnStore(t, h.dir, strings.Fields("relay admin hosts revoke tablet --reason sold "+flags)...)
 		testkit.Contains(t, flags+": plan", plan, "at the accounts issuer (client ID "+tabletClient)
 		testkit.Contains(t, flags+": result", result, "client ID "+tabletClient)
 	}
+}
+
+func TestStepsForAUsedSignInAndAFullAccount(t *testing.T) {
+	t.Parallel()
+	h, studio := newCustomer(t, "MBX_RELAY_LIMIT_ACCOUNT_HOSTS=2")
+	link, laptop := studio.newLink(), newHome(t, "laptop")
+	for _, name := range []string{"cloud.key", "account.json"} {
+		data := testkit.Must(os.ReadFile(filepath.Join(studio.dir, name)))
+		testkit.NoError(t, os.WriteFile(filepath.Join(laptop.dir, name), data, 0o600))
+	}
+	laptop.followSignInSteps(laptop.wantRefusal(h.relayURL, link, "run agentmbx logout"))
+	laptop.joinUntilPaired(link)
+
+	tablet, _ := h.newSignedIn("tablet")
+	link = studio.newLink()
+	tablet.wantRefusal(h.relayURL, link, "run agentmbx leave on a host")
+	laptop.run("leave", "--yes")
+	tablet.joinUntilPaired(link)
+
+	desk, _ := h.newSignedIn("desk")
+	link = studio.newLink()
+	desk.wantStep(3, "revoke one at the accounts issuer", "join", link)
+	h.account("revoke", "tablet", "--reason", "lost")
+	desk.joinUntilPaired(link)
 }
