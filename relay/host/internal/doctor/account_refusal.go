@@ -65,7 +65,7 @@ func nameTakenFix(self Self, issuer string, hasPeers bool) string {
 	if hasPeers || self.Rotated { // see Host.Rename
 		rename = "set up a new host with agentmbx init --name NAME --home DIR"
 	}
-	return "to replace that host with this one (" + self.Fingerprint + "), " + replace + "; to keep both, " + rename
+	return "this host is " + self.Fingerprint + "; to replace the other one, " + replace + "; to keep both, " + rename
 }
 
 // plainURL matches the URLs that are safe to paste into a shell.
@@ -97,7 +97,7 @@ func CurrentCause(t *hostdb.Tx, home string, r *hostdb.Relay, session hostdb.Ses
 
 // accountFix is the fix from DescribeAccount.
 func (c *checker) accountFix(t *hostdb.Tx, url string, cause hostdb.Cause) (string, error) {
-	self := Self{Home: c.opts.Home, Name: c.config.Host, Fingerprint: "key unknown"}
+	self := Self{Home: c.opts.Home, Name: c.config.Host, Fingerprint: "the new one"}
 	if c.keys != nil {
 		self.Fingerprint, self.Rotated = c.keys.Key.Public().Fingerprint(), len(c.keys.Rotations) > 0
 	}
