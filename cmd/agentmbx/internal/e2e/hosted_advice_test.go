@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -51,18 +50,12 @@ func (h *homeDir) wantRefusal(relayURL, link, step string) (output string) {
 	return output
 }
 
-var signInStep = regexp.MustCompile(`run agentmbx (logout|login --base-url \S+)|delete (\S+) from this host's home`)
+var loginStep = regexp.MustCompile(`run agentmbx (login --base-url \S+)`)
 
-// followSignInSteps takes the steps in output, in their order.
-func (h *homeDir) followSignInSteps(output string) {
+// followLoginStep runs the login command in output.
+func (h *homeDir) followLoginStep(output string) {
 	h.t.Helper()
-	for _, step := range signInStep.FindAllStringSubmatch(output, -1) {
-		if file := step[2]; file != "" {
-			testkit.NoError(h.t, os.Remove(filepath.Join(h.dir, file)))
-		} else {
-			h.run(strings.Fields(step[1])...)
-		}
-	}
+	h.run(strings.Fields(loginStep.FindStringSubmatch(output)[1])...)
 }
 
 func (h *homeDir) joinUntilPaired(link string, flags ...string) {
@@ -89,7 +82,7 @@ func TestStepsToSignIn(t *testing.T) {
 
 	laptop := &homeDir{t: t, name: "laptop", dir: filepath.Join(t.TempDir(), "missing")}
 	laptop.wantStep(3, login, "join", link, "--name", "laptop")
-	laptop.followSignInSteps(laptop.wantRefusal(h.relayURL, link, login))
+	laptop.followLoginStep(laptop.wantRefusal(h.relayURL, link, login))
 	testkit.Equal(t, "status still names login", strings.Contains(laptop.run("status"), login), false)
 	laptop.joinUntilPaired(link)
 
@@ -104,7 +97,7 @@ func TestStepsToSignIn(t *testing.T) {
 	client := connectMCP(laptop, "owner")
 	result, _ := client.try("mbx_send", `{"to": ["owner@studio"], "subject": "s", "body": "x"}`)
 	testkit.Contains(t, "MCP", result, login)
-	laptop.followSignInSteps(laptop.wantStep(3, login, "pair", "--relay"))
+	laptop.followLoginStep(laptop.wantStep(3, login, "pair", "--relay"))
 	testkit.WaitUntil(t, "the queued mail arrives", func() bool { return strings.Contains(studio.run("inbox"), "Found") })
 }
 
@@ -141,12 +134,8 @@ func TestStepsForATakenName(t *testing.T) {
 func TestStepsForAUsedSignInAndAFullAccount(t *testing.T) {
 	t.Parallel()
 	h, studio := newCustomer(t, "MBX_RELAY_LIMIT_ACCOUNT_HOSTS=2")
-	link, laptop := studio.newLink(), newHome(t, "laptop")
-	for _, name := range []string{"cloud.key", "account.json"} {
-		data := testkit.Must(os.ReadFile(filepath.Join(studio.dir, name)))
-		testkit.NoError(t, os.WriteFile(filepath.Join(laptop.dir, name), data, 0o600))
-	}
-	laptop.followSignInSteps(laptop.wantRefusal(h.relayURL, link, "run agentmbx logout"))
+	link, laptop := studio.newLink(), shareSignIn(t, studio, "laptop")
+	laptop.followLoginStep(laptop.wantRefusal(h.relayURL, link, "run agentmbx login"))
 	laptop.joinUntilPaired(link)
 
 	tablet, _ := h.newSignedIn("tablet")

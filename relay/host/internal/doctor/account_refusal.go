@@ -33,7 +33,7 @@ func DescribeAccount(t *hostdb.Tx, self Self, url string, cause hostdb.Cause) (p
 	if record.Resources.Relay == url {
 		login = loginAt(record.Base)
 	}
-	newSignIn := "run agentmbx logout, delete " + account.KeyFile + " from this host's home, and run " + login
+	newSignIn := "run " + login // it replaces a cloud key that is used or revoked
 	if session.Source == account.ByCommand || session.Source == account.ByFile {
 		newSignIn = "replace " + account.KeyFile + " in this host's home, and make " + session.Source.String() + " provide tokens for the new key"
 	}
