@@ -64,7 +64,7 @@ func isNewer(list []backup.Entry, a, b backup.Entry) bool {
 	if after, before := followsCopy(list, a, b), followsCopy(list, b, a); after != before {
 		return after
 	}
-	// A backup that the operator named is never pruned, so a future date would win for good.
+	// A backup that the operator named is never pruned, so one with a future date would stay the latest.
 	misdated := func(e backup.Entry) bool { return e.Receipt.N == 0 && e.Age < 0 }
 	if misdated(a) != misdated(b) {
 		return misdated(b)

@@ -74,7 +74,7 @@ type RestoreOptions struct {
 	Consume bool
 	// ConsumeAs, if set, is recorded instead of Source.
 	ConsumeAs string
-	// ForceHint tells the operator how to set Force, if there is no --force flag.
+	// ForceHint explains how to set Force, if there is no --force flag.
 	ForceHint string
 	// FormerKey is the fingerprint of a key that Key replaces, although no store has a record of that.
 	FormerKey string

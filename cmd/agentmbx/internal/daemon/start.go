@@ -176,7 +176,7 @@ func withoutDigits(text string) string {
 // retried. Unexpected ones, and those that need the operator, are retried only on a platform,
 // which shows the service's health but stops restarting it after a few exits.
 //
-// A failed restore blocks the start, unless package storage has given it up for good. Serving the
+// A failed restore blocks the start, unless package storage will never retry it. Serving the
 // old store meanwhile would accept mail that the restore would later discard.
 func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
