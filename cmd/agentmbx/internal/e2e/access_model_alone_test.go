@@ -64,6 +64,8 @@ var loneRestrictions = []loneRestriction{
 		s.authority = s.private
 		s.launchAndSettle()
 	}},
+	{name: "replacement", authority: accountAuthority, apply: func(s *scenario, _ *hostKey) { s.replaceLostHost() }},
+	{name: "departure", authority: accountAuthority, apply: func(s *scenario, k *hostKey) { s.takeName(k.host, s.leaveAs(k)) }},
 }
 
 // wayBack is a way to return to a store from before the relay was replaced.

@@ -20,6 +20,7 @@ const (
 	factRotated       factKind = "rotation"          // to key, from its parent
 	factRevoked       factKind = "revocation"        // of key
 	factForgotten     factKind = "removal"           // of key
+	factLeft          factKind = "departure"         // of key
 	factBlocked       factKind = "block"             // of key, or of the account in text
 	factUnblocked     factKind = "unblock"           // lifts block
 	factWithheld      factKind = "hold or discard"   // of the item in text, from the queue of key
@@ -70,10 +71,11 @@ type accessModel struct {
 
 func newAccessModel() *accessModel { return &accessModel{store: factSet{}, bucket: factSet{}} }
 
-func (m *accessModel) add(f fact) {
+func (m *accessModel) add(f fact) *fact {
 	f.order = len(m.history)
 	m.history = append(m.history, &f)
 	m.store[&f] = true
+	return &f
 }
 
 func (m *accessModel) merge(from factSet) { maps.Copy(m.store, from) }
@@ -230,9 +232,22 @@ func (m *accessModel) mustAdmit(k *hostKey) bool {
 	if m.refusal(k) != "" || h.forked || h.mayBePurged || mayBeBlocked || slices.ContainsFunc(m.all(factRevoked), ofHost) {
 		return false
 	}
+	if h.gone || !m.knowsNameIsFree(h) {
+		return false
+	}
 	return m.certainlyOpen() || h.account != "" || slices.ContainsFunc(m.known(factApproved), func(in *fact) bool {
 		return !in.mayNotAdmit && m.linked(in.key, k) && !slices.ContainsFunc(m.all(factForgotten), func(f *fact) bool { return ofHost(f) && f.order > in.order })
 	})
+}
+
+// knowsNameIsFree reports whether the store knows of the end of each host that had h's name, under all its keys.
+func (m *accessModel) knowsNameIsFree(h *modelHost) bool {
+	for end := h.nameFreedBy; end != nil; end = end.key.host.nameFreedBy {
+		if !m.store[end] || !m.linked(end.key, end.key.host.keys[0]) {
+			return false
+		}
+	}
+	return true
 }
 
 // mustWithhold reports whether an item must not be delivered to the recipient's key.

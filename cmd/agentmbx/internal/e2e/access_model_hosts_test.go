@@ -16,6 +16,7 @@ import (
 
 // modelHost is a machine that keeps every key it has had, as a thief would.
 type modelHost struct {
+	id      string     // its client ID, and the start of its keys' labels
 	names   []string   // oldest first
 	keys    []*hostKey // oldest first
 	account string     // "" if it has no token
@@ -24,6 +25,9 @@ type modelHost struct {
 	forked      bool // has rotated one key twice, which is possible after a rollback
 	mayBePurged bool // its account was purged
 	nameShared  bool // another host has used its name
+	gone        bool // another host of its account has taken its name, and it stays away
+
+	nameFreedBy *fact // the end of the host whose name it took, or nil
 }
 
 // hostKey is one key of a host.
@@ -47,14 +51,14 @@ type modelMail struct {
 }
 
 func newModelHost(name, account string) *modelHost {
-	h := &modelHost{names: []string{name}, account: account}
+	h := &modelHost{id: name, names: []string{name}, account: account}
 	h.keys = []*hostKey{h.newKey(nil)}
 	return h
 }
 
 // newKey returns a key that the host does not have yet.
 func (h *modelHost) newKey(parent *hostKey) *hostKey {
-	return &hostKey{Host: wiretest.NewHost(h.names[0]), host: h, parent: parent, label: fmt.Sprintf("%s/key%d", h.names[0], len(h.keys))}
+	return &hostKey{Host: wiretest.NewHost(h.names[0]), host: h, parent: parent, label: fmt.Sprintf("%s/key%d", h.id, len(h.keys))}
 }
 
 func (h *modelHost) current() *hostKey { return h.keys[len(h.keys)-1] }
@@ -108,7 +112,7 @@ func (s *scenario) enrolAs(k *hostKey, name, invite string) error {
 	if k.host.account != "" {
 		signedIn := jwkstest.Host{Key: k.Key, Cloud: k.host.keys[0].Key}
 		claims := signedIn.Claims(s.relay.issuer, tokenAudience, time.Now())
-		claims["account"], claims["client_id"] = k.host.account, k.host.names[0]
+		claims["account"], claims["client_id"] = k.host.account, k.host.id
 		proof = signedIn.Proof(s.issuerKey.Sign(nil, claims), tokenAudience, challenge, time.Now())
 	} else if invite != "" {
 		proof = jwkstest.Marshal(wire.InviteProof{Token: invite})
@@ -195,11 +199,13 @@ func (s *scenario) check() {
 	}
 	var sent []*modelMail
 	for _, h := range s.hosts[1:] {
-		if !h.away && s.connect(h) {
+		if !h.away && !h.gone && s.connect(h) {
 			sent = append(sent, s.sendUnconfirmed(h.current())...)
 		}
 	}
 	s.checkDelivery(sent)
+	s.replayLeaves()
+	s.checkBystanders(1)
 }
 
 // checkRefused tries every action with a key. If this process has refused all of them for the same
@@ -213,6 +219,8 @@ func (s *scenario) checkRefused(k *hostKey, reason string) {
 	}
 	if k.refusedBy == s.relay.process && k.refusedFor == reason {
 		actions = []string{actions[k.checks%len(actions)]}
+	} else {
+		_ = s.refusalOnly(s.relay.client.Leave(s.t.Context(), k.caller())) // whatever the response, it must lift nothing
 	}
 	k.refusedBy, k.refusedFor, k.checks = s.relay.process, reason, k.checks+1
 	for _, action := range actions {

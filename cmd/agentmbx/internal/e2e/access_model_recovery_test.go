@@ -137,7 +137,7 @@ func (s *scenario) startRecovered() {
 	s.folderBackup = storeCopy{} // the folder may be lost, and a restored relay takes a backup
 	s.start(s.relay.settings)
 	for _, f := range s.model.history {
-		if !s.model.store[f] && slices.Contains([]factKind{factRotated, factRevoked, factForgotten, factBlocked}, f.kind) {
+		if !s.model.store[f] && slices.Contains([]factKind{factRotated, factRevoked, factForgotten, factLeft, factBlocked}, f.kind) {
 			subject := f.text
 			if f.key != nil {
 				subject = f.key.label

@@ -78,6 +78,7 @@ func (d *modelRelay) env() []string {
 		"MBX_RELAY_DIR=" + d.dir, "MBX_RELAY_PORT=0", "MBX_RELAY_KEY=" + d.key.Seed(), "MBX_RELAY_PUBLIC_URL=" + tokenAudience,
 		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", "MBX_BACKUP_KEEP=100", "MBX_ADMIN_LISTEN=127.0.0.1:0",
 		"MBX_BACKUP_AGE_RECIPIENT=" + d.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + d.identity.String(),
+		fmt.Sprint("MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=", accountQuota),
 	}
 	if d.settings.authority != "" {
 		env = append(env, "MBX_RELAY_AUTHORITY="+d.settings.authority)

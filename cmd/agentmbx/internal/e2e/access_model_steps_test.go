@@ -36,6 +36,9 @@ var modelSteps = []struct {
 	{3, (*scenario).purge},
 	{5, (*scenario).hold},
 	{6, (*scenario).discard},
+	{10, (*scenario).leave},
+	{14, (*scenario).replaceLostHost},
+	{14, (*scenario).floodBystanders},
 
 	// These take most of the time.
 	{3, (*scenario).backUp},
@@ -155,7 +158,7 @@ func outcome(err error) string {
 
 func (s *scenario) rotate() bool {
 	k := pick(s, s.hosts).current()
-	if s.model.refusal(k) != "" || !s.isServed(k) {
+	if k.host.gone || s.model.refusal(k) != "" || !s.isServed(k) {
 		return false
 	}
 	required := s.model.mustAdmit(k)
@@ -181,7 +184,7 @@ func (s *scenario) rotateFrom(k *hostKey) error {
 func (s *scenario) useForgottenRotation() bool {
 	keys := matching(s.senderKeys(), func(k *hostKey) bool { return k.parent != nil && !s.model.knowsRotationTo(k) })
 	switch k := pick(s, keys); {
-	case k == nil:
+	case k == nil || k.host.gone:
 		return false
 	case s.chance(50) && s.model.refusal(k.parent) == "":
 		_ = s.rotateFrom(k.parent) // the relay may have lost the enrolment too
@@ -196,7 +199,7 @@ func (s *scenario) useForgottenRotation() bool {
 // rename enrols a host again under a new name, which a private relay may refuse.
 func (s *scenario) rename() bool {
 	k := s.pickKey()
-	if k == nil || s.model.refusal(k) != "" || !s.isServed(k) {
+	if k == nil || k.host.gone || s.model.refusal(k) != "" || !s.isServed(k) {
 		return false
 	}
 	name := fmt.Sprintf("%s-%d", k.Name, len(k.host.names))

@@ -32,6 +32,10 @@ const (
 	inviteNamed          = "a stolen host's invite still has uses"
 	changedDuringPlan    = "access changes between the plan of a restore and the restart"
 	rekeyedAtStart       = "a start replaces the relay key"
+	nameFreedByLeaving   = "a new host takes the name of one that has left"
+	leaveReplayed        = "a request to leave is replayed after its host has returned"
+	lostHostReplaced     = "a new host replaces one that the issuer has denied"
+	accountFlooded       = "a host floods another account"
 )
 
 // The seeds that use PostgreSQL must reach this situation.
@@ -45,6 +49,9 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //   - a revoked admin token is refused, and every other one has exactly its access;
 //   - held and discarded mail is not delivered;
 //   - admitted hosts work, and their other mail is delivered;
+//   - a request to leave lifts no restriction, and its replay ends no enrolment;
+//   - a host that took the name of a lost or departed one keeps it;
+//   - whatever the hosts of an unpaired account do, mail between another account's hosts is accepted;
 //   - a home reports that another copy of it has rotated its key.
 //
 // A relay may lack what the bucket or a replica's backups show only while it reports that it is unhealthy.
@@ -62,7 +69,7 @@ func TestAccessModel(t *testing.T) {
 		return
 	}
 	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed,
-		changedDuringPlan, rekeyedAtStart)
+		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
@@ -148,6 +155,9 @@ type scenario struct {
 	retiredBooted bool          // one has run, and no recovery has been reviewed since
 	recordsLost   bool          // the bucket has lost its revocation records, and the operator has not decided yet
 	bucketInDoubt bool          // either has ever happened
+
+	leaves     []*recordedLeave
+	bystanders *bystanders // nil until a host floods them
 
 	homes []*modelHome
 	proxy *homeProxy

@@ -1,0 +1,97 @@
+package e2e
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// accountQuota is the number of items that an account may have queued.
+const accountQuota = 400
+
+// bystanders are the hosts of an account that is paired with no other. None has a sender list.
+type bystanders struct {
+	sender, receiver *hostKey
+	offline          *hostKey
+}
+
+func newBystander(name string) *hostKey { return newModelHost(name, "bystanders").current() }
+
+// pushUntilRefused pushes up to n new messages, and returns how many were accepted and the last refusal.
+func (s *scenario) pushUntilRefused(from, to *hostKey, n int) (accepted int, refusal string) {
+	for accepted < n && refusal == "" {
+		items := make([]relayclient.Item, min(n-accepted, 100))
+		for i := range items {
+			id, sealed := from.Envelope(to.Host, "subject", "body")
+			items[i] = relayclient.Item{Kind: "envelope", ID: id, Target: to.Pub(), Wire: sealed}
+		}
+		results, err := s.relay.client.Push(s.t.Context(), from.caller(), items)
+		testkit.Succeeds(s.t, "push as "+from.label, err)
+		for _, result := range results {
+			if strings.HasPrefix(result.Status, "rejected") {
+				refusal = result.Status
+			} else {
+				accepted++
+			}
+		}
+	}
+	return accepted, refusal
+}
+
+func (s *scenario) wantAccepted(from, to *hostKey, n int) {
+	if accepted, refusal := s.pushUntilRefused(from, to, n); accepted != n {
+		s.t.Fatalf("the relay accepts %d of %d messages from %s to %s of the same account: %s", accepted, n, from, to, refusal)
+	}
+}
+
+// floodBystanders has a host of another account push all that it can. Later steps may rotate,
+// revoke or remove that host. The first time, the bystanders may also lose a host whose queue is full.
+func (s *scenario) floodBystanders() bool {
+	if s.model.authority() != accountAuthority {
+		return false
+	}
+	k := pick(s, s.hosts[1:]).current()
+	if !s.isServed(k) {
+		return false
+	}
+	first := s.bystanders == nil
+	if first {
+		s.bystanders = &bystanders{newBystander("desktop"), newBystander("laptop"), newBystander("spare")}
+		s.checkBystanders(1)
+	}
+	b := s.bystanders
+	if first && s.chance(30) {
+		lost := newBystander("lost")
+		testkit.Succeeds(s.t, "enrol", s.enrolKey(lost, ""))
+		s.wantAccepted(b.sender, lost, accountQuota)
+		s.denyAtIssuer(lost)
+	}
+	target := pick(s, []*hostKey{b.offline, b.sender})
+	accepted, refusal := s.pushUntilRefused(k, target, accountQuota+1)
+	s.logf("%s floods %s with %d messages: %s", k, target, accepted, refusal)
+	if refusal == "" {
+		s.t.Fatalf("no limit stops the mail from %s to another account", k)
+	}
+	if first {
+		s.checkBystanders(accountQuota)
+		s.reach(accountFlooded)
+	}
+	return true
+}
+
+// checkBystanders requires that n messages between the bystanders are accepted and delivered.
+func (s *scenario) checkBystanders(n int) {
+	b := s.bystanders
+	if b == nil || s.model.authority() != accountAuthority {
+		return
+	}
+	for _, k := range slices.DeleteFunc([]*hostKey{b.sender, b.receiver, b.offline}, s.isServed) {
+		testkit.Succeeds(s.t, "enrol "+k.label, s.enrolKey(k, ""))
+	}
+	s.wantAccepted(b.sender, b.receiver, n)
+	if got := len(s.collect(b.receiver)); got != n {
+		s.t.Fatalf("%s gets %d of %d accepted messages", b.receiver, got, n)
+	}
+}
