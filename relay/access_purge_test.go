@@ -171,7 +171,6 @@ func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
 	ann, bob, eve := r.Enrol("ann", "acme"), r.Enrol("bob"), r.Enrol("eve")
-	r.listSenders(ann, bob)
 	r.push(bob, relaytest.Mail(bob, ann), relaytest.Mail(bob, ann))
 	r.pushed(eve, relaytest.Mail(eve, bob), "accepted")
 	r.pushed(ann, relaytest.Mail(ann, bob), "accepted")

@@ -56,7 +56,6 @@ func TestNoticeSkipped(t *testing.T) {
 				}
 			})
 			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta")
-			r.listSenders(alpha, beta)
 			r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 			tt.do(r, alpha, beta)
 			held := len(r.queue(alpha))

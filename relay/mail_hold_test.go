@@ -22,7 +22,7 @@ import (
 func TestHoldAndRelease(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems = 3 }))
-	alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme")
+	alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 	first, held, last := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 	r.push(alpha, first, held, last)
 	r.Clock.Advance(time.Hour)
@@ -133,7 +133,6 @@ func TestDiscardNotifiesTheSender(t *testing.T) {
 				}
 			})
 			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta")
-			r.listSenders(alpha, beta)
 			it, rcpt := relaytest.Mail(alpha, beta), relaytest.Receipt(alpha, beta, relaytest.Mail(beta, alpha).ID, 1)
 			r.push(alpha, it, rcpt)
 			r.mustApply(r.Relay.Hold, ref(beta, 1, it), ref(beta, 2, rcpt))

@@ -141,7 +141,7 @@ func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 	})
 	t.Run("verified account", func(t *testing.T) {
 		r := newRig(t, quota, withAccounts)
-		alpha, beta, gamma := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme"), r.Enrol("gamma", "acme")
+		alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta", "acme"), r.Enrol("gamma", "acme")
 		testkit.Equal(t, "for beta", r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta))), relay.V1Result{Stored: 1})
 		next := r.pushV1(alpha, wireOf(relaytest.Mail(alpha, gamma)))
 		testkit.Equal(t, "for gamma", next.Stored, 0)

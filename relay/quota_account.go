@@ -19,7 +19,7 @@ type mailClass int
 const (
 	ordinaryMail mailClass = iota
 	inactiveMail           // for a revoked or denied host
-	unpairedMail           // from outside the account, for a live host without a sender list
+	unpairedMail           // from another account, for a live host without a sender list
 	mailClasses
 )
 
@@ -72,7 +72,8 @@ func (q Quota) allowsUnpaired(u store.Usage) bool {
 }
 
 // isUnpaired reports whether mail from sender to target is unpairedMail. It must agree with
-// [store.AccountQueue].
+// [store.AccountQueue]. A hosted relay serves no sender without an account. Elsewhere, such
+// senders are usual, and their mail is ordinary.
 func isUnpaired(v store.Reader, target store.Enrolment, sender wire.PublicKey) (bool, error) {
 	if target.Account == "" || !target.Live() {
 		return false, nil
@@ -80,9 +81,12 @@ func isUnpaired(v store.Reader, target store.Enrolment, sender wire.PublicKey) (
 	if listed, _, err := v.Accepts(target.Key, sender); err != nil || listed {
 		return false, err
 	}
-	from, errSender := v.Enrolment(sender)
-	in, errInfo := v.Info()
-	return from.Account != target.Account && sender != in.RelayKey, cmp.Or(ignoreNotFound(errSender), errInfo)
+	from, err := v.Enrolment(sender)
+	if errors.Is(err, store.ErrNotFound) {
+		in, err := v.Info()
+		return sender != in.RelayKey, err
+	}
+	return from.Account != "" && from.Account != target.Account, err
 }
 
 // isInactive reports whether a host is revoked or denied.
@@ -198,7 +202,8 @@ func (m *accountMail) totalAfter(changes []queueChange) (usageByClass, error) {
 }
 
 // describeLargest names what uses most of the quota, in the unit by which wanted exceeds it.
-func (m *accountMail) describeLargest(quota Quota, wanted store.Usage) string {
+// If that is the target's queue, it returns only the target's name.
+func (m *accountMail) describeLargest(target string, quota Quota, wanted store.Usage) string {
 	size := func(u store.Usage) int64 {
 		if wanted.Items > quota.Items {
 			return u.Items
@@ -216,6 +221,8 @@ func (m *accountMail) describeLargest(quota Quota, wanted store.Usage) string {
 	switch {
 	case size(m.total.excess(quota)) > largest:
 		return "this account, mostly by mail for its revoked, denied or unpaired hosts"
+	case name == target:
+		return target
 	case largest == 0:
 		return "this account"
 	}

@@ -86,7 +86,7 @@ func TestMailForADeniedHostCountsAgainAfterTheDenial(t *testing.T) {
 		block(lost)
 		testkit.Equal(t, "for the denied host", r.fillQueue(desk, lost), "2 owner queue depth exceeded for lost, which is denied")
 		testkit.Equal(t, "full queues", r.fullQueues(), "")
-		testkit.Equal(t, "for another host", r.fillQueue(spare, desk), "3 owner queue depth exceeded for desk"+largestQueue)
+		testkit.Equal(t, "for another host", r.fillQueue(spare, desk), "3 owner queue depth exceeded for desk")
 		r.wantAcmeItems(3, 3, 0)
 
 		r.Clock.Advance(time.Minute)
@@ -116,7 +116,7 @@ func TestIssuerDenialFreesTheQuotaUntilTheHostEnrols(t *testing.T) {
 func TestUnpairedMailHasItsOwnAllowance(t *testing.T) {
 	onHostedStores(t, func(t *testing.T, r *rig) {
 		desk, one, two, small := r.Enrol("desk", "acme"), r.Enrol("one", "acme"), r.Enrol("two", "acme"), r.Enrol("small", "acme")
-		x, y, friend := r.Enrol("x", "globex"), r.Enrol("y"), r.Enrol("friend", "globex")
+		x, y, friend := r.Enrol("x", "globex"), r.Enrol("y", "initech"), r.Enrol("friend", "globex")
 		r.listSenders(desk, friend)
 		r.setQuota(hostSubject(small), relay.Quota{Items: 2})
 		testkit.Equal(t, "for a small queue", r.fillQueue(x, small), "1 sender share exceeded for small"+notPaired)
@@ -147,7 +147,7 @@ func TestUnpairedMailDoesNotFillAnAccount(t *testing.T) {
 		testkit.Equal(t, "a tenth of the bytes", r.fillInOneBatch(3, x, spare), 2)
 		r.setQuota(acme, relay.Quota{Bytes: 2 * size}) // all of it, as an older relay allowed
 		testkit.Equal(t, "full queues", r.fullQueues(), "")
-		testkit.Equal(t, "own mail", r.fillQueue(desk, spare), "2 owner queue bytes exceeded for idle"+largestQueue)
+		testkit.Equal(t, "own mail", r.fillQueue(desk, spare), "2 owner queue bytes exceeded for idle")
 	}, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems = 3 }))
 }
 

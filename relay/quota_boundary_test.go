@@ -56,7 +56,7 @@ func TestQuotaBoundariesOfAPush(t *testing.T) {
 	t.Parallel()
 	for _, kind := range quotaKinds {
 		kind.checkBoundary(t, func(r *rig, limit func(*wiretest.Host, relay.Quota)) bool {
-			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 			alpha = r.rotated(alpha) // a share includes the mail of former keys
 			r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
@@ -78,7 +78,6 @@ func TestQuotaBoundariesOfANotice(t *testing.T) {
 		try := func(r *rig, limit func(*wiretest.Host, relay.Quota)) bool {
 			alpha := r.Enrol("alpha", "acme")
 			target := targetOf(r, alpha)
-			r.listSenders(alpha, target)
 			expires, stays := relaytest.Mail(alpha, target), relaytest.Mail(target, alpha)
 			r.pushed(alpha, expires, "accepted")
 			r.Clock.Advance(day)

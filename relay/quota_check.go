@@ -157,8 +157,8 @@ func (b *pushBatch) checkAccount(t *pushTarget, copies []queueChange) (refusal s
 		if b.fits(t, id, quota, wanted, subtractUsage(wanted, m.total.counted(quota))) {
 			return "", nil
 		}
-		if isMember {
-			subject = m.describeLargest(quota, wanted)
+		if largest := m.describeLargest(t.Name, quota, wanted); isMember || largest == t.Name {
+			subject = largest
 		}
 	}
 	return "owner " + exceededText(quota, wanted, subject), nil

@@ -68,8 +68,8 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 	}{
 		{"fewer items", nil, relay.Quota{Items: 2}, relay.Quota{}, "2 queue depth exceeded for beta"},
 		{"fewer bytes", nil, relay.Quota{Bytes: 3 * size}, relay.Quota{}, "3 queue bytes exceeded for beta"},
-		{"fewer items of an account", nil, relay.Quota{}, relay.Quota{Items: 2}, "2 owner queue depth exceeded for beta" + largestQueue},
-		{"fewer bytes of an account", nil, relay.Quota{}, relay.Quota{Bytes: size}, "1 owner queue bytes exceeded for beta" + largestQueue},
+		{"fewer items of an account", nil, relay.Quota{}, relay.Quota{Items: 2}, "2 owner queue depth exceeded for beta"},
+		{"fewer bytes of an account", nil, relay.Quota{}, relay.Quota{Bytes: size}, "1 owner queue bytes exceeded for beta"},
 		{"more items", func(l *relay.Limits) { l.MaxQueueItems, l.MaxSenderItems = 2, 2 },
 			relay.Quota{Items: 5}, relay.Quota{}, "5 queue depth exceeded for beta"},
 		{"a sender's items grow in proportion", func(l *relay.Limits) { l.MaxQueueItems, l.MaxSenderItems = 10, 2 },
@@ -79,7 +79,7 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 		{"a sender's share does not shrink", func(l *relay.Limits) { l.MaxQueueItems, l.MaxSenderItems = 10, 2 },
 			relay.Quota{Items: 3}, relay.Quota{}, "2 sender share exceeded for beta"},
 		{"more items of an account", func(l *relay.Limits) { l.MaxOwnerItems = 1 },
-			relay.Quota{}, relay.Quota{Items: 4}, "4 owner queue depth exceeded for beta" + largestQueue},
+			relay.Quota{}, relay.Quota{Items: 4}, "4 owner queue depth exceeded for beta"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -88,7 +88,7 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 				change = append(change, limits(tt.set))
 			}
 			r := newRig(t, change...)
-			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			if tt.host != (relay.Quota{}) {
 				r.setQuota(hostSubject(beta), tt.host)
 			} else {
@@ -96,7 +96,7 @@ func TestCustomQuotaAppliesToTheNextPush(t *testing.T) {
 			}
 			testkit.Equal(t, "pushes", r.fillQueue(alpha, beta), tt.want)
 			testkit.Contains(t, "a v1 push", r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta))).Error, "exceeded for beta")
-			r.pushed(beta, relaytest.Mail(beta, r.Enrol("other")), "accepted")
+			r.pushed(beta, relaytest.Mail(beta, alpha), "accepted")
 		})
 	}
 }
@@ -192,7 +192,7 @@ func TestFullQueues(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 			testkit.Equal(t, "three of five", r.fullQueues(), "")
 			r.push(alpha, relaytest.Mail(alpha, beta))

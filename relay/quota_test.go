@@ -15,16 +15,15 @@ import (
 func TestSharesAndAccounts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems, l.MaxOwnerItems = 2, 3 }))
-	alpha, beta, h2 := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme"), r.Enrol("h2", "acme")
+	alpha, beta, h2 := r.Enrol("alpha"), r.Enrol("beta", "acme"), r.Enrol("h2", "acme")
 	mallory := wiretest.NewHost("mallory")
 	testkit.Succeeds(t, "enrol mallory", r.TryEnrol(mallory, "the-owner-of-beta"))
-	r.listSenders(beta, alpha, mallory)
 
 	r.pushed(mallory, relaytest.Mail(mallory, beta), "accepted")
 	r.pushed(mallory, relaytest.Mail(mallory, beta), "accepted")
 	r.pushed(mallory, relaytest.Mail(mallory, beta), "rejected:quota:sender share exceeded for beta")
 	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
-	r.pushed(alpha, relaytest.Mail(alpha, h2), "rejected:quota:owner queue depth exceeded for beta"+largestQueue)
+	r.pushed(alpha, relaytest.Mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2's account")
 	testkit.Equal(t, "account depth", r.accountUsage("acme").Items, 3)
 }
 
@@ -42,13 +41,13 @@ func TestQuotas(t *testing.T) {
 		{"queue bytes", "queue bytes exceeded for beta", func(l *relay.Limits) { l.MaxQueueBytes = 2 * size }},
 		{"sender items", "sender share exceeded for beta", func(l *relay.Limits) { l.MaxSenderItems = 2 }},
 		{"sender bytes", "sender share exceeded for beta", func(l *relay.Limits) { l.MaxSenderBytes = 2 * size }},
-		{"owner depth", "owner queue depth exceeded for beta" + largestQueue, func(l *relay.Limits) { l.MaxOwnerItems = 2 }},
-		{"owner bytes", "owner queue bytes exceeded for beta" + largestQueue, func(l *relay.Limits) { l.MaxOwnerBytes = 2 * size }},
+		{"owner depth", "owner queue depth exceeded for beta", func(l *relay.Limits) { l.MaxOwnerItems = 2 }},
+		{"owner bytes", "owner queue bytes exceeded for beta", func(l *relay.Limits) { l.MaxOwnerBytes = 2 * size }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme")
+			alpha, beta := r.Enrol("alpha"), r.Enrol("beta", "acme")
 			full := "rejected:quota:" + tt.want
 			first, second := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
 			r.pushed(alpha, first, "accepted")
@@ -74,8 +73,6 @@ func TestQuotas(t *testing.T) {
 			r.pushed(alpha, relaytest.Mail(alpha, next), full) // until the sweep
 			testkit.Equal(t, "expired", r.sweep().Expired.Envelopes, 2)
 			testkit.Equal(t, "usage after the sweep", r.usage(next), store.Usage{})
-			notices := r.queue(alpha)
-			r.ack(alpha, notices[len(notices)-1].Seq)
 			testkit.Equal(t, "account after the sweep", r.accountUsage("acme"), store.Usage{})
 			r.pushed(alpha, relaytest.Mail(alpha, next), "accepted")
 			r.pushed(alpha, third, "rejected:target not enrolled") // addressed to the old key
@@ -92,12 +89,12 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 		name, want string
 		set        func(*relay.Limits)
 	}{
-		{"depth", "owner queue depth exceeded for beta" + largestQueue, func(l *relay.Limits) { l.MaxOwnerItems = 3 }},
-		{"bytes", "owner queue bytes exceeded for beta" + largestQueue, func(l *relay.Limits) { l.MaxOwnerBytes = 3 * size }},
+		{"depth", "owner queue depth exceeded for zeta's account", func(l *relay.Limits) { l.MaxOwnerItems = 3 }},
+		{"bytes", "owner queue bytes exceeded for zeta's account", func(l *relay.Limits) { l.MaxOwnerBytes = 3 * size }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, withAccounts, limits(tt.set))
-			alpha, beta, zeta, free := r.Enrol("alpha", "acme"), r.Enrol("beta", "acme"), r.Enrol("zeta", "acme"), r.Enrol("free")
+			alpha, beta, zeta, free := r.Enrol("alpha"), r.Enrol("beta", "acme"), r.Enrol("zeta", "acme"), r.Enrol("free")
 			first := relaytest.Mail(alpha, beta)
 			r.pushed(alpha, first, "accepted")
 			both := relaytest.Mail(alpha, beta, zeta)

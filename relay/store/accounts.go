@@ -55,8 +55,8 @@ type AccountReader interface {
 type AccountQueue struct {
 	Host  Enrolment
 	Usage Usage
-	// Unpaired is the part of Usage that comes neither from the relay nor from a key, live or
-	// revoked, of the host's account. It is zero if the host has a sender list.
+	// Unpaired is the part of Usage from keys of other accounts, and from keys other than the
+	// relay's that have no enrolment. It is zero if the host has a sender list.
 	Unpaired Usage
 }
 

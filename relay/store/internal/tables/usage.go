@@ -94,7 +94,7 @@ const (
 	ofHostQueue     = " FROM seqs WHERE target_pubkey = e.host_pubkey"
 	hasNoSenderList = "(SELECT 1 FROM sender_lists WHERE target_pubkey = e.host_pubkey) IS NULL"
 	ofOtherAccounts = ` FROM shares WHERE target_pubkey = e.host_pubkey AND sender_pubkey <> ?2
-		AND coalesce((SELECT s.account FROM enrolments s WHERE s.host_pubkey = sender_pubkey), '') <> e.account`
+		AND coalesce((SELECT coalesce(s.account, e.account) FROM enrolments s WHERE s.host_pubkey = sender_pubkey), '') <> e.account`
 )
 
 func (t *Tx) AccountQueues(account string, relayKey wire.PublicKey) ([]store.AccountQueue, error) {
