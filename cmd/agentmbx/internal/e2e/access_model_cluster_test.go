@@ -7,5 +7,5 @@ import "testing"
 // TestClusterAccessModel runs some of the seeds of TestAccessModel that use PostgreSQL.
 func TestClusterAccessModel(t *testing.T) {
 	t.Parallel()
-	wantReached(t, runSeeds(t, []int{12, 20, 36}), databaseEmptied)
+	wantReached(t, runSeeds(t, []int{16, 36, 84}), databaseEmptied, leaveReplayed, lostHostReplaced, accountFlooded)
 }

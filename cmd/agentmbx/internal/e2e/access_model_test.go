@@ -20,7 +20,7 @@ import (
 )
 
 // quickSeeds need no PostgreSQL.
-var quickSeeds = []int{2, 14, 21, 43}
+var quickSeeds = []int{35, 37, 45, 85}
 
 // The quick seeds must reach these situations between them.
 const (
