@@ -76,7 +76,7 @@ func (s *session) recordLostKey(t *tx, l hostdb.LostKey) error {
 	if slices.ContainsFunc(known, func(k hostdb.LostKey) bool { return k.Key == l.Key && k.Loss >= l.Loss }) {
 		return nil
 	}
-	l.RelayKey, l.At = s.relayKey, t.Now
+	l.RelayKey, l.Hosted, l.At = s.relayKey, s.issuer != "", t.Now
 	if err := l.Save(t); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 // Values of Departure.Enrolment.
 const (
 	EnrolmentEnded       = "ended"       // the relay no longer serves this host, and its name is free
+	EnrolmentDenied      = "denied"      // the issuer has denied this host, so a new host may take its name
 	EnrolmentHeldMail    = "held-mail"   // the relay's operator must first release or discard held mail
 	EnrolmentUnsupported = "unsupported" // the relay is too old, so its operator must revoke this host
 	EnrolmentFailed      = "failed"      // see Departure.Problem
@@ -104,6 +105,8 @@ func (x *relayExit) endEnrolment(ctx context.Context) (outcome string, err error
 			lost = true
 		case status.Status == http.StatusNotFound:
 			return EnrolmentUnsupported, nil
+		case status.ByIssuer, status.Code == codeSessionExpired: // only a host that was denied needs a session to leave
+			return EnrolmentDenied, nil
 		case status.Code == wire.CodeHasHeldMail:
 			return EnrolmentHeldMail, nil
 		case status.Code == wire.CodeHasMail:
@@ -129,6 +132,13 @@ func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller relayclient.C
 		return errKeyRotated
 	}
 	if x.session != nil { // the relay has just accepted this key and clock
+		return nil
+	}
+	lost, err := hostdb.ReadValue(ctx, x.db, x.lostKeys)
+	if err != nil {
+		return err
+	}
+	if len(lost) == 1 && lost[0].Loss == hostdb.LossRevoked { // a revocation covers all the host's keys
 		return nil
 	}
 	if !refusal.Date.IsZero() && x.now().Sub(refusal.Date).Abs() > wire.HopSkew {

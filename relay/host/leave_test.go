@@ -130,6 +130,13 @@ func TestLeaveWithoutPeersOrASession(t *testing.T) {
 	m.wantLeave(false, EnrolmentEnded)
 }
 
+func TestLeaveAfterTheIssuersDenial(t *testing.T) {
+	m := newHosted(t).member("alpha")
+	m.tick()
+	m.denyAtIssuer()
+	m.wantLeave(false, EnrolmentDenied)
+}
+
 func TestOnlyTheOwnerEnrolsAfterLeave(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	bob.opts.RelayURL = home.relayURL()

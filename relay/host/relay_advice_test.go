@@ -73,14 +73,42 @@ func TestLoggedOutHostNamesLogin(t *testing.T) {
 	testkit.Equal(t, "suspected restores", alpha.auditCount("relay.rewind"), 0)
 }
 
+func (m *member) denyAtIssuer() {
+	m.w.relay.change(func(tx store.Tx) error {
+		return tx.AddDenial(store.Denial{ClientID: "client-" + m.Name(), Reason: "lost", Source: relay.SourceIssuer, AddedAt: m.w.clock.Now()})
+	})
+}
+
+func TestDenialBetweenPassesIsNoRestore(t *testing.T) {
+	alpha := newHosted(t).member("alpha")
+	alpha.tick()
+	alpha.denyAtIssuer()
+	testkit.Equal(t, "state", alpha.relayPassOnly().State, hostdb.RelayDenied)
+	alpha.w.clock.Advance(time.Minute)
+	alpha.issueToken(jwkstest.JSON{"client_id": "new"})
+	testkit.Equal(t, "state with a new credential", alpha.tick().Relay.State, hostdb.RelayOK)
+	testkit.Equal(t, "signs of lost data", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.enrolment_lost"), 0)
+}
+
+func TestReplacedHostNeedsNoOperator(t *testing.T) {
+	w := newHosted(t)
+	old, next := w.member("laptop"), w.member("laptop")
+	old.tick()
+	old.denyAtIssuer()
+	next.issueToken(jwkstest.JSON{"client_id": "new"})
+	next.connect()
+	old.tick()
+	hasCheck(t, old.doctor(), LevelFail, "identity", "was replaced or revoked", "join under another name")
+	hasCheck(t, old.doctor(), LevelWarn, "relay", "sign in and join as a new host")
+	testkit.Equal(t, "leaving", testkit.Must(old.Leave(t.Context(), false)).Enrolment, EnrolmentEnded)
+}
+
 func TestHostThatTheIssuerDenied(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
 	s := alpha.relay.currentSession()
-	w.relay.change(func(tx store.Tx) error {
-		return tx.AddDenial(store.Denial{ClientID: "client-alpha", Reason: "lost", Source: relay.SourceIssuer, AddedAt: w.clock.Now()})
-	})
+	alpha.denyAtIssuer()
 	_, err := s.receiveMail(t.Context(), 0, &RelayReport{})
 	testkit.Equal(t, "cause during the session", err.(*relayError).cause, hostdb.CauseIssuerDenied)
 	alpha.wantStep("replace cloud.key in this host's home, and make MBX_ACCOUNT_TOKEN_FILE provide")

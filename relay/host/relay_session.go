@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -219,15 +220,36 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 	if err != nil || !restored {
 		return nil, err
 	}
+	if denied, err := s.detectDenial(ctx); err != nil || denied {
+		return nil, err
+	}
 	if len(sent.unexplained) > 0 { // the old key was enrolled in this store, and its successor is not
 		if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, sent.unexplained[0]) }); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
+	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost or ended this host's enrolment"); err != nil {
 		return nil, err
 	}
 	return s.ensureRotated(ctx, before, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
+}
+
+// detectDenial reports whether a denial explains why the relay's info left out this host, and if so
+// makes the host enrol again. A session that ended early is no such explanation: the relay may have
+// gone back to a snapshot.
+func (s *session) detectDenial(ctx context.Context) (bool, error) {
+	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
+	if err == nil { // another process may have enrolled after a restore
+		return false, nil
+	}
+	status, responded := errors.AsType[*relayclient.StatusError](err)
+	if !responded {
+		return false, s.translateError(err)
+	}
+	if status.Code != codeDenied {
+		return false, nil
+	}
+	return true, s.db.Write(ctx, func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) })
 }
 
 // isExplainedByToken reports whether the lack of a valid token explains why a hosted relay does not

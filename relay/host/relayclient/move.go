@@ -38,7 +38,7 @@ func (c *Client) fetchProof(ctx context.Context, relay wire.PublicKey, params st
 // request that mail needs, without changing any queue. The relay continues to list the caller
 // as a user of usedURL.
 func (c *Client) CheckSigned(ctx context.Context, caller Caller, epoch, usedURL string) error {
-	_, err := c.PullPage(ctx, caller, PageQuery{After: maxInteger, MaxBytes: 1, Epoch: epoch})
+	err := c.PullNothing(ctx, caller, epoch)
 	if !wasVerified(err) {
 		return err
 	}
@@ -54,6 +54,12 @@ func (c *Client) CheckSigned(ctx context.Context, caller Caller, epoch, usedURL 
 	if err == nil && admitted && info.You == nil {
 		return badResponse("its info does not name this host, so a proxy may be caching it")
 	}
+	return err
+}
+
+// PullNothing requests an empty page, to find out whether the relay serves the caller.
+func (c *Client) PullNothing(ctx context.Context, caller Caller, epoch string) error {
+	_, err := c.PullPage(ctx, caller, PageQuery{After: maxInteger, MaxBytes: 1, Epoch: epoch})
 	return err
 }
 

@@ -12,6 +12,11 @@ func DescribeLostKey(l hostdb.LostKey, host string) (problem, fix string) {
 	case hostdb.LossRotated:
 		return "another copy of this home rotated the key " + fp + " first, and now gets this host's mail", fix
 	case hostdb.LossRevoked:
+		if l.Hosted { // the relay does not say who revoked a key
+			return "this host was replaced or revoked, so the relay refuses its key " + fp + ", even after a new sign-in or a rotation",
+				"if a new host has taken the name " + host + ", move this home away, and sign in and join under another name; " +
+					"otherwise ask the operator whether this host may return; then " + replace
+		}
 		return "the relay's operator revoked this host's key " + fp + ", and a rotation does not undo that",
 			"ask the operator whether this host may return; then " + replace
 	}

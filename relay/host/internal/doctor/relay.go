@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -159,6 +160,8 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(c.now)
 	case r.Cause == hostdb.CauseCloudflare: // in front of the issuer
 		fix = ConnectionFixes[r.Cause]
+	case row.Reason == wire.ReasonKeyRevoked && row.Source != account.ByNone:
+		fix = "this host's revocation" + own + " is permanent: move this home away, and sign in and join as a new host"
 	case r.Cause == hostdb.CauseRevoked:
 		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; " +
 			"otherwise its revocation" + own + " is permanent: ask the relay's operator to admit a new host, or use another relay: agentmbx relay set URL"

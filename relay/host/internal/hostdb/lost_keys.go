@@ -13,7 +13,7 @@ type Loss int
 // The causes of a lost key.
 const (
 	LossUnexplained Loss = iota + 1 // the relay is too old to say
-	LossRevoked                     // the operator revoked the host
+	LossRevoked                     // the operator revoked the host, or a new host replaced it
 	LossRotated                     // another copy of the home rotated the key
 )
 
@@ -24,6 +24,7 @@ type LostKey struct {
 	Next     wire.PublicKey `json:",omitzero"` // what this home rotated Key to, if it has
 	RelayKey wire.PublicKey
 	Loss     Loss
+	Hosted   bool `json:",omitzero"` // the relay lets a new host replace a denied one
 	At       int64
 	Cleared  bool // the owner has dealt with it
 }

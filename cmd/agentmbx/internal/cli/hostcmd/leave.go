@@ -86,7 +86,8 @@ func describeDeparture(verb string, d host.Departure) []string {
 		lines = append(lines, "  this host's group loses its introducer; the members stay paired with each other")
 	}
 	if len(d.NotNotified) > 0 {
-		lines = append(lines, "  not notified, so run agentmbx peers remove NAME there: "+strings.Join(d.NotNotified, ", "))
+		lines = append(lines, "  not notified, so run agentmbx peers remove NAME there: "+strings.Join(d.NotNotified, ", "),
+			"  skip that if this host was replaced, because it would remove the new one")
 	}
 	if d.Quarantined > 0 {
 		lines = append(lines, fmt.Sprintf("  fetched into quarantine: %d; see agentmbx relay quarantine", d.Quarantined))
@@ -96,6 +97,10 @@ func describeDeparture(verb string, d host.Departure) []string {
 		lines = append(lines, "  the enrolment at "+d.Relay+" has ended, and the name is free")
 	case host.EnrolmentHeldMail:
 		lines = append(lines, "  still enrolled at "+d.Relay+": the relay has held mail for this host")
+	case host.EnrolmentDenied:
+		lines = append(lines, "  still enrolled at "+d.Relay+", but denied by the accounts issuer: a new host of the account can take the name")
+	case host.EnrolmentUnsupported:
+		lines = append(lines, "  still enrolled at "+d.Relay+": this older relay keeps a host until it is revoked")
 	case host.EnrolmentFailed:
 		lines = append(lines, "  may still be enrolled at "+d.Relay+": "+display.Line(d.Problem))
 	}
