@@ -130,7 +130,11 @@ func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas
 }
 
 func (c *Client) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
-	return invoke(ctx, c, setQuota, a)
+	r, err := invoke(ctx, c, setQuota, a)
+	if a.Hosts != 0 && errors.Is(err, admin.ErrBadRequest) { // an older relay rejects the field
+		err = fmt.Errorf("%w (only relays from 0.10.0 can limit an account's hosts)", err)
+	}
+	return r, err
 }
 
 func (c *Client) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
