@@ -24,9 +24,14 @@ type denialLift struct {
 }
 
 // follows reports whether the lift came after a list was issued. An iat has whole seconds, and
-// within one second the denial wins.
-func (l denialLift) follows(list DenyList) bool {
-	return list.IAT.Before(l.At.Truncate(time.Second)) || list.IAT.Before(l.NewestList)
+// within one second the denial wins. It also wins within tokenLeeway if the list is new and in
+// order, because the issuer's clock may be behind.
+func (l denialLift) follows(b denyListBatch) bool {
+	at := l.At.Truncate(time.Second)
+	if !b.late && b.list.IAT.After(l.NewestList) {
+		at = at.Add(-tokenLeeway)
+	}
+	return b.list.IAT.Before(at) || b.list.IAT.Before(l.NewestList)
 }
 
 // liftSubject is a digest, so that no client ID remains after a purge.
@@ -59,12 +64,12 @@ func (tx *txn) recordLift(d store.Denial, at time.Time) error {
 	return tx.setPolicyIfSupported(policyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
 }
 
-// loggedLiftsAfter returns the subjects of the lifts in the relay log that follow a list. Releases
+// readLoggedLifts returns the subjects of the lifts in the relay log that follow a list. Releases
 // before 0.10.0 recorded their times only there.
-func loggedLiftsAfter(v store.Reader, list DenyList, now time.Time) (subjects []string, err error) {
+func (b denyListBatch) readLoggedLifts(v store.Reader) (subjects []string, err error) {
 	ops, err := v.Log("unblock", 0, store.LogKeep)
 	for _, op := range ops {
-		if lift := (denialLift{At: unlessFuture(op.At, now)}); !lift.follows(list) {
+		if lift := (denialLift{At: unlessFuture(op.At, b.now)}); !lift.follows(b) {
 			continue
 		}
 		var entry struct{ Denial denialEntry }
@@ -77,18 +82,14 @@ func loggedLiftsAfter(v store.Reader, list DenyList, now time.Time) (subjects []
 }
 
 // wasLifted reports whether the operator lifted an entry after its list was issued, under any
-// recent key of its host.
-func (b denyListBatch) wasLifted(v store.Reader, e DenyEntry) (bool, error) {
-	fps, err := withRotatedKeys(v, e.HostFP)
-	if err != nil {
-		return false, err
-	}
+// of these fingerprints.
+func (b denyListBatch) wasLifted(v store.Reader, fps []string, clientID string) (bool, error) {
 	for _, fp := range fps {
-		lift, err := readLift(v, fp, e.ClientID, b.now)
+		lift, err := readLift(v, fp, clientID, b.now)
 		if err != nil {
 			return false, err
 		}
-		if lift.follows(b.list) || slices.Contains(b.loggedLifts, liftSubject(fp, e.ClientID)) {
+		if lift.follows(b) || slices.Contains(b.loggedLifts, liftSubject(fp, clientID)) {
 			return true, nil
 		}
 	}

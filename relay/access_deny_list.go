@@ -101,7 +101,7 @@ func (b *denyListBatch) readOrder(v store.Reader) error {
 	if b.late && b.source != SourceIssuer {
 		return errListOlder
 	}
-	b.loggedLifts, err = loggedLiftsAfter(v, b.list, b.now)
+	b.loggedLifts, err = b.readLoggedLifts(v)
 	return err
 }
 
@@ -167,7 +167,7 @@ func (b denyListBatch) addDenials(tx *txn) (counts denyCounts, err error) {
 }
 
 // newDenials returns the denials that an entry adds, or reports that it was lifted. If the host has
-// rotated, its current key is denied too, so that a rotation cannot evade the denial.
+// rotated, its current key is denied too, so that a rotation cannot evade the denial. So are its heirs.
 func (b denyListBatch) newDenials(v store.Reader, e DenyEntry) (list []store.Denial, lifted bool, err error) {
 	if expired, err := b.hasExpired(v, e); err != nil || expired {
 		return nil, false, err
@@ -193,7 +193,17 @@ func (b denyListBatch) newDenials(v store.Reader, e DenyEntry) (list []store.Den
 	if len(list) == 0 {
 		return nil, false, nil
 	}
-	if lifted, err := b.wasLifted(v, e); err != nil || lifted {
+	fps, errKeys := withRotatedKeys(v, e.HostFP)
+	heirs, errHeirs := heirsOf(v, fps)
+	if err := cmp.Or(errKeys, errHeirs); err != nil {
+		return nil, false, err
+	}
+	for _, heir := range heirs {
+		d := list[0]
+		d.HostFP = heir.Fingerprint()
+		list, fps = append(list, d), append(fps, d.HostFP)
+	}
+	if lifted, err := b.wasLifted(v, fps, e.ClientID); err != nil || lifted {
 		return nil, lifted, err
 	}
 	return list, false, nil

@@ -55,14 +55,14 @@ func TestDenyListsAfterALift(t *testing.T) {
 		h := r.Enrol("laptop", quarter.proof())
 		entry := byKey(h)
 		h = r.rotated(h)
-		first := r.issueList(-time.Minute, entry)
+		first := r.issueList(-2*time.Minute, entry)
 		r.deny(relay.SourceIssuer, first)
 		r.Clock.Advance(time.Second / 2)
 		r.liftNewestDenial()
 		h = r.rotated(h)
 		r.wantListRefused("late", relay.SourceIssuer, r.issueList(-time.Hour, entry), "OLDER")
 		for _, source := range []string{relay.SourceIssuer, relay.SourceIssuerList} {
-			testkit.Equal(t, "the newest list of "+source, r.deny(source, r.issueList(-time.Second, entry, relay.DenyEntry{ClientID: "c-2"})).Added, 1)
+			testkit.Equal(t, "the newest list of "+source, r.deny(source, r.issueList(-61*time.Second, entry, relay.DenyEntry{ClientID: "c-2"})).Added, 1)
 		}
 		r.caller(h)
 		sameSecond := r.issueList(0, entry)
@@ -85,15 +85,27 @@ func TestLiftWithWrongClocks(t *testing.T) {
 	})
 }
 
+func TestNewDenialFromASlowClockAfterALift(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		entry := relay.DenyEntry{ClientID: "c-1"}
+		r.deny(relay.SourceIssuer, r.issueList(-50*time.Second, entry))
+		r.liftNewestDenial()
+		testkit.Equal(t, "a copy of the lifted list", r.deny(relay.SourceIssuerList, r.issueList(-50*time.Second, entry)).Added, 0)
+		r.deny(relay.SourceIssuer, r.issueList(-30*time.Second))
+		r.wantListRefused("out of order", relay.SourceIssuer, r.issueList(-40*time.Second, entry), "OLDER")
+		testkit.Equal(t, "the newest list", r.deny(relay.SourceIssuer, r.issueList(-20*time.Second, entry)).Added, 1)
+	})
+}
+
 func TestLiftSurvivesRestore(t *testing.T) {
 	t.Parallel()
 	for _, source := range restoreSources[:3] {
 		r := newRig(t, hosted)
 		entry, backup := relay.DenyEntry{ClientID: "c-1"}, r.snapshot()
-		r.deny(relay.SourceIssuer, r.issueList(-time.Minute, entry))
+		r.deny(relay.SourceIssuer, r.issueList(-2*time.Minute, entry))
 		r.liftNewestDenial()
 		r.restore(backup, source)
-		testkit.Equal(t, source, r.deny(relay.SourceIssuer, r.issueList(-time.Second, entry)).Added, 0)
+		testkit.Equal(t, source, r.deny(relay.SourceIssuer, r.issueList(-61*time.Second, entry)).Added, 0)
 	}
 }
 

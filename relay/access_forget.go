@@ -19,6 +19,9 @@ const MaxForget = 100
 // a block or a purge of its account.
 type forgottenHost struct {
 	Account string `json:"account,omitempty"`
+	// Routine is set if the host has left, or the sweep forgot it and it had no approval to lose. Such
+	// a removal keeps nobody out, and hosts can cause any number, so pruneDepartures applies to it.
+	Routine bool `json:"routine,omitempty"`
 }
 
 // Reasons why a host was not forgotten.
@@ -47,14 +50,14 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
 	}
-	return r.forgetChosen(ctx, act, func(tx *txn) ([]wire.PublicKey, time.Time, error) {
+	return r.forgetChosen(ctx, act, false, func(tx *txn) ([]wire.PublicKey, time.Time, error) {
 		cutoff, err := r.AbsenceCutoff(tx, idleSince)
 		return keys, cutoff, err
 	})
 }
 
 // forgetChosen forgets the hosts that choose returns, in the same transaction.
-func (r *Relay) forgetChosen(ctx context.Context, act Action, choose func(*txn) (keys []wire.PublicKey, idleSince time.Time, err error)) (list []HostOutcome, err error) {
+func (r *Relay) forgetChosen(ctx context.Context, act Action, bySweep bool, choose func(*txn) (keys []wire.PublicKey, idleSince time.Time, err error)) (list []HostOutcome, err error) {
 	err = r.runAdminAction(ctx, "forget", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		keys, idleSince, err := choose(tx)
 		if err != nil {
@@ -63,7 +66,7 @@ func (r *Relay) forgetChosen(ctx context.Context, act Action, choose func(*txn) 
 		list = make([]HostOutcome, len(keys))
 		var logged hostsEntry
 		for i, key := range keys {
-			o, err := tx.forgetHost(key, idleSince)
+			o, err := tx.forgetHost(key, idleSince, bySweep)
 			if err != nil {
 				return false, fmt.Errorf("forget %s: %w", key.Fingerprint(), err)
 			}
@@ -81,7 +84,7 @@ func (r *Relay) forgetChosen(ctx context.Context, act Action, choose func(*txn) 
 	return list, nil
 }
 
-func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
+func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time, bySweep bool) (o HostOutcome, err error) {
 	if err := tx.Require(capability.HostRemoval); err != nil {
 		return o, err
 	}
@@ -105,22 +108,30 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcom
 			return o, err
 		}
 	}
-	if err := tx.removeHostRecords(key); err != nil {
+	admission, errAdmission := readAdmission(tx, key)
+	errRecords := tx.removeHostRecords(key)
+	if err := cmp.Or(errAdmission, errRecords); err != nil {
 		return o, err
 	}
+	h := forgottenHost{Account: e.Account, Routine: bySweep && admission.State != StateApproved}
+	if h.Routine { // a revocation record counts its departures by these rows, including removed ones
+		if err := tx.removePolicy(store.PolicyLeft, key.String()); err != nil {
+			return o, err
+		}
+	}
 	o.Done = true
-	return o, tx.endEnrolment(e.Enrolment)
+	return o, tx.endEnrolment(key, h)
 }
 
 // endEnrolment removes a live enrolment, so that no restore brings it back.
-func (tx *txn) endEnrolment(e store.Enrolment) error {
-	if err := tx.RemoveEnrolment(e.Key); err != nil {
+func (tx *txn) endEnrolment(key wire.PublicKey, h forgottenHost) error {
+	if err := tx.RemoveEnrolment(key); err != nil {
 		return err
 	}
-	if err := tx.setPolicy(store.PolicyForgotten, e.Key.String(), forgottenHost{e.Account}); err != nil {
+	if err := tx.setPolicy(store.PolicyForgotten, key.String(), h); err != nil {
 		return err
 	}
-	return tx.emitEffect(Effect{Kind: Forgotten, Host: e.Key})
+	return tx.emitEffect(Effect{Kind: Forgotten, Host: key})
 }
 
 func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.Time) (problem string, err error) {

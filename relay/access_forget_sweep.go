@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -48,7 +49,7 @@ func (r *Relay) forgetAbsentHosts(ctx context.Context, total *SweepResult) error
 	}
 	act := Action{Actor: "sweep", Reason: "not seen for " + display.Duration(time.Duration(r.forgetAfter.Load()))}
 	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
-		outcomes, err := r.forgetChosen(ctx, act, func(tx *txn) ([]wire.PublicKey, time.Time, error) { return tx.stillAbsent(batch) })
+		outcomes, err := r.forgetChosen(ctx, act, true, func(tx *txn) ([]wire.PublicKey, time.Time, error) { return tx.stillAbsent(batch) })
 		if err != nil {
 			return err
 		}
@@ -115,9 +116,10 @@ func (tx *txn) stillAbsent(keys []wire.PublicKey) (absent []wire.PublicKey, cuto
 	return absent, cutoff, err
 }
 
-// absentAmong returns the hosts that the operator could forget, except the blocked ones, which
-// are not absent by choice.
+// absentAmong returns the hosts that the operator could forget, except those that were blocked
+// at any time since the cutoff, which were not absent by choice.
 func (r *Relay) absentAmong(v store.Reader, hosts []store.Enrolment, cutoff time.Time) (keys []wire.PublicKey, err error) {
+	var absent []store.Enrolment
 	for _, e := range hosts {
 		problem, err := r.forgetProblem(v, e, cutoff)
 		if err != nil {
@@ -127,12 +129,64 @@ func (r *Relay) absentAmong(v store.Reader, hosts []store.Enrolment, cutoff time
 			continue
 		}
 		if err := checkHostNotBlocked(v, e, r.now()); err == nil {
-			keys = append(keys, e.Key)
+			absent = append(absent, e)
 		} else if _, blocked := errors.AsType[*Error](err); !blocked {
 			return nil, err
 		}
 	}
+	if len(absent) == 0 {
+		return nil, nil
+	}
+	ended, err := blocksEndedBetween(v, cutoff, r.now())
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range absent {
+		if !ended.include(e) {
+			keys = append(keys, e.Key)
+		}
+	}
 	return keys, nil
+}
+
+// blockSubject is what a denial or an account's block applies to.
+type blockSubject struct{ hostFP, clientID, account string }
+
+type blockSubjects map[blockSubject]bool
+
+func (s blockSubjects) include(e store.Enrolment) bool {
+	fp := e.Key.Fingerprint()
+	return s[blockSubject{hostFP: fp}] || s[blockSubject{hostFP: fp, clientID: e.ClientID}] ||
+		s[blockSubject{clientID: e.ClientID}] || s[blockSubject{account: e.Account}]
+}
+
+// blocksEndedBetween reads from the relay log which blocks were lifted or expired in a period.
+func blocksEndedBetween(v store.Reader, from, to time.Time) (blockSubjects, error) {
+	ended := blockSubjects{}
+	for kind, lifts := range map[string]bool{"block": false, "deny": false, "unblock": true, "unblock-account": true} {
+		ops, err := v.Log(kind, 0, store.LogKeep)
+		if err != nil {
+			return nil, err
+		}
+		for _, op := range ops {
+			var entry struct {
+				Denial  denialEntry
+				Denials []denialEntry
+				Change  accountEntry
+			}
+			if json.Unmarshal(op.Receipt, &entry) != nil {
+				continue // a malformed entry names no host
+			}
+			lifted := lifts && !op.At.Before(from)
+			for _, d := range append(entry.Denials, entry.Denial) {
+				expired := !lifts && !d.Until.Before(from) && !d.Until.After(to)
+				if lifted || expired {
+					ended[blockSubject{d.HostFP, d.ClientID, entry.Change.Account}] = true
+				}
+			}
+		}
+	}
+	return ended, nil
 }
 
 // sweepCutoff returns the time since which a host must have been idle for a sweep to forget it.

@@ -213,6 +213,41 @@ func TestSnapshotIsNotAbsence(t *testing.T) {
 	r.sweepForgets("after the rollback", 0)
 }
 
+// To the relay, a snapshot that has lost a host's requests looks like a long stop.
+func TestLongStopRestartsTheSweepsCount(t *testing.T) {
+	onClockedStores(t, withAccounts, func(t *testing.T, r, _ *rig) {
+		r.Enrol("idle")
+		r.serveFor(45 * time.Minute)
+		r.Clock.Advance(2 * time.Hour)
+		r.StartRelay()
+		r.Relay.SetForgetAfter(80 * time.Minute)
+		r.serveFor(65 * time.Minute)
+		testkit.Equal(t, "forgotten too early", r.sweep().Forgotten, 0)
+		r.serveFor(30 * time.Minute)
+		testkit.Equal(t, "forgotten when due", r.sweep().Forgotten, 1)
+	})
+}
+
+func TestBlockIsNotAbsence(t *testing.T) {
+	onClockedStores(t, hosted, func(t *testing.T, a, b *rig) {
+		active := a.enrolForYears("active")
+		a.block(a.enrolForYears("timed").Pub(), a.Clock.Now().Add(45*time.Minute), operator)
+		a.block(a.enrolForYears("lifted").Pub(), time.Time{}, operator)
+		a.deny(relay.SourceIssuer, a.issueList(0, relay.DenyEntry{ClientID: a.enrolForYears("denied").Name}))
+		a.Enrol("member", session{Account: "unpaid", Client: "member"}.proof())
+		a.blockAccount("unpaid")
+		a.enrolForYears("idle")
+		a.serveFor(45*time.Minute, active)
+		b.liftNewestDenial()
+		b.liftNewestDenial()
+		testkit.Must(b.Relay.UnblockAccount(t.Context(), "unpaid", operator))
+		a.serveFor(20*time.Minute, active)
+		a.sweepForgets("soon after the blocks", 1)
+		a.serveFor(25*time.Minute, active)
+		a.sweepForgets("when due", 4)
+	})
+}
+
 func TestUnsavedRequestsAreNotAbsence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -64,8 +64,9 @@ type purgeCursor struct {
 
 // purgePosition is the position within a stage.
 type purgePosition struct {
-	Key     wire.PublicKey `json:"key,omitzero"`      // the last key that is done
-	Subject string         `json:"subject,omitempty"` // the last policy that was read
+	Key     wire.PublicKey `json:"key,omitzero"`       // the last key that is done
+	Subject string         `json:"subject,omitempty"`  // the last policy that was read
+	SignIns bool           `json:"sign_ins,omitempty"` // that policy is a list of sign-ins
 	Scan    shareScan      `json:"scan,omitzero"`
 	Dedup   store.DedupKey `json:"dedup,omitzero"`
 }
@@ -153,15 +154,16 @@ func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
 // accountKeys returns the keys that a purge of an account would remove.
 func accountKeys(v store.Reader, account string) (map[wire.PublicKey]bool, error) {
 	found, _, errForgotten := forgottenKeys(v, account, "", math.MaxInt)
+	signedIn, _, errSignIns := policyKeys(v, staterow.PolicySignIns, "", math.MaxInt, func(list signIns) bool { return list.current().Account == account })
 	errEnrolled := AccountEnrolments(v, account, func(e store.Enrolment) error {
 		found = append(found, e.Key)
 		return nil
 	})
-	if err := errors.Join(errForgotten, errEnrolled); err != nil {
+	if err := errors.Join(errForgotten, errSignIns, errEnrolled); err != nil {
 		return nil, err
 	}
 	keys := map[wire.PublicKey]bool{}
-	for _, key := range found {
+	for _, key := range append(found, signedIn...) {
 		ofHost, _, err := keysToPurge(v, account, key)
 		if err != nil {
 			return nil, err

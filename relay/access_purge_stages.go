@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -63,21 +64,54 @@ func (p *purger) markForgotten() (bool, error) {
 	if !p.unfinished {
 		return true, nil
 	}
+	if p.SignIns {
+		return p.markSignedIn()
+	}
 	keys, next, err := forgottenKeys(p.txn, p.account, p.Subject, p.limit)
 	for _, key := range keys {
 		if err == nil {
 			err = p.markHost(key)
 		}
 	}
-	p.Subject = next
-	return next == "", err
+	p.Subject, p.SignIns = next, next == ""
+	return false, err
 }
 
-// forgottenKeys reads up to limit forgotten keys after a subject and returns those of an
-// account. next is "" at the end.
+// markSignedIn marks the hosts whose enrolments a restore has lost. It removes the account's
+// sign-ins, also from the hosts that have moved to another. It is not a stage of its own, because
+// the stages' numbers are stored.
+func (p *purger) markSignedIn() (bool, error) {
+	ofAccount := func(s staterow.SignIn) bool { return s.Account == p.account }
+	keys, next, err := policyKeys(p.txn, staterow.PolicySignIns, p.Subject, p.limit, func(list signIns) bool { return slices.ContainsFunc(list, ofAccount) })
+	if err != nil {
+		return false, err
+	}
+	for _, key := range keys {
+		list, err := readSignIns(p.txn, key)
+		if err == nil && ofAccount(list.current()) {
+			err = p.markHost(key)
+		}
+		if err != nil {
+			return false, err
+		}
+		if err := p.setSignIns(key, slices.DeleteFunc(list, ofAccount)); err != nil {
+			return false, err
+		}
+	}
+	p.Subject = next
+	return next == "", nil
+}
+
+// forgottenKeys is policyKeys for the forgotten keys of an account.
 func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wire.PublicKey, next string, err error) {
-	err = listPolicies(v, store.PolicyForgotten, after, func(subject string, h forgottenHost) bool {
-		if key, err := wire.ParsePublicKey(subject); err == nil && h.Account == account {
+	return policyKeys(v, store.PolicyForgotten, after, limit, func(h forgottenHost) bool { return h.Account == account })
+}
+
+// policyKeys reads up to limit policies of a kind after a subject, and returns the keys of those
+// that match. next is "" at the end.
+func policyKeys[T any](v store.Reader, kind, after string, limit int, match func(T) bool) (keys []wire.PublicKey, next string, err error) {
+	err = listPolicies(v, kind, after, func(subject string, value T) bool {
+		if key, err := wire.ParsePublicKey(subject); err == nil && match(value) {
 			keys = append(keys, key)
 		}
 		limit--

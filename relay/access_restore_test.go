@@ -1,6 +1,8 @@
 package relay_test
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -28,10 +32,23 @@ const (
 
 var restoreSources = []string{withOldStore, withDamagedStore, withRecord, withNothing}
 
+// copyableStore is what a restore needs of either store.
+type copyableStore interface {
+	Copy(context.Context, string, sqlite.CopyOptions) error
+	RevocationRecord(context.Context) (revocation.Record, error)
+}
+
+func (r *rig) copyable() copyableStore {
+	if r.shared != nil {
+		return r.shared
+	}
+	return r.Store
+}
+
 // snapshot copies the store as a backup does.
 func (r *rig) snapshot() (path string) {
 	path = filepath.Join(r.t.TempDir(), sqlite.FileName)
-	testkit.Succeeds(r.t, "copy", r.Store.Copy(r.t.Context(), path, sqlite.CopyOptions{}))
+	testkit.Succeeds(r.t, "copy", r.copyable().Copy(r.t.Context(), path, sqlite.CopyOptions{}))
 	return path
 }
 
@@ -48,15 +65,41 @@ func (r *rig) restore(snapshot, source string, records ...revocation.Record) str
 		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.Clock.Now(), func(sqlite.Signed) error { return nil }))
 		defer renewal.Salvage.Close()
 	case withRecord:
-		renewal.Access = append(records, testkit.Must(r.Store.RevocationRecord(ctx)))
+		renewal.Access = append(records, testkit.Must(r.copyable().RevocationRecord(ctx)))
 	}
 	r.Stop()
 	r.Dir = r.t.TempDir()
 	path := filepath.Join(r.Dir, sqlite.FileName)
 	testkit.Succeeds(r.t, "copy", os.WriteFile(path, testkit.Must(os.ReadFile(snapshot)), 0o600))
 	done := testkit.Must(sqlite.PrepareRestore(ctx, path, current, renewal))
-	r.Start()
+	if r.shared != nil {
+		r.loadDatabase(path)
+	} else {
+		r.OpenStore()
+	}
+	r.StartRelay()
 	return strings.Join(done.Warnings, "\n")
+}
+
+// loadDatabase replaces a replica's database with a new one that has the store in path.
+func (r *rig) loadDatabase(path string) {
+	ctx, url := r.t.Context(), pgtest.URL(r.t)
+	testkit.Succeeds(r.t, "close", r.shared.Close())
+	testkit.Succeeds(r.t, "load", postgres.Exclusive(ctx, url, func(to *postgres.Transfer) error {
+		return errors.Join(to.Load(ctx, path, nil), to.Beat(ctx))
+	}))
+	r.openDatabase(url)
+}
+
+// onRestoredStores runs a test with each source that keeps revocations. Only SQLite can be damaged.
+func onRestoredStores(t *testing.T, test func(t *testing.T, r *rig, source string), change ...func(*setup)) {
+	t.Parallel()
+	t.Run(withDamagedStore, func(t *testing.T) { test(t, newRig(t, change...), withDamagedStore) })
+	for _, source := range []string{withOldStore, withRecord} {
+		t.Run(source, func(t *testing.T) {
+			onEitherStore(t, func(t *testing.T, r *rig) { test(t, r, source) }, change...)
+		})
+	}
 }
 
 // admitted approves and enrols a new host.

@@ -11,10 +11,11 @@ import (
 
 // RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
-// none of them is enrolled, approved, revoked or forgotten.
+// none of them is enrolled, approved, revoked or forgotten, or has a sign-in. It also revokes a host
+// that uses a sign-in which this one has left behind.
 func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) (was bool, err error) {
 	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
-		_, was, err = tx.revokeHost(key, entry)
+		_, was, err = tx.revokeWithHeirs(key, entry)
 		return was, err
 	})
 	return was && err == nil, err
@@ -29,7 +30,7 @@ var errMailNotHeld = &Error{Kind: Unavailable, Code: codeStoreFull, fault: store
 func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (was bool, held int, err error) {
 	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
 		var keys []wire.PublicKey
-		if keys, was, err = tx.revokeHost(key, entry); err != nil {
+		if keys, was, err = tx.revokeWithHeirs(key, entry); err != nil {
 			return false, err
 		}
 		held, err = tx.holdSentMail(keys, act)
@@ -84,7 +85,7 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 }
 
 // hostName returns the name in the first enrolment or approval of one of a host's keys, or ""
-// for a forgotten host. It returns store.ErrNotFound for any other host.
+// for a host that is forgotten or has only a sign-in. It returns store.ErrNotFound for any other host.
 func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 	for _, key := range keys {
 		if e, err := lastEnrolment(tx, key); !errors.Is(err, store.ErrNotFound) {
@@ -96,6 +97,9 @@ func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 			return a.Name, err
 		}
 		if _, forgotten, err := accountOfKey(tx, key); forgotten || err != nil {
+			return "", err
+		}
+		if list, err := readSignIns(tx, key); len(list) > 0 || err != nil {
 			return "", err
 		}
 	}

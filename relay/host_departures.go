@@ -38,7 +38,7 @@ func (tx *txn) recordDeparture(d Departure) error {
 	if err := tx.setPolicy(store.PolicyLeft, d.Key.String(), value); err != nil {
 		return err
 	}
-	if err := tx.endEnrolment(d.Enrolment); err != nil {
+	if err := tx.endEnrolment(d.Key, forgottenHost{Account: d.Account, Routine: true}); err != nil {
 		return err
 	}
 	return tx.setIndexed(d.Key, true)
@@ -112,7 +112,7 @@ func (tx *txn) rotateDeparted(d Departure, rot wire.Rotation) (moved int64, err 
 	return moved, tx.recordDeparture(d)
 }
 
-// pruneDepartures deletes the hosts that left before the latest store.KeepDepartures, unless they
+// pruneDepartures deletes the routine removals before the latest store.KeepDepartures, unless they
 // still matter. It finds them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDepartures(ctx context.Context) error {
 	keys, err := storeio.View(ctx, r.store, prunableDepartures)
@@ -129,8 +129,10 @@ func (r *Relay) pruneDepartures(ctx context.Context) error {
 
 func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 	var all []store.Policy
-	err = capability.ReaderOf(v).Policies(store.PolicyLeft, "", func(p store.Policy) bool {
-		all = append(all, store.Policy{Subject: p.Subject, ChangedAt: p.ChangedAt})
+	err = capability.ReaderOf(v).Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+		if h, err := decodePolicy[forgottenHost](p); err == nil && h.Routine { // a malformed one is kept
+			all = append(all, store.Policy{Subject: p.Subject, ChangedAt: p.ChangedAt})
+		}
 		return true
 	})
 	if err != nil || len(all) <= store.KeepDepartures {
@@ -151,8 +153,8 @@ func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 	return keys, nil
 }
 
-// isPrunable reports whether a host has left, and no policy, mail or sender list refers to it. A thief
-// therefore cannot push out a key that peers still trust.
+// isPrunable reports whether a host's removal was routine, and no policy, mail or sender list refers
+// to it. A thief therefore cannot push out a key that peers still trust.
 func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	policies, err := capability.ReaderOf(v).PoliciesOf(key.String())
 	isDecision := func(p store.Policy) bool {
@@ -161,15 +163,18 @@ func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	if err != nil || slices.ContainsFunc(policies, isDecision) {
 		return false, err
 	}
-	d, left, errLeft := ReadDeparture(v, key)
-	account, errAccount := ReadAccountState(v, d.Account)
+	if _, err := v.Enrolment(key); !errors.Is(err, store.ErrNotFound) { // it was revoked since
+		return false, err
+	}
+	h, _, errHost := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
+	account, errAccount := ReadAccountState(v, h.Account)
 	queue, errQueue := v.QueueUsage(key)
 	peers, errPeers := capability.ReaderOf(v).ListedBy(key)
 	keys, errKeys := HostKeys(v, key)
 	sent, errSent := nextQueue(v, keys, wire.PublicKey{})
 	hasMail := queue.Items > 0 || !sent.Target.IsZero()
-	prunable := left && !hasMail && len(peers) == 0 && account.Block == nil
-	return prunable, cmp.Or(errLeft, errAccount, errQueue, errPeers, errKeys, errSent)
+	prunable := h.Routine && !hasMail && len(peers) == 0 && account.Block == nil
+	return prunable, cmp.Or(errHost, errAccount, errQueue, errPeers, errKeys, errSent)
 }
 
 func (tx *txn) deleteDepartures(keys []wire.PublicKey) error {

@@ -130,19 +130,30 @@ func TestLeaveKeepsAnApprovalUntilForget(t *testing.T) {
 	}, withApproval)
 }
 
+// The backup has mail that the host pulled before it left.
+//
+//test:slow
 func TestLeaveSurvivesARestore(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withAccounts)
-	published, ann, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
-	r.publishChain(published, ann)
-	r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
-	before := r.snapshot()
-	r.leave(ann)
-	successor := r.Enrol("ann", "acme")
-	r.restore(before, withOldStore)
-	testkit.Succeeds(t, "the new holder of the name", r.TryEnrol(successor, "", "acme"))
-	testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
-	r.wantChain(published, ann)
+	onRestoredStores(t, func(t *testing.T, r *rig, source string) {
+		published, ann, bob := wiretest.NewHost("ann"), r.Enrol("ann", "acme"), r.Enrol("bob")
+		r.publishChain(published, ann)
+		r.setQuota(relay.QuotaSubject{Account: "acme"}, relay.Quota{Items: 1})
+		r.pushed(ann, relaytest.Mail(ann, bob), "accepted")
+		r.pushed(bob, relaytest.Mail(bob, ann), "accepted")
+		before := r.snapshot()
+		r.ack(ann, r.queue(ann)[0].Seq)
+		r.leave(ann)
+		successor := r.Enrol("ann", "acme")
+		r.restore(before, source)
+		testkit.Succeeds(t, "the new holder of the name", r.TryEnrol(successor, "", "acme"))
+		testkit.Equal(t, "the new holder's mail", r.queued(successor), "")
+		r.pushed(bob, relaytest.Mail(bob, successor), "accepted")
+		testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
+		r.wantChain(published, ann)
+		refused(t, "a return", r.TryEnrol(ann, "", "acme"), relay.Conflict, "NAME_TAKEN")
+		testkit.Equal(t, "mail that waits for it", r.usage(ann).Items, 1)
+		testkit.Equal(t, "purged items", r.purge("acme").Received, 2)
+	}, withAccounts)
 }
 
 func (r *rig) countDepartures() (n int) {
@@ -155,6 +166,10 @@ func (r *rig) countDepartures() (n int) {
 //test:slow
 func TestSweepPrunesOldDepartures(t *testing.T) {
 	onClockedStores(t, withAccounts, func(t *testing.T, r, _ *rig) {
+		swept, approved, removed := r.Enrol("swept"), r.admitted("approved"), r.Enrol("removed")
+		r.forget(removed)
+		r.serveFor(45 * time.Minute)
+		r.sweepForgets("when due", 2)
 		idle, sender, trusted, limited, bob := r.Enrol("idle"), r.Enrol("sender"), r.Enrol("trusted"), r.Enrol("limited"), r.Enrol("bob")
 		r.pushed(bob, relaytest.Mail(bob, idle), "accepted")
 		r.ack(idle, r.queue(idle)[0].Seq)
@@ -164,7 +179,7 @@ func TestSweepPrunesOldDepartures(t *testing.T) {
 		r.leave(idle, sender, trusted, limited)
 		testkit.NoError(t, r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 			for i := range store.KeepDepartures {
-				later := store.Policy{Kind: store.PolicyLeft, Subject: fmt.Sprint(i), Value: []byte("{}"), ChangedAt: r.Clock.Now().Add(time.Second)}
+				later := store.Policy{Kind: store.PolicyForgotten, Subject: fmt.Sprint(i), Value: []byte(`{"routine":true}`), ChangedAt: r.Clock.Now().Add(time.Second)}
 				if err := tx.(store.PolicyTx).SetPolicy(later); err != nil {
 					return err
 				}
@@ -172,9 +187,13 @@ func TestSweepPrunesOldDepartures(t *testing.T) {
 			return nil
 		}))
 		r.sweep()
-		testkit.Equal(t, "departures", r.countDepartures(), store.KeepDepartures+3)
-		_, err := r.Relay.RevokeHost(t.Context(), idle.Pub(), operator)
-		testkit.ErrorIs(t, "the pruned host", err, store.ErrNotFound)
+		testkit.Equal(t, "departures", r.countDepartures(), 3)
+		for _, h := range []*wiretest.Host{idle, swept} {
+			_, err := r.Relay.RevokeHost(t.Context(), h.Pub(), operator)
+			testkit.ErrorIs(t, "revoke "+h.Name, err, store.ErrNotFound)
+		}
+		r.revoke(approved)
+		r.revoke(removed)
 	})
 }
 

@@ -155,10 +155,9 @@ func TestWhichHostsCanBeReplaced(t *testing.T) {
 //test:slow
 func TestReplacementAfterRestore(t *testing.T) {
 	t.Parallel()
-	for _, source := range restoreSources[:3] {
-		for _, pruned := range []bool{false, true} {
-			t.Run(fmt.Sprint(source, " pruned ", pruned), func(t *testing.T) {
-				r := newRig(t, hosted)
+	for _, pruned := range []bool{false, true} {
+		t.Run(fmt.Sprint("pruned ", pruned), func(t *testing.T) {
+			onRestoredStores(t, func(t *testing.T, r *rig, source string) {
 				var hosts []*wiretest.Host
 				for _, c := range replacementCases {
 					hosts = append(hosts, r.Enrol(c.name, credential(c.name)))
@@ -178,8 +177,8 @@ func TestReplacementAfterRestore(t *testing.T) {
 				}
 				r.restore(backup, source)
 				refused(t, "a replaced host", r.TryEnrol(hosts[1], "", credential("third")), relay.Forbidden, "REVOKED")
-			})
-		}
+			}, hosted)
+		})
 	}
 }
 

@@ -23,6 +23,8 @@ const maxSignIns = 4
 var errSignInUsed = Grant{Code: wire.ReasonSignInUsed, Reason: "this sign-in belongs to another host: delete cloud.key and account.json " +
 	"from this host's home, then run agentmbx login --base-url URL, or get tokens for the new cloud.key"}.refusalError()
 
+var errSignInUncertain = deniedError(Forbidden, "the accounts issuer has just denied a host with this client ID: try again in 16 minutes")
+
 // signIns lists what a host has enrolled with, newest first.
 type signIns []staterow.SignIn
 
@@ -38,19 +40,33 @@ func (list signIns) has(cloudKey string) bool {
 	return slices.ContainsFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == cloudKey })
 }
 
-// signInDenied reports whether a denial matches a sign-in of key.
+// find returns the sign-in with a grant's cloud key and client ID.
+func (list signIns) find(g Grant) (staterow.SignIn, bool) {
+	for _, s := range list {
+		if s.CloudKey == g.CloudKey && s.ClientID == g.ClientID {
+			return s, true
+		}
+	}
+	return staterow.SignIn{}, false
+}
+
+// signInDenied reports whether a denial matches a sign-in of key, or a former host of that
+// sign-in is denied or revoked.
 func signInDenied(v store.Reader, key wire.PublicKey, s staterow.SignIn, now time.Time) (bool, error) {
 	_, err := v.Denied(key.Fingerprint(), s.ClientID, now)
 	if errors.Is(err, store.ErrNotFound) && s.DeniedAs != "" {
 		_, err = v.Denied(s.DeniedAs, s.ClientID, now)
 	}
-	return err == nil, ignoreNotFound(err)
+	if errors.Is(err, store.ErrNotFound) {
+		return formerHostRefused(v, s, now)
+	}
+	return err == nil, err
 }
 
-// checkNotDenied refuses a return to a sign-in that was denied under a former key.
+// checkNotDenied refuses a sign-in that is denied under a former key or host.
 func (list signIns) checkNotDenied(v store.Reader, key wire.PublicKey, g Grant, now time.Time) error {
 	for _, s := range list {
-		if s.DeniedAs == "" || s.CloudKey != g.CloudKey || s.ClientID != g.ClientID {
+		if cmp.Or(s.DeniedAs, s.FirstHost) == "" || s.CloudKey != g.CloudKey || s.ClientID != g.ClientID {
 			continue
 		}
 		if denied, err := signInDenied(v, key, s, now); err != nil || denied {
@@ -77,6 +93,11 @@ func checkSignIn(v store.Reader, key wire.PublicKey, was store.Enrolment, g Gran
 	sameCredential := was.Account != "" && was.Account == g.Account && was.ClientID == g.ClientID
 	if len(own) == 0 && sameCredential {
 		return nil, nil
+	}
+	if !sameCredential {
+		if err := checkUnrecordedSignIns(v, g, now); err != nil {
+			return nil, err
+		}
 	}
 	indexed, err := storeio.StateJSON[[]wire.PublicKey](v, staterow.SignInHosts+g.CloudKey)
 	if err != nil {
@@ -106,6 +127,44 @@ func checkSignIn(v store.Reader, key wire.PublicKey, was store.Enrolment, g Gran
 		}
 	}
 	return gone, nil
+}
+
+// checkUnrecordedSignIns refuses a grant that may be a copy of a denied host's sign-in, because only
+// that host's account and client ID are known. Other hosts may share those, so the refusal ends
+// with the tokens that were issued before the denial.
+func checkUnrecordedSignIns(v store.Reader, g Grant, now time.Time) error {
+	var denied []string
+	if err := v.Denials("", 0, func(d store.Denial) bool {
+		age := now.Sub(d.AddedAt)
+		matches := d.ClientID == "" || d.ClientID == g.ClientID
+		if matches && isIssuerSource(d.Source) && age.Abs() < minDenialLife {
+			denied = append(denied, d.HostFP)
+		}
+		return age < minDenialLife && len(denied) < maxDeniedEffects
+	}); err != nil {
+		return err
+	}
+	for _, fp := range denied {
+		hosts, err := v.ByFingerprint(fp, maxDeniedEffects)
+		if err != nil {
+			return err
+		}
+		for _, e := range hosts {
+			if e.Account != g.Account || e.ClientID != g.ClientID {
+				continue
+			}
+			key, errKey := capability.ReaderOf(v).CurrentKey(e.Key)
+			list, errList := readSignIns(v, key)
+			_, gone, errGone := accountOfKey(v, key) // then an heir may have its sign-in
+			if err := cmp.Or(errKey, errList, errGone); err != nil {
+				return err
+			}
+			if len(list) == 0 && !gone {
+				return errSignInUncertain
+			}
+		}
+	}
+	return nil
 }
 
 // areFree reports whether the host with these sign-ins has left or was forgotten, and is neither
@@ -143,10 +202,21 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 	if err != nil {
 		return err
 	}
+	own, err := readSignIns(tx, key)
+	if err != nil {
+		return err
+	}
+	next := staterow.SignIn{CloudKey: g.CloudKey, Account: g.Account, ClientID: g.ClientID}
+	if s, found := own.find(g); found {
+		next.FirstHost, next.LastHost = s.FirstHost, s.LastHost
+	}
 	for _, other := range gone {
 		list, err := readSignIns(tx, other)
 		if err != nil {
 			return err
+		}
+		if s, found := list.find(g); found && s.FirstHost != key.Fingerprint() { // the first host is nobody's heir
+			next.FirstHost, next.LastHost = cmp.Or(s.FirstHost, other.Fingerprint()), other.Fingerprint()
 		}
 		// Drop the older ones too, or one that other hosts share could become the current one.
 		i := slices.IndexFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == g.CloudKey })
@@ -157,10 +227,8 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 			return err
 		}
 	}
-	own, err := readSignIns(tx, key)
-	next := staterow.SignIn{CloudKey: g.CloudKey, Account: g.Account, ClientID: g.ClientID}
-	if err != nil || own.current() == next {
-		return err
+	if own.current() == next {
+		return nil
 	}
 	if err := tx.setSignIns(key, slices.Insert(own, 0, next)); !errors.Is(err, capability.ErrUnsupported) {
 		return err
@@ -219,8 +287,9 @@ func (tx *txn) setSignIns(key wire.PublicKey, list signIns) error {
 	if err != nil {
 		return err
 	}
-	for _, s := range slices.Concat(was, list) {
-		if err := tx.indexSignIn(s.CloudKey, key, list.has(s.CloudKey)); err != nil {
+	terms := staterow.SignInTerms(list)
+	for _, term := range append(staterow.SignInTerms(was), terms...) {
+		if err := tx.indexSignIn(term, key, slices.Contains(terms, term)); err != nil {
 			return err
 		}
 	}
@@ -246,9 +315,9 @@ func (tx *txn) trimSignIns(key wire.PublicKey, list signIns) (kept signIns, err 
 	return kept, nil
 }
 
-// indexSignIn adds key to the hosts of a cloud key, or removes it.
-func (tx *txn) indexSignIn(cloudKey string, key wire.PublicKey, present bool) error {
-	row := staterow.SignInHosts + cloudKey
+// indexSignIn adds key to a row of the index, or removes it.
+func (tx *txn) indexSignIn(term string, key wire.PublicKey, present bool) error {
+	row := staterow.SignInHosts + term
 	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
 	if err != nil || slices.Contains(keys, key) == present {
 		return err

@@ -103,29 +103,25 @@ func TestSignInEnrolsOneHost(t *testing.T) {
 
 //test:slow
 func TestSignInsSurviveARestore(t *testing.T) {
-	t.Parallel()
-	for _, source := range restoreSources[:3] {
-		t.Run(source, func(t *testing.T) {
-			r := newRig(t, hosted, manyEnrolments)
-			first := r.Enrol("first", signIn(""))
-			backup := r.snapshot()
-			second, blocked := r.Enrol("second", signIn("")), r.Enrol("blocked", signIn("blocked"))
-			r.wantEnrolment(first, signIn("image"), "")
-			r.wantEnrolment(second, signIn("image"), "")
-			denySignIn(r, blocked)
-			r.prepareSignInCases()
+	onRestoredStores(t, func(t *testing.T, r *rig, source string) {
+		first := r.Enrol("first", signIn(""))
+		backup := r.snapshot()
+		second, blocked := r.Enrol("second", signIn("")), r.Enrol("blocked", signIn("blocked"))
+		r.wantEnrolment(first, signIn("image"), "")
+		r.wantEnrolment(second, signIn("image"), "")
+		denySignIn(r, blocked)
+		r.prepareSignInCases()
 
-			r.restore(backup, source)
-			r.checkSignInCases()
-			_, err := r.rotate(blocked, wiretest.NewHost(blocked.Name))
-			refused(t, "a denied host rotates", err, relay.BadRequest, "DENIED")
-			r.limitHosts(1)
-			for _, h := range []*wiretest.Host{first, second} {
-				r.wantEnrolment(r.rotated(r.rotated(h)), signIn("image"), "")
-			}
-			r.wantEnrolment(wiretest.NewHost("third"), signIn("image"), wire.ReasonSignInUsed)
-		})
-	}
+		r.restore(backup, source)
+		r.checkSignInCases()
+		_, err := r.rotate(blocked, wiretest.NewHost(blocked.Name))
+		refused(t, "a denied host rotates", err, relay.BadRequest, "DENIED")
+		r.limitHosts(1)
+		for _, h := range []*wiretest.Host{first, second} {
+			r.wantEnrolment(r.rotated(r.rotated(h)), signIn("image"), "")
+		}
+		r.wantEnrolment(wiretest.NewHost("third"), signIn("image"), wire.ReasonSignInUsed)
+	}, hosted, manyEnrolments)
 }
 
 func TestSignInsAreMergedFromTheBucket(t *testing.T) {
@@ -207,4 +203,46 @@ func TestReplicasAdmitOneOfTwoHosts(t *testing.T) {
 	}
 	race(wire.ReasonSignInUsed, "same", "same")
 	race(wire.ReasonAccountFull, "one", "two")
+}
+
+//test:slow
+func TestHostThatARestoreLostCanBeRevokedAndPurged(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		backup := r.snapshot()
+		lost, rotated, stolen := r.Enrol("lost", signIn("lost")), r.Enrol("rotated", signIn("rotated")), r.Enrol("stolen", signIn("stolen"))
+		mover, elsewhere := r.Enrol("mover", signIn("mover")), session{Account: "other", Client: "other", CloudKey: "other", For: time.Minute}.proof()
+		r.wantEnrolment(mover, elsewhere, "")
+		r.restore(backup, withRecord)
+		rotated = r.rotated(rotated)
+		revoked, err := r.Relay.RevokeHost(t.Context(), stolen.Pub(), operator)
+		testkit.Equal(t, fmt.Sprint("revoked, with error ", err), revoked, true)
+		r.View(func(v store.Reader) error {
+			plan, err := relay.PlanPurge(v, "acme")
+			testkit.Equal(t, "planned keys", plan.Keys, 4)
+			return err
+		})
+		testkit.Equal(t, "purged keys", r.purge("acme").Keys, 4)
+		for _, p := range testkit.Must(r.copyable().RevocationRecord(t.Context())).Policies {
+			testkit.Equal(t, p.Value+" names the account", strings.Contains(p.Value, "acme"), false)
+		}
+		for _, h := range []*wiretest.Host{lost, rotated, stolen} {
+			refused(t, h.Name, r.TryEnrol(h, "", elsewhere), relay.Forbidden, "REVOKED")
+		}
+		r.wantEnrolment(mover, elsewhere, "")
+	})
+}
+
+func TestSignInDeniedBeforeItWasRecorded(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		old, desk := r.Enrol("laptop", signIn("")), r.Enrol("desk", signIn(""))
+		r.deny(relay.SourceIssuer, r.issueList(0, relay.DenyEntry{HostFP: old.Pub().Fingerprint(), ClientID: "shared"}))
+		for _, name := range []string{"copy", "laptop"} {
+			refused(t, name, r.TryEnrol(wiretest.NewHost(name), "", signIn("stolen")), relay.Forbidden, "DENIED")
+		}
+		r.wantEnrolment(desk, signIn("desk"), "")
+		r.Enrol("stranger", session{Account: "other", Client: "shared", CloudKey: "stranger"}.proof())
+		r.Enrol("tablet", session{Account: "acme", Client: "tablet", CloudKey: "tablet"}.proof())
+		r.Clock.Advance(16 * time.Minute)
+		r.Enrol("laptop", signIn("new"))
+	})
 }

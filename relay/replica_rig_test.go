@@ -46,9 +46,13 @@ func (c cluster) open(change ...func(*setup)) *rig {
 	for _, f := range change {
 		f(&r.Config)
 	}
-	r.shared = &lossyStore{Store: pgtest.Open(c.t, postgres.Options{URL: c.url, Key: c.key.Public(), Now: r.StoreNow, SeqNow: r.SeqNow})}
-	r.Options.Store = r.shared
+	r.openDatabase(c.url)
 	return r
+}
+
+func (r *rig) openDatabase(url string) {
+	r.shared = &lossyStore{Store: pgtest.Open(r.t, postgres.Options{URL: url, Key: r.Key.Public(), Now: r.StoreNow, SeqNow: r.SeqNow})}
+	r.Options.Store = r.shared
 }
 
 func (c cluster) start(change ...func(*setup)) *rig {

@@ -16,6 +16,7 @@ import (
 const (
 	maxHeartbeatGap = 3 * HeartbeatInterval // a longer pause is an outage or a clock jump
 	contactEvery    = 15 * time.Minute      // how often uptime.Contact is saved
+	longGap         = time.Hour             // a longer pause restarts uptime.InUse
 	maxGaps         = 32
 )
 
@@ -115,6 +116,9 @@ func readUptime(v store.Reader, in store.Info, now time.Time) (uptime, error) {
 	}
 	if now.Sub(last) > maxHeartbeatGap {
 		u.addOutage(last, now)
+	}
+	if now.Sub(last) > longGap { // the store may be a snapshot that lacks a host's only requests
+		u.InUse.Since = last
 	}
 	return u, err
 }

@@ -45,8 +45,18 @@ func (d divergence) countLacked() int {
 }
 
 func restricts(p revocation.Policy) bool {
-	if p.Kind == policyAccount || p.Kind == store.PolicyForgotten {
+	switch p.Kind {
+	case policyAccount:
 		return p.Value != ""
+	case store.PolicyForgotten:
+		// After a routine removal, such as leaving, the host may enrol again as before. It matters
+		// only in an account, where another host may have taken the name.
+		var host struct {
+			Account string
+			Routine bool
+		}
+		harmless := json.Unmarshal([]byte(p.Value), &host) == nil && host.Routine && host.Account == ""
+		return p.Value != "" && !harmless
 	}
 	return refuses(p)
 }

@@ -21,6 +21,10 @@ func TestCountLacked(t *testing.T) {
 		}
 		return a
 	}
+	const left, forgotten = `{"routine":true}`, "{}"
+	ended := func(how string, at time.Time) Access {
+		return Access{Policies: []revocation.Policy{{Kind: store.PolicyForgotten, Subject: "a", Value: how, ChangedAt: at}}}
+	}
 	revoked := invite("", store.InviteRevoked)
 	published := Access{Published: []revocation.PublishedLink{{AccessRotation: revocation.Rotation{Old: wire.PublicKey{'a'}, New: wire.PublicKey{'b'}}}}}
 	for _, c := range []struct {
@@ -38,6 +42,10 @@ func TestCountLacked(t *testing.T) {
 		{"they created it", divergence{theirs: revoked, since: created.Add(-time.Hour)}, 0},
 		{"we may not have uploaded it", divergence{theirs: revoked, since: created.Add(time.Hour)}, 1},
 		{"its origin is unknown", divergence{theirs: revoked}, 1},
+		{"a host left", divergence{theirs: ended(left, created)}, 0},
+		{"it freed a name in an account", divergence{theirs: ended(`{"account":"acme","routine":true}`, created)}, 1},
+		{"they forgot it after it left", divergence{ours: ended(left, created), theirs: ended(forgotten, created.Add(day))}, 1},
+		{"it was forgotten, returned and left", divergence{ours: ended(left, created.Add(day)), theirs: ended(forgotten, created)}, 0},
 		{"a rotation was published", divergence{theirs: published}, 1},
 		{"it was published to both", divergence{ours: published, theirs: published}, 0},
 		{"we had retired its key", divergence{ours: Access{Revoked: []revocation.Enrolment{revocationOf('a')}}, theirs: published}, 0},

@@ -27,7 +27,8 @@ func (e Enrolment) Purged() bool {
 const PolicyForgotten = "forgotten"
 
 // PolicyLeft is the kind of the policy that holds the last enrolment of a host that has left. Such
-// a key also has a PolicyForgotten. Both are kept for at least the latest KeepDepartures hosts.
+// a key also has a PolicyForgotten. Both are kept for at least the latest KeepDepartures hosts
+// that left or that a sweep forgot.
 const (
 	PolicyLeft     = "left"
 	KeepDepartures = 10_000

@@ -93,8 +93,8 @@ const (
 	FormerNames = "former-names/"
 	// RenamedKeys is followed by a folded name, and lists the keys that had it.
 	RenamedKeys = "renamed-keys/"
-	// SignInHosts is followed by a cloud key's thumbprint, and lists the host keys whose PolicySignIns
-	// has it. Every restore and merge writes these rows again.
+	// SignInHosts is followed by a cloud key's thumbprint or a former host's fingerprint, and lists the
+	// host keys whose PolicySignIns has it. Every restore and merge writes these rows again.
 	SignInHosts = "sign-in/"
 	// LegacyHost is followed by a key, and is a relay.legacyState.
 	LegacyHost = "legacy-host/"

@@ -74,7 +74,7 @@ func (rec Record) policiesByName() map[policyName]Policy {
 // discards and departures that rec may have pruned by the given time.
 func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
 	have := rec.policiesByName()
-	for _, p := range old.withoutDepartures(rec.departureCutoff().Add(time.Millisecond)) {
+	for _, p := range old.withoutDepartures(old.departedBefore(rec.departureCutoff().Add(time.Millisecond))) {
 		pruned := p.Kind == store.PolicyWithheld && at.Sub(p.ChangedAt) > store.WithheldFor
 		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
 			n++

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -41,11 +42,20 @@ func TestPrunedDeparturesAreNotLacked(t *testing.T) {
 	var all Record
 	for i := range int64(store.KeepDepartures + 5) {
 		for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten} {
-			all.Policies = append(all.Policies, Policy{kind, fmt.Sprint(i), "{}", time.Unix(i, 0)})
+			all.Policies = append(all.Policies, Policy{kind, fmt.Sprint(i), `{"routine":true}`, time.Unix(i, 0)})
 		}
 	}
 	pruned, rolledBack := Record{Policies: all.RecentPolicies()}, Record{Policies: all.Policies[:len(all.Policies)-2]}
 	testkit.Equal(t, "kept", len(pruned.Policies), 2*store.KeepDepartures)
 	testkit.Equal(t, "lacked after pruning", pruned.Lacks(all, time.Time{}), 0)
 	testkit.Equal(t, "lacked after a rollback", rolledBack.Lacks(all, time.Time{}), 2)
+
+	key, longAgo := wire.PublicKey{1}, time.Unix(1, 0)
+	for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten, staterow.PolicySignIns} {
+		all.Policies = append(all.Policies, Policy{kind, key.String(), `{"routine":true}`, longAgo})
+	}
+	all.Denials = []Denial{{ID: 1, HostFP: key.Fingerprint(), Until: longAgo}}
+	uploaded := Record{Policies: all.RecentPolicies(), Denials: all.Denials}
+	testkit.Equal(t, "kept of a denied host", len(uploaded.Policies)-len(pruned.Policies), 3)
+	testkit.Equal(t, "lacked after its denial expired", pruned.Lacks(uploaded, longAgo), 0)
 }

@@ -1,6 +1,8 @@
 package revrecord
 
 import (
+	"encoding/json"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,9 +11,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// RecentPolicies returns the policies without the hosts that left before the latest store.KeepDepartures.
+// RecentPolicies returns the policies without the hosts that left before the latest
+// store.KeepDepartures. It keeps those that are revoked or denied, whose sign-ins are not free.
 func (rec Record) RecentPolicies() []Policy {
-	return rec.withoutDepartures(rec.departureCutoff())
+	revoked, denied := rec.revokedByKey(), map[string]bool{}
+	for _, d := range rec.Denials {
+		denied[d.HostFP] = true
+	}
+	old := rec.departedBefore(rec.departureCutoff())
+	maps.DeleteFunc(old, func(subject string, _ bool) bool {
+		key, err := wire.ParsePublicKey(subject)
+		if err != nil {
+			return false
+		}
+		_, isRevoked := revoked[key]
+		return isRevoked || denied[key.Fingerprint()]
+	})
+	return rec.withoutDepartures(old)
 }
 
 // departureCutoff returns the time up to which rec may have dropped the hosts that left.
@@ -29,28 +45,27 @@ func (rec Record) departureCutoff() time.Time {
 	return times[len(times)-store.KeepDepartures]
 }
 
-// withoutDepartures returns the policies without the hosts that left before the given time. It
-// keeps the sign-ins of those that are revoked or denied.
-func (rec Record) withoutDepartures(before time.Time) []Policy {
-	old := map[string]bool{}
+// departedBefore returns the keys whose routine removal, by leaving or by the sweep, was before the given time.
+func (rec Record) departedBefore(before time.Time) map[string]bool {
+	routine, old := map[string]bool{}, map[string]bool{}
 	for _, p := range rec.Policies {
-		if p.Kind == store.PolicyLeft && p.Value != "" && p.ChangedAt.Before(before) {
+		var host struct{ Routine bool }
+		if p.Kind == store.PolicyForgotten && json.Unmarshal([]byte(p.Value), &host) == nil {
+			routine[p.Subject] = host.Routine
+		}
+	}
+	for _, p := range rec.Policies {
+		if p.Kind == store.PolicyLeft && routine[p.Subject] && p.ChangedAt.Before(before) {
 			old[p.Subject] = true
 		}
 	}
-	revoked, denied := rec.revokedByKey(), map[string]bool{}
-	for _, d := range rec.Denials {
-		denied[d.HostFP] = true
-	}
+	return old
+}
+
+// withoutDepartures returns the policies without those that pruning these keys deletes.
+func (rec Record) withoutDepartures(keys map[string]bool) []Policy {
 	return slices.DeleteFunc(slices.Clone(rec.Policies), func(p Policy) bool {
-		if !old[p.Subject] {
-			return false
-		}
-		if p.Kind == staterow.PolicySignIns {
-			key, err := wire.ParsePublicKey(p.Subject)
-			_, isRevoked := revoked[key]
-			return err == nil && !isRevoked && !denied[key.Fingerprint()]
-		}
-		return p.Kind == store.PolicyLeft || p.Kind == store.PolicyForgotten
+		pruned := p.Kind == store.PolicyLeft || p.Kind == store.PolicyForgotten || p.Kind == staterow.PolicySignIns
+		return pruned && keys[p.Subject]
 	})
 }

@@ -129,20 +129,20 @@ func (m *Merger) indexSignIns() error {
 			m.Warn("the sign-ins of %q are malformed", p.Subject)
 			return true
 		}
-		for _, s := range list {
-			hosts[s.CloudKey] = append(hosts[s.CloudKey], key)
+		for _, term := range staterow.SignInTerms(list) {
+			hosts[term] = append(hosts[term], key)
 		}
 		return true
 	}); err != nil {
 		return err
 	}
-	for cloudKey, keys := range hosts {
+	for term, keys := range hosts {
 		value, err := json.Marshal(slices.Compact(keys))
 		if err != nil {
 			return err
 		}
 		if err := m.Tx.Conn.Send("INSERT INTO state (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
-			staterow.SignInHosts+cloudKey, string(value)); err != nil {
+			staterow.SignInHosts+term, string(value)); err != nil {
 			return err
 		}
 	}
