@@ -58,6 +58,9 @@ func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
 // PruneDeparted deletes the policies, published rotations and sequence numbers of a host that has
 // left. Its queue must be empty.
 func (t *Tx) PruneDeparted(key wire.PublicKey) error {
+	if err := t.checkQueueEmpty(key); err != nil {
+		return err
+	}
 	if err := t.deleteQueue(key); err != nil {
 		return err
 	}
@@ -124,14 +127,19 @@ func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error
 	})
 }
 
-// deleteQueue deletes the sequence numbers of an empty queue.
+func (t *Tx) checkQueueEmpty(key wire.PublicKey) error {
+	u, err := t.QueueUsage(key)
+	if err == nil && u.Items > 0 {
+		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), u.Items)
+	}
+	return err
+}
+
+// deleteQueue deletes the sequence numbers of a queue that has passed checkQueueEmpty.
 func (t *Tx) deleteQueue(key wire.PublicKey) error {
 	q, err := t.counters.loadQueue(key)
 	if err != nil {
 		return err
-	}
-	if q.value.Items > 0 {
-		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.value.Items)
 	}
 	setCounter(t.counters, q, queueRow{})
 	if err := writeIfChanged(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
@@ -141,6 +149,9 @@ func (t *Tx) deleteQueue(key wire.PublicKey) error {
 }
 
 func (t *Tx) FinishPurge(key wire.PublicKey) error {
+	if err := t.checkQueueEmpty(key); err != nil {
+		return err
+	}
 	return t.Erasing(func() error {
 		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+isPurging, store.AuthorizedPurged, key)
 		if err := requireFound(n > 0, err); err != nil {
