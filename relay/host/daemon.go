@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -75,6 +76,10 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	}
 	if err := h.lan.saveListenAddr(ctx, addr); err != nil {
 		h.log.Warn("cannot save the LAN address: agentmbx pair and join may use the wrong port", "err", err)
+	}
+	// Root creates a file and then gives it to the home's owner. Finish both before the caller can stop the daemon.
+	if err := wake.Daemon.Create(h.opts.Home); err != nil {
+		h.log.Warn("cannot create the file that wakes the daemon", "err", err)
 	}
 	if o.Ready != nil {
 		o.Ready(addr)

@@ -29,6 +29,9 @@ const (
 // fallbackInterval is how often a Watcher fires if the system cannot watch the file.
 const fallbackInterval = 250 * time.Millisecond
 
+// Create creates the file of s, unless it exists. A watcher does so too, in the background.
+func (s Signal) Create(home string) error { return homefile.Touch(filepath.Join(home, string(s))) }
+
 // Send wakes every process that watches s.
 func (s Signal) Send(home string) error {
 	err := unix.Lutimes(filepath.Join(home, string(s)), nil)
