@@ -59,6 +59,15 @@ func TestRevokeNamesTheCredential(t *testing.T) {
 	s.types("sold").press("enter").types("studio").press("enter").sees("also revoke its credential", "client-1")
 }
 
+func TestRevokeWarnsOfASignInThatWasLeftBehind(t *testing.T) {
+	t.Parallel()
+	f := newHostedService()
+	f.enrolments[0].Account = "acme"
+	newDriver(t, f).showTab(atHosts).press("x").lacks("also revokes any host")
+	f.enrolments[0].LeftAt = f.enrolments[0].EnrolledAt
+	newDriver(t, f).showTab(atHosts).press("x").sees("also revokes any host")
+}
+
 // An old key that the relay knows only from a published rotation must be revoked too.
 func TestRevokeByATypedKey(t *testing.T) {
 	t.Parallel()

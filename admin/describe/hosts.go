@@ -149,3 +149,14 @@ func Credentials(hosts []admin.Enrolment) string {
 	}
 	return fmt.Sprintf("this does not revoke the credentials of %d hosts at the accounts issuer: the result lists their client IDs", len(clients))
 }
+
+// SignInHeirs warns that revoking a host that has left may revoke a second one. It returns "" if
+// none of the hosts has left an account.
+func SignInHeirs(hosts []admin.Enrolment) string {
+	for _, h := range hosts {
+		if h.Account != "" && !h.LeftAt.IsZero() {
+			return "this also revokes any host that has enrolled with the same sign-in since this one left"
+		}
+	}
+	return ""
+}

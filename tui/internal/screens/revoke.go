@@ -37,6 +37,9 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 	if line := describe.Credentials(hosts); line != "" {
 		text = append(text, "", "Note: "+line+".")
 	}
+	if line := describe.SignInHeirs(hosts); line != "" {
+		text = append(text, "", "Note: "+line+".")
+	}
 	return kit.Dialog{
 		Title:       title,
 		Lines:       text,

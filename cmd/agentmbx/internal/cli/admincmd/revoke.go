@@ -89,6 +89,9 @@ func (r revocation) planRemains(hosts []admin.Enrolment) {
 	if line := describe.Credentials(hosts); line != "" {
 		fmt.Fprintln(r.e.Err, cmdutil.Printable(line))
 	}
+	if line := describe.SignInHeirs(hosts); line != "" {
+		fmt.Fprintln(r.e.Err, line)
+	}
 	var items int64
 	for _, h := range hosts {
 		items += h.HistoryOrZero().SentItems
