@@ -30,7 +30,7 @@ type check struct {
 
 // accountChecks run in this order until one fails. Each may rely on the earlier ones.
 var accountChecks = []check{
-	{wire.ReasonProofMissing, proofSent, "this relay requires an account: sign in with agentmbx login --base-url "}, // Authorize adds the URL
+	{wire.ReasonProofMissing, proofSent, "this relay requires an account"}, // Authorize adds the command
 	{"PROOF_BAD", proofRead, "the proof must be {token, certificate: {payload, sig}, cloud_sig}"},
 	{"TOKEN_SIZE", accountSize, "the token is empty or over 6 KiB"},
 	{"TOKEN_FORM", accountForm, "the token is not an access token in the compact form of a JWS"},

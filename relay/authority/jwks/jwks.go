@@ -130,7 +130,7 @@ func (a *Authority) Authorize(ctx context.Context, applicant relay.Applicant) (r
 		a.refusals.logRefusal(failed.code, e)
 		refused := relay.Grant{Code: failed.code, Reason: failed.text}
 		if failed.code == wire.ReasonProofMissing {
-			refused.Reason += a.loginURL()
+			refused.Reason += ": sign in with agentmbx login --base-url " + a.loginURL()
 		}
 		if failed.code == keysUnavailable {
 			return refused, &relay.Error{

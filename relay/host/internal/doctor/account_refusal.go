@@ -3,10 +3,10 @@ package doctor
 import (
 	"cmp"
 	"errors"
-	"regexp"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // Self describes the host that advice is for.
@@ -69,12 +69,12 @@ func nameTakenFix(self Self, issuer string, hasPeers bool) string {
 }
 
 // plainURL matches the URLs that are safe to paste into a shell.
-var plainURL = regexp.MustCompile(`^[\w:/.%-]{1,199}$`)
+var plainURL = lazyregexp.New(`^[\w:/.%-]{1,199}$`)
 
 // loginAt returns the command that signs in at issuer, which is untrusted and may be empty.
 func loginAt(issuer string) string {
 	base, err := account.ParseBase(issuer)
-	if err != nil || !plainURL.MatchString(base) {
+	if err != nil || !plainURL().MatchString(base) {
 		return loginCommand + " with the URL of the relay's accounts issuer"
 	}
 	return "agentmbx login --base-url " + base

@@ -37,7 +37,7 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		c.info("relay", "not used: this host has left it", "to use it again: agentmbx join LINK")
 		return nil
 	case left.Relay != "":
-		c.fail("relay", "not used: agentmbx leave has not finished", "run agentmbx leave again, or agentmbx relay set URL to stay")
+		c.fail("relay", "not used: this host has not finished leaving", "run agentmbx leave again, or agentmbx relay set URL to stay")
 		return nil
 	}
 	if _, err := relayclient.ParseURL(url); err != nil {
