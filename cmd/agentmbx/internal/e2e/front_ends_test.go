@@ -180,7 +180,7 @@ func TestFrontEndsAgree(t *testing.T) {
 		}},
 		{"set a quota", changingJob{
 			command: "admin quotas set away --items 5000 --bytes 20MiB --reason holiday --yes",
-			keys:    keystrokes{{"", ":quotas\r"}, {"[Quotas]", "a"}, {"Set a quota?", "away\r\r5000\r20MiB\rholiday\ry"}},
+			keys:    keystrokes{{"", ":quotas\r"}, {"[Quotas]", "a"}, {"Set a quota?", "away\r\r5000\r20MiB\r\rholiday\ry"}},
 			says:    "5,000 items and 20 MiB",
 			stores:  []string{`\+quota .*"away".*"items":5000,"bytes":20971520`, `\+log .*"op":"set-quota"`},
 		}},
@@ -188,11 +188,11 @@ func TestFrontEndsAgree(t *testing.T) {
 		{"invalid number of uses", invalidJob{"admin invites create --uses 0", keystrokes{{"", ":invites\r"}, {"[Invites]", "n0\r\r\ry"}}}},
 		{"invalid end of an invite", invalidJob{"admin invites create --expires 2y", keystrokes{{"", ":invites\r"}, {"[Invites]", "n\r2y\r\ry"}}}},
 		{"invalid end of a token", invalidJob{"admin tokens create late --expires soon", keystrokes{{"", ":tokens\r"}, {"[Tokens]", "nlate\r\rsoon\ry"}}}},
-		{"invalid quota", invalidJob{"admin quotas set away --items 0 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "aaway\r\r0\r\rnone\ry"}}}},
+		{"invalid quota", invalidJob{"admin quotas set away --items 0 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "aaway\r\r0\r\r\rnone\ry"}}}},
 		{"invalid end of a block", invalidJob{"admin hosts block away --until soon --reason none --yes", keystrokes{{"", ":away\r"}, {hostLoaded, "b"}, {"Block 1 host?", "\x15soon\rnone\ry"}}}},
 		{"invalid new URL", invalidJob{"admin move announce nowhere --reason none --yes", keystrokes{{"", ":move\r"}, {"[Move]", "nnowhere\rnone\ry"}}}},
-		{"a host that is unknown", invalidJob{"admin quotas set nobody --items 5 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "anobody\r\r5\r\rnone\ry"}}}},
-		{"a host that has not enrolled", invalidJob{"admin quotas set waiting --items 5 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "awaiting\r\r5\r\rnone\ry"}}}},
+		{"a host that is unknown", invalidJob{"admin quotas set nobody --items 5 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "anobody\r\r5\r\r\rnone\ry"}}}},
+		{"a host that has not enrolled", invalidJob{"admin quotas set waiting --items 5 --reason none --yes", keystrokes{{"", ":quotas\r"}, {"[Quotas]", "awaiting\r\r5\r\r\rnone\ry"}}}},
 
 		{"run a job", changingJob{
 			command: "admin jobs run sweep",
