@@ -20,7 +20,7 @@ const MaxForget = 100
 type forgottenHost struct {
 	Account string `json:"account,omitempty"`
 	// Routine is set if the host has left, or the sweep forgot it and it had no approval to lose. Such
-	// a removal keeps nobody out, and hosts can cause any number, so pruneDepartures applies to it.
+	// a removal refuses no host, and hosts can cause any number, so pruneDepartures applies to it.
 	Routine bool `json:"routine,omitempty"`
 }
 

@@ -215,7 +215,7 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 		if err != nil {
 			return err
 		}
-		if s, found := list.find(g); found && s.FirstHost != key.Fingerprint() { // the first host is nobody's heir
+		if s, found := list.find(g); found && s.FirstHost != key.Fingerprint() { // the first host is not an heir
 			next.FirstHost, next.LastHost = cmp.Or(s.FirstHost, other.Fingerprint()), other.Fingerprint()
 		}
 		// Drop the older ones too, or one that other hosts share could become the current one.

@@ -83,7 +83,7 @@ type uptime struct {
 	// Serving leaves out the known outages. The operator's commands use it.
 	Serving timeline `json:"serving"`
 	// InUse also leaves out what may have been an outage: the time before this record, and long
-	// periods without any host. The sweep uses it, because nobody reviews its choice.
+	// periods without any host. The sweep uses it, because no operator reviews its choice.
 	InUse timeline `json:"in_use"`
 	// Contact is about when a host was last served.
 	Contact time.Time `json:"contact"`
