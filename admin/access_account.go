@@ -190,7 +190,7 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 	}
 	if separate := AllowanceText(a.Quota); separate != "" {
 		used := fmt.Sprintf("%d%% of %s", a.Quota.Percent, QuotaText(a.Quota.Limit))
-		facts = append(facts, [2]string{"quota used", used}, [2]string{"counted separately", separate})
+		facts = append(facts, [2]string{"quota used", used}, [2]string{"limited separately", separate})
 	}
 	if l := a.Quota.Hosts; l.Limit > 0 {
 		facts = append(facts, [2]string{"host limit", display.Count(l.Used) + " of " + display.Count(l.Limit) + " used"})

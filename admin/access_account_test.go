@@ -83,7 +83,7 @@ func TestAccountShowsMailOutsideItsQuota(t *testing.T) {
 	testkit.NoError(t, err)
 	a, err := r.Account(t.Context(), "acme")
 	testkit.NoError(t, err)
-	testkit.Equal(t, "stored and counted items", fmt.Sprint(a.Items, a.Quota.Items), "3 1")
+	testkit.Equal(t, "stored and counted items", fmt.Sprint(a.Items, a.Quota.Items), "3 2")
 	for _, want := range []string{"for revoked or denied hosts; 1 item and", "from unpaired senders"} {
 		testkit.Contains(t, "facts", fmt.Sprint(a.Facts(time.Time.String)), want)
 	}

@@ -122,7 +122,7 @@ func QuotaText(q relay.Quota) string {
 	return display.Count(q.Items) + noun + display.Size(q.Bytes)
 }
 
-// AllowanceText describes the mail of an account that has an allowance outside its quota, or returns "".
+// AllowanceText describes the mail of an account that has its own limit, or returns "".
 func AllowanceText(u relay.QuotaUsage) string {
 	var parts []string
 	if u.Inactive.Items > 0 {

@@ -10,16 +10,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The store counts all mail for an account's hosts. This file divides that total into classes,
-// two of which have an allowance outside the account's quota. A push needs the classes only if
-// it would not fit by the total.
+// The store counts all mail for an account's hosts. This file divides that total into classes.
+// Inactive mail has an allowance outside the account's quota, and unpaired mail is limited to a
+// part of it. A push needs the classes only if it would not fit by the total.
 
 type mailClass int
 
 const (
 	ordinaryMail mailClass = iota
 	inactiveMail           // for a revoked or denied host
-	unpairedMail           // from another account, for a live host without a sender list
+	unpairedMail           // from another account, for a live host without a sender list; also in its host's class
 	mailClasses
 )
 
@@ -33,13 +33,16 @@ const (
 // usageByClass is the mail of an account or a queue.
 type usageByClass [mailClasses]store.Usage
 
-func (u *usageByClass) add(class mailClass, more store.Usage) { u[class] = addUsage(u[class], more) }
+func (u *usageByClass) add(host *hostMail, class mailClass, more store.Usage) {
+	u[host.class] = addUsage(u[host.class], more)
+	if class == unpairedMail {
+		u[unpairedMail] = addUsage(u[unpairedMail], more)
+	}
+}
 
-// excess returns the mail that exceeds its allowance. The allowance for stored unpaired mail
-// is a whole quota, because older relays accepted that much. It must have a limit, because an
-// account's own mail becomes unpaired when its sender leaves.
+// excess returns the inactive mail that exceeds its allowance.
 func (u usageByClass) excess(quota Quota) store.Usage {
-	return addUsage(quota.times(inactiveQuotas).excess(u[inactiveMail]), quota.excess(u[unpairedMail]))
+	return quota.times(inactiveQuotas).excess(u[inactiveMail])
 }
 
 // counted returns the mail that counts against an account's quota.
@@ -58,6 +61,8 @@ func (u usageByClass) inactiveDemand(quota Quota) store.Usage {
 
 func (q Quota) times(n int64) Quota { return Quota{Items: n * q.Items, Bytes: n * q.Bytes} }
 
+func (q Quota) dividedBy(n int64) Quota { return Quota{Items: q.Items / n, Bytes: q.Bytes / n} }
+
 func (q Quota) excess(u store.Usage) store.Usage {
 	return store.Usage{Items: max(u.Items-q.Items, 0), Bytes: max(u.Bytes-q.Bytes, 0)}
 }
@@ -68,7 +73,7 @@ func (q Quota) allowsUnpaired(u store.Usage) bool {
 	if u.Items == 1 {
 		return q.allows(u)
 	}
-	return Quota{Items: q.Items / unpairedDivisor, Bytes: q.Bytes / unpairedDivisor}.allows(u)
+	return q.dividedBy(unpairedDivisor).allows(u)
 }
 
 // isUnpaired reports whether mail from sender to target is unpairedMail. It must agree with
@@ -112,7 +117,7 @@ type accountMail struct {
 
 type hostMail struct {
 	name  string
-	class mailClass // of the mail that is not unpaired
+	class mailClass // ordinaryMail or inactiveMail
 	usage usageByClass
 }
 
@@ -140,13 +145,13 @@ func readAccountMail(v store.Reader, account string, now time.Time) (*accountMai
 		m.add(host, host.class, subtractUsage(q.Usage, q.Unpaired))
 		rest = subtractUsage(rest, q.Usage)
 	}
-	m.total.add(inactiveMail, rest) // what no live host has is for revoked ones
+	m.total[inactiveMail] = addUsage(m.total[inactiveMail], rest) // what no live host has is for revoked ones
 	return m, nil
 }
 
 func (m *accountMail) add(host *hostMail, class mailClass, u store.Usage) {
-	host.usage.add(class, u)
-	m.total.add(class, u)
+	host.usage.add(host, class, u)
+	m.total.add(host, class, u)
 }
 
 func (m *accountMail) queueOf(e store.Enrolment) (*hostMail, error) {
@@ -192,11 +197,11 @@ func (m *accountMail) classify(c queueChange) (*hostMail, mailClass, error) {
 func (m *accountMail) totalAfter(changes []queueChange) (usageByClass, error) {
 	total := m.total
 	for _, c := range changes {
-		_, class, err := m.classify(c)
+		host, class, err := m.classify(c)
 		if err != nil {
 			return total, err
 		}
-		total.add(class, c.usage)
+		total.add(host, class, c.usage)
 	}
 	return total, nil
 }
@@ -220,7 +225,7 @@ func (m *accountMail) describeLargest(target string, quota Quota, wanted store.U
 	}
 	switch {
 	case size(m.total.excess(quota)) > largest:
-		return "this account, mostly by mail for its revoked, denied or unpaired hosts"
+		return "this account, mostly by mail for its revoked or denied hosts"
 	case name == target:
 		return target
 	case largest == 0:

@@ -127,12 +127,12 @@ func TestUnpairedMailHasItsOwnAllowance(t *testing.T) {
 		_, err := r.Relay.ForgetHosts(t.Context(), []wire.PublicKey{y.Pub()}, r.Clock.Now().Add(day), operator)
 		testkit.Succeeds(t, "forget", err)
 		r.pushed(x, relaytest.Receipt(x, two, relaytest.Mail(two, x).ID, 1), "rejected:quota:sender share exceeded for two"+notPaired)
-		r.wantAcmeItems(0, 0, 4)
+		r.wantAcmeItems(4, 0, 4)
 		testkit.Equal(t, "full queues", r.fullQueues(), "")
 
 		testkit.Equal(t, "own mail", r.fillInOneBatch(30, desk, one), 30)
 		r.rotated(one)
-		testkit.Equal(t, "a paired host's mail", r.fillQueue(friend, r.rotated(desk)), "10 owner queue depth exceeded for desk's account")
+		testkit.Equal(t, "a paired host's mail", r.fillQueue(friend, r.rotated(desk)), "6 owner queue depth exceeded for desk's account")
 		r.wantAcmeItems(40, 0, 4)
 	}, withAccounts, accountItems(40))
 }
@@ -145,16 +145,26 @@ func TestUnpairedMailDoesNotFillAnAccount(t *testing.T) {
 		testkit.Equal(t, "an item that is too large", r.fillQueue(x, desk), "0 queue bytes exceeded for desk")
 		r.setQuota(acme, relay.Quota{Bytes: 20 * size})
 		testkit.Equal(t, "a tenth of the bytes", r.fillInOneBatch(3, x, spare), 2)
-		r.setQuota(acme, relay.Quota{Bytes: 2 * size}) // all of it, as an older relay allowed
 		testkit.Equal(t, "full queues", r.fullQueues(), "")
-		testkit.Equal(t, "own mail", r.fillQueue(desk, spare), "2 owner queue bytes exceeded for idle")
+		r.setQuota(acme, relay.Quota{Bytes: 2 * size}) // all of it, as an older relay allowed
+		r.block(spare.Pub(), time.Time{}, operator)
+		r.wantAcmeItems(0, 2, 2)
 	}, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems = 3 }))
 }
 
-func TestForgottenSendersCannotGrowAnAccountWithoutLimit(t *testing.T) {
+func TestUnpairedMailIsRefusedByAHalfFullAccount(t *testing.T) {
+	onHostedStores(t, func(t *testing.T, r *rig) {
+		desk, spare, x := r.Enrol("desk", "acme"), r.Enrol("spare", "acme"), r.Enrol("x", "globex")
+		testkit.Equal(t, "own mail", r.fillInOneBatch(19, desk, spare), 19)
+		testkit.Equal(t, "unpaired mail", r.fillQueue(x, spare), "1 sender share exceeded for spare"+notPaired)
+		testkit.Equal(t, "own mail up to the quota", r.fillInOneBatch(21, desk, spare), 20)
+	}, withAccounts, accountItems(40))
+}
+
+func TestForgottenSendersFreeNoQuota(t *testing.T) {
 	onHostedStores(t, func(t *testing.T, r *rig) {
 		spare := r.Enrol("spare", "acme")
-		for _, want := range []int{2, 2, 0} {
+		for _, want := range []int{2, 0} {
 			sender := r.Enrol("sender", "acme")
 			testkit.Equal(t, "accepted", r.fillInOneBatch(3, sender, spare), want)
 			_, err := r.Relay.ForgetHosts(t.Context(), []wire.PublicKey{sender.Pub()}, r.Clock.Now().Add(day), operator)
@@ -173,5 +183,5 @@ func TestReplicasShareTheUnpairedAllowance(t *testing.T) {
 		pushes.Go(func() { r.fillInOneBatch(3, x, spare) })
 	}
 	pushes.Wait()
-	b.wantAcmeItems(0, 0, 5)
+	b.wantAcmeItems(5, 0, 5)
 }

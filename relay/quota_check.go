@@ -113,10 +113,13 @@ func (b *pushBatch) checkAccount(t *pushTarget, copies []queueChange) (refusal s
 	quota, last := t.limits.account, copies[len(copies)-1]
 	total := applyChanges(stored, copies)
 	id := queueID{QuotaSubject: QuotaSubject{Account: t.Account}}
-	fitsUnpaired := func(account, queueBefore store.Usage) bool {
-		return quota.allowsUnpaired(account) && t.limits.queue.allowsUnpaired(addUsage(queueBefore, last.usage))
+	fitsUnpaired := func(counted, unpaired, queueBefore store.Usage) bool {
+		if !quota.dividedBy(2).allows(counted) { // such mail must never be what fills an account
+			return false
+		}
+		return quota.allowsUnpaired(unpaired) && t.limits.queue.allowsUnpaired(addUsage(queueBefore, last.usage))
 	}
-	if t.unpaired && fitsUnpaired(total, queue) {
+	if t.unpaired && fitsUnpaired(total, total, queue) {
 		return "", nil
 	}
 	if !t.unpaired && quota.allows(total) {
@@ -141,7 +144,7 @@ func (b *pushBatch) checkAccount(t *pushTarget, copies []queueChange) (refusal s
 	switch class {
 	case unpairedMail:
 		// This mail becomes inactive if its target is revoked, and must not use up that allowance.
-		if quota.times(inactiveQuotas-1).allows(total) && fitsUnpaired(after[unpairedMail], host.usage[unpairedMail]) {
+		if quota.times(inactiveQuotas-1).allows(total) && fitsUnpaired(wanted, after[unpairedMail], host.usage[unpairedMail]) {
 			return "", nil
 		}
 		return shareExceeded + t.Name + ", which has not paired with this host", nil

@@ -45,7 +45,7 @@ type QuotaUsage struct {
 	// SenderLimit is one sender's share of a host's Limit.
 	SenderLimit Quota `json:"sender_limit,omitzero"`
 	// Inactive is an account's mail for revoked or denied hosts. Unpaired is its mail from other
-	// accounts for hosts without a sender list. Items and Bytes include only the part of each
+	// accounts for hosts without a sender list. Items and Bytes include only the part of Inactive
 	// that exceeds its allowance.
 	Inactive Quota `json:"inactive,omitzero"`
 	Unpaired Quota `json:"unpaired,omitzero"`

@@ -130,7 +130,7 @@ func Quota(u relay.QuotaUsage) (list Facts) {
 	list.add("items", usage(display.Count, u.Items, u.Limit.Items, u.Custom.Items))
 	list.add("bytes", usage(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes))
 	list.addAs(criticalIf(u.NearlyFull()), "used", used)
-	list.add("counted separately", admin.AllowanceText(u))
+	list.add("limited separately", admin.AllowanceText(u))
 	if u.Hosts.Limit > 0 {
 		list.add("hosts", usage(display.Count, u.Hosts.Used, u.Hosts.Limit, u.Hosts.Custom))
 	}

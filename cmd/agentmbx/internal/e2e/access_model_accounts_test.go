@@ -75,7 +75,7 @@ func (s *scenario) floodBystanders() bool {
 		s.t.Fatalf("no limit stops the mail from %s to another account", k)
 	}
 	if first {
-		s.checkBystanders(accountQuota)
+		s.checkBystanders(accountQuota * 9 / 10) // unpaired senders may use a tenth
 		s.reach(accountFlooded)
 	}
 	return true
