@@ -130,6 +130,28 @@ func TestLeaveKeepsAnApprovalUntilForget(t *testing.T) {
 	}, withApproval)
 }
 
+// The store that forgets a host may have lost its approval.
+//
+//test:slow
+func TestMergeEndsOnlyTheApprovalsOfForgottenHosts(t *testing.T) {
+	onEitherStore(t, func(t *testing.T, r *rig) {
+		open := newRig(t)
+		open.Clock.Set(r.Clock.Now().Add(time.Minute))
+		forgotten, left, approvedLater := open.Enrol("ann"), open.Enrol("bob"), open.Enrol("eve")
+		r.approve(forgotten)
+		r.approve(left)
+		testkit.Equal(t, "forget", open.forget(forgotten)+open.forget(approvedLater), "")
+		open.leave(left)
+		r.Clock.Advance(2 * time.Minute)
+		r.approve(approvedLater)
+
+		r.restore(r.snapshot(), withOldStore, testkit.Must(open.Store.RevocationRecord(t.Context())))
+		r.wantRefusedJoin(forgotten, "", wire.ReasonPending)
+		testkit.Succeeds(t, "a host that left", r.TryEnrol(left, ""))
+		testkit.Succeeds(t, "a host that was approved later", r.TryEnrol(approvedLater, ""))
+	}, withApproval)
+}
+
 // The backup has mail that the host pulled before it left.
 //
 //test:slow

@@ -45,13 +45,19 @@ func (rec Record) departureCutoff() time.Time {
 	return times[len(times)-store.KeepDepartures]
 }
 
+// isRoutineRemoval reports whether the value of a store.PolicyForgotten is that of a host that has
+// left, or that had no approval when the sweep forgot it.
+func isRoutineRemoval(value []byte) bool {
+	var host struct{ Routine bool }
+	return json.Unmarshal(value, &host) == nil && host.Routine
+}
+
 // departedBefore returns the keys whose routine removal, by leaving or by the sweep, was before the given time.
 func (rec Record) departedBefore(before time.Time) map[string]bool {
 	routine, old := map[string]bool{}, map[string]bool{}
 	for _, p := range rec.Policies {
-		var host struct{ Routine bool }
-		if p.Kind == store.PolicyForgotten && json.Unmarshal([]byte(p.Value), &host) == nil {
-			routine[p.Subject] = host.Routine
+		if p.Kind == store.PolicyForgotten {
+			routine[p.Subject] = isRoutineRemoval([]byte(p.Value))
 		}
 	}
 	for _, p := range rec.Policies {

@@ -28,8 +28,34 @@ func (m *Merger) removeForgottenHosts() error {
 		if err := m.Tx.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
+		if err := m.endEarlierApproval(key); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// endEarlierApproval removes an approval from before the operator forgot its host. The store that
+// forgot the host may not have had the approval, and then did not remove it.
+func (m *Merger) endEarlierApproval(key wire.PublicKey) error {
+	policies, err := m.Tx.PoliciesOf(key.String())
+	if err != nil {
+		return err
+	}
+	var forgotten, approval store.Policy
+	for _, p := range policies {
+		switch {
+		case p.Kind == store.PolicyForgotten && !isRoutineRemoval(p.Value):
+			forgotten = p
+		case p.Kind == store.PolicyAdmission && !isRejection(p):
+			approval = p
+		}
+	}
+	if approval.Value == nil || !approval.ChangedAt.Before(forgotten.ChangedAt) {
+		return nil
+	}
+	approval.Value, approval.ChangedAt = nil, forgotten.ChangedAt
+	return m.Tx.SetPolicy(approval)
 }
 
 // isRejection reports whether a store.PolicyAdmission rejects its host.
