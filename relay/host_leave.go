@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -28,15 +30,43 @@ func (r *Relay) LeaveCandidates(ctx context.Context, h SignedHeaders) ([]Candida
 	return list, err
 }
 
+// LeaveChallenge returns a challenge for [Relay.Leave]: one from [Relay.ChallengeContext], with the time.
+func (r *Relay) LeaveChallenge(ctx context.Context, caller Caller) (string, error) {
+	challenge, err := r.ChallengeContext(ctx, caller.Name, caller.Key.String())
+	if err != nil {
+		return "", err
+	}
+	return challenge + "." + strconv.FormatInt(r.now().UnixMilli(), 10), nil
+}
+
+// parseLeaveChallenge removes the time, which the caller has signed. It refuses a challenge from
+// before this relay started, because a database that went back to a snapshot has lost its use.
+func (r *Relay) parseLeaveChallenge(text string) (string, error) {
+	challenge, at, _ := strings.Cut(text, ".")
+	issued, err := strconv.ParseInt(at, 10, 64)
+	if err != nil {
+		return "", errBadChallenge
+	}
+	started := r.started.UnixMilli()
+	if issued < started && started <= r.now().UnixMilli() { // unless the clock was set back
+		return "", errBadChallenge
+	}
+	return challenge, nil
+}
+
 // Leave ends the caller's enrolment, unless its queue has mail. Unlike [Relay.ForgetHosts], it keeps
 // the operator's decisions about the host. It uses up the challenge, which is from
-// [Relay.ChallengeContext], so that the request cannot be replayed.
+// [Relay.LeaveChallenge], so that the request cannot be replayed.
 func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) error {
+	challenge, err := r.parseLeaveChallenge(challenge)
+	if err != nil {
+		return err
+	}
 	if _, err := r.useChallenge(ctx, caller.Key, func(open string) bool { return open == challenge }); err != nil {
 		return err
 	}
 	var refusal error // returned after the commit, which uses up a shared challenge
-	err := r.update(ctx, func(tx *txn) error {
+	err = r.update(ctx, func(tx *txn) error {
 		refusal = nil
 		e, err := tx.checkMayLeave(caller.Key)
 		if err == nil && r.Shared() {

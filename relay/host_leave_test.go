@@ -15,10 +15,9 @@ import (
 
 // leaveRequest returns a function that sends the same request to any relay.
 func (r *rig) leaveRequest(h *wiretest.Host) func(to *rig) error {
-	challenge := testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String()))
-	return func(to *rig) error {
-		return to.Relay.Leave(r.t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: h.Pub()}}, challenge)
-	}
+	caller := relay.Caller{Enrolment: store.Enrolment{Key: h.Pub(), Name: h.Name}}
+	challenge := testkit.Must(r.Relay.LeaveChallenge(r.t.Context(), caller))
+	return func(to *rig) error { return to.Relay.Leave(r.t.Context(), caller, challenge) }
 }
 
 func (r *rig) tryLeave(h *wiretest.Host) error { return r.leaveRequest(h)(r) }
@@ -81,6 +80,19 @@ func TestLeaveCannotBeReplayed(t *testing.T) {
 func TestLeaveCannotBeReplayedOnAReplica(t *testing.T) {
 	a, b := twoReplicas(t)
 	checkLeaveReplays(t, a, b)
+}
+
+// After a rollback, a request that was used looks like one that was not.
+func TestReplicaRefusesALeaveFromBeforeItsStart(t *testing.T) {
+	c := newCluster(t)
+	earlier, later := c.start(), c.open()
+	ann := earlier.Enrol("ann")
+	request := earlier.leaveRequest(ann)
+	later.Clock.Advance(time.Second)
+	later.StartRelay()
+	refused(t, "an earlier request", request(later), relay.Unauthorized, "BAD_CHALLENGE")
+	later.Clock.Set(earlier.Clock.Now())
+	testkit.Succeeds(t, "a new request after the clock was set back", later.tryLeave(ann))
 }
 
 func TestLeaveAndRotationEvadeNothing(t *testing.T) {

@@ -47,16 +47,15 @@ func (c *call) handleChallenge() error {
 	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
 	}
-	return c.sendChallenge(stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey))
+	return c.sendChallenge(c.relay.ChallengeContext(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey)))
 }
 
 // handleSignedChallenge serves an enrolled host, which does not count against its address's rate limit.
 func (c *call) handleSignedChallenge() error {
-	return c.sendChallenge(c.caller.Name, c.caller.Key.String())
+	return c.sendChallenge(c.relay.LeaveChallenge(c.ctx, c.caller))
 }
 
-func (c *call) sendChallenge(host, key string) error {
-	ch, err := c.relay.ChallengeContext(c.ctx, host, key)
+func (c *call) sendChallenge(ch string, err error) error {
 	if err != nil {
 		return err
 	}

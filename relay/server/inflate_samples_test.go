@@ -110,7 +110,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 		"POST /v2/relay/challenge": {{body: fixed(m{})}},
 		"POST /v2/relay/leave": {{body: func() m {
 			r.tryEnrolWith(h, session).wantStatus(200)
-			return m{"challenge": r.challenge(h)}
+			return m{"challenge": fmt.Sprintf("%s.%d", r.challenge(h), r.Clock.Now().UnixMilli())}
 		}}},
 		"POST /v2/relay/deny": {{limit: 64 << 10, body: func() m { return m{"token": denyList(fmt.Sprint(nextMilli()), r.Clock.Now())} }}},
 		"POST /v2/relay/rotate": {{body: func() m {
