@@ -76,7 +76,11 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		if err != nil {
 			return err
 		}
-		c.reportRefusal(r, row, waiting, accountFix)
+		unconfirmed, err := hostdb.Value[int64](t, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")
+		if err != nil {
+			return err
+		}
+		c.reportRefusal(r, row, waiting, unconfirmed, accountFix)
 	default:
 		c.reportOutage(ctx, r)
 	}
@@ -144,7 +148,7 @@ func (c *checker) reportInUse(r *hostdb.Relay) {
 	c.ok("relay", "enrolled at "+r.URL+": "+facts)
 }
 
-func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int64, accountFix string) {
+func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting, unconfirmed int64, accountFix string) {
 	own := ""
 	if c.keys != nil {
 		own = " (key " + c.keys.Key.Public().Fingerprint() + ")"
@@ -180,8 +184,11 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 		text += "; next attempt in " + display.Approx(left)
 	}
 	c.warn("relay", text, fix)
+	refusedByRelay := r.State == hostdb.RelayDenied || r.State == hostdb.RelayEnrolFailed
 	if waiting > 0 {
 		c.fail("relay-mail", describeQueued(waiting, "message")+" for the relay, but this host is not enrolled", fix)
+	} else if unconfirmed > 0 && refusedByRelay && !tokenRejected {
+		c.fail("relay-mail", "this host cannot fetch the receipts for "+display.Plural(unconfirmed, "message")+" while the relay refuses it", fix)
 	}
 }
 
