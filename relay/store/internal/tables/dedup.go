@@ -174,30 +174,6 @@ func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt tim
 	return false, nil
 }
 
-// isPrunable is true of a dedup row d that is older than the argument and has no item.
-const isPrunable = "d.accepted_at < ? AND " + ItemGone
-
-// ItemGone is true of a dedup row d whose item is neither queued nor held. A row that a
-// rotation moved keeps the seq of another queue after its item has gone, so the seq alone
-// does not identify the item. Nor does the sender, who may have rotated.
-const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXISTS (SELECT 1 FROM quarantine i" + sameItem + ")"
-
-// sameItem selects the item i of a dedup row d. The OFFSET keeps PostgreSQL from turning
-// the lookup into a join, which may read the whole queue.
-const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
-
-func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
-	return Collect(r.Conn, DedupKeyOf, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+isPrunable+" ORDER BY accepted_at LIMIT ?", before, limit)
-}
-
-func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {
-	args := make([][]any, len(rows))
-	for i, k := range rows {
-		args[i] = []any{k.Sender, k.ItemID, k.Target, before}
-	}
-	return t.Conn.countChanged("DELETE FROM dedup AS d"+ByDedupKey+" AND "+isPrunable, args)
-}
-
 var (
 	_ store.RedeliveryReader = Reader{}
 	_ store.RedeliveryTx     = (*Tx)(nil)
