@@ -118,7 +118,7 @@ func TestLostKeyFailsDoctor(t *testing.T) {
 				}
 
 				testkit.NoError(t, own.ClearClone(t.Context()))
-				w.relay.newEpoch() // the host sends its rotations again
+				w.relay.newEpoch() // the host checks its rotations again
 				own.runOnce()
 				own.wantRotation()
 				own.wantHealthy()

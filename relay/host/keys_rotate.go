@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -143,113 +141,6 @@ func (h *Host) queueRotations(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// sentRotations is the result of sendRotations.
-type sentRotations struct {
-	accepted    bool             // the relay applied at least one
-	unexplained []hostdb.LostKey // the old keys of those that got a 404 without a reason
-}
-
-// sendRotations sends the relay the rotations that it has not accepted yet. A 404 is final,
-// so such a rotation is not sent again. Its reason says whether the old key is lost.
-func (s *session) sendRotations(ctx context.Context) (sent sentRotations, err error) {
-	records, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([][]byte, error) {
-		return hostdb.UnsentRotations(t, s.url)
-	})
-	if err != nil {
-		return sent, err
-	}
-	for _, record := range records {
-		r, err := wire.ParseRotation(record)
-		if err != nil {
-			return sent, err
-		}
-		_, callErr := s.client.Rotate(ctx, record)
-		status, responded := errors.AsType[*relayclient.StatusError](callErr)
-		switch {
-		case callErr == nil:
-			sent.accepted = true
-			err = s.db.Write(ctx, func(t *tx) error {
-				if err := s.finishRotation(t, r); err != nil {
-					return err
-				}
-				return hostdb.Audit(t, "relay.rotated", s.url)
-			})
-		case !responded:
-			err = s.translateError(callErr)
-		case status.Code == "ROTATION_LIMIT":
-			err = &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: time.Minute}
-		case s.refusesOldKey(status):
-			lost := hostdb.LostKey{Key: r.OldPub, Next: r.NewPub, Loss: cmp.Or(lossByReason[status.ReasonCode], hostdb.LossUnexplained)}
-			if status.ReasonCode == "" {
-				sent.unexplained = append(sent.unexplained, lost)
-			}
-			err = s.db.Write(ctx, func(t *tx) error {
-				if err := s.finishRotation(t, r); err != nil || lost.Loss == hostdb.LossUnexplained {
-					return err
-				}
-				return s.recordLostKey(t, lost)
-			})
-		case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
-			err = s.recordRefusedRotation(ctx, r, status)
-		default:
-			err = s.translateError(callErr)
-		}
-		if err != nil {
-			return sent, err
-		}
-	}
-	return sent, nil
-}
-
-// refusesOldKey reports whether status is the relay's own 404. A proxy's would leave the old
-// key live. Only a relay without the rotations feature may omit the code.
-func (s *session) refusesOldKey(status *relayclient.StatusError) bool {
-	if status.Status != http.StatusNotFound {
-		return false
-	}
-	return status.Code == "NOT_ENROLLED" || !s.features.Rotations
-}
-
-// finishRotation marks r as sent, unless another process has done so. It resets the cursor,
-// because items get new sequence numbers under the new key. That applies after a 404 too:
-// an earlier request may have succeeded and its response been lost.
-func (s *session) finishRotation(t *tx, r wire.Rotation) error {
-	n, err := hostdb.MarkRotationSent(t, s.url, r.NewPub)
-	if err != nil || n == 0 {
-		return err
-	}
-	return hostdb.ResetCursor(t, s.url)
-}
-
-// recordRefusedRotation stores why the relay refused r, which is sent again in the next pass.
-func (s *session) recordRefusedRotation(ctx context.Context, r wire.Rotation, status *relayclient.StatusError) error {
-	return s.db.Write(ctx, func(t *tx) error {
-		n, err := hostdb.MarkRotationRefused(t, r.NewPub, status.Error())
-		if err != nil || n == 0 {
-			return err
-		}
-		return hostdb.Audit(t, "relay.rotation_refused", s.url+": "+status.Error())
-	})
-}
-
-// publishRotations uploads this host's rotation chain, so that peers can fetch it even from
-// a relay that never knew the earlier keys.
-func (s *session) publishRotations(ctx context.Context) error {
-	records := s.self.Keyring().Rotations
-	for s.features.Rotations && len(records) > 0 {
-		err := s.client.PublishRotations(ctx, s.relayCaller(), records)
-		switch status := statusOf(err); {
-		case err == nil:
-			return nil
-		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
-			return s.translateError(err)
-		}
-		s.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
-		records = records[(len(records)+1)/2:] // most peers need only the newest
 	}
 	return nil
 }

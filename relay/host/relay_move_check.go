@@ -110,7 +110,7 @@ func (s *session) enrolAndCheck(ctx context.Context, unsigned relayclient.Info) 
 	if err := s.detectRestore(ctx, r, unsigned); err != nil {
 		return err
 	}
-	if _, err := s.sendRotations(ctx); err != nil {
+	if _, err := s.sendRotations(ctx, false); err != nil {
 		return err
 	}
 	link, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)

@@ -117,6 +117,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := s.detectClone(ctx, info.You); err != nil {
 		return nil, err
 	}
+	if err := s.confirmRotations(ctx); err != nil {
+		return nil, err
+	}
 	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}
@@ -181,10 +184,10 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 
 // ensureRotated sends the relay any pending key rotations and returns its updated record of
 // this host, or nil if it has none. A relay that has forgotten the host has been restored.
-// It must get all rotations again before the host enrols, or the mail and the name would
+// It must get the rotations that it lacks before the host enrols, or the mail and the name would
 // stay with an old key. before is the stored state from before the request for you.
 func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *relayclient.You) (*relayclient.You, error) {
-	sent, err := s.sendRotations(ctx)
+	sent, err := s.sendRotations(ctx, you != nil)
 	if err != nil {
 		return nil, err
 	}

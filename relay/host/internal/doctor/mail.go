@@ -190,7 +190,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 	if url := c.relayURL(); url != "" {
 		var n int64
 		var refused string
-		_, err := t.Get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",
+		_, err := t.Get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay NOT IN (?1, 'assumed') AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",
 			[]any{url, hostdb.RelayRotationLimit}, &n, &refused)
 		switch {
 		case err != nil:

@@ -95,20 +95,19 @@ func RetryAfterOutage(t *Tx, url string) error {
 }
 
 // StartOver assumes that a relay has lost its store. It resets the cursor, and arranges for
-// this host's rotations, published records and receipts to be sent again. The caller
-// requeues mail.
+// this host's rotations to be checked, and its published records and receipts to be sent
+// again. The caller requeues mail.
 func StartOver(t *Tx, url string) error {
 	err := t.ExecAll([]string{
 		"UPDATE relays SET position = 0, acked = 0, ad_for = '', senders_for = '' WHERE url = ?",
 		"UPDATE links SET enrolled = 0 WHERE url = ?",
-		"UPDATE rotations SET relay = '' WHERE relay = ?",
 	}, url)
 	if err != nil {
 		return err
 	}
 	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
 		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
-	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t), RecheckGroups(t))
+	return errors.Join(uncheckRotations(t), RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t), RecheckGroups(t))
 }
 
 // MarkHandedOver records that a host accepted a message over the LAN. Its receipt can still

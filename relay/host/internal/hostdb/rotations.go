@@ -44,7 +44,7 @@ func CountUnawarePeers(t *Tx, key wire.PublicKey) (int, error) {
 
 // RotationRefusals returns, for each rotation that a relay has not accepted, its reason or "".
 func RotationRefusals(t *Tx, url string) ([]string, error) {
-	return Column[string](t, "SELECT refused FROM rotations WHERE relay <> ? ORDER BY at", url)
+	return Column[string](t, "SELECT refused FROM rotations WHERE relay NOT IN (?, 'assumed') ORDER BY at", url)
 }
 
 // CountRecentRotations returns the number of this host's rotations in the last 24 hours.
@@ -92,9 +92,57 @@ func dropAbandonedRotations(t *Tx, chain [][]byte) error {
 	return nil
 }
 
-// UnsentRotations returns the records that a relay has not accepted, oldest first.
-func UnsentRotations(t *Tx, url string) ([][]byte, error) {
-	return Column[[]byte](t, "SELECT record FROM rotations WHERE relay <> ? ORDER BY at, new_key", url)
+// The column rotations.relay has the URL of the relay that has the rotation, or one of these:
+//
+//   - "": the relay lacks it.
+//   - "unchecked", or another relay's URL: the relay may lack it.
+//   - "assumed": the relay knows a later key, so it probably has it.
+//
+// Older releases send the rotation in all three cases.
+const rotationUnchecked = "relay NOT IN ('', 'assumed', ?1)"
+
+func rotationsWhere(t *Tx, where string, args ...any) ([][]byte, error) {
+	return Column[[]byte](t, "SELECT record FROM rotations WHERE "+where+" ORDER BY at, new_key", args...)
+}
+
+// UnsentRotations returns the records that the relay lacks, oldest first.
+func UnsentRotations(t *Tx) ([][]byte, error) { return rotationsWhere(t, "relay = ''") }
+
+// UncheckedRotations returns the records that a relay may lack, oldest first.
+func UncheckedRotations(t *Tx, url string) ([][]byte, error) {
+	return rotationsWhere(t, rotationUnchecked, url)
+}
+
+// AssumedRotations returns the records that the relay is assumed to have, oldest first.
+func AssumedRotations(t *Tx) ([][]byte, error) { return rotationsWhere(t, "relay = 'assumed'") }
+
+func uncheckRotations(t *Tx) error {
+	return t.Exec("UPDATE rotations SET relay = 'unchecked' WHERE relay <> ''")
+}
+
+// AssumeRotations assumes that a relay has all unchecked rotations.
+func AssumeRotations(t *Tx, url string) error {
+	return t.Exec("UPDATE rotations SET relay = 'assumed' WHERE "+rotationUnchecked, url)
+}
+
+// EndRotationSearch records that a relay knows the old key of the rotation to key, if that is
+// unchecked. The relay is then assumed to have the earlier rotations, and to lack the later ones.
+func EndRotationSearch(t *Tx, url string, key wire.PublicKey) error {
+	var at int64
+	unchecked, err := t.Get("SELECT at FROM rotations WHERE new_key = ?2 AND "+rotationUnchecked, []any{url, key[:]}, &at)
+	if err != nil || !unchecked {
+		return err
+	}
+	if err := t.Exec("UPDATE rotations SET relay = '' WHERE at >= ?", at); err != nil {
+		return err
+	}
+	return AssumeRotations(t, url)
+}
+
+// MarkRotationsStored records that a relay has the rotations that it was assumed to have, up to
+// and including last.
+func MarkRotationsStored(t *Tx, url string, last []byte) error {
+	return t.Exec("UPDATE rotations SET relay = ? WHERE relay = 'assumed' AND at <= (SELECT at FROM rotations WHERE record = ?)", url, last)
 }
 
 // MarkRotationSent records that a relay has the rotation to key. It returns 0 if that was known.
@@ -105,7 +153,7 @@ func MarkRotationSent(t *Tx, url string, key wire.PublicKey) (int64, error) {
 // MarkRotationRefused stores why a relay refused the rotation to key. It returns 0 if that was
 // known.
 func MarkRotationRefused(t *Tx, key wire.PublicKey, reason string) (int64, error) {
-	return t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", reason, key[:])
+	return t.ExecCount("UPDATE rotations SET relay = '', refused = ?1 WHERE new_key = ?2 AND refused <> ?1", reason, key[:])
 }
 
 // rotationDue is the SQL condition for a due row of rotation_peers. ?1 is the current time.
