@@ -92,7 +92,11 @@ func TestUnreadableManifestIsNotDamage(t *testing.T) {
 	r.restart(s3.Use)
 	for _, want := range []string{"bucket-backup-unreadable", ""} {
 		r.Clock.Advance(5 * time.Second)
-		testkit.Must(r.Backups(t.Context()))
+		// A listing gives up after five real seconds. It then asks for an audit, which this rig does not run.
+		testkit.WaitUntil(t, "the bucket is listed", func() bool {
+			testkit.Must(r.Backups(t.Context()))
+			return testkit.Must(r.Status(t.Context())).Offsite.CheckedAt.Equal(r.Now())
+		})
 		r.wantConditions(strings.Fields(want)...)
 		s3.SetFault(nil)
 	}
