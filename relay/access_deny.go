@@ -341,8 +341,11 @@ var errDenialsNotSaved = errors.New("the expired denials are not saved yet")
 
 // PruneDenials removes the denials that expired more than a day ago, and the records of
 // deny lists that are too old to be applied again. It removes nothing after a clock jump,
-// so that a denial applies again once the clock is corrected.
+// so that a denial applies again once the clock is corrected. After 20 seconds it leaves the
+// rest to the next call, so that a backlog does not delay the next deny list.
 func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
+	const timeLimit = 20 * time.Second
+	began := r.now()
 	now, err := r.sweepTime(ctx)
 	if err != nil {
 		return 0, err
@@ -372,7 +375,7 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 			continue
 		}
 		pruned += n
-		if err != nil || n < denyBatch {
+		if err != nil || n < denyBatch || r.now().Sub(began).Abs() >= timeLimit {
 			return pruned, err
 		}
 	}

@@ -135,7 +135,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 	return created, secret.Token(), nil
 }
 
-// pruneInvites removes old invites, and fails if maxOpenInvites are already open.
+// pruneInvites removes old invites unless the clock has jumped, and fails if maxOpenInvites are already open.
 func (tx *txn) pruneInvites() error {
 	now, err := tx.r.databaseTime(tx)
 	if err != nil {
@@ -145,11 +145,15 @@ func (tx *txn) pruneInvites() error {
 	if err != nil {
 		return err
 	}
+	jump, err := tx.r.clockWatch.currentJump(tx)
+	if err != nil {
+		return err
+	}
 	open := 0
 	for _, i := range list {
 		if i.State == store.InviteOpen {
 			open++
-		} else if now.Sub(i.ExpiresAt) > inviteHistory {
+		} else if jump == nil && now.Sub(i.ExpiresAt) > inviteHistory {
 			if err := tx.removePolicy(store.PolicyInvite, i.ID); err != nil {
 				return err
 			}

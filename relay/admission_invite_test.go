@@ -117,6 +117,16 @@ func TestUnusableInvites(t *testing.T) {
 	testkit.Equal(t, "the invite that is left", r.onlyInvite().State, store.InviteOpen)
 }
 
+func TestClockJumpKeepsInvites(t *testing.T) {
+	r := newRig(t, withApproval)
+	token := r.invite(1)
+	r.Clock.Advance(40 * day)
+	testkit.NoError(t, r.Relay.SuspectClock(t.Context(), "it is ahead"))
+	r.invite(1)
+	r.Clock.Set(t0)
+	testkit.Succeeds(t, "enrol once the clock is corrected", r.join(wiretest.NewHost("laptop"), "", token))
+}
+
 func TestInviteLimits(t *testing.T) {
 	r := newRig(t, withApproval)
 	for _, c := range []struct {

@@ -37,6 +37,10 @@ func (dp *Dispatcher) cleanUp(ctx context.Context, timeUp func() bool) error {
 			return nil // the next pass continues
 		}
 		err := dp.options.Store.Update(ctx, func(tx store.Tx) (err error) {
+			n = 0
+			if suspected, err := store.ClockSuspected(tx); suspected || err != nil {
+				return err
+			}
 			n, err = tx.PruneDeliveries(now.Add(-finishedRetention), updatePageSize)
 			return err
 		})

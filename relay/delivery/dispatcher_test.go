@@ -449,7 +449,14 @@ func TestFinishedDeliveriesArePruned(t *testing.T) {
 	o.pass()
 	o.runFor(29*24*time.Hour, 24*time.Hour)
 	testkit.Equal(t, "after 29 days", len(o.list()), 2)
-	o.runFor(3*24*time.Hour, 24*time.Hour)
+	setJump := func(value []byte) {
+		testkit.NoError(t, o.real.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(store.StateClockJump, value) }))
+	}
+	setJump([]byte("{}"))
+	o.runFor(2*24*time.Hour, 24*time.Hour)
+	testkit.Equal(t, "after a clock jump", len(o.list()), 2)
+	setJump(nil)
+	o.runFor(24*time.Hour, 24*time.Hour)
 	testkit.Equal(t, "after 32 days", o.onlyDelivery().State, store.DeliveryReview)
 }
 

@@ -25,6 +25,8 @@ const (
 	pruneBatchSize = 1000
 	// sinkPruneTimeout limits the time that a pass spends pruning the sink.
 	sinkPruneTimeout = 5 * time.Second
+	// sinkPruneEvery is how often the sink is pruned while no event causes a pass.
+	sinkPruneEvery = 24 * time.Hour
 	// readyTimeout limits opening the sink and checking its readiness.
 	readyTimeout = 30 * time.Second
 	// shutdownTimeout is how long the current batch may continue at shutdown.
@@ -56,6 +58,8 @@ type Projector struct {
 	sink evidence.Sink
 
 	checked atomic.Bool // the sink was opened and checked since the start or the last Rebuild
+	// pruneAt is when the sink must next be pruned. It is nil until a pass has found that it can be.
+	pruneAt atomic.Pointer[time.Time]
 }
 
 // NewProjector returns a Projector. It does not open the sink.
@@ -89,7 +93,9 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	over := func(since time.Time, after time.Duration) bool { return !since.IsZero() && at.Sub(since) > after }
 	suspected, err := store.ClockSuspected(r)
 	needsRecovery := over(c.Claimed, evidence.RecoverAfters.Default)
-	needsPruning := !suspected && over(c.Delivered, keepDelivered)
+	pruneAt := p.pruneAt.Load()
+	sinkDue := pruneAt != nil && !at.Before(*pruneAt)
+	needsPruning := !suspected && (sinkDue || over(c.Delivered, keepDelivered))
 	return needsRecovery || needsPruning, err
 }
 
@@ -180,12 +186,14 @@ func (p *Projector) prepareSink(ctx context.Context) (err error) {
 	return nil
 }
 
-// pruneSink removes events older than Keep from the sink, for at most sinkPruneTimeout.
+// pruneSink removes events older than Keep from the sink, for at most sinkPruneTimeout. If that
+// was too short, it makes another pass due.
 func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, err error) {
 	from, ok := p.sink.(evidence.Pruner)
 	if !ok || p.options.Keep == 0 {
 		return 0, nil
 	}
+	p.pruneAt.CompareAndSwap(nil, &now) // it stays due if this call cannot prune
 	suspected, err := storeio.View(ctx, p.options.Store, store.ClockSuspected)
 	if suspected || err != nil {
 		return 0, err
@@ -198,6 +206,11 @@ func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, 
 		}
 		expired += n
 	}
+	next := now.Add(sinkPruneEvery)
+	if ctx.Err() != nil && expired > 0 {
+		next = now
+	}
+	p.pruneAt.Store(&next)
 	return expired, nil
 }
 

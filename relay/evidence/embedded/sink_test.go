@@ -242,6 +242,21 @@ func TestSinkIsPruned(t *testing.T) {
 	}
 }
 
+func TestSinkIsPrunedWithoutNewEvents(t *testing.T) {
+	t.Parallel()
+	d := newProjectorRig(t, func(o *embedded.Options) { o.Keep = time.Hour })
+	d.pushMails(1)
+	for _, after := range []time.Duration{time.Hour, 24 * time.Hour} {
+		testkit.Must(d.Pass(t.Context()))
+		d.clock.Advance(after)
+		testkit.NoError(t, d.store.View(t.Context(), func(r store.Reader) error {
+			due, err := d.Due(r, d.clock.Now())
+			testkit.Equal(t, "due after "+after.String(), due, after > time.Hour)
+			return err
+		}))
+	}
+}
+
 func TestClockJumpKeepsOldEvents(t *testing.T) {
 	t.Parallel()
 	d := newProjectorRig(t, func(o *embedded.Options) { o.Keep = time.Hour })
