@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -88,6 +89,21 @@ func (s *survey) checkQuotas(list []relay.QuotaUsage) {
 	if len(old) > 0 { // a queue just below the threshold does not resolve the alert
 		s.unsettled = append(s.unsettled, c.Kind)
 	}
+}
+
+// sweepsBehind is how many sweeps must fall behind before that is a problem: an hour's worth.
+const sweepsBehind = 6
+
+// checkSweep finds that the sweep's backlog keeps growing.
+func (s *survey) checkSweep(r store.Reader) error {
+	if !s.thorough {
+		return nil
+	}
+	backlog, err := relay.ReadSweepBacklog(r)
+	if backlog.Sweeps >= sweepsBehind {
+		s.add(health.SweepBehind.Because("", fmt.Sprintf("the last %d sweeps did not finish, and their backlog grew by %s", backlog.Sweeps, display.Plural(backlog.Growth, "row"))))
+	}
+	return err
 }
 
 // checkNotices finds the conditions that leave the relay healthy.

@@ -154,7 +154,7 @@ func (s *survey) checkStore(r store.Reader) error {
 		}
 	}
 	for _, check := range []func(store.Reader) error{
-		s.checkOrigin, s.checkRecovery, s.checkRecoverable, s.checkAuthority, s.checkDeliveries, s.checkReplicas, s.checkQueues, s.checkNotices,
+		s.checkOrigin, s.checkRecovery, s.checkRecoverable, s.checkAuthority, s.checkDeliveries, s.checkReplicas, s.checkQueues, s.checkSweep, s.checkNotices,
 	} {
 		if err := check(r); err != nil {
 			return err

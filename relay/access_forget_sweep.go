@@ -14,7 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Limits of one sweep. The next sweep continues where it stopped.
+// Limits of one round of a sweep. A round that finds sweepForgetHosts is followed by another.
+// Otherwise the next sweep continues where it stopped.
 const (
 	sweepExamineHosts = 10_000
 	sweepForgetHosts  = 1000
@@ -37,13 +38,28 @@ func (r *Relay) PlanForget(ctx context.Context, confirmed bool) (int, error) {
 	if jump != nil && !confirmed && !jump.holdEnded(r.now()) {
 		return 0, nil
 	}
-	keys, _, err := r.findAbsentHosts(ctx)
-	return len(keys), err
+	n := 0
+	for after := r.forgetCursor.Load(); ; {
+		keys, next, err := r.findAbsentHosts(ctx, after)
+		n, after = n+len(keys), next
+		if err != nil || !needsAnotherRound(keys, next) {
+			return n, err
+		}
+	}
 }
 
-// forgetAbsentHosts is the part of a sweep that [Relay.SetForgetAfter] turns on.
-func (r *Relay) forgetAbsentHosts(ctx context.Context, total *SweepResult) error {
-	keys, next, err := r.findAbsentHosts(ctx)
+// needsAnotherRound reports whether findAbsentHosts stopped because it had found enough hosts.
+func needsAnotherRound(keys []wire.PublicKey, next *store.Enrolment) bool {
+	return len(keys) == sweepForgetHosts && next != nil
+}
+
+// forgetAbsentHosts is one round of the part of a sweep that [Relay.SetForgetAfter] turns on.
+func (s *sweep) forgetAbsentHosts(ctx context.Context) error {
+	if !s.hostsLeft {
+		return nil
+	}
+	r := s.r
+	keys, next, err := r.findAbsentHosts(ctx, r.forgetCursor.Load())
 	if err != nil {
 		return err
 	}
@@ -55,22 +71,22 @@ func (r *Relay) forgetAbsentHosts(ctx context.Context, total *SweepResult) error
 		}
 		for _, o := range outcomes {
 			if o.Done {
-				total.Forgotten++
+				s.total.Forgotten++
 			}
 		}
 	}
 	r.forgetCursor.Store(next)
-	total.More = total.More || len(keys) == sweepForgetHosts
+	s.hostsLeft = needsAnotherRound(keys, next)
 	return nil
 }
 
-// findAbsentHosts returns the hosts for one sweep, and the cursor for the next. It searches in
+// findAbsentHosts returns the hosts for one round, and the cursor for the next. It searches in
 // read transactions, which do not block writes.
-func (r *Relay) findAbsentHosts(ctx context.Context) (keys []wire.PublicKey, next *store.Enrolment, err error) {
+func (r *Relay) findAbsentHosts(ctx context.Context, after *store.Enrolment) (keys []wire.PublicKey, next *store.Enrolment, err error) {
 	if r.forgetAfter.Load() <= 0 {
 		return nil, nil, nil
 	}
-	next = r.forgetCursor.Load()
+	next = after
 	for examined := 0; examined < sweepExamineHosts && len(keys) < sweepForgetHosts; {
 		limit := min(MaxForget, sweepForgetHosts-len(keys))
 		var page []store.Enrolment

@@ -268,7 +268,7 @@ func TestSweepForgetsInBatches(t *testing.T) {
 			return err
 		}))
 		r.serveFor(45 * time.Minute)
-		r.sweepForgets("first", 1000)
-		r.sweepForgets("next", 3)
+		r.sweepForgets("first", 1003)
+		r.sweepForgets("next", 0)
 	})
 }

@@ -53,7 +53,7 @@ func (r *Relay) PlanSweep(ctx context.Context, confirmed bool) (expire int64, er
 		now, timeErr := r.databaseTime(v)
 		jump, jumpErr := r.clockWatch.currentJump(v)
 		n, of, err := countExpiring(v, now)
-		expire = min(n, sweepBatches*sweepBatch)
+		expire = n
 		if err := cmp.Or(timeErr, jumpErr, err); err != nil {
 			return err
 		}

@@ -3,9 +3,9 @@ package relay
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -13,10 +13,10 @@ import (
 
 // SweepEvery is the interval between sweeps.
 const (
-	SweepEvery   = 10 * time.Minute
-	sweepBatch   = 500
-	sweepBatches = 20
-	dedupGrace   = 7 * 24 * time.Hour // added to the retention period to give the dedup horizon
+	SweepEvery = 10 * time.Minute
+	sweepBatch = 500                // rows of one transaction
+	sweepRound = 10_000             // rows of one kind, after which the next kind has its turn
+	dedupGrace = 7 * 24 * time.Hour // added to the retention period to give the dedup horizon
 )
 
 // SweepResult is the result of a sweep.
@@ -38,6 +38,8 @@ type ExpiredCounts struct {
 	Notices   int64 `json:"expired"`
 }
 
+func (c ExpiredCounts) sum() int64 { return c.Envelopes + c.Receipts + c.Notices }
+
 // SkippedNotices counts the expiry notices that were not sent, by reason.
 type SkippedNotices struct {
 	NotEnrolled int64 `json:"not_enrolled"`
@@ -46,8 +48,9 @@ type SkippedNotices struct {
 }
 
 // Sweep removes expired items, notifies their senders, and removes dedup rows older
-// than [Relay.DedupHorizon]. One call handles about 10,000 of each, in transactions of
-// up to 500. A sweep that changes anything is recorded in the relay log.
+// than [Relay.DedupHorizon]. It uses transactions of up to 500 rows, and continues until
+// nothing is left or the next sweep is due. A sweep that changes anything is recorded in the
+// relay log.
 //
 // Sweep returns a [*HeldSweepError] if it is postponed after a clock jump, and
 // [ErrDetached] on a detached relay.
@@ -85,84 +88,144 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 	return r.writeCheckedHeartbeat(ctx, actorDatabase)
 }
 
+// sweep is one run of [Relay.Sweep]. Its time is fixed, so new mail adds no work.
+type sweep struct {
+	r     *Relay
+	now   time.Time
+	limit int // rows of one transaction
+	total SweepResult
+
+	itemsLeft, dedupLeft, hostsLeft bool // that kind may need another round
+	dedupStuck                      bool // a full round found dedup rows, but removed none
+}
+
 // runSweep expires items. It prunes hosts, dedup rows, pairing slots and rejections only if clockTrusted is set.
 func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepResult, error) {
-	total := SweepResult{At: wire.FormatTime(now)}
+	s := &sweep{r: r, now: now, limit: r.batchSize(sweepBatch), total: SweepResult{At: wire.FormatTime(now)},
+		itemsLeft: true, dedupLeft: clockTrusted, hostsLeft: clockTrusted}
 	if r.detached { // it may lack the key that signs the notices
-		return total, fmt.Errorf("sweep: %w", ErrDetached)
+		return s.total, fmt.Errorf("sweep: %w", ErrDetached)
 	}
-	limit := r.batchSize(sweepBatch)
-	for n, more := 0, true; more; {
-		if n >= sweepBatches*sweepBatch {
-			total.More = true
-			break
-		}
-		found, err := r.sweepBatch(ctx, now, limit, &total)
-		if isStoreFull(err) && limit > lowSpaceBatch {
-			limit = lowSpaceBatch
-			continue
-		}
-		if err != nil {
-			return total, fmt.Errorf("sweep: %w", err)
-		}
-		n, more = n+found, found == limit
+	began := r.now()
+	jumped, err := s.runRounds(ctx, began)
+	if err != nil {
+		return s.total, err
 	}
-	if clockTrusted {
-		if err := r.pruneDedup(ctx, now, &total); err != nil {
-			return total, fmt.Errorf("prune dedup rows: %w", err)
+	s.total.More = s.hasWork() || s.dedupStuck
+	if clockTrusted && !jumped {
+		if err := r.pruneState(ctx, now); err != nil {
+			return s.total, err
 		}
-		if err := r.pruneSlots(ctx, now); err != nil {
-			return total, fmt.Errorf("prune pairing slots: %w", err)
-		}
-		if err := r.pruneDepartures(ctx); err != nil {
-			return total, fmt.Errorf("prune the hosts that have left: %w", err)
-		}
-		if err := r.forgetAbsentHosts(ctx, &total); err != nil {
-			return total, fmt.Errorf("forget absent hosts: %w", err)
+		if err := s.updateBacklog(ctx, began); err != nil {
+			return s.total, fmt.Errorf("record the backlog of the sweep: %w", err)
 		}
 	}
-	if clockTrusted && r.Shared() {
-		if err := r.rejections.RemoveStored(ctx, r.pastHorizon(now)); err != nil {
-			return total, fmt.Errorf("prune rejections: %w", err)
-		}
+	if s.total == (SweepResult{At: s.total.At}) {
+		return s.total, nil
 	}
-	if total == (SweepResult{At: total.At}) {
-		return total, nil
-	}
-	return total, r.update(ctx, func(tx *txn) error {
-		if err := storeio.AppendLog(tx, now, "sweep", total); err != nil {
+	return s.total, r.update(ctx, func(tx *txn) error {
+		if err := storeio.AppendLog(tx, now, "sweep", s.total); err != nil {
 			return err
 		}
 		return tx.emitEffect(Effect{Kind: Swept, At: now})
 	})
 }
 
-// sweepBatch expires up to limit items in one transaction, and updates total after the commit.
-func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepResult) (found int, err error) {
-	var counts SweepResult
-	err = r.update(ctx, func(tx *txn) error {
-		counts = *total
-		in, err := tx.Info()
-		if err != nil {
-			return err
+func (s *sweep) hasWork() bool { return s.itemsLeft || s.dedupLeft || s.hostsLeft }
+
+// runRounds gives each kind of work a turn until none is left. It stops when the next sweep is
+// due, so that no backlog reaches the job's timeout. It also stops after a clock jump, which
+// may be the correction of a wrong s.now.
+func (s *sweep) runRounds(ctx context.Context, began time.Time) (jumped bool, err error) {
+	for {
+		if err := s.expireItems(ctx); err != nil {
+			return false, fmt.Errorf("sweep: %w", err)
 		}
-		list, err := tx.Expired(in.ExpiryFrom, now, limit)
-		if err != nil {
-			return err
+		if err := s.pruneDedup(ctx); err != nil {
+			return false, fmt.Errorf("prune dedup rows: %w", err)
 		}
-		found = len(list)
-		for _, it := range list {
-			if err := tx.expireItem(it, now, &counts); err != nil {
+		if err := s.forgetAbsentHosts(ctx); err != nil {
+			return false, fmt.Errorf("forget absent hosts: %w", err)
+		}
+		if !s.hasWork() {
+			return false, nil
+		}
+		jump, err := storeio.View(ctx, s.r.store, s.r.clockWatch.currentJump)
+		if err != nil {
+			return false, fmt.Errorf("sweep: %w", storeError(err))
+		}
+		if jump != nil || s.r.now().Sub(began).Abs() >= SweepEvery {
+			return jump != nil, nil
+		}
+	}
+}
+
+// pruneState prunes the kinds of row that are few enough to finish in every sweep.
+func (r *Relay) pruneState(ctx context.Context, now time.Time) error {
+	if err := r.pruneSlots(ctx, now); err != nil {
+		return fmt.Errorf("prune pairing slots: %w", err)
+	}
+	if err := r.pruneDepartures(ctx); err != nil {
+		return fmt.Errorf("prune the hosts that have left: %w", err)
+	}
+	if !r.Shared() {
+		return nil
+	}
+	if err := r.rejections.RemoveStored(ctx, r.pastHorizon(now)); err != nil {
+		return fmt.Errorf("prune rejections: %w", err)
+	}
+	return nil
+}
+
+// runBatch runs fn in a transaction. fn handles at most s.limit rows, which is lowered if the
+// disk is too full for that many. runBatch then pauses for as long as fn blocked other writes,
+// so that mail has at least half of the store's time.
+func (s *sweep) runBatch(ctx context.Context, fn func(*txn) error) error {
+	var took time.Duration
+	err := s.r.update(ctx, func(tx *txn) error {
+		began := time.Now()
+		defer func() { took = time.Since(began) }()
+		return fn(tx)
+	})
+	if isStoreFull(err) && s.limit > lowSpaceBatch {
+		s.limit = lowSpaceBatch
+		return s.runBatch(ctx, fn)
+	}
+	if err == nil {
+		_ = backoff.Sleep(ctx, took) // the batch is committed, and the next one returns the error of ctx
+	}
+	return err
+}
+
+// expireItems is one round of expiry. It updates the totals after each commit.
+func (s *sweep) expireItems(ctx context.Context) error {
+	for n := 0; s.itemsLeft && n < sweepRound; {
+		var counts SweepResult
+		var found int
+		err := s.runBatch(ctx, func(tx *txn) error {
+			counts = s.total
+			in, err := tx.Info()
+			if err != nil {
 				return err
 			}
+			list, err := tx.Expired(in.ExpiryFrom, s.now, s.limit)
+			if err != nil {
+				return err
+			}
+			found = len(list)
+			for _, it := range list {
+				if err := tx.expireItem(it, s.now, &counts); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		return nil
-	})
-	if err != nil {
-		return 0, err
+		s.total, s.itemsLeft, n = counts, found == s.limit, n+found
 	}
-	*total = counts
-	return found, nil
+	return nil
 }
 
 // expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
@@ -206,23 +269,29 @@ func (tx *txn) expireItem(it store.Item, now time.Time, counts *SweepResult) err
 // the retention period plus seven days. A sender stops retrying before then.
 func (r *Relay) DedupHorizon() time.Duration { return r.retentionPeriod() + dedupGrace }
 
-// pruneDedup removes the dedup rows of items accepted before the dedup horizon. It finds
-// them in a read transaction, so that the search does not block writes.
-func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepResult) error {
-	before := now.Add(-r.DedupHorizon())
-	keys, err := storeio.View(ctx, r.store, func(v store.Reader) ([]store.DedupKey, error) { return v.Prunable(before, sweepBatch*sweepBatches) })
+// pruneDedup removes one round of the dedup rows of items accepted before the dedup horizon. It
+// finds them in a read transaction, so that the search does not block writes.
+func (s *sweep) pruneDedup(ctx context.Context) error {
+	if !s.dedupLeft {
+		return nil
+	}
+	before, earlier := s.now.Add(-s.r.DedupHorizon()), s.total.Pruned
+	keys, err := storeio.View(ctx, s.r.store, func(v store.Reader) ([]store.DedupKey, error) { return v.Prunable(before, sweepRound) })
 	if err != nil {
 		return err
 	}
-	if len(keys) == sweepBatch*sweepBatches {
-		total.More = true
-	}
-	for batch := range slices.Chunk(keys, r.batchSize(sweepBatch)) {
+	for rest := keys; len(rest) > 0; rest = rest[min(len(rest), s.limit):] {
 		var pruned int64
-		if err := r.update(ctx, func(tx *txn) (err error) { pruned, err = tx.Forget(batch, before); return err }); err != nil {
+		if err := s.runBatch(ctx, func(tx *txn) (err error) {
+			pruned, err = tx.Forget(rest[:min(len(rest), s.limit)], before)
+			return err
+		}); err != nil {
 			return err
 		}
-		total.Pruned += pruned
+		s.total.Pruned += pruned
 	}
+	full := len(keys) == sweepRound
+	s.dedupStuck = full && s.total.Pruned == earlier // another round would find the same rows
+	s.dedupLeft = full && !s.dedupStuck
 	return nil
 }

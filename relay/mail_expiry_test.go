@@ -206,19 +206,16 @@ func TestSweepBounds(t *testing.T) {
 	updates := 0
 	hook.beforeUpdate = func() { updates++ }
 	r.Clock.Advance(2 * time.Hour)
+	testkit.Equal(t, "the dry run", testkit.Must(r.Relay.PlanSweep(t.Context(), false)), n)
 	s := r.sweep()
-	testkit.Equal(t, "first run", fmt.Sprint(s.Expired.Receipts, s.More), "10000 true")
-	testkit.Equal(t, "transactions, including the log entry", updates, 21)
-	testkit.Equal(t, "left", r.usage(beta).Items, 7)
-	s = r.sweep()
-	testkit.Equal(t, "second run", fmt.Sprint(s.Expired.Receipts, s.More), "7 false")
+	testkit.Equal(t, "expiry", fmt.Sprint(s.Expired.Receipts, s.More), "10007 false")
+	testkit.Equal(t, "transactions, including the log entry", updates, 21+1)
+	testkit.Equal(t, "left", r.usage(beta).Items, 0)
 	updates = 0
 	r.Clock.Advance(22 * day)
 	s = r.sweep()
-	testkit.Equal(t, "prune", fmt.Sprint(s.Pruned, s.More), "10000 true")
-	testkit.Equal(t, "its transactions", updates, 1+20+1)
-	s = r.sweep()
-	testkit.Equal(t, "second prune", fmt.Sprint(s.Pruned, s.More), "7 false")
+	testkit.Equal(t, "prune", fmt.Sprint(s.Pruned, s.More), "10007 false")
+	testkit.Equal(t, "its transactions", updates, 1+21+1)
 }
 
 // A failed batch is rolled back, so the next sweep repeats it without sending a notice twice.

@@ -206,6 +206,9 @@ var (
 		Summary: "jobs cannot be scheduled, or stored alerts cannot be sent", Next: "fix the cause, or report it with the relay's log"})
 	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Retried: true, Alert: "sweep-stopped", AlertSubject: "sweep",
 		Summary: "the last sweep failed, so expired mail is not removed", Next: "fix the cause, then run agentmbx relay admin jobs run sweep"})
+	SweepBehind = declare(Kind{ID: "sweep-behind", Severity: Warning, Shared: true, Private: true, FollowsStore: true,
+		Summary: "the sweep removes old rows more slowly than new ones arrive, so the store keeps growing",
+		Next:    "give the relay a faster disk or database, or block the host that causes the load", Docs: "docs/troubleshoot/disk.md#the-sweep-falls-behind"})
 	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
 	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: "evidence-poison", AlertAfter: promptly,

@@ -52,6 +52,7 @@ var Kinds = []Kind{
 	{EvidenceMarker, "0.7.0", Newest, Keep, Keep, AsSet},
 	{JobRequest, "0.6.0", Replaced, Keep, Keep, AsSet},
 	{StatsCursor, "0.7.0", Newest, Keep, Keep, AsMissing},
+	{SweepBacklog, "0.10.0", Newest, Keep, Keep, AsMissing},
 	{TokenUsed, "0.8.0", Newest, Keep, Keep, AsMissing},
 	{Uptime, "0.10.0", Newest, Keep, Keep, AsMissing},
 }
@@ -169,6 +170,8 @@ const (
 	JobRequest = "job-wanted:"
 	// StatsCursor is a telemetry.statsCursor.
 	StatsCursor = "stats-cursor"
+	// SweepBacklog is a relay.SweepBacklog. The next sweep that finishes removes it.
+	SweepBacklog = "sweep-backlog"
 	// TokenUsed is followed by an admin token's ID, and is when that was last used.
 	TokenUsed = "token-used "
 	// Uptime is a relay.uptime: the time that counts as a host's absence. A restore's new epoch voids it.
