@@ -37,7 +37,7 @@ var everyTable = []string{
 	`INSERT INTO enc_ad_records VALUES (zeroblob(32), x'', ?1, 1)`,
 	`INSERT INTO items SELECT zeroblob(32), column1, 'envelope', ?1, randomblob(32), ?1, randomblob(32), 4194304, 1, NULL, randomblob(4194304) FROM (VALUES (2), (1))`,
 	`INSERT INTO quarantine VALUES (zeroblob(32), 3, 'receipt', ?1, randomblob(32), '', randomblob(32), 1, 1, 2, 3, ?1, ?1, CAST('held subject' AS BLOB))`,
-	`INSERT INTO dedup VALUES (zeroblob(32), ?1, zeroblob(32), randomblob(32), 1, 1, 1, 'expired', 2), (zeroblob(32), '\', zeroblob(32), randomblob(32), 2, 1, 0, NULL, NULL)`,
+	`INSERT INTO dedup VALUES (zeroblob(32), ?1, zeroblob(32), randomblob(32), 1, 1, 1, 'expired', 2, 0), (zeroblob(32), '\', zeroblob(32), randomblob(32), 2, 1, 0, NULL, NULL, 0)`,
 	`INSERT INTO seqs VALUES (zeroblob(32), 4, 3, 8388609, 8, 1, 1, 1)`,
 	`INSERT INTO acked VALUES (zeroblob(32), 0)`,
 	`INSERT INTO shares VALUES (zeroblob(32), zeroblob(32), 1, 1)`,
@@ -155,7 +155,6 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 		var reported int64
 		o.Progress = func(done, _ int64) { reported = done }
 		testkit.NoError(t, pg.Copy(t.Context(), got, o))
-		testdb.WantRows(t, got, testdb.Rows(t, want))
 		data, err := os.ReadFile(got)
 		testkit.NoError(t, err)
 		if o.Redact && (len(data) > 1<<20 || bytes.Contains(data, []byte("held subject"))) {
@@ -166,6 +165,14 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 		if sealed, whole := seal.Verify(); !sealed || !whole || !o.Redact && reported < 8<<20 {
 			t.Errorf("got sealed %v, whole %v, progress %d; want a valid checksum and at least 8 MiB", sealed, whole, reported)
 		}
+		// A replica of an earlier release verifies the backup, and refuses a later schema.
+		f := testkit.Must(sqlite.OpenFile(got))
+		testkit.NoError(t, f.Close())
+		if schema := f.Info().Schema; schema != 8 {
+			t.Errorf("got a backup of schema %d; want 8", schema)
+		}
+		testkit.NoError(t, sqlite.Upgrade(got))
+		testdb.WantRows(t, got, testdb.Rows(t, want))
 		if err := pg.Copy(t.Context(), got, o); !errors.Is(err, os.ErrExist) {
 			t.Errorf("copy to an existing file: got %v", err)
 		}

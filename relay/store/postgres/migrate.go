@@ -215,12 +215,8 @@ func applyMigrations(ctx context.Context, c *pgx.Conn, version int) error {
 
 // initMeta binds a new store to its key. schema_version is that of its backups.
 func initMeta(ctx context.Context, c *pgx.Conn, o Options) error {
-	format, err := sqlite.NewestSchema()
-	if err != nil {
-		return err
-	}
 	now := tables.MetaBytes(o.Now().UnixMilli())
-	_, err = c.Exec(ctx, `INSERT INTO meta VALUES ('relay_pubkey', $1), ('epoch', $2), ('schema_version', $3),
-		('heartbeat', $4), ('expiry_from', $4), ('created_at', $4)`, o.Key[:], []byte(uuid.NewString()), tables.MetaBytes(int64(format)), now)
+	_, err := c.Exec(ctx, `INSERT INTO meta VALUES ('relay_pubkey', $1), ('epoch', $2), ('schema_version', $3),
+		('heartbeat', $4), ('expiry_from', $4), ('created_at', $4)`, o.Key[:], []byte(uuid.NewString()), tables.MetaBytes(int64(sqlite.MirroredSchema)), now)
 	return err
 }

@@ -44,7 +44,9 @@ type CopyOptions struct {
 // space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	if o.Redact { // build a new file, because copied pages can hold fragments of deleted mail
-		return s.readAll(ctx, func(c *conn) error { return BuildCopy(ctx, path, tableSource(c).WithProgress(0, o.Progress), o) })
+		return s.readAll(ctx, func(c *conn) error {
+			return buildCopy(ctx, path, tableSource(c).WithProgress(0, o.Progress), len(dbfile.Migrations), o)
+		})
 	}
 	return writeWithChecksum(ctx, path, func(f *os.File) error {
 		if s.space.reusable.Load() > copyStepPages*dbfile.PageSize {

@@ -12,15 +12,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Tables returns the tables of the newest schema, with [dump.Sequences] last. It and the
+// MirroredSchema is the schema whose tables other backends have, and that of their backups.
+// Later schemas change only how SQLite finds the same rows.
+const MirroredSchema = 8
+
+// Tables returns the tables of [MirroredSchema], with [dump.Sequences] last. It and the
 // other functions that use package dump are for backends that mirror these tables.
 func Tables() ([]dump.Table, error) {
-	list, err := newestTables()
+	list, err := mirroredTables()
 	return slices.Clone(list), err
 }
 
-var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
-	err = dbfile.InMemory(len(dbfile.Migrations), func(c *conn) error {
+var mirroredTables = sync.OnceValues(func() ([]dump.Table, error) { return tablesOf(MirroredSchema) })
+
+func tablesOf(schema int) (list []dump.Table, err error) {
+	err = dbfile.InMemory(schema, func(c *conn) error {
 		return c.Query(func(r row) error {
 			t := dump.Table{Name: r.Text(0), Columns: strings.Fields(r.Text(1)), Key: strings.Fields(r.Text(2))}
 			if t.Name == "published_rotations" { // its queries order by the hidden column
@@ -32,15 +38,21 @@ var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
 			FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%' GROUP BY 1 ORDER BY 1`)
 	})
 	return append(list, dump.Table{Name: dump.Sequences, Columns: []string{"name", "seq"}, Key: []string{"name"}, Where: "seq > 0"}), err
-})
+}
 
-// Dump is the file's [dump.Source]. The file must have the newest schema; see [Upgrade].
+// Dump is the file's [dump.Source], with the rows of [MirroredSchema]. The file must have that
+// schema or a later one; see [Upgrade].
 func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
-	if f.db.Info.Schema != len(dbfile.Migrations) {
-		return fmt.Errorf("%s has schema %d, not %d", f.db.Path, f.db.Info.Schema, len(dbfile.Migrations))
+	if f.db.Info.Schema < MirroredSchema {
+		return fmt.Errorf("%s has schema %d, not %d", f.db.Path, f.db.Info.Schema, MirroredSchema)
 	}
 	f.db.Conn.Failed = nil
-	err := tableSource(f.db.Conn)(ctx, t, each)
+	err := tableSource(f.db.Conn)(ctx, t, func(r dump.Row) error {
+		if t.Name == "meta" && r[0] == "schema_version" {
+			r[1] = int64(MirroredSchema)
+		}
+		return each(r)
+	})
 	if f.db.Conn.Failed != nil {
 		return dbfile.TranslateError(err, f.db.Path)
 	}

@@ -22,21 +22,33 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Build writes every row of src to a new store file at path, and syncs it. After an error
-// the file is gone. After a crash, [OpenFile] refuses it.
+// Build writes every row of src to a new store file of the newest schema at path, and syncs it.
+// After an error the file is gone. After a crash, [OpenFile] refuses it.
 func Build(ctx context.Context, path string, src dump.Source) error {
-	return buildFile(ctx, path, src, nil, func(*conn) error { return nil })
+	return buildFile(ctx, path, src, MirroredSchema, nil, func(c *conn) error {
+		for version := MirroredSchema + 1; version <= len(dbfile.Migrations); version++ {
+			if err := dbfile.ApplyMigration(c, version, dbfile.MigrateOptions{}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
-// BuildCopy is like [Build], but writes the backup that [Store.Copy] would. It ignores
-// o.Progress.
+// BuildCopy is like [Build], but writes the backup that [Store.Copy] would. The backup has
+// [MirroredSchema], so that every replica of src can read it. It ignores o.Progress.
 func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions) error {
+	return buildCopy(ctx, path, src, MirroredSchema, o)
+}
+
+// buildCopy is BuildCopy for a source with the given schema.
+func buildCopy(ctx context.Context, path string, src dump.Source, schema int, o CopyOptions) error {
 	where := map[string]string{"alerts": "false", "deliveries": "state IN " + dbfile.KeptDeliveryStates, "evidence_outbox": "state <> 'delivered'"}
 	if o.Redact {
 		maps.Copy(where, redactedRows)
 		o.Config = nil
 	}
-	return buildFile(ctx, path, src, where, func(c *conn) error {
+	return buildFile(ctx, path, src, schema, where, func(c *conn) error {
 		if o.Redact {
 			if err := forgetRedacted(ctx, c, src); err != nil {
 				return err
@@ -51,8 +63,8 @@ func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions)
 }
 
 // buildFile limits the tables named in where to those conditions, and calls finish last.
-func buildFile(ctx context.Context, path string, src dump.Source, where map[string]string, finish func(*conn) error) error {
-	list, err := Tables()
+func buildFile(ctx context.Context, path string, src dump.Source, schema int, where map[string]string, finish func(*conn) error) error {
+	list, err := tablesOf(schema)
 	if err != nil {
 		return err
 	}
@@ -71,7 +83,7 @@ func buildFile(ctx context.Context, path string, src dump.Source, where map[stri
 		if err := c.Drain(setup...); err != nil {
 			return err
 		}
-		if err := dbfile.CreateTables(c, len(dbfile.Migrations)); err != nil {
+		if err := dbfile.CreateTables(c, schema); err != nil {
 			return err
 		}
 		if err := fillTables(ctx, c, src, list, where); err != nil {

@@ -47,6 +47,7 @@ func TestContentsOfOlderSchemas(t *testing.T) {
 		"schema_005.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
 		"schema_006.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
 		"schema_007.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
+		"schema_008.sql": "97cf89573fbc67d96604fa76a2f02910d9c9bbdb0531f0aabb0afde7d7c91495",
 	}
 	sum := func(c Contents) string {
 		h := sha256.New()

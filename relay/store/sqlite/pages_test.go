@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // The load is that of the benchmark: 16 senders push to a queue each, and half of them
@@ -18,7 +19,7 @@ import (
 func TestPagesAndStatementsPerCommit(t *testing.T) {
 	t.Parallel()
 	const queues, depth, group, commits = 16, 250, 8, 30
-	const maxPages, maxStatements = 27, 30
+	const maxPages, maxStatements = 26, 38
 	f := &injector{}
 	o := testOptions(t.TempDir())
 	o.fault = f.hook
@@ -29,8 +30,9 @@ func TestPagesAndStatementsPerCommit(t *testing.T) {
 		var calls []func(store.Tx) error
 		for range pushes {
 			pushed++
-			it := storetest.Mail(key(fmt.Sprint("t", pushed%queues)), key(fmt.Sprint("s", pushed%queues)), fmt.Sprintf("%026d", pushed), 2037)
+			it := storetest.Mail(key(fmt.Sprint("t", pushed%queues)), key(fmt.Sprint("s", pushed%queues)), "", 2037)
 			it.AcceptedAt = it.AcceptedAt.Add(time.Duration(pushed) * time.Millisecond)
+			it.ID = wire.NewID(it.AcceptedAt)
 			it.ExpiresAt = it.AcceptedAt.Add(time.Hour)
 			calls = append(calls, func(tx store.Tx) error {
 				if _, err := tx.Dedup(it.Sender, it.ID, it.Target); !errors.Is(err, store.ErrNotFound) {

@@ -43,6 +43,7 @@ func TestPlans(t *testing.T) {
 		return func(tx store.Tx) error { return tx.Queues(by, after, func(store.Queue) bool { return true }) }
 	}
 	const items, held, job, outcome = "sqlite_autoindex_items_1 ", "sqlite_autoindex_quarantine_1", "job_runs_job ", "job_runs_outcome "
+	byTime := []string{"dedup_accepted (accepted_at>? AND accepted_at<?)", "p USING PRIMARY KEY (accepted_at>? AND accepted_at<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)"}
 	for _, tt := range []struct {
 		name  string
 		call  func(tx store.Tx) error
@@ -52,7 +53,7 @@ func TestPlans(t *testing.T) {
 		{"expired", func(tx store.Tx) error { _, err := tx.Expired(at, at, 10); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"count expired", func(tx store.Tx) error { _, err := tx.CountExpired(at, at); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"prunable", func(tx store.Tx) error { _, err := tx.Prunable(at, 10); return err },
-			[]string{"dedup_accepted (accepted_at<", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
+			append(byTime, items+"(target_pubkey=? AND seq=?)", held+" (target_pubkey=? AND seq=?)"), false},
 		{"forget", func(tx store.Tx) error {
 			_, err := tx.Forget([]store.DedupKey{{Sender: sender, ItemID: "1", Target: a}}, at)
 			return err
@@ -189,7 +190,7 @@ func TestPlans(t *testing.T) {
 			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
 		{"copies by time", func(tx store.Tx) error {
 			return txImpl(tx).CopiesBefore(store.CopyCursor{}, time.Time{}, func(store.Copy, store.CopyCursor) bool { return true })
-		}, []string{"dedup_accepted (accepted_at>? AND (accepted_at,item_id,sender_pubkey,target_pubkey)<(?,?,?,?))"}, false},
+		}, byTime, false},
 		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
 		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },
@@ -255,6 +256,9 @@ func TestPlans(t *testing.T) {
 			}
 		}
 		for _, p := range plans {
+			if tt.name == "copies by time" && p == "USE TEMP B-TREE FOR LAST 3 TERMS OF ORDER BY" { // the rows of one millisecond
+				continue
+			}
 			if strings.HasPrefix(p, "SCAN") && p != "SCAN CONSTANT ROW" && !tt.scans || strings.Contains(p, "TEMP B-TREE") {
 				t.Errorf("%s: got %q in\n%s\nwant neither a scan nor a sort", tt.name, p, all)
 			}

@@ -92,7 +92,7 @@ func TestDedupOfALongChainWithACommonID(t *testing.T) {
 	s := mustOpen(t, testOptions(t.TempDir()))
 	applyChanges(t, s, enrolThreeHosts, rotatedTimes("alpha", 20), pushItem("beta", "alpha20", "m"), rotateKey("alpha20", "last", late), func(tx store.Tx) error {
 		_, err := tx.(*rawTx).Conn.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
-			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL FROM n`, tables.MaxSameID)
+			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL, 0 FROM n`, tables.MaxSameID)
 		return err
 	})
 	mustView(t, s, func(r store.Reader) error {

@@ -10,7 +10,8 @@ import (
 )
 
 // Rows returns the sorted rows of every table in a closed SQLite file, by table name. It
-// shares no code with the store, so that tests can check copies independently.
+// shares no code with the store, so that tests can check copies independently. It omits
+// the prefixes by which SQLite finds dedup rows, because other backends do not copy them.
 func Rows(t testing.TB, path string) map[string][]string {
 	t.Helper()
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: "mode=ro&immutable=1"}).String())
@@ -19,10 +20,12 @@ func Rows(t testing.TB, path string) map[string][]string {
 	}
 	defer db.Close()
 	tables := map[string][]string{}
-	for _, row := range query(t, db, "SELECT name FROM sqlite_schema WHERE type = 'table'") {
+	for _, row := range query(t, db, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name <> 'dedup_prefixes'") {
 		name := row[0].(string)
 		from := "* FROM " + name
 		switch name {
+		case "dedup":
+			from = "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at, dropped, outcome, dropped_at FROM dedup"
 		case "published_rotations":
 			from = "rowid, " + from
 		case "sqlite_sequence": // a zero is the same as no row

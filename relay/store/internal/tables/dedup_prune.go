@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"math"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -19,7 +20,8 @@ const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXI
 const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
 
 func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
-	return Collect(r.Conn, DedupKeyOf, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+isPrunable+" ORDER BY accepted_at LIMIT ?", before, limit)
+	query := r.Conn.selectByTime("sender_pubkey, item_id, target_pubkey", ItemGone) + " ORDER BY accepted LIMIT ?3"
+	return Collect(r.Conn, DedupKeyOf, query, int64(math.MinInt64), before.UnixMilli()-1, limit)
 }
 
 func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {

@@ -110,9 +110,10 @@ func forPowersOfTwo(statement string) map[int]string {
 
 const (
 	dedupColumns = "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at"
-	insertDedup  = "INSERT INTO dedup (" + dedupColumns + ") VALUES (?, ?, ?, ?, ?, ?)"
-	// New rows of items take the next rowids.
-	insertDedups = "INSERT INTO dedup (" + dedupColumns + ") SELECT " + dedupColumns + " FROM items WHERE rowid > last_insert_rowid() - ?"
+	insertDedup  = "INSERT INTO dedup (" + dedupColumns + ", prefix_length) VALUES (?, ?, ?, ?, ?, ?, ?)"
+	// New rows of items take the next rowids. ?2 has one byte for each: its prefix_length.
+	insertDedups = "INSERT INTO dedup (" + dedupColumns + ", prefix_length) SELECT " + dedupColumns +
+		", ifnull(unicode(substr(?2, rowid - last_insert_rowid() - 1, 1)), 0) FROM items WHERE rowid > last_insert_rowid() - ?1"
 )
 
 func (c *Conn) insertRows(items []store.Item) error {
@@ -130,11 +131,20 @@ func (c *Conn) insertRows(items []store.Item) error {
 	if err := c.Run(insertItems()[len(items)], args...); err != nil {
 		return err
 	}
+	return c.insertDedupRows(items)
+}
+
+// insertDedupRows adds the dedup rows of the items that the last statement inserted on SQLite.
+func (c *Conn) insertDedupRows(items []store.Item) error {
+	lengths, err := c.listPrefixes(items)
+	if err != nil {
+		return err
+	}
 	if len(items) == 1 {
 		it := &items[0]
-		return c.Run(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
+		return c.Run(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt, int(lengths[0]))
 	}
-	n, err := c.Exec(insertDedups, len(items))
+	n, err := c.Exec(insertDedups, len(items), lengths)
 	if err == nil && n != int64(len(items)) { // the rowids have run out
 		return c.recordFailure(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
 	}

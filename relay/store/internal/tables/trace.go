@@ -52,12 +52,12 @@ func copyOf(row Row) store.Copy {
 	}
 }
 
-// CopiesBefore uses the index by which the sweep prunes dedup rows.
+// CopiesBefore finds dedup rows by their time, as the sweep does.
 func (r Reader) CopiesBefore(before store.CopyCursor, since time.Time, each func(store.Copy, store.CopyCursor) bool) error {
-	const query = `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at,
-		CASE WHEN EXISTS (SELECT 1 FROM quarantine i` + sameItem + `) THEN 'held' ELSE ` + unheldState + ` END, dropped, dropped_at
-		FROM dedup d WHERE accepted_at >= ? AND (accepted_at, item_id, sender_pubkey, target_pubkey) < (?, ?, ?, ?)
-		ORDER BY accepted_at DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC`
+	const columns = `sender_pubkey, item_id, target_pubkey, seq, d.accepted_at,
+		CASE WHEN EXISTS (SELECT 1 FROM quarantine i` + sameItem + `) THEN 'held' ELSE ` + unheldState + ` END, dropped, dropped_at`
+	query := r.Conn.selectByTime(columns, "(d.accepted_at <> ?2 OR (item_id, sender_pubkey, target_pubkey) < (?3, ?4, ?5))") +
+		" ORDER BY accepted DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC"
 	return r.scanRanges(func(row Row) bool {
 		c := copyOf(row)
 		at := store.CopyCursor{AcceptedAt: c.AcceptedAt, Row: c.DedupKey}

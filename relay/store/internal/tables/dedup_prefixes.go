@@ -1,0 +1,128 @@
+package tables
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// On SQLite, a dedup row is found by its time in one of two ways. A pushed row is listed in
+// dedup_prefixes under the start of its ID, which takes a sixth of the space of an index
+// entry. Any other row has a prefix_length of 0, which puts it in the index dedup_accepted.
+
+// MaxSamePrefix is the most dedup rows that a listed prefix may match, and so the most that
+// are read to find one. Hosts choose their IDs, so the rows of a more common prefix are indexed.
+const MaxSamePrefix = 64
+
+// afterPrefix sorts after every character that may follow a prefix. It is char(127) in SQL.
+const afterPrefix = "\x7f"
+
+// idPrefix returns the start of an ID up to the end of its ULID's timestamp, or "" if the
+// row must be indexed. An ID that is not a ULID is cut at the same place.
+func idPrefix(id string) string {
+	const kind, timestamp = len("receipt:"), 10 // or "expired:"
+	n := timestamp
+	if len(id) >= kind && id[kind-1] == ':' {
+		n += kind
+	}
+	// SQL counts characters, not bytes, and stops at a NUL.
+	if len(id) <= n || strings.ContainsFunc(id[:n+1], func(r rune) bool { return r < ' ' || r > '~' }) {
+		return ""
+	}
+	return id[:n]
+}
+
+// hasPrefixes reports whether the database has the table dedup_prefixes.
+func (c *Conn) hasPrefixes() bool { return c.remote == nil && Reader{Conn: c}.hasSchema(9) }
+
+// newPrefix describes the items of one insert that have the same prefix.
+type newPrefix struct {
+	rows  int
+	times []int64
+}
+
+// listPrefixes lists items whose dedup rows are about to be inserted, and returns the
+// prefix_length of each.
+func (c *Conn) listPrefixes(items []store.Item) ([]byte, error) {
+	prefixes := make(map[string]newPrefix, len(items))
+	for i := range items {
+		prefix, at := idPrefix(items[i].ID), items[i].AcceptedAt.UnixMilli()
+		p := prefixes[prefix]
+		p.rows++
+		if !slices.Contains(p.times, at) {
+			p.times = append(p.times, at)
+		}
+		prefixes[prefix] = p
+	}
+	lengths, listed := make([]byte, len(items)), map[string]bool{"": false}
+	for i := range items {
+		prefix := idPrefix(items[i].ID)
+		if _, done := listed[prefix]; !done {
+			var err error
+			if listed[prefix], err = c.listPrefix(prefix, prefixes[prefix]); err != nil {
+				return nil, err
+			}
+		}
+		if listed[prefix] {
+			lengths[i] = byte(len(prefix))
+		}
+	}
+	return lengths, nil
+}
+
+const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
+
+// listPrefix lists a prefix unless the new rows make it too common, and reports whether it
+// did. The rows that pass the limit also move the earlier ones to the index.
+func (c *Conn) listPrefix(prefix string, p newPrefix) (listed bool, err error) {
+	end, allowed := prefix+afterPrefix, MaxSamePrefix-p.rows
+	if allowed >= 0 {
+		for _, at := range p.times {
+			n, err := c.Exec("INSERT OR IGNORE INTO dedup_prefixes SELECT ?3, ?1 WHERE NOT EXISTS (SELECT 1 FROM dedup"+withPrefix+" LIMIT 1 OFFSET ?4)",
+				prefix, end, at, allowed)
+			if err != nil {
+				return false, err
+			}
+			listed = listed || n > 0
+		}
+	}
+	if listed {
+		return true, nil
+	}
+	// Either the prefix is too common, or it was already listed at these times.
+	stored, err := c.Int("SELECT count(*) FROM (SELECT 1 FROM dedup"+withPrefix+" LIMIT ?3)", prefix, end, MaxSamePrefix+1)
+	switch {
+	case err != nil:
+		return false, err
+	case stored <= int64(allowed):
+		return true, nil
+	case stored <= MaxSamePrefix:
+		return false, c.Run("UPDATE dedup SET prefix_length = 0"+withPrefix+" AND prefix_length <> 0", prefix, end)
+	}
+	return false, nil
+}
+
+// listedAs is true if the row p of dedup_prefixes lists the dedup row d. The plus signs keep
+// SQLite from building a temporary index of the whole table for those columns.
+const listedAs = "d.item_id >= p.prefix AND d.item_id < p.prefix || char(127) AND +d.accepted_at = p.accepted_at AND +d.prefix_length = length(p.prefix)"
+
+// selectByTime returns a query for the dedup rows d that were accepted from ?1 to ?2, inclusive,
+// and satisfy a condition. It adds the column "accepted", by which the result can be ordered
+// without sorting it.
+func (c *Conn) selectByTime(columns, condition string) string {
+	inRange := "accepted_at BETWEEN ?1 AND ?2 AND " + condition
+	indexed := "SELECT " + columns + ", d.accepted_at AS accepted FROM dedup d WHERE d." + inRange
+	if !c.hasPrefixes() {
+		return indexed
+	}
+	return indexed + " AND d.prefix_length = 0 UNION ALL SELECT " + columns + ", p.accepted_at" +
+		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + listedAs
+}
+
+// prefixComparisons find the rows of either table that would never be pruned.
+var prefixComparisons = []comparison{
+	{"dedup row is missing from the list of prefixes", `SELECT item_id, accepted_at FROM dedup d WHERE prefix_length <> 0 AND NOT EXISTS (
+		SELECT 1 FROM dedup_prefixes p WHERE p.prefix = substr(d.item_id, 1, d.prefix_length) AND ` + listedAs + `)`, 9},
+	{"listed prefix has no dedup row", `SELECT prefix, accepted_at FROM dedup_prefixes p WHERE NOT EXISTS (SELECT 1 FROM dedup d WHERE ` + listedAs + `)`, 9},
+}
