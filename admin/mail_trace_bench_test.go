@@ -27,17 +27,8 @@ import (
 
 const benchDedupRows = 1_000_000
 
-// schema7Dedup is the dedup table before tracing. Pushes run the same statements on it.
-const schema7Dedup = `DROP TABLE dedup;
-	CREATE TABLE dedup (
-		sender_pubkey BLOB NOT NULL CHECK (length(sender_pubkey) = 32), item_id TEXT NOT NULL,
-		target_pubkey BLOB NOT NULL CHECK (length(target_pubkey) = 32), wire_hash BLOB NOT NULL CHECK (length(wire_hash) = 32),
-		seq INTEGER NOT NULL, accepted_at INTEGER NOT NULL, dropped INTEGER NOT NULL DEFAULT 0,
-		PRIMARY KEY (sender_pubkey, item_id, target_pubkey)) STRICT, WITHOUT ROWID;
-	CREATE INDEX dedup_age ON dedup (accepted_at)`
-
-// BenchmarkTrace measures traces among a million dedup rows, and pushes to that store
-// beside one with the table of schema 7. Hosts make ULIDs; random IDs are the worst case.
+// BenchmarkTrace measures traces among a million dedup rows, and pushes to that store.
+// Hosts make ULIDs; random IDs are the worst case.
 func BenchmarkTrace(b *testing.B) {
 	for _, ids := range []struct {
 		name string
@@ -50,11 +41,11 @@ func BenchmarkTrace(b *testing.B) {
 	} {
 		for _, senders := range []int{16, 10_000} {
 			b.Run(fmt.Sprintf("ids=%s/senders=%d", ids.name, senders), func(b *testing.B) {
-				now, before := newTraceBench(b, senders, ids.make, ""), newTraceBench(b, senders, ids.make, schema7Dedup)
+				tb := newTraceBench(b, senders, ids.make)
 				for _, batch := range []int{1, 100} {
-					b.Run(fmt.Sprint("push=", batch), func(b *testing.B) { comparePushes(b, now, before, batch) })
+					b.Run(fmt.Sprint("push=", batch), func(b *testing.B) { tb.measurePushes(b, batch) })
 				}
-				b.Run("trace", now.measureTraces)
+				b.Run("trace", tb.measureTraces)
 			})
 		}
 	}
@@ -68,7 +59,7 @@ type traceBench struct {
 	requests int
 }
 
-func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter string) *traceBench {
+func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string) *traceBench {
 	t, relayKey := &traceBench{newID: newID}, admintest.NewKey()
 	var enrolled []store.Enrolment
 	for i := range hosts {
@@ -79,7 +70,7 @@ func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter 
 	st := admintest.OpenSQLite(b, file)
 	admintest.AddHosts(b, st, time.Now(), enrolled...)
 	testkit.NoError(b, st.Close())
-	testkit.NoError(b, t.fill(filepath.Join(file.Dir, sqlite.FileName), alter))
+	testkit.NoError(b, t.fill(filepath.Join(file.Dir, sqlite.FileName)))
 
 	t.Rig = admintest.New(b, admintest.Options{Key: relayKey, Store: admintest.OpenSQLite(b, file), Relay: func(o *relay.Options) {
 		l := &o.Limits
@@ -89,14 +80,14 @@ func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter 
 }
 
 // fill writes the dedup rows of one message a second.
-func (tb *traceBench) fill(path, alter string) (err error) {
+func (tb *traceBench) fill(path string) (err error) {
 	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=cache_size(-400000)&_pragma=synchronous(off)")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	db.SetMaxOpenConns(1)
-	if _, err := db.Exec("BEGIN;" + alter); err != nil {
+	if _, err := db.Exec("BEGIN"); err != nil {
 		return err
 	}
 	insert, err := db.Prepare("INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, zeroblob(32), ?4, ?4)")
@@ -133,21 +124,13 @@ func (tb *traceBench) measureTraces(b *testing.B) {
 	b.ReportMetric(ms(slices.Max(times)), "ms-max")
 }
 
-// comparePushes alternates between the stores, so that other load affects both. A
-// ratio above 1 is in favour of the current table.
-func comparePushes(b *testing.B, now, before *traceBench, batch int) {
-	rounds, requests := b.N, max(800/batch, 16)
-	var wall, cpu [2]time.Duration
-	for round := range 2 * rounds {
-		i := (round + round/2) % 2
-		began, used := time.Now(), cpuTime(b)
-		testkit.NoError(b, []*traceBench{now, before}[i].push(b, requests, batch))
-		wall[i], cpu[i] = wall[i]+time.Since(began), cpu[i]+cpuTime(b)-used
-	}
+func (tb *traceBench) measurePushes(b *testing.B, batch int) {
+	requests := b.N * max(800/batch, 16)
+	began, used := time.Now(), cpuTime(b)
+	testkit.NoError(b, tb.push(b, requests, batch))
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(rounds*requests*batch)/wall[0].Seconds(), "items/s")
-	b.ReportMetric(float64(wall[1])/float64(wall[0]), "x-throughput")
-	b.ReportMetric(float64(cpu[1])/float64(cpu[0]), "x-items/cpu")
+	b.ReportMetric(float64(requests*batch)/time.Since(began).Seconds(), "items/s")
+	b.ReportMetric(float64(requests*batch)/(cpuTime(b)-used).Seconds(), "items/cpu-s")
 }
 
 func cpuTime(b *testing.B) time.Duration {
