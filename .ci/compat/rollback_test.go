@@ -99,17 +99,13 @@ func TestOldestReleaseOpensTheCopyOfAHost(t *testing.T) {
 	f.expectRows("studio_inbox_reviewer", f.inbox("studio", "reviewer"))
 }
 
-func TestBackupToAFileAcrossVersions(t *testing.T) {
+// The reverse does not work, because no release can read a backup of schema 9.
+func TestBackupOfAReleasedRelayToAFile(t *testing.T) {
 	t.Parallel()
-	type versions struct{ relay, command build }
-	var pairs []versions
 	for _, release := range releases[v070:] {
-		pairs = append(pairs, versions{release, current}, versions{current, release})
-	}
-	for _, b := range pairs {
-		s := newSandbox(t, b.relay)
+		s := newSandbox(t, release)
 		s.startRelay()
-		s.binary = b.command.binary
+		s.binary = current.binary
 		s.run("relay backup mine.db")
 		s.run("relay verify mine.db")
 		s.run("relay drill mine.db")

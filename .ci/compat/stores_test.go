@@ -154,8 +154,10 @@ func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
 func checkRecoveryAfterARollback(t *testing.T, release build) {
 	f := unpack(t, current, fixture070)
 	f.useBucket()
-	f.run("relay backup")
+	file := f.upgradeCopy("relay/rollback/before-upgrade-*", "relay backup")
 	f.binary = release.binary
+	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
+	f.run("relay restore", file)
 	want := textAt(f.json("relay backup"), "sha256")
 	f.binary = current.binary
 	relay := f.startRelay()

@@ -85,7 +85,9 @@ func readAndAcked(days, perDay int) (items []store.Item) {
 func TestMessageLeavesAtMost700Bytes(t *testing.T) {
 	t.Parallel()
 	const horizon, perDay, limit = 21, 250, 700
-	s := mustOpen(t, testOptions(t.TempDir()))
+	o := testOptions(t.TempDir())
+	o.SeqNow = trafficStart.UnixMilli // real seqs follow the clock, so they take six bytes
+	s := mustOpen(t, o)
 	const fileSize = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
 	empty, day := queryInt(t, s, fileSize), 0
 	for items := range slices.Chunk(readAndAcked(2*horizon+1, perDay), 3*perDay) {
@@ -108,11 +110,14 @@ func TestMessageLeavesAtMost700Bytes(t *testing.T) {
 
 // idShapes make the ID of the ith item.
 var idShapes = map[string]func(i int) string{
-	"ULIDs of any age":    func(i int) string { return wire.NewID(trafficStart.AddDate(0, 0, i*7919%2000-1000)) },
-	"one millisecond":     func(i int) string { return fmt.Sprintf("01%024d", i) },
-	"a few milliseconds":  func(i int) string { return fmt.Sprintf("%010d%016d", i%7, i) },
-	"one message":         func(i int) string { return fmt.Sprintf("receipt:01JB2Q3R4S5T6V7W8X9YZABCDE:a@b:%d", i) },
-	"one ID":              func(int) string { return "01JB2Q3R4S5T6V7W8X9YZABCDE" },
+	"ULIDs of any age":   func(i int) string { return wire.NewID(trafficStart.AddDate(0, 0, i*7919%2000-1000)) },
+	"one millisecond":    func(i int) string { return fmt.Sprintf("01%024d", i) },
+	"a few milliseconds": func(i int) string { return fmt.Sprintf("%010d%016d", i%7, i) },
+	"one message":        func(i int) string { return fmt.Sprintf("receipt:01JB2Q3R4S5T6V7W8X9YZABCDE:a@b:%d", i) },
+	"one ID":             func(int) string { return "01JB2Q3R4S5T6V7W8X9YZABCDE" },
+	"kind in the prefix": func(i int) string {
+		return fmt.Sprintf("%s%016d", []string{"areceipt:a", "receipt:receipt:aa", "expired:0123456789"}[i%3], i)
+	},
 	"short":               func(i int) string { return fmt.Sprint(i) },
 	"a prefix of another": func(i int) string { return "receipt:0123456789abc"[:1+i%21] },
 	"not ASCII": func(i int) string {

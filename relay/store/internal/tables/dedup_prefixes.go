@@ -78,9 +78,10 @@ const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
 func (c *Conn) listPrefix(prefix string, p newPrefix) (listed bool, err error) {
 	end, allowed := prefix+afterPrefix, MaxSamePrefix-p.rows
 	if allowed >= 0 {
+		abbreviated := strings.ReplaceAll(prefix, "receipt:", "\x01")
 		for _, at := range p.times {
-			n, err := c.Exec("INSERT OR IGNORE INTO dedup_prefixes SELECT ?3, ?1 WHERE NOT EXISTS (SELECT 1 FROM dedup"+withPrefix+" LIMIT 1 OFFSET ?4)",
-				prefix, end, at, allowed)
+			n, err := c.Exec("INSERT OR IGNORE INTO dedup_prefixes SELECT ?3, ?5 WHERE NOT EXISTS (SELECT 1 FROM dedup"+withPrefix+" LIMIT 1 OFFSET ?4)",
+				prefix, end, at, allowed, abbreviated)
 			if err != nil {
 				return false, err
 			}
@@ -123,6 +124,7 @@ func (c *Conn) selectByTime(columns, condition string) string {
 // prefixComparisons find the rows of either table that would never be pruned.
 var prefixComparisons = []comparison{
 	{"dedup row is missing from the list of prefixes", `SELECT item_id, accepted_at FROM dedup d WHERE prefix_length <> 0 AND NOT EXISTS (
-		SELECT 1 FROM dedup_prefixes p WHERE p.prefix = substr(d.item_id, 1, d.prefix_length) AND ` + listedAs + `)`, 9},
+		SELECT 1 FROM dedup_prefixes p WHERE p.accepted_at = d.accepted_at
+			AND p.abbreviated = replace(substr(d.item_id, 1, d.prefix_length), 'receipt:', char(1)) AND ` + listedAs + `)`, 9},
 	{"listed prefix has no dedup row", `SELECT prefix, accepted_at FROM dedup_prefixes p WHERE NOT EXISTS (SELECT 1 FROM dedup d WHERE ` + listedAs + `)`, 9},
 }

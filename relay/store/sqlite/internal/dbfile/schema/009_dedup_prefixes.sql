@@ -12,15 +12,18 @@ PRAGMA writable_schema = on;
 UPDATE sqlite_schema SET sql = sql || ' WHERE prefix_length = 0' WHERE name = 'dedup_accepted';
 PRAGMA writable_schema = reset;
 
+-- Two prefixes in three start with 'receipt:', which is stored as one control character.
 CREATE TABLE dedup_prefixes (
 	accepted_at INTEGER NOT NULL,
-	prefix      TEXT NOT NULL,
-	PRIMARY KEY (accepted_at, prefix)
+	abbreviated TEXT NOT NULL,
+	prefix      TEXT AS (replace(abbreviated, char(1), 'receipt:')),
+	PRIMARY KEY (accepted_at, abbreviated)
 ) STRICT, WITHOUT ROWID;
 
 -- A prefix is removed with its last row.
 CREATE TRIGGER dedup_deleted AFTER DELETE ON dedup WHEN old.prefix_length <> 0 BEGIN
-	DELETE FROM dedup_prefixes WHERE accepted_at = old.accepted_at AND prefix = substr(old.item_id, 1, old.prefix_length)
+	DELETE FROM dedup_prefixes WHERE accepted_at = old.accepted_at
+		AND abbreviated = replace(substr(old.item_id, 1, old.prefix_length), 'receipt:', char(1))
 		AND NOT EXISTS (SELECT 1 FROM dedup d WHERE d.item_id >= prefix AND d.item_id < prefix || char(127)
 			AND d.accepted_at = old.accepted_at AND d.prefix_length = old.prefix_length);
 END;
@@ -29,7 +32,8 @@ END;
 CREATE TRIGGER dedup_changed AFTER UPDATE OF accepted_at, item_id, prefix_length ON dedup WHEN old.prefix_length <> 0 BEGIN
 	UPDATE dedup SET prefix_length = 0
 		WHERE item_id = new.item_id AND sender_pubkey = new.sender_pubkey AND target_pubkey = new.target_pubkey AND prefix_length <> 0;
-	DELETE FROM dedup_prefixes WHERE accepted_at = old.accepted_at AND prefix = substr(old.item_id, 1, old.prefix_length)
+	DELETE FROM dedup_prefixes WHERE accepted_at = old.accepted_at
+		AND abbreviated = replace(substr(old.item_id, 1, old.prefix_length), 'receipt:', char(1))
 		AND NOT EXISTS (SELECT 1 FROM dedup d WHERE d.item_id >= prefix AND d.item_id < prefix || char(127)
 			AND d.accepted_at = old.accepted_at AND d.prefix_length = old.prefix_length);
 END;
