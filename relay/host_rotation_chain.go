@@ -149,7 +149,9 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		return newError(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
 	}
 	if !r.allowHost(from) {
-		return errHostRate
+		refusal := *errHostRate
+		refusal.RetryAfter = r.pushRate.ResetsIn(string(from.Key[:]), r.now())
+		return &refusal
 	}
 	chain, err := parseChain(records, from.Key)
 	if err != nil {

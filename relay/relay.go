@@ -70,6 +70,7 @@ type Relay struct {
 	enrolRate   *ratelimit.Limiter // by client address; see AllowApplicant
 	retryRate   *ratelimit.Limiter // by client address
 	floodRate   *ratelimit.Limiter // by client address
+	rotateRate  *ratelimit.Limiter // by client address
 	refusedKeys *ratelimit.Limiter // by key; spent for a minute after the authority refuses it
 	tokenUses   *ratelimit.Limiter // by admin token; limits attempts to record its use
 	polls       *pollTable
@@ -191,6 +192,7 @@ func newRelay(o Options, detached bool) *Relay {
 		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
 		retryRate:       ratelimit.New(0, 0), // SetLimits follows
 		floodRate:       ratelimit.New(0, 0),
+		rotateRate:      ratelimit.New(0, 0),
 		refusedKeys:     ratelimit.New(0, 0),
 		tokenUses:       ratelimit.New(1, maxAdminTokens),
 		polls:           &pollTable{waiting: map[wire.PublicKey][]*Poll{}},
@@ -226,6 +228,7 @@ func (r *Relay) SetLimits(l Limits) {
 	r.pushRate.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
 	r.enrolRate.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
 	r.retryRate.SetLimits(int(l.EnrolPerMinute*retryRateFactor), int(l.RateKeys))
+	r.rotateRate.SetLimits(int(l.EnrolPerMinute*rotateRateFactor), int(l.RateKeys))
 	r.refusedKeys.SetLimits(1, int(l.RateKeys))
 	r.floodRate.SetLimits(int(l.EnrolPerMinute*floodRateFactor), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))

@@ -66,6 +66,17 @@ func (l *Limiter) Exhausted(key string, now time.Time) bool {
 	return ok && !w.hasEnded(now) && w.calls >= l.perMinute
 }
 
+// ResetsIn returns the time until a key's window ends, or 0 if it has none.
+func (l *Limiter) ResetsIn(key string, now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	w, ok := l.windows[key]
+	if !ok || w.hasEnded(now) {
+		return 0
+	}
+	return windowLength - now.Sub(w.began)
+}
+
 // Move transfers the calls counted for one key to another.
 func (l *Limiter) Move(from, to string, now time.Time) {
 	l.mu.Lock()

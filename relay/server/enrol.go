@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -26,17 +27,22 @@ func (c *call) readApplicant(into any, pubkey *jsonField) error {
 	if err := c.relay.AllowEnrolBody(addr); err != nil {
 		return err
 	}
+	if err := c.readOrCount(addr, into); err != nil {
+		return err
+	}
+	return c.relay.AllowApplicant(c.ctx, addr, stringOrEmpty(*pubkey))
+}
+
+// readOrCount reads and decodes a small body. An invalid one counts against the rate limit of addr.
+func (c *call) readOrCount(addr string, into any) error {
 	err := c.readBody(smallBody)
 	if err == nil {
 		err = c.decodeBody(into)
 	}
 	if err != nil {
-		if limitErr := c.relay.AllowAddress(addr); limitErr != nil {
-			return limitErr
-		}
-		return err
+		return cmp.Or(c.relay.AllowAddress(addr), err)
 	}
-	return c.relay.AllowApplicant(c.ctx, addr, stringOrEmpty(*pubkey))
+	return nil
 }
 
 func (c *call) handleChallenge() error {
@@ -102,7 +108,14 @@ func (c *call) handleRotate() error {
 	var q struct {
 		Rotation jsonField `json:"rotation"`
 	}
-	if err := c.readUnsignedBody(smallBody, &q); err != nil {
+	addr := clientAddr(c.r, c.trust)
+	if err := c.relay.AllowRotationBody(addr); err != nil {
+		return err
+	}
+	if err := c.readOrCount(addr, &q); err != nil {
+		return err
+	}
+	if err := c.relay.AllowRotation(c.ctx, addr, q.Rotation); err != nil {
 		return err
 	}
 	moved, err := c.relay.Rotate(c.ctx, q.Rotation)

@@ -1,12 +1,16 @@
 package server_test
 
 import (
+	"context"
 	"encoding/json"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -40,4 +44,57 @@ func TestRotationRoutes(t *testing.T) {
 	}
 	r.call(r.enrol("peer"), "POST", lookup, m{"keys": []wire.PublicKey{b.Pub(), c.Pub()}, "former": keys[:1]}).
 		wantStatus(200).wantBody(`{"rotations":[],"more":false,"revoked":["%s","%s"]}`, b.Pub(), a.Pub())
+}
+
+// updateCounter counts a store's write transactions, including those that are rolled back.
+type updateCounter struct {
+	store.Store
+	updates atomic.Int64
+}
+
+func (s *updateCounter) Update(ctx context.Context, fn func(store.Tx) error) error {
+	s.updates.Add(1)
+	return s.Store.Update(ctx, fn)
+}
+
+func TestRepeatedRotationsLeaveTheAddressLimit(t *testing.T) {
+	const path, perMinute = "/v2/relay/rotate", 1
+	st := &updateCounter{}
+	r := newRig(t, noRates, func(s *setup) {
+		s.Wrap = func(inner store.Store) store.Store { st.Store = inner; return st }
+	})
+	r.direct = true
+	rotation := func(from, to *wiretest.Host) m {
+		return m{"rotation": json.RawMessage(wire.MakeRotation(from.Key, to.Key, "alpha", to.Enc.Public(), r.Clock.Now()))}
+	}
+	a, b, c := r.enrol("alpha"), wiretest.NewHost("alpha"), wiretest.NewHost("alpha")
+	recorded, fresh, unknown := rotation(a, b), rotation(b, c), rotation(wiretest.NewHost("alpha"), c)
+	r.call(nil, "POST", path, recorded).wantStatus(200)
+	r.Limits.EnrolPerMinute = perMinute
+	r.Relay.SetLimits(r.Limits)
+	r.Clock.Advance(time.Minute)
+	repeat := func(times int, body m, reason string) {
+		t.Helper()
+		st.updates.Store(0)
+		for range times {
+			testkit.Equal(t, "reason", r.call(nil, "POST", path, body).wantStatus(404, "NOT_ENROLLED").json()["reason"], any(reason))
+		}
+		testkit.Equal(t, "write transactions", st.updates.Load(), 0)
+	}
+
+	repeat(200*perMinute, recorded, wire.ReasonRotationApplied)
+	r.challenge(c) // uses up the address's limit
+	r.Clock.Advance(20 * time.Second)
+	testkit.Equal(t, "Retry-After", r.call(nil, "POST", path, fresh).wantStatus(429, "RATE").header.Get("Retry-After"), "40")
+	r.call(nil, "POST", path, rotation(a, c)).wantStatus(429, "RATE") // another copy of the host
+	forged := strings.Replace(string(encode(recorded)), "new_enc_pub", `x":1,"new_enc_pub`, 1)
+	r.call(nil, "POST", path, forged).wantStatus(429, "RATE")
+
+	repeat(100*perMinute-3, unknown, wire.ReasonKeyUnknown)
+	r.call(nil, "POST", path, unknown).wantStatus(429, "RATE")
+	repeat(700*perMinute-1, recorded, wire.ReasonRotationApplied)
+	r.call(nil, "POST", path, recorded).wantStatus(429, "RATE")
+
+	r.Clock.Advance(time.Minute)
+	r.call(nil, "POST", path, fresh).wantStatus(200)
 }

@@ -39,6 +39,19 @@ type rotationRecord struct {
 // ParseRotation checks a signed rotation. An error matches ErrMalformed, or
 // ErrBadSignature when either of the two signatures does not verify.
 func ParseRotation(doc []byte) (Rotation, error) {
+	r, err := ParseUnverifiedRotation(doc)
+	if err != nil {
+		return Rotation{}, err
+	}
+	if !r.OldPub.Verify(r.Rec, r.OldSig) || !r.NewPub.Verify(r.Rec, r.NewSig) {
+		return Rotation{}, ErrBadSignature
+	}
+	return r, nil
+}
+
+// ParseUnverifiedRotation is like [ParseRotation], but does not verify the signatures. Trust the
+// result only if the same record was verified earlier.
+func ParseUnverifiedRotation(doc []byte) (Rotation, error) {
 	var d rotationDoc
 	if Decode(doc, &d) != nil {
 		return Rotation{}, malformed("not a rotation")
@@ -72,9 +85,6 @@ func ParseRotation(doc []byte) (Rotation, error) {
 	}
 	if r.IAT, err = ParseTime(rec.IAT); err != nil {
 		return Rotation{}, malformed("bad iat")
-	}
-	if !r.OldPub.Verify(canonical, d.OldSig) || !r.NewPub.Verify(canonical, d.NewSig) {
-		return Rotation{}, ErrBadSignature
 	}
 	r.Doc = encodeRotation(canonical, d.OldSig, d.NewSig)
 	return r, nil
