@@ -172,7 +172,7 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 	case failure.cause.IsConflict(): // the fix happens elsewhere, so it cannot end a long backoff
 		failure.hold, failure.wait = false, conflictRetry
 	case status.Status == http.StatusTooManyRequests:
-		failure.rateLimited = true
+		failure.rateLimited, failure.hold, failure.wait = true, false, rateLimitDelay(status)
 	case status.ReasonCode == hostdb.ReasonKeysUnavailable:
 		failure.state, failure.hold, failure.wait = hostdb.RelayKeysUnavailable, false, time.Minute
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && cred != nil:
@@ -303,6 +303,9 @@ func (s *session) renewToken(ctx context.Context) error {
 			return err
 		}
 		row.RenewError, row.Reason, pause = failure.detail, failure.reason, renewPause
+		if failure.rateLimited {
+			pause = failure.wait
+		}
 	}
 	if row.RenewError != "" {
 		row.RenewAt = now.Add(pause).UnixMilli()

@@ -48,7 +48,7 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	caller := s.relayCaller()
 	ad, sig := wire.MakeEncAd(k.Key, caller.Host, enc, iat, iat.Add(wire.EncAdLifetime))
 	if err := s.client.PublishEncAd(ctx, caller, ad, sig); err != nil {
-		return s.translateError(err)
+		return s.translateSetupError(err)
 	}
 	if err := s.publishRotations(ctx); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) err
 		return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersTime(t, s.url, next) })
 	}
 	if err != nil {
-		return s.translateError(err)
+		return s.translateSetupError(err)
 	}
 	return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersPublished(t, s.url, want, iat) })
 }

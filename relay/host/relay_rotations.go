@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -96,7 +95,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	case !responded:
 		return false, s.translateError(err)
 	case status.Code == "ROTATION_LIMIT":
-		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: time.Minute}
+		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: rateLimitDelay(status)}
 	case s.refusesOldKey(status):
 		lost := hostdb.LostKey{Key: r.OldPub, Next: r.NewPub, Loss: cmp.Or(lossByReason[status.ReasonCode], hostdb.LossUnexplained)}
 		if status.ReasonCode == "" {
@@ -112,7 +111,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
 		saveOutcome = func(t *tx) error { return s.recordRefusedRotation(t, r, status) }
 	default:
-		return false, s.translateError(err)
+		return false, s.translateSetupError(err)
 	}
 	return oldKeyKnown, s.db.Write(ctx, func(t *tx) error {
 		if oldKeyKnown {
@@ -198,7 +197,7 @@ func (s *session) publishRotations(ctx context.Context) error {
 		case err == nil:
 			return nil
 		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
-			return s.translateError(err)
+			return s.translateSetupError(err)
 		}
 		s.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
 		records = records[(len(records)+1)/2:] // most peers need only the newest

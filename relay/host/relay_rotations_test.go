@@ -24,7 +24,7 @@ func allowManyRotations(l *relay.Limits) { l.RotationsPerDay = 1000 }
 func (h *testHost) rotateAndTick(n int) (former []wire.PublicKey) {
 	for range n {
 		former = append(former, h.Key())
-		testkit.Must(h.RotateKey(h.w.t.Context()))
+		h.rotateTimes(1)
 	}
 	h.tick()
 	return former

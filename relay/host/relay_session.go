@@ -73,7 +73,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	}
 	// Ignore a backoff that has more than its full duration left, because the clock has been
 	// corrected since it began.
-	if left := r.HoldUntil - rt.now().UnixMilli(); !urgent && left > 0 && left <= refusalBackoff(max(r.Holds, 1)).Milliseconds() {
+	if left := r.HoldUntil - rt.now().UnixMilli(); !urgent && left > 0 && left <= longestBackoff(r.Holds).Milliseconds() {
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now()}

@@ -289,3 +289,8 @@ func isStateStored(r *hostdb.Relay, state string, failure *relayError, now time.
 func refusalBackoff(times int64) time.Duration {
 	return backoff.Double(time.Minute, time.Hour, times-1)
 }
+
+// longestBackoff returns the most that a host waits after any failure, given its count of refusals.
+func longestBackoff(times int64) time.Duration {
+	return max(refusalBackoff(times), maxRetryAfter+rateLimitJitter)
+}

@@ -108,6 +108,7 @@ type request struct {
 type response struct {
 	status int
 	date   time.Time
+	retry  string // the Retry-After header
 	body   []byte
 	hint   string // a next step, if an outbound proxy may have sent it
 }
@@ -146,6 +147,7 @@ func (c *Client) roundTrip(caller context.Context, call request) (a response, er
 	}
 	a.status, a.hint = res.StatusCode, outbound.Hint(res)
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
+	a.retry = res.Header.Get("Retry-After")
 	switch {
 	case a.status == http.StatusOK:
 		a.body, err = readBounded(res, call.maxBytes)

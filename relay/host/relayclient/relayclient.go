@@ -149,6 +149,8 @@ type StatusError struct {
 	NeedsHTTPS bool      // the server rejected plain HTTP on a port that serves HTTPS
 	MaybeProxy bool      // the response may be an outbound proxy's own error page
 	ByIssuer   bool      // the accounts issuer has denied the caller
+
+	RetryAfter time.Duration // the Retry-After header, or 0
 }
 
 // Errors that callers can test for. Any other error also means that the relay cannot be

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -114,7 +115,7 @@ func (e *StatusError) Error() string {
 // statusError converts an error response to a *StatusError. It keeps each valid member of
 // the body and tolerates any other body, such as a proxy's error page.
 func (r *request) statusError(a response) error {
-	e := &StatusError{Status: a.status, Date: a.date}
+	e := &StatusError{Status: a.status, Date: a.date, RetryAfter: a.retryAfter()}
 	var m struct {
 		Error jsontext.Value `json:"error"`
 		Code  jsontext.Value `json:"code"`
@@ -144,6 +145,17 @@ func (r *request) statusError(a response) error {
 		e.Reason, e.MaybeProxy = a.hint, a.hint != ""
 	}
 	return r.wrapError(e)
+}
+
+// retryAfter parses the Retry-After header, which has seconds or a date. It returns 0 for anything else.
+func (a response) retryAfter() time.Duration {
+	if seconds, err := strconv.ParseUint(a.retry, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if at, err := http.ParseTime(a.retry); err == nil && !a.date.IsZero() {
+		return max(at.Sub(a.date), 0)
+	}
+	return 0
 }
 
 func validCode(s string) bool {
