@@ -41,6 +41,7 @@ func mailSimulation(t *testing.T, steps int) func(*sim) {
 	})
 	return func(s *sim) {
 		s.addPairedHosts()
+		s.ageHosts()
 		for range steps {
 			s.step()
 		}
@@ -135,6 +136,8 @@ type simHost struct {
 	saved    *simCopy
 	restores int
 
+	rotations simRotations
+
 	overrides bool // it takes the relay's URL from a variable, so it cannot finish a move alone
 }
 
@@ -208,6 +211,7 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 		travel()
 		responseLost := isCut() || lost() || over(out.Body.Len())
 		s.recordResults(pushed, out, responseLost)
+		h.checkRotation(in, out, responseLost)
 		if responseLost {
 			return nil, errors.New("connection reset")
 		}
@@ -300,7 +304,6 @@ func (s *sim) checkAfterWork(h *simHost) {
 }
 
 func (s *sim) event(h *simHost) {
-	ctx := s.t.Context()
 	until := s.steps + 1 + s.rand.IntN(pick(s, 2, 4, 14))
 	s.runOneOf(h.Name(), []simEvent{
 		{36, "sends", func() { s.send(h) }},
@@ -312,7 +315,7 @@ func (s *sim) event(h *simHost) {
 		{3, fmt.Sprint("lowers the relay's quota until step ", until), func() { s.lowerQuota(until) }},
 		{s.lanWeight, "joins the LAN", func() { s.joinLAN(h) }},
 		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
-		{4, "rotates its key", func() { testkit.Must(h.RotateKey(ctx)) }},
+		{4, "rotates its key", func() { h.rotateTimes(pick(s, 1, 1, 1, 3)) }},
 		{4, "copies host.db", h.save},
 		{1, "restores host.db", h.restore},
 		{3, "backs the relay up", s.saveRelay},
@@ -398,6 +401,7 @@ func (h *simHost) restore() {
 	h.stopDaemon()
 	h.saved.restore()
 	h.restores++
+	h.rotations = simRotations{}
 	for i, m := range h.s.mail {
 		if m.from == h {
 			m.relayed = h.sentState(m.id) != ""
