@@ -45,6 +45,9 @@ func FuzzKeysFile(f *testing.F) {
 		if k.Key.IsZero() || k.Enc.IsZero() {
 			t.Fatal("a keyring without keys was read")
 		}
+		if len(data) > homefile.MaxSize/2 { // it may be too large to write
+			return
+		}
 		testkit.NoError(t, k.Write(again))
 		k2, err := hostdir.ReadKeys(again)
 		testkit.NoError(t, err)

@@ -42,6 +42,9 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		return Rotated{}, err
 	}
 	defer lock.Unlock()
+	if err := h.checkRotationBacklog(ctx); err != nil {
+		return Rotated{}, err
+	}
 	k, resumed, err := hostdir.RotateKeys(h.opts.Home, h.Name(), h.now(), h.crashPoint)
 	if err != nil {
 		return Rotated{}, err
@@ -68,6 +71,16 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	})
 	h.requestTick()
 	return out, err
+}
+
+// checkRotationBacklog refuses a rotation that would drop a record that the relay still needs.
+func (h *Host) checkRotationBacklog(ctx context.Context) error {
+	url := h.relayURL()
+	unsent, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
+	if url != "" && len(unsent) >= hostdir.MaxRotations {
+		return fmt.Errorf("the relay has not accepted this host's last %d rotations, and %s can hold no more: run agentmbx doctor", len(unsent), hostdir.KeysFile)
+	}
+	return err
 }
 
 // ConfirmRotation sends this host's rotations to the relay now, if one is set. It returns an
@@ -114,35 +127,39 @@ func rotationWarning(t *tx, url string) (string, error) {
 	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.RotationsPerDay), nil
 }
 
-// queueRotations queues the rotations that are in keys.json but not in the database. After
-// a crash between the two writes, the next start catches up.
+// queueRotations verifies and queues the rotations that are in keys.json but not in the database.
+// After a crash between the two writes, the next start catches up. A record that equals its copy
+// in the database was verified when it was queued.
 func (h *Host) queueRotations(ctx context.Context) error {
-	keyring := h.self.Keyring()
-	for _, record := range keyring.Rotations {
-		r, err := wire.ParseRotation(record)
-		if err != nil {
-			return err
-		}
-		known, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (bool, error) { return hostdb.HasRotation(t, r.NewPub) })
-		if err != nil {
-			return err
-		}
-		if known {
+	chain := h.self.Keyring().Rotations
+	if len(chain) == 0 {
+		return nil
+	}
+	queued, err := hostdb.ReadValue(ctx, h.db, hostdb.QueuedRotations)
+	if err != nil {
+		return err
+	}
+	var missing []wire.Rotation
+	for i, record := range chain {
+		if queued[string(record)] {
 			continue
 		}
-		// rotate-key may have been killed before it synced the folder. Do not announce a key
-		// that a power cut could still lose.
-		if err := homefile.SyncDir(h.opts.Home); err != nil {
-			return err
-		}
-		err = h.db.Write(ctx, func(t *tx) error {
-			return hostdb.QueueRotation(t, r, record, keyring.Rotations)
-		})
+		r, err := wire.ParseRotation(record)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w (rotation %d is invalid)", hostdir.ErrBadKeys, i+1)
 		}
+		r.Doc = record // as it is spelt in the file
+		missing = append(missing, r)
 	}
-	return nil
+	if queued[string(chain[len(chain)-1])] { // any that is missing was dropped by a later rotation
+		return nil
+	}
+	// rotate-key may have been killed before it synced the folder. Do not announce a key
+	// that a power cut could still lose.
+	if err := homefile.SyncDir(h.opts.Home); err != nil {
+		return err
+	}
+	return h.db.Write(ctx, func(t *tx) error { return hostdb.QueueRotations(t, missing, chain) })
 }
 
 // dueRotations returns the peers to which a rotation should be announced now.

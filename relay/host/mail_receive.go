@@ -126,9 +126,13 @@ func extractID(raw []byte) string {
 func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 	k := h.self.Keyring()
 	body, err = wire.Open(raw, k.Enc)
-	for _, enc := range k.Retired {
+	for _, retired := range k.Retired {
 		if !errors.Is(err, wire.ErrUndecryptable) {
 			break
+		}
+		enc, errKey := retired()
+		if errKey != nil {
+			return nil, errKey
 		}
 		body, err = wire.Open(raw, enc)
 	}

@@ -247,7 +247,7 @@ func (h *Host) checkLinkedPeer(t *tx, name string, key wire.PublicKey) (paired b
 // isOwnKey reports whether this host has or had key.
 func (e *env) isOwnKey(key wire.PublicKey) bool {
 	return key == e.self.PublicKey() || slices.ContainsFunc(e.self.Keyring().Rotations, func(record []byte) bool {
-		r, err := wire.ParseRotation(record)
+		r, err := wire.ParseUnverifiedRotation(record)
 		return err == nil && r.OldPub == key
 	})
 }

@@ -49,11 +49,14 @@ func Check(path string) error {
 }
 
 // Read reads a whole file that Check accepts, or a mounted secret behind a symbolic link.
-func Read(path string) ([]byte, error) {
+func Read(path string) ([]byte, error) { return ReadUpTo(path, MaxSize) }
+
+// ReadUpTo is like [Read] with another size limit.
+func ReadUpTo(path string, limit int64) ([]byte, error) {
 	if err := Check(path); err != nil && !mountedSecret(path) {
 		return nil, err
 	}
-	return safefile.Read(path, MaxSize)
+	return safefile.Read(path, limit)
 }
 
 // mountedSecret reports whether path leads to a file that root shares with our group.

@@ -174,7 +174,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 	c.checkStagedKeys()
 	if c.keys != nil {
 		for _, record := range c.keys.Rotations {
-			r, err := wire.ParseRotation(record)
+			r, err := wire.ParseUnverifiedRotation(record)
 			if err != nil {
 				return err
 			}

@@ -1,9 +1,7 @@
 package hostdb
 
 import (
-	"bytes"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -52,39 +50,62 @@ func CountRecentRotations(t *Tx) (int64, error) {
 	return Value[int64](t, "SELECT count(*) FROM rotations WHERE at > ?", t.Now-(24*time.Hour).Milliseconds())
 }
 
-// QueueRotation stores a rotation of this host, and queues it for every peer. chain holds all
-// records in keys.json.
-func QueueRotation(t *Tx, r wire.Rotation, record []byte, chain [][]byte) error {
-	// Keep the rotations in order even if the clock went back between them.
-	n, err := t.ExecCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
-				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
-	if err != nil || n == 0 {
-		return err
+// QueuedRotations returns the set of this host's rotation records.
+func QueuedRotations(t *Tx) (map[string]bool, error) {
+	records, err := Column[[]byte](t, "SELECT record FROM rotations")
+	set := make(map[string]bool, len(records))
+	for _, record := range records {
+		set[string(record)] = true
 	}
-	if err := dropAbandonedRotations(t, chain); err != nil {
-		return err
-	}
-	if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
-		return err
-	}
-	return Audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
+	return set, err
 }
 
-// dropAbandonedRotations deletes the rotations to keys that the home no longer has, because
-// keys.json was replaced with that of another copy. No peer or relay may follow them.
-func dropAbandonedRotations(t *Tx, chain [][]byte) error {
-	queued, err := Column[[]byte](t, "SELECT record FROM rotations")
+// QueueRotations stores rotations of this host, and queues them for every peer. chain holds all
+// records in keys.json.
+func QueueRotations(t *Tx, rotations []wire.Rotation, chain [][]byte) error {
+	last, err := Value[int64](t, "SELECT coalesce(max(at), 0) FROM rotations")
 	if err != nil {
 		return err
 	}
-	for _, record := range queued {
-		if slices.ContainsFunc(chain, func(own []byte) bool { return bytes.Equal(own, record) }) {
+	added := false
+	for _, r := range rotations {
+		last = max(r.IAT.UnixMilli(), last+1) // keep them in order even if the clock went back between them
+		n, err := t.ExecCount("INSERT INTO rotations (new_key, at, record) VALUES (?, ?, ?) ON CONFLICT DO NOTHING", r.NewPub[:], last, r.Doc)
+		if err != nil {
+			return err
+		}
+		if n == 0 { // another process has queued it
 			continue
 		}
+		added = true
+		if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
+			return err
+		}
+		if err := Audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint()); err != nil {
+			return err
+		}
+	}
+	if !added {
+		return nil
+	}
+	return dropAbandonedRotations(t, chain)
+}
+
+// dropAbandonedRotations deletes the rotations that keys.json no longer has. They are either its
+// oldest, or keys.json was replaced with that of another copy, and no peer or relay may follow them.
+func dropAbandonedRotations(t *Tx, chain [][]byte) error {
+	abandoned, err := QueuedRotations(t)
+	if err != nil {
+		return err
+	}
+	for _, record := range chain {
+		delete(abandoned, string(record))
+	}
+	for record := range abandoned {
 		err := t.ExecAll([]string{
 			"DELETE FROM rotation_peers WHERE new_key IN (SELECT new_key FROM rotations WHERE record = ?)",
 			"DELETE FROM rotations WHERE record = ?",
-		}, record)
+		}, []byte(record))
 		if err != nil {
 			return err
 		}

@@ -87,6 +87,9 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
+	if len(data) >= homefile.MaxSize {
+		return fmt.Errorf("%s would be over its limit of %d bytes", filepath.Base(path), homefile.MaxSize)
+	}
 	return homefile.Write(path, append(data, '\n'))
 }
 

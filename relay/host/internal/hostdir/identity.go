@@ -21,7 +21,8 @@ type Identity struct {
 }
 
 // LoadIdentity checks a home and reads its configuration and keys. It returns ErrNoHome
-// if the folder has no host.
+// if the folder has no host. The caller must verify the rotation records, which a later
+// ReloadKeys does itself.
 func LoadIdentity(home string) (*Identity, error) {
 	if err := Check(home); err != nil {
 		return nil, err
@@ -84,7 +85,12 @@ func (id *Identity) ReloadKeys() (changed bool, err error) {
 	if id.isKeysFile(fi) {
 		return false, nil
 	}
-	k, err := ReadKeys(path)
+	var k *Keyring
+	if id.keys == nil {
+		k, err = readKeys(path, func([]byte) bool { return true })
+	} else {
+		k, err = ReadKeys(path)
+	}
 	if err != nil {
 		return false, err
 	}

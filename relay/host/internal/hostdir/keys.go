@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
@@ -17,9 +19,21 @@ import (
 type Keyring struct {
 	Key       wire.PrivateKey
 	Enc       wire.EncPrivateKey
-	Retired   []wire.EncPrivateKey
-	Rotations [][]byte // signed records, oldest first
+	Retired   []RetiredKey // newest first
+	Rotations [][]byte     // signed records, oldest first
 }
+
+// RetiredKey returns a retired encryption key. Parsing one takes a scalar multiplication, and few
+// commands use any.
+type RetiredKey func() (wire.EncPrivateKey, error)
+
+const (
+	// MaxRotations is how many records and retired keys a rotation keeps. With the longest host
+	// name they take less than homefile.MaxSize, so every release can read the file.
+	MaxRotations = 1500
+
+	maxKeysSize = 2 * homefile.MaxSize // older releases wrote beyond their own limit
+)
 
 type keysDoc struct {
 	V         int      `json:"v"`
@@ -48,11 +62,11 @@ func NewKeyring() (*Keyring, error) {
 	return &Keyring{Key: key, Enc: enc}, nil
 }
 
-// PublicKeys returns every signing key that the home has had, oldest first and ending in the
+// PublicKeys returns the signing keys in the rotation records, oldest first and ending in the
 // current one.
 func (k *Keyring) PublicKeys() (keys []wire.PublicKey, err error) {
 	for _, record := range k.Rotations {
-		r, err := wire.ParseRotation(record)
+		r, err := wire.ParseUnverifiedRotation(record)
 		if err != nil {
 			return nil, err
 		}
@@ -61,9 +75,16 @@ func (k *Keyring) PublicKeys() (keys []wire.PublicKey, err error) {
 	return append(keys, k.Key.Public()), nil
 }
 
-// ReadKeys reads a key file.
+// ReadKeys reads a key file, and verifies all its rotation records.
 func ReadKeys(path string) (*Keyring, error) {
-	data, err := homefile.Read(path)
+	return readKeys(path, func(record []byte) bool {
+		_, err := wire.ParseRotation(record)
+		return err == nil
+	})
+}
+
+func readKeys(path string, isValid func(record []byte) bool) (*Keyring, error) {
+	data, err := homefile.ReadUpTo(path, maxKeysSize)
 	if err != nil {
 		return nil, err
 	}
@@ -84,13 +105,12 @@ func ReadKeys(path string) (*Keyring, error) {
 	k.Enc, err = wire.ParseEncPrivateKey(d.EncKey)
 	check("enc_key", err == nil)
 	for _, s := range d.Retired {
-		enc, err := wire.ParseEncPrivateKey(s)
-		check("retired_enc_keys", err == nil)
-		k.Retired = append(k.Retired, enc)
+		seed, err := wire.DecodeBase64(s)
+		check("retired_enc_keys", err == nil && len(seed) == 32)
+		k.Retired = append(k.Retired, sync.OnceValues(func() (wire.EncPrivateKey, error) { return wire.ParseEncPrivateKey(s) }))
 	}
 	for _, s := range d.Rotations {
-		_, err := wire.ParseRotation([]byte(s))
-		check("rotations", err == nil)
+		check("rotations", isValid([]byte(s)))
 		k.Rotations = append(k.Rotations, []byte(s))
 	}
 	if invalid != nil {
@@ -102,7 +122,11 @@ func ReadKeys(path string) (*Keyring, error) {
 // Write stores the keys durably at path.
 func (k *Keyring) Write(path string) error {
 	d := keysDoc{V: 1, HostKey: k.Key.Seed(), EncKey: k.Enc.Seed(), Retired: []string{}, Rotations: []string{}}
-	for _, enc := range k.Retired {
+	for _, retired := range k.Retired {
+		enc, err := retired()
+		if err != nil {
+			return err
+		}
 		d.Retired = append(d.Retired, enc.Seed())
 	}
 	for _, r := range k.Rotations {
@@ -118,14 +142,15 @@ func (k *Keyring) Next(host string, now time.Time) (*Keyring, error) {
 		return nil, err
 	}
 	record := wire.MakeRotation(k.Key, n.Key, host, n.Enc.Public(), now)
-	n.Retired = append([]wire.EncPrivateKey{k.Enc}, k.Retired...)
-	n.Rotations = append(append([][]byte{}, k.Rotations...), record)
+	retired := func() (wire.EncPrivateKey, error) { return k.Enc, nil }
+	n.Retired = append([]RetiredKey{retired}, k.Retired[:min(len(k.Retired), MaxRotations-1)]...)
+	n.Rotations = append(slices.Clone(k.Rotations[max(0, len(k.Rotations)-(MaxRotations-1)):]), record)
 	return n, nil
 }
 
 // Follows reports whether k is prev after one rotation.
 func (k *Keyring) Follows(prev *Keyring) bool {
-	if len(k.Rotations) != len(prev.Rotations)+1 {
+	if n := len(prev.Rotations) + 1; len(k.Rotations) != n && len(k.Rotations) != min(n, MaxRotations) { // older releases kept all
 		return false
 	}
 	r, err := wire.ParseRotation(k.Rotations[len(k.Rotations)-1])
