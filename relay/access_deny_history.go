@@ -111,6 +111,11 @@ func denialsBeforeRotation(v store.Reader, e store.Enrolment, now time.Time) (li
 	if err != nil {
 		return nil, err
 	}
+	prefetchEach(v, keys, func(key wire.PublicKey) {
+		if former, err := v.Enrolment(key); err == nil && !former.RevokedAt.Before(e.SessionEnds) {
+			_, _ = issuerDenialsOf(v, former)
+		}
+	})
 	for _, key := range keys {
 		former, err := v.Enrolment(key)
 		if err != nil || former.RevokedAt.Before(e.SessionEnds) {

@@ -58,7 +58,18 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 		return nil, false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
 	}
 	entry.Host = &hostEntry{keys[0], keys[0].Fingerprint(), name}
+	prefetchEach(tx, keys, func(k wire.PublicKey) { _, _ = tx.Enrolment(k) })
+	var unrevoked []wire.PublicKey // all are read first, because a write drops what was prefetched
 	for _, k := range keys {
+		e, err := tx.Enrolment(k)
+		if ignoreNotFound(err) != nil {
+			return nil, false, err
+		}
+		if e.Live() {
+			unrevoked = append(unrevoked, k)
+		}
+	}
+	for _, k := range unrevoked {
 		// Only an enrolment can be revoked. A key has none if it was forgotten, if a
 		// restore lost it, or if the relay knows it only from a published rotation.
 		last, err := lastEnrolment(tx, k)

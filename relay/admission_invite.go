@@ -83,6 +83,10 @@ func (r *Relay) OpenInvitesOf(v store.Reader, key wire.PublicKey) ([]Invite, err
 // a host removes both, and the log drops old entries.
 func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error) {
 	found := map[string]bool{}
+	prefetchEach(v, keys, func(key wire.PublicKey) {
+		_, _ = readAdmission(v, key)
+		_, _ = v.Enrolment(key)
+	})
 	for _, key := range keys {
 		a, errAdmission := readAdmission(v, key)
 		e, errEnrolment := v.Enrolment(key)

@@ -54,6 +54,7 @@ func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion
 	if stable && !r.Suspended() && r.cachedStillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}
+	ctx = r.withReads(ctx, func(v store.Reader) { r.prefetchCandidates(v, h, now) })
 	err = r.store.View(ctx, func(v store.Reader) error {
 		hosts, err := r.hostsNamedBy(v, h)
 		if err != nil {
@@ -188,6 +189,9 @@ func (r *Relay) recheckCaller(v store.Reader, key wire.PublicKey, now time.Time)
 
 // updateAs is like update, but first checks in the transaction that the caller still has access.
 func (r *Relay) updateAs(ctx context.Context, caller Caller, fn func(tx *txn) error) error {
+	if store.Prefetch(ctx) == nil {
+		ctx = r.withPrefetch(ctx, caller, r.now(), func(prefetcher) {})
+	}
 	return r.update(ctx, func(tx *txn) error {
 		if err := r.recheckCaller(tx, caller.Key, r.now()); err != nil {
 			return err

@@ -22,8 +22,8 @@ type cachedCallers struct {
 	at   time.Time // when list was read; before then, an expired denial may apply
 }
 
-// maxCachedCallers bounds the cache, which is cleared when it is full.
-const maxCachedCallers = 4096
+// maxCachedCallers bounds the cache, which is cleared when it is full. An entry takes about 500 bytes.
+const maxCachedCallers = 16384
 
 func (h SignedHeaders) callerName() callerName {
 	if h.Key != "" {

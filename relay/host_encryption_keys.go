@@ -56,6 +56,11 @@ var errNoEncKey = newError(NotFound, "NOT_FOUND", "no encryption key known for t
 // EncKey returns a host's encryption keys. It finds the host by key or, if key is
 // empty, by a name that is unique on the relay or within the caller's account.
 func (r *Relay) EncKey(ctx context.Context, caller Caller, key, host string) (a EncKeyResult, err error) {
+	ctx = r.withReads(ctx, func(v store.Reader) {
+		if e, err := r.findHost(v, caller, key, host); err == nil {
+			prefetchEncKeys(v, e.Key)
+		}
+	})
 	err = r.store.View(ctx, func(v store.Reader) error {
 		e, err := r.findHost(v, caller, key, host)
 		if err != nil {

@@ -63,7 +63,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	}
 	var approval bool
 	var was store.Enrolment
-	err = r.store.View(ctx, func(v store.Reader) (err error) {
+	err = r.store.View(r.withEnrolmentPrefetch(ctx, q.Host, key, Grant{}), func(v store.Reader) (err error) {
 		var errKey error
 		approval, err = r.needsApproval(v)
 		was, errKey = r.enrolmentToRenew(v, key)
@@ -102,7 +102,9 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 
 func (r *Relay) commitEnrolment(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant, challenge string) error {
 	check := func(v store.Reader) error { _, _, err := r.planEnrolment(v, q, key, g); return err }
-	return r.updateIf(r.withRenewalPrefetch(ctx, key, g), check, func(tx *txn) error {
+	ctx = r.withEnrolmentPrefetch(ctx, q.Host, key, g)
+	return r.updateIf(ctx, check, func(tx *txn) error {
+		tx.prefetchAgain(ctx)
 		if r.Shared() {
 			if err := tx.consumeSharedChallenge(key, challenge); err != nil {
 				return err

@@ -163,6 +163,10 @@ type sharedChallenges struct {
 
 func (r *Relay) readChallenges(v store.Reader, key wire.PublicKey) (s sharedChallenges, err error) {
 	shared := capability.ReaderOf(v)
+	prefetchEach(v, []string{key.String(), usedPrefix + key.String()}, func(name string) {
+		_, _ = v.Info()
+		_, _ = shared.Entry(entryChallenge, name)
+	})
 	in, errInfo := v.Info()
 	stored, errStored := shared.Entry(entryChallenge, key.String())
 	used, errUsed := shared.Entry(entryChallenge, usedPrefix+key.String())

@@ -26,8 +26,26 @@ func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 		if key, err = publishedSuccessor(v, current); err != nil {
 			return current, ignoreNotFound(err)
 		}
+		if len(seen) == 1 {
+			prefetchLaterKeys(v, key)
+		}
 	}
 	return key, nil
+}
+
+// prefetchLaterKeys fetches what CurrentKey and HostKeys read along a published chain from key.
+func prefetchLaterKeys(v store.Reader, key wire.PublicKey) {
+	links := capability.ReaderOf(v)
+	links.Prefetch(func() {
+		later, _ := links.LaterKeys(key, store.MaxPublishedRotations)
+		for _, k := range append(later, key) {
+			_, _ = links.PublishedRotation(k)
+			prefetchLastEnrolment(v, k)
+			if current, err := links.CurrentKey(k); err == nil {
+				_, _ = v.RotatedFrom(current, math.MaxInt)
+			}
+		}
+	})
 }
 
 // publishedSuccessor returns the new key of a published rotation, or store.ErrNotFound.
@@ -62,7 +80,9 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 		if err != nil {
 			return nil, err
 		}
-		for _, k := range slices.Insert(former, 0, last) {
+		lineage := slices.Insert(former, 0, last)
+		prefetchEach(v, lineage, func(k wire.PublicKey) { _, _ = publishedSuccessor(v, k) })
+		for _, k := range lineage {
 			keys = append(keys, k)
 			if next, err := publishedSuccessor(v, k); err == nil {
 				todo = append(todo, next)

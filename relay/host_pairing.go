@@ -125,7 +125,7 @@ func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, sl
 	if _, err := r.followChains(v, []*chainCursor{chain}); err != nil {
 		return "", nil, err
 	}
-	owner, allowed, err := mayPair(v, chain.keys[len(chain.keys)-1], r.now())
+	owner, allowed, err := mayPair(v, chain.lastKey(), r.now())
 	if err != nil || !allowed {
 		return "", nil, cmp.Or[error](err, errLinkUnknown)
 	}
@@ -153,6 +153,11 @@ func mayPair(v store.Reader, key wire.PublicKey, now time.Time) (current wire.Pu
 // usableSlots returns a copy of slots without those that have ended, and without the requests
 // of hosts that may no longer pair.
 func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable []wire.PairSlot, err error) {
+	prefetchEach(v, slots, func(s wire.PairSlot) {
+		if !s.Request.IsZero() {
+			_, _, _ = mayPair(v, s.Request.HostKey, now)
+		}
+	})
 	for _, s := range slots {
 		if now.Add(-wire.PairSlotRetention).UnixMilli() >= s.Expires {
 			continue

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -33,6 +34,8 @@ type chainCursor struct {
 	records [][]byte
 }
 
+func (c *chainCursor) lastKey() wire.PublicKey { return c.keys[len(c.keys)-1] }
+
 // Rotations returns the chain of signed rotation records that starts at each key,
 // grouped by key and oldest first. If more is true, the result is incomplete; call
 // again with the last keys returned.
@@ -48,14 +51,19 @@ func (r *Relay) LookUpPeers(ctx context.Context, keys, former []wire.PublicKey) 
 		return nil, false, nil, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
 	}
 	var chains []*chainCursor
-	for i, key := range keys {
-		if !slices.Contains(keys[:i], key) {
-			chains = append(chains, &chainCursor{keys: []wire.PublicKey{key}})
+	err = r.store.View(ctx, func(v store.Reader) error {
+		live, err := capability.ReaderOf(v).LiveKeys(keys)
+		if err != nil {
+			return err
 		}
-	}
-	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		chains = nil
+		for i, key := range keys {
+			if _, isLive := live[key]; !isLive && !slices.Contains(keys[:i], key) {
+				chains = append(chains, &chainCursor{keys: []wire.PublicKey{key}})
+			}
+		}
 		if more, err = r.followChains(v, chains); err == nil {
-			revoked, err = revokedKeys(v, chains, former)
+			revoked, err = revokedKeys(v, chains, withoutLiveHosts(former, live))
 		}
 		return err
 	})
@@ -68,19 +76,40 @@ func (r *Relay) LookUpPeers(ctx context.Context, keys, former []wire.PublicKey) 
 	return records, more, revoked, nil
 }
 
+// withoutLiveHosts returns the keys that are not among the former keys in live.
+func withoutLiveHosts(keys []wire.PublicKey, live map[wire.PublicKey][]wire.PublicKey) []wire.PublicKey {
+	ofLiveHost := make(map[wire.PublicKey]bool, len(keys))
+	for _, former := range live {
+		for _, key := range former {
+			ofLiveHost[key] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(keys), func(key wire.PublicKey) bool { return ofLiveHost[key] })
+}
+
 // revokedKeys returns the first keys of the chains that lead to a revoked host, and those
 // of former that belong to one.
 func revokedKeys(v store.Reader, chains []*chainCursor, former []wire.PublicKey) (list []wire.PublicKey, err error) {
-	for i := range former {
-		chains = append(chains, &chainCursor{keys: former[i : i+1]})
-	}
+	var first, last []wire.PublicKey
 	for _, c := range chains {
-		revoked, err := hostRevoked(v, c.keys[len(c.keys)-1])
+		first, last = append(first, c.keys[0]), append(last, c.lastKey())
+	}
+	first, last = append(first, former...), append(last, former...)
+	suspects, err := capability.ReaderOf(v).MaybeRevoked(last)
+	if err != nil {
+		return nil, err
+	}
+	prefetchEach(v, suspects, func(key wire.PublicKey) { _, _ = hostRevoked(v, key) })
+	for i, key := range last {
+		if !slices.Contains(suspects, key) {
+			continue
+		}
+		revoked, err := hostRevoked(v, key)
 		if err != nil {
 			return nil, err
 		}
 		if revoked {
-			list = append(list, c.keys[0])
+			list = append(list, first[i])
 		}
 	}
 	return list, nil
@@ -89,10 +118,11 @@ func revokedKeys(v store.Reader, chains []*chainCursor, former []wire.PublicKey)
 // followChains fills one page of records. The chains take turns, so that a long chain that
 // the caller rejects cannot keep the others out of every page.
 func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, err error) {
-	found, size := 0, 0
+	found, size, now := 0, 0, r.now()
+	prefetchChains(v, chains, now)
 	for queue := slices.Clone(chains); len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
-		link, err := r.nextLink(v, c.keys[len(c.keys)-1])
+		link, err := nextLink(v, c.lastKey(), now)
 		if ignoreNotFound(err) != nil {
 			return false, err
 		}
@@ -110,7 +140,7 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 }
 
 // nextLink returns the rotation to serve for a key, or store.ErrNotFound.
-func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, error) {
+func nextLink(v store.Reader, key wire.PublicKey, now time.Time) (store.Rotation, error) {
 	links := capability.ReaderOf(v)
 	link, err := links.RecordedRotation(key)
 	if errors.Is(err, capability.ErrUnsupported) {
@@ -123,7 +153,7 @@ func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, er
 		return link, err
 	}
 	// The key may have been enrolled or denied since the link was published.
-	known, err := r.knowsKey(v, key)
+	known, err := knowsKey(v, key, now)
 	if known {
 		return store.Rotation{}, store.ErrNotFound
 	}
@@ -132,10 +162,10 @@ func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, er
 
 // knowsKey reports whether a key is enrolled, revoked or denied, or has left. Only a recorded
 // rotation may give such a key a successor.
-func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
+func knowsKey(v store.Reader, key wire.PublicKey, now time.Time) (bool, error) {
 	_, err := lastEnrolment(v, key)
 	if errors.Is(err, store.ErrNotFound) {
-		_, err = v.Denied(key.Fingerprint(), "", r.now())
+		_, err = v.Denied(key.Fingerprint(), "", now)
 	}
 	return err == nil, ignoreNotFound(err)
 }
@@ -153,6 +183,9 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		refusal.RetryAfter = r.pushRate.ResetsIn(string(from.Key[:]), r.now())
 		return &refusal
 	}
+	if stored, err := r.hasWholeChain(ctx, records, from.Key); err != nil || stored {
+		return err
+	}
 	chain, err := parseChain(records, from.Key)
 	if err != nil {
 		return newError(BadRequest, "BAD_ROTATION", err.Error())
@@ -161,17 +194,21 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if supported, err := tx.Supports(capability.RotationPublishing); !supported {
 			return cmp.Or[error](err, errNoChains)
 		}
+		now := r.now()
+		readOldKey := func(rot wire.Rotation) { prefetchKnowsKey(tx, rot.OldPub, now) }
+		prefetchEach(tx, chain, readOldKey)
 		if err := r.closeChainGaps(tx, chain); err != nil {
 			return err
 		}
+		prefetchEach(tx, chain, readOldKey) // again, if a gap was closed
 		var links []store.Rotation
 		for _, rot := range chain {
-			known, err := r.knowsKey(tx, rot.OldPub)
+			known, err := knowsKey(tx, rot.OldPub, now)
 			if err != nil {
 				return err
 			}
 			if !known && len(rot.Doc) <= maxPublishedRecord {
-				links = append(links, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: rot.Host, Record: rot.Doc, At: r.now()})
+				links = append(links, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: rot.Host, Record: rot.Doc, At: now})
 			}
 		}
 		if len(links) == 0 {
@@ -179,6 +216,52 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		}
 		return tx.PublishRotations(from.Key, links)
 	})
+}
+
+// hasWholeChain reports whether publishing a chain would change nothing: the store has every record
+// byte for byte, they lead to key, and no old key is live. Stored records have been verified.
+// Every host publishes its chain daily, and after a new epoch.
+func (r *Relay) hasWholeChain(ctx context.Context, records [][]byte, key wire.PublicKey) (stored bool, err error) {
+	keys := make([]wire.PublicKey, len(records), len(records)+1)
+	seen := map[wire.PublicKey]bool{key: true}
+	for i, record := range records {
+		var doc struct {
+			Rec struct {
+				OldPub wire.PublicKey `json:"old_pub"`
+			} `json:"rec"`
+		}
+		if len(record) > maxPublishedRecord || wire.Decode(record, &doc) != nil || seen[doc.Rec.OldPub] {
+			return false, nil
+		}
+		keys[i], seen[doc.Rec.OldPub] = doc.Rec.OldPub, true
+	}
+	keys = append(keys, key)
+	err = r.view(ctx, func(v store.Reader) (err error) {
+		if stored, err = capability.ReaderOf(v).Supports(capability.RotationLookup); !stored {
+			return err
+		}
+		prefetchEach(v, keys, func(key wire.PublicKey) { _, _, _ = storedLink(v, key) })
+		for i := 0; i < len(records) && stored; i++ {
+			link, live, err := storedLink(v, keys[i])
+			if ignoreNotFound(err) != nil {
+				return err
+			}
+			stored = !live && link.New == keys[i+1] && bytes.Equal(link.Record, records[i])
+		}
+		return nil
+	})
+	return stored && err == nil, err
+}
+
+// storedLink returns a key's recorded or else its published rotation, or store.ErrNotFound. It also
+// reports whether the key is live.
+func storedLink(v store.Reader, key wire.PublicKey) (link store.Rotation, live bool, err error) {
+	e, errEnrolment := v.Enrolment(key)
+	link, err = capability.ReaderOf(v).RecordedRotation(key)
+	if errors.Is(err, store.ErrNotFound) {
+		link, err = capability.ReaderOf(v).PublishedRotation(key)
+	}
+	return link, errEnrolment == nil && e.Live(), cmp.Or(ignoreNotFound(errEnrolment), err)
 }
 
 // parseChain verifies that records lead to key without a gap or a repeated key.

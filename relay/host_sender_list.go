@@ -37,7 +37,9 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 	case len(l.Canonical) > maxListBytes:
 		return errListSize
 	}
+	ctx = r.withPrefetch(ctx, caller, r.now(), prefetcher.readForSenderList)
 	return r.updateAs(ctx, caller, func(tx *txn) error {
+		tx.prefetchAgain(ctx)
 		was, err := tx.SenderListTime(caller.Key)
 		if ignoreNotFound(err) != nil {
 			return err

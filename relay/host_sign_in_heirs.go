@@ -18,6 +18,7 @@ import (
 
 // heirsOf returns the current keys of the heirs of these fingerprints.
 func heirsOf(v store.Reader, fps []string) (heirs []wire.PublicKey, err error) {
+	prefetchEach(v, fps, func(fp string) { _, _ = v.State(staterow.SignInHosts + fp) })
 	for _, fp := range fps {
 		indexed, err := storeio.StateJSON[[]wire.PublicKey](v, staterow.SignInHosts+fp)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
@@ -81,9 +82,12 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 		return results, nil
 	}
 	ready := make([]preparedItem, len(items))
+	formerKeys := sync.OnceValues(func() ([]wire.PublicKey, error) {
+		return storeio.View(ctx, r.store, func(v store.Reader) ([]wire.PublicKey, error) { return v.RotatedFrom(from.Key, maxReceiptKeyAge) })
+	})
 	for i, it := range items {
 		var err error
-		if ready[i], err = r.prepareItem(ctx, from.Key, it); err != nil {
+		if ready[i], err = r.prepareItem(from.Key, formerKeys, it); err != nil {
 			return nil, err
 		}
 	}
@@ -122,7 +126,7 @@ func (r *Relay) allowHost(from Caller) bool { return r.pushRate.Allow(string(fro
 
 // prepareItem runs the checks of one item that need no write transaction. It only records
 // the refusals, and pushItem reports them in the order that the protocol requires.
-func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.PushItem) (preparedItem, error) {
+func (r *Relay) prepareItem(sender wire.PublicKey, formerKeys keyLister, it wire.PushItem) (preparedItem, error) {
 	p := preparedItem{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
 	switch {
 	case !it.IDOK || !wire.ValidItemID(it.ID):
@@ -149,7 +153,7 @@ func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.
 				pt.refusal = malformedError(problem)
 			}
 			if receipt != nil {
-				signed, err := r.isSignedBySender(ctx, receipt, sender)
+				signed, err := isSignedBySender(receipt, sender, formerKeys)
 				if err != nil {
 					return p, err
 				}
@@ -167,13 +171,16 @@ func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.
 // maxReceiptKeyAge is how many of a host's former keys are accepted as a receipt's signer.
 const maxReceiptKeyAge = 8
 
+// keyLister reads those keys when it is first called.
+type keyLister func() ([]wire.PublicKey, error)
+
 // isSignedBySender reports whether a receipt is signed by the sender's key, or by a former
 // key whose rotation this relay recorded.
-func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sender wire.PublicKey) (bool, error) {
+func isSignedBySender(receipt *wire.Receipt, sender wire.PublicKey, formerKeys keyLister) (bool, error) {
 	if receipt.SignedBy(sender) {
 		return true, nil
 	}
-	older, err := storeio.View(ctx, r.store, func(v store.Reader) ([]wire.PublicKey, error) { return v.RotatedFrom(sender, maxReceiptKeyAge) })
+	older, err := formerKeys()
 	return err == nil && slices.ContainsFunc(older, receipt.SignedBy), storeError(err)
 }
 

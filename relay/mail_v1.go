@@ -37,16 +37,9 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 		r.recordRateLimited(from, r.skimV1(wires))
 		return V1Result{Error: "rate limit exceeded"}, nil
 	}
-	ready := make([]preparedItem, 0, len(wires))
-	for _, w := range wires {
-		p, err := r.prepareV1(ctx, from, w)
-		if err != nil {
-			return V1Result{}, err
-		}
-		ready = append(ready, p)
-		if p.refusal != nil { // later envelopes are not stored
-			break
-		}
+	ready, err := r.prepareV1(ctx, from, wires)
+	if err != nil {
+		return V1Result{}, err
 	}
 	outcomes, err := r.pushAll(ctx, from, ready)
 	if err != nil {
@@ -98,48 +91,85 @@ func namedTarget(addr string) preparedTarget {
 	return preparedTarget{name: strings.Clone(host)}
 }
 
-// prepareV1 checks an envelope and resolves its addresses to one target per host. If any
-// host cannot be resolved, the whole envelope is rejected.
-func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p preparedItem, err error) {
-	p = preparedItem{kind: wire.KindEnvelope, v1: true}
-	if int64(len(w)) > r.limits.Load().MaxItemBytes {
-		p.refusal = errItemSize
-		return p, nil
+// v1Envelope is an envelope whose addresses are not yet resolved.
+type v1Envelope struct {
+	id      string
+	refusal *itemError
+	to      []string
+	wire    []byte
+	hash    [32]byte
+}
+
+// prepareV1 checks envelopes and resolves their addresses. It stops after the first that is
+// refused, because later ones are not stored.
+func (r *Relay) prepareV1(ctx context.Context, from Caller, wires [][]byte) (ready []preparedItem, err error) {
+	var envelopes []v1Envelope
+	for _, w := range wires {
+		e := r.checkV1(w)
+		envelopes = append(envelopes, e)
+		if e.refusal != nil {
+			break
+		}
 	}
-	head, err := wire.CheckEnvelope(w)
-	p.id = head.ID
-	switch {
-	case err != nil:
-		p.refusal = malformedError(err.Error())
-	case !head.Sealed:
-		p.refusal = malformedError("envelope body is not sealed")
-	}
-	if p.refusal != nil {
-		return p, nil
-	}
-	hash := wire.Hash(w)
-	err = r.store.View(ctx, func(v store.Reader) error {
-		for _, addr := range head.To {
-			_, host, _ := wire.SplitAddress(addr)
-			e, err := r.resolveName(v, from, host, errRecipientUnknown, errRecipientAmbiguous)
-			if err != nil {
-				p.targets = []preparedTarget{namedTarget(addr)}
-				return err
+	err = r.view(ctx, func(v store.Reader) error {
+		prefetchEach(v, envelopes, func(e v1Envelope) {
+			for _, addr := range e.to {
+				_, _ = r.resolveAddress(v, from, addr)
 			}
-			if !containsTarget(p.targets, e.Key) { // several addresses on one host share a copy
-				p.targets = append(p.targets, preparedTarget{key: e.Key, keyOK: true, wire: w, hash: hash})
+		})
+		ready = nil
+		for _, e := range envelopes {
+			p, err := r.resolveV1(v, from, e)
+			ready = append(ready, p)
+			if err != nil || p.refusal != nil {
+				return err
 			}
 		}
 		return nil
 	})
-	if e, ok := errors.AsType[*itemError](err); ok {
-		p.refusal = e
-		return p, nil
+	return ready, err
+}
+
+func (r *Relay) checkV1(w []byte) v1Envelope {
+	if int64(len(w)) > r.limits.Load().MaxItemBytes {
+		return v1Envelope{refusal: errItemSize}
+	}
+	head, err := wire.CheckEnvelope(w)
+	switch {
+	case err != nil:
+		return v1Envelope{id: head.ID, refusal: malformedError(err.Error())}
+	case !head.Sealed:
+		return v1Envelope{id: head.ID, refusal: malformedError("envelope body is not sealed")}
+	}
+	return v1Envelope{id: head.ID, to: head.To, wire: w, hash: wire.Hash(w)}
+}
+
+// resolveV1 resolves an envelope's addresses to one target per host. If any host cannot be
+// resolved, the whole envelope is rejected.
+func (r *Relay) resolveV1(v store.Reader, from Caller, e v1Envelope) (preparedItem, error) {
+	p := preparedItem{id: e.id, kind: wire.KindEnvelope, v1: true, refusal: e.refusal}
+	for _, addr := range e.to {
+		host, err := r.resolveAddress(v, from, addr)
+		if refusal, ok := errors.AsType[*itemError](err); ok {
+			p.refusal, p.targets = refusal, []preparedTarget{namedTarget(addr)}
+			return p, nil
+		}
+		if err != nil {
+			return p, err
+		}
+		if !containsTarget(p.targets, host.Key) { // several addresses on one host share a copy
+			p.targets = append(p.targets, preparedTarget{key: host.Key, keyOK: true, wire: e.wire, hash: e.hash})
+		}
 	}
 	if len(p.targets) > int(r.limits.Load().MaxTargets) {
 		p.refusal = malformedError("too many recipient hosts")
 	}
-	return p, storeError(err)
+	return p, nil
+}
+
+func (r *Relay) resolveAddress(v store.Reader, from Caller, addr string) (store.Enrolment, error) {
+	_, host, _ := wire.SplitAddress(addr)
+	return r.resolveName(v, from, host, errRecipientUnknown, errRecipientAmbiguous)
 }
 
 // V1Page is a page of a queue for a v1 host. It contains only envelopes.

@@ -136,6 +136,7 @@ func readAccountMail(v store.Reader, account string, now time.Time) (*accountMai
 	if err != nil {
 		return nil, err
 	}
+	prefetchEach(v, queues, func(q store.AccountQueue) { _, _ = isInactive(v, q.Host, now) })
 	for _, q := range queues {
 		host, err := m.queueOf(q.Host)
 		if err != nil {

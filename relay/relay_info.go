@@ -42,6 +42,7 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 	if issuer, ok := r.issuer.(interface{ IssuerURL() string }); ok {
 		in.Issuer = issuer.IssuerURL()
 	}
+	ctx = r.withReads(ctx, func(v store.Reader) { prefetchInfo(v, caller) })
 	err = r.store.View(ctx, func(v store.Reader) error {
 		si, err := v.Info()
 		if err != nil {

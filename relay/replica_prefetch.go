@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -17,6 +18,14 @@ type prefetcher struct {
 	caller Caller
 }
 
+// withReads is [store.WithPrefetch] on a shared store. On any other, it returns ctx.
+func (r *Relay) withReads(ctx context.Context, reads func(store.Reader)) context.Context {
+	if !r.Shared() {
+		return ctx
+	}
+	return store.WithPrefetch(ctx, reads)
+}
+
 // withPrefetch returns a context that, on a shared store, prefetches the caller's access
 // checks and the queries in reads.
 func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, reads func(prefetcher)) context.Context {
@@ -26,20 +35,115 @@ func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, 
 	return store.WithPrefetch(ctx, func(v store.Reader) {
 		_, _ = v.Info()
 		_, _ = v.Enrolment(caller.Key)
-		_ = checkNotDeniedAt(v, caller.Key, caller.ClientID, Unauthorized, now)
-		_ = checkNotBlocked(v, Unauthorized, caller.Account)
+		prefetchBlocks(v, caller.Enrolment, now)
 		reads(prefetcher{v, r, caller})
 	})
 }
 
-// withRenewalPrefetch is withPrefetch for a host that enrols again with the same credential.
-func (r *Relay) withRenewalPrefetch(ctx context.Context, key wire.PublicKey, g Grant) context.Context {
+func prefetchBlocks(v store.Reader, e store.Enrolment, now time.Time) {
+	_ = checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now)
+	_ = checkNotBlocked(v, Unauthorized, e.Account)
+}
+
+// prefetchEach makes the lookups of read for a whole list in the round trips that one element
+// takes. Call it before a loop that makes the same lookups, and does not write their tables.
+func prefetchEach[T any](v store.Reader, list []T, read func(T)) {
+	capability.ReaderOf(v).Prefetch(func() {
+		for _, x := range list {
+			read(x)
+		}
+	})
+}
+
+// prefetchAgain repeats the prefetch of ctx. It is for a kind of request whose writes discard what
+// was prefetched for others of that kind in the same commit.
+func (tx *txn) prefetchAgain(ctx context.Context) {
+	if reads := store.Prefetch(ctx); reads != nil {
+		tx.Prefetch(func() { reads(tx) })
+	}
+}
+
+// prefetchCandidates lists the reads of findCandidates.
+func (r *Relay) prefetchCandidates(v store.Reader, h SignedHeaders, now time.Time) {
+	if r.requireMerge {
+		_, _ = v.Info()
+	}
+	if key, err := wire.ParsePublicKey(h.Key); err == nil && !r.Hosted() { // such a host has no client ID
+		prefetchBlocks(v, store.Enrolment{Key: key}, now)
+	}
+	if hosts, err := r.hostsNamedBy(v, h); err == nil {
+		for _, e := range hosts {
+			prefetchBlocks(v, e, now)
+		}
+	}
+}
+
+// prefetchInfo lists the reads of [Relay.Info].
+func prefetchInfo(v store.Reader, caller *Caller) {
+	_, _ = v.Info()
+	_, _ = ReadMove(v)
+	if caller != nil {
+		_, _ = v.Head(caller.Key)
+		_, _ = v.Acked(caller.Key)
+		prefetchEncKeys(v, caller.Key)
+	}
+}
+
+func prefetchEncKeys(v store.Reader, key wire.PublicKey) {
+	_, _ = v.EncKey(key)
+	_, _ = v.EncAd(key)
+}
+
+// prefetchChains fetches the links that followChains may read. It takes them in the same turns, and
+// takes more than a page, because followChains may refuse a published link.
+func prefetchChains(v store.Reader, chains []*chainCursor, now time.Time) {
+	links := capability.ReaderOf(v)
+	links.Prefetch(func() {
+		var queue [][]wire.PublicKey
+		for _, c := range chains {
+			later, _ := links.LaterKeys(c.lastKey(), rotationPage)
+			queue = append(queue, slices.Insert(later, 0, c.lastKey()))
+		}
+		for left := len(chains) + 2*rotationPage; left > 0 && len(queue) > 0; left, queue = left-1, queue[1:] {
+			key, later := queue[0][0], queue[0][1:]
+			if _, err := links.RecordedRotation(key); err != nil {
+				_, _ = links.PublishedRotation(key)
+				prefetchKnowsKey(v, key, now)
+			}
+			if len(later) > 0 {
+				queue = append(queue, later)
+			}
+		}
+	})
+}
+
+// prefetchKnowsKey lists the reads of knowsKey.
+func prefetchKnowsKey(v store.Reader, key wire.PublicKey, now time.Time) {
+	prefetchLastEnrolment(v, key)
+	_, _ = v.Denied(key.Fingerprint(), "", now)
+}
+
+func prefetchLastEnrolment(v store.Reader, key wire.PublicKey) {
+	_, _ = v.Enrolment(key)
+	_, _ = capability.ReaderOf(v).Policy(store.PolicyLeft, key.String())
+}
+
+// withEnrolmentPrefetch is withPrefetch for a host that enrols, or enrols again.
+func (r *Relay) withEnrolmentPrefetch(ctx context.Context, name string, key wire.PublicKey, g Grant) context.Context {
 	e, now := store.Enrolment{Key: key, Account: g.Account, ClientID: g.ClientID, SessionEnds: g.SessionEnds}, r.now()
 	return r.withPrefetch(ctx, Caller{e}, now, func(p prefetcher) {
+		prefetchLastEnrolment(p.Reader, key)
+		_, _ = r.readChallenges(p.Reader, key)
+		_, _ = r.needsApproval(p.Reader)
+		_, _ = readAdmission(p.Reader, key)
 		_, _ = issuerDenied(p.Reader, e, now)
 		_, _, _ = readPolicy[forgottenHost](p.Reader, store.PolicyForgotten, key.String())
 		_, _ = readSignIns(p.Reader, key)
 		_, _ = isDisplaced(p.Reader, key)
+		if g.Account != "" {
+			_, _ = p.LiveInAccount(g.Account, name)
+			_, _ = r.readHostLimit(p.Reader, g.Account)
+		}
 	})
 }
 
@@ -52,7 +156,9 @@ func (p prefetcher) readForPush(items []preparedItem) {
 			if !t.keyOK {
 				continue
 			}
-			_, _ = p.Dedup(p.caller.Key, it.id, t.key)
+			if _, err := p.Dedup(p.caller.Key, it.id, t.key); err == nil && it.redeliver {
+				_, _ = capability.ReaderOf(p.Reader).WasAcked(store.DedupKey{Sender: p.caller.Key, ItemID: it.id, Target: t.key})
+			}
 			if !targets[t.key] {
 				targets[t.key] = true
 				p.readTarget(t.key)
@@ -71,6 +177,12 @@ func (p prefetcher) readTarget(target wire.PublicKey) {
 	if e.Account != "" {
 		_, _ = p.AccountUsage(e.Account)
 	}
+}
+
+func (p prefetcher) readForSenderList() {
+	_, _ = capability.ReaderOf(p.Reader).SenderListTime(p.caller.Key)
+	_, _, _ = p.Accepts(p.caller.Key, p.caller.Key) // reads the keys of the stored list
+	_, _ = readLegacyState(p.Reader, p.caller.Key)
 }
 
 func (p prefetcher) readForAck(through float64) {

@@ -1,7 +1,6 @@
 package relay_test
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -9,16 +8,16 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
-	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // Each request is measured on a relay with empty caches. It is detached, so that nothing
-// else uses its connections.
+// else uses its store.
 //
 //test:slow
 func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
@@ -29,26 +28,11 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	for i := range hosts {
 		hosts[i] = running.Enrol(fmt.Sprint("host", i), fmt.Sprint("account", i))
 	}
-	forwarder := postgrestest.Shared(t).Forward(t)
-	c.url = forwarder.Via(c.url) + "&pool_max_conns=1"
-	// A read's ROLLBACK is sent after the call returns, so each count waits for it.
-	settledCount := func() int64 {
-		testkit.WaitUntil(t, "the end of all transactions", forwarder.Idle)
-		return forwarder.RoundTrips()
-	}
 	roundTrips := func(request func(*relay.Relay) error) int64 {
-		o := c.open(hosted).Options
-		r := relay.Detached(o)
-		// A write during a read opens both connections, so that none is opened during the request.
-		testkit.Succeeds(t, "connect", o.Store.View(t.Context(), func(v store.Reader) error {
-			_, err := v.Info()
-			return errors.Join(err, r.AccessCopied(t.Context(), relay.AccessChange{}, running.Clock.Now()))
-		}))
-		_, err := r.Info(t.Context(), nil)
-		testkit.Succeeds(t, "info", err)
-		before := settledCount()
-		testkit.Succeeds(t, "request", request(r))
-		return settledCount() - before
+		o := running.Options
+		st := pgtest.OpenCounting(t, postgres.Options{URL: c.url, Key: c.key.Public(), SeqNow: running.SeqNow})
+		o.Store = st
+		return st.RoundTrips(func() { testkit.Succeeds(t, "request", request(relay.Detached(o))) })
 	}
 	sender := running.caller(hosts[0])
 	var items []wire.PushItem
@@ -68,8 +52,8 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		page, err = r.Pull(t.Context(), receiver, relay.PullQuery{})
 		return err
 	}
-	if n := roundTrips(pull); n > 3 || len(page.Items) != 24 {
-		t.Errorf("a pull of %d items took %d round trips; want 24 items and at most 3", len(page.Items), n)
+	if n := roundTrips(pull); n > 1 || len(page.Items) != 24 {
+		t.Errorf("a pull of %d items took %d round trips; want 24 items and one round trip", len(page.Items), n)
 	}
 	if n := roundTrips(func(r *relay.Relay) error {
 		_, err := r.Ack(t.Context(), receiver, page.Epoch, float64(page.LastSeq))

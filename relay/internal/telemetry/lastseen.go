@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -115,31 +116,43 @@ func (s *LastSeen) MarkSaved(batch Sightings) {
 	}
 }
 
-// Save writes the batch.
+// Save writes the batch. It reads first, because a write drops what was prefetched.
 func (batch Sightings) Save(tx store.Tx) error {
+	capability.TxOf(tx).Prefetch(func() {
+		for _, x := range batch {
+			_, _ = tx.Enrolment(x.key)
+			_, _ = tx.Seen(x.key)
+		}
+	})
+	var due Sightings
 	for _, x := range batch {
-		if err := x.save(tx); err != nil {
+		if isDue, err := x.isDue(tx); err != nil {
+			return err
+		} else if isDue {
+			due = append(due, x)
+		}
+	}
+	for _, x := range due {
+		x.stored = x.at
+		if err := ignoreNotFound(tx.SetSeen(x.key, x.at)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// save stores a last-seen time, unless the stored one is less than an hour older.
-// That one may be from before a restart, or from another replica.
-func (s *sighting) save(tx store.Tx) error {
+// isDue reports whether to store a last-seen time, which it is not if the stored one is less than
+// an hour older. That one may be from before a restart, or from another replica.
+func (s *sighting) isDue(v store.Reader) (bool, error) {
 	if s.at.UnixMilli() == 0 { // evicted from memory
-		return nil
+		return false, nil
 	}
-	e, err := tx.Enrolment(s.key)
+	e, err := v.Enrolment(s.key)
 	if err != nil || e.Purged() { // removed since the batch was listed
-		return ignoreNotFound(err)
+		return false, ignoreNotFound(err)
 	}
-	if s.stored, err = tx.Seen(s.key); err != nil || s.at.Sub(s.stored) < SeenEvery {
-		return err
-	}
-	s.stored = s.at
-	return ignoreNotFound(tx.SetSeen(s.key, s.at))
+	s.stored, err = v.Seen(s.key)
+	return s.at.Sub(s.stored) >= SeenEvery, err
 }
 
 // Merge saves the next batch in a shared store, perTx hosts at a time. It first reads
@@ -148,6 +161,11 @@ func (s *LastSeen) Merge(ctx context.Context, env *Env, perTx int) error {
 	for chunk := range slices.Chunk(s.Due(), perTx) {
 		var due Sightings
 		err := env.View(ctx, func(v store.Reader) (err error) {
+			capability.ReaderOf(v).Prefetch(func() {
+				for _, x := range chunk {
+					_, _ = v.Seen(x.key)
+				}
+			})
 			due = nil
 			for _, x := range chunk {
 				if x.stored, err = v.Seen(x.key); err != nil {

@@ -178,6 +178,41 @@ func (r Reader) PrefetchAck(target wire.PublicKey, seq int64) {
 	}
 }
 
+// Prefetch is [store.WithPrefetch] for a transaction that has begun. reads must use that
+// transaction, and must not write. The fallback does nothing, like that of [Reader.PrefetchAck].
+func (r Reader) Prefetch(reads func()) {
+	if remote, ok := backendAs[prefetcher](r.Reader); ok {
+		remote.Prefetch(reads)
+	}
+}
+
+// LaterKeys returns up to limit keys that follow key in recorded or published rotations, nearest
+// first. It shows what to prefetch, so the fallback returns none.
+func (r Reader) LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
+	if remote, ok := backendAs[prefetcher](r.Reader); ok {
+		return remote.LaterKeys(key, limit)
+	}
+	return nil, nil
+}
+
+// LiveKeys returns keys that have a live enrolment and no successor, each with former keys of its
+// host. It may omit any key, which the caller must then look up by itself. The fallback returns none.
+func (r Reader) LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.PublicKey, error) {
+	if sets, ok := backendAs[keySetReader](r.Reader); ok {
+		return sets.LiveKeys(keys)
+	}
+	return nil, nil
+}
+
+// MaybeRevoked returns keys in any order, without those whose host's current key is known not to be
+// revoked. The fallback returns them all.
+func (r Reader) MaybeRevoked(keys []wire.PublicKey) ([]wire.PublicKey, error) {
+	if sets, ok := backendAs[keySetReader](r.Reader); ok {
+		return sets.MaybeRevoked(keys)
+	}
+	return keys, nil
+}
+
 // MarkRoutine implements [store.RoutineTx]. The fallback does nothing, even if the interface
 // is hidden: polling loops then only read more often.
 func (t Tx) MarkRoutine() {

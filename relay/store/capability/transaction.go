@@ -105,6 +105,14 @@ type (
 	departurePruner interface {
 		PruneDeparted(key wire.PublicKey) error
 	}
+	prefetcher interface {
+		Prefetch(reads func())
+		LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error)
+	}
+	keySetReader interface {
+		MaybeRevoked(keys []wire.PublicKey) ([]wire.PublicKey, error)
+		LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.PublicKey, error)
+	}
 	withheldPruner interface{ PruneWithheld(before time.Time) error }
 	placeReader    interface{ Place() (string, error) }
 )

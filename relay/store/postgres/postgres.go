@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/trips"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -70,6 +71,8 @@ type Store struct {
 	// These differ from the defaults only in tests; see package timeouts.
 	writerSettings string
 	pollTimeout    time.Duration
+
+	trips *atomic.Int64 // nil except in tests; see package trips
 
 	member       atomic.Pointer[store.Member]
 	recurring    sync.Map // the last tables.QueryLog of each store.Recurring name
@@ -129,7 +132,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s := &Store{
 		key: o.Key, log: o.Log, committed: o.Committed, scans: semaphore.NewWeighted(maxScans),
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
-		writerSettings: writerSettings, pollTimeout: pollTimeout,
+		writerSettings: writerSettings, pollTimeout: pollTimeout, trips: trips.From(ctx),
 	}
 	if limit, ok := timeouts.From(ctx); ok {
 		s.writerSettings, s.pollTimeout = writerSettingsWith(limit), limit
@@ -151,7 +154,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 }
 
 func (s *Store) newSession() *session {
-	return &session{pool: s.pool, timeout: roundTripTimeout, base: context.Background(), rewritten: map[string]string{}}
+	return &session{pool: s.pool, timeout: roundTripTimeout, base: context.Background(), rewritten: map[string]string{}, trips: s.trips}
 }
 
 // Join implements [store.Shared].

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -21,6 +22,7 @@ type session struct {
 	pool    *pool
 	timeout time.Duration // of a round trip
 	base    context.Context
+	trips   *atomic.Int64 // counts the calls of flushQueue, unless it is nil
 
 	borrowed   *conn             // nil between transactions
 	rewritten  map[string]string // the results of rewriteQuery
@@ -136,7 +138,7 @@ func (s *session) rollback() {
 	s.queue = s.queue[:0]
 	if s.borrowed != nil {
 		s.enqueue("ROLLBACK", nil, nil)
-		_ = s.flushQueue() // the pool closes a connection that is still in a transaction
+		_ = s.runQueue() // the pool closes a connection that is still in a transaction
 		s.release()
 	}
 }
@@ -150,9 +152,17 @@ func (s *session) release() {
 
 var errNoResponse = unavailableError("it does not respond: check the server and the network")
 
-// flushQueue runs the queued statements in one round trip. If the first round trip of a
+// flushQueue is runQueue for statements whose result a caller waits for.
+func (s *session) flushQueue() error {
+	if s.trips != nil {
+		s.trips.Add(1)
+	}
+	return s.runQueue()
+}
+
+// runQueue runs the queued statements in one round trip. If the first round trip of a
 // transaction finds its connection closed, as after a server restart, it takes another.
-func (s *session) flushQueue() (err error) {
+func (s *session) runQueue() (err error) {
 	queue, first := s.queue, !s.started
 	s.queue, s.started = nil, true
 	if s.borrowed == nil && !first {

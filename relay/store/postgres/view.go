@@ -47,9 +47,9 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 		}()
 	}()
 	r := s.beginView(v)
+	defer v.conn.DropResults()
 	if reads := store.Prefetch(ctx); reads != nil {
-		defer v.conn.DropPreloaded()
-		if err := v.conn.Preload(func() { reads(r) }); err != nil {
+		if err := v.conn.Prefetch(func() { reads(r) }); err != nil {
 			return err
 		}
 	} else if name := store.Recurring(ctx); name != "" {

@@ -51,7 +51,7 @@ func newWatcher(s *Store) *watcher {
 // newSession returns a session for background work, which ends when the store closes.
 func (w *watcher) newSession() *session {
 	c := w.store.newSession()
-	c.base, c.timeout = w.store.closing, w.store.pollTimeout
+	c.base, c.timeout, c.trips = w.store.closing, w.store.pollTimeout, nil
 	return c
 }
 

@@ -21,6 +21,7 @@ var cacheKeys = []wire.PublicKey{storetest.Key("a"), storetest.Key("b"), storete
 type hostReader interface {
 	store.Reader
 	store.PolicyReader
+	store.LineageReader
 	RecentKeys(wire.PublicKey) ([]wire.PublicKey, error)
 }
 
@@ -32,6 +33,7 @@ func hostLookups(r hostReader, at time.Time) string {
 	for _, k := range cacheKeys {
 		note(r.Enrolment(k))
 		note(r.RecentKeys(k))
+		note(r.CurrentKey(k))
 		note(r.Policy("quota", k.String()))
 		note(r.Accepts(k, cacheKeys[0]))
 		note(r.Accepts(k, cacheKeys[1]))
@@ -51,6 +53,7 @@ func keptLookups(r hostReader, at time.Time) string {
 		note(r.Head(k))
 		note(r.QueueUsage(k))
 		note(r.ShareUsage(k, cacheKeys[0]))
+		note(r.FormerShareUsage(cacheKeys[0], k))
 	}
 	return hostLookups(r, at) + b.String()
 }

@@ -181,6 +181,10 @@ func TestPlans(t *testing.T) {
 		{"prune evidence", func(tx store.Tx) error { _, err := tx.PruneEvidence(at, 9); return err },
 			[]string{"INDEX evidence_delivered (delivered_at<?)", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"rotated to", func(tx store.Tx) error { _, err := tx.RotatedTo(a, 9); return err }, []string{"PRIMARY KEY (old_pubkey=?)"}, false},
+		{"live keys", func(tx store.Tx) error { _, err := txImpl(tx).LiveKeys([]wire.PublicKey{a, sender}); return err },
+			[]string{"enrolments USING PRIMARY KEY (host_pubkey=?)", "lineages_1 (host_pubkey=?)", "COVERING INDEX former_keys_lineage (lineage=?)"}, true}, // scans the keys
+		{"revoked keys", func(tx store.Tx) error { _, err := txImpl(tx).MaybeRevoked([]wire.PublicKey{a, sender}); return err },
+			[]string{"enrolments USING PRIMARY KEY (host_pubkey=?)", "lineages USING INTEGER PRIMARY KEY (rowid=?)", "former_keys USING PRIMARY KEY (host_pubkey=?)"}, true},
 		{"dedup by lineage", func(tx store.Tx) error {
 			_, _, err := txImpl(tx).DedupByLineage(store.DedupKey{})
 			return ignoreNotFound(err)
@@ -193,8 +197,6 @@ func TestPlans(t *testing.T) {
 		}, byTime, false},
 		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
-		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },
-			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // scans its bounded subqueries
 		{"queues of an account", func(tx store.Tx) error { _, err := txImpl(tx).AccountQueues("acme", a); return err },
 			[]string{"enrolments_account (account=?)", "shares USING PRIMARY KEY (target_pubkey=?)"}, false},
 		{"was acked", func(tx store.Tx) error {
@@ -213,6 +215,11 @@ func TestPlans(t *testing.T) {
 			_, err := tx.Rotate(store.Rotation{Old: a, New: storetest.Key("b"), Name: "a", Record: []byte("{}"), At: at})
 			return err
 		}, []string{items + "(target_pubkey=? AND seq>?)", held + " (target_pubkey=? AND seq>?)", items + "(target_pubkey=? AND seq=?)", held + " (target_pubkey=? AND seq=?)"}, false},
+		{"share of former keys", func(tx store.Tx) error {
+			_, err := txImpl(tx).Reader.FormerShareUsage(a, storetest.Key("b"))
+			return err
+		},
+			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // scans its bounded subqueries
 		{"drop", func(tx store.Tx) error { return tx.Drop(store.Item{Target: storetest.Key("b"), Seq: 2, Held: true}) },
 			[]string{held + " (target_pubkey=? AND seq=?)"}, false},
 		{"ack", func(tx store.Tx) error { _, err := tx.AckThrough(storetest.Key("b"), 1); return err }, []string{items + "(target_pubkey=? AND seq<?)"}, false},
@@ -259,7 +266,8 @@ func TestPlans(t *testing.T) {
 			if tt.name == "copies by time" && p == "USE TEMP B-TREE FOR LAST 3 TERMS OF ORDER BY" { // the rows of one millisecond
 				continue
 			}
-			if strings.HasPrefix(p, "SCAN") && p != "SCAN CONSTANT ROW" && !tt.scans || strings.Contains(p, "TEMP B-TREE") {
+			scansNoTable := p == "SCAN CONSTANT ROW" || p == "SCAN later" // the keys of a recursive query
+			if strings.HasPrefix(p, "SCAN") && !scansNoTable && !tt.scans || strings.Contains(p, "TEMP B-TREE") {
 				t.Errorf("%s: got %q in\n%s\nwant neither a scan nor a sort", tt.name, p, all)
 			}
 		}

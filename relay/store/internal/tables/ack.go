@@ -1,6 +1,8 @@
 package tables
 
 import (
+	"maps"
+
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -61,6 +63,7 @@ func (t *Tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 		if was, ok := p.acked[target]; ok {
 			p.acked[target] = max(was, seq)
 		}
+		maps.DeleteFunc(p.wasAcked, func(k store.DedupKey, _ bool) bool { return k.Target == target })
 	}
 	return deleted, t.Conn.sendMaintained(`INSERT INTO acked VALUES (?, ?) ON CONFLICT (target_pubkey) DO UPDATE SET
 		acked_through = excluded.acked_through WHERE excluded.acked_through > acked.acked_through`, target, seq)

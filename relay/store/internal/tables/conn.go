@@ -20,11 +20,11 @@ type Conn struct {
 	args   []driver.NamedValue
 	hosts  hostCache
 
-	inserts          *insertBuffer    // nil except on a store's writer
-	prefetched       *prefetched      // nil except on a remote writer
-	batch            *batch           // nil except during Prefetch
-	replayed, logged QueryLog         // see Replay
-	preloaded        map[string][]Row // see Preload
+	inserts          *insertBuffer // nil except on a store's writer
+	prefetched       *prefetched   // nil except on a remote writer
+	batch            *batch        // nil except during Prefetch
+	replayed, logged QueryLog      // see Replay
+	results          results       // see Prefetch
 
 	// Writes counts the statements that may have written.
 	Writes uint64
@@ -47,6 +47,7 @@ type statement struct {
 	driverStatement // nil on a remote connection
 
 	writes, changesHosts, needsItems bool
+	written                          []string // see tablesWrittenBy; only for a write on a remote connection
 }
 
 func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
@@ -97,13 +98,15 @@ func (c *Conn) prepareStatement(query string, args []any) (driverStatement, erro
 	}
 	s, ok := c.stmts[query]
 	if !ok {
-		s = statement{nil, mayWrite(query), ChangesHosts(query), needsItems(query)}
+		s = statement{writes: mayWrite(query), changesHosts: ChangesHosts(query), needsItems: needsItems(query)}
 		if c.local != nil {
 			p, err := c.local.Prepare(query)
 			if err != nil {
 				return nil, err
 			}
 			s.driverStatement = p.(driverStatement)
+		} else if s.writes {
+			s.written = tablesWrittenBy(query)
 		}
 		c.stmts[query] = s
 	}
@@ -114,7 +117,8 @@ func (c *Conn) prepareStatement(query string, args []any) (driverStatement, erro
 	}
 	if s.writes {
 		c.Writes++
-		c.prefetched.invalidate(query)
+		c.prefetched.invalidate(s.written)
+		c.results.invalidate(s.written)
 	}
 	if s.changesHosts {
 		c.hosts.invalidate()

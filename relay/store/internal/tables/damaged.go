@@ -44,7 +44,7 @@ func (t *Tx) ForgetItem(it store.Item) error {
 		return err
 	}
 	for _, sender := range append(senders, it.Sender) {
-		if err := t.Conn.Run("DELETE FROM dedup"+ByDedupKey+" AND seq = ?", sender, it.ID, it.Target, it.Seq); err != nil {
+		if err := t.Conn.Send("DELETE FROM dedup"+ByDedupKey+" AND seq = ?", sender, it.ID, it.Target, it.Seq); err != nil {
 			return err
 		}
 	}

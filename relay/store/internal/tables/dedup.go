@@ -27,7 +27,7 @@ func DedupKeyOf(row Row) store.DedupKey {
 // keyLister is the RecentKeys method of a Reader or a Tx.
 type keyLister func(wire.PublicKey) ([]wire.PublicKey, error)
 
-// RecentKeys lists up to formerKeys keys that led to key.
+// RecentKeys lists up to maxRecentKeys keys that led to key.
 func (r Reader) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 	return r.RotatedFrom(key, maxRecentKeys)
 }
@@ -45,60 +45,27 @@ func (t *Tx) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) 
 // findDedup looks for an item under the given keys, then under the former keys
 // of its sender and target: a rotation does not rewrite old rows.
 func (r Reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error) {
+	if isNew, err := r.isNewID(k.ItemID); isNew || err != nil {
+		return dedupEntry{}, cmp.Or(err, store.ErrNotFound)
+	}
 	d, err := r.DedupRow(k.Sender, k.ItemID, k.Target)
-	if !errors.Is(err, store.ErrNotFound) {
-		return d, err
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return r.findFormerDedup(k, recent)
+	case errors.Is(err, errNotFetched):
+		_, _ = r.findFormerDedup(k, recent) // its first lookups share the round trip
 	}
-	senders, err := recent(k.Sender)
-	if err != nil {
-		return d, err
-	}
-	targets, err := recent(k.Target)
-	if err != nil || len(senders)+len(targets) == 0 {
-		return d, cmp.Or(err, store.ErrNotFound)
-	}
-	if r.hasSchema(7) && max(len(senders), len(targets)) == maxRecentKeys {
-		if d, complete, err := r.DedupByLineage(k); complete || !errors.Is(err, store.ErrNotFound) {
-			return d, err
-		}
-	}
-	for _, t := range append([]wire.PublicKey{k.Target}, targets...) {
-		if d, err := r.findDedupOfAny(append([]wire.PublicKey{k.Sender}, senders...), k.ItemID, t); !errors.Is(err, store.ErrNotFound) {
-			return d, err
-		}
-	}
-	return d, store.ErrNotFound
+	return d, err
 }
 
-// MaxSameID bounds the cost of DedupByLineage for an ID that has thousands of rows.
-const MaxSameID = 2048
-
-// DedupByLineage returns the newest row of an item under any keys of both hosts.
-// complete is false if it found none and did not examine all rows of the ID.
-func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, err error) {
-	sender, err := r.lineageOf(k.Sender)
-	if err != nil {
-		return d, false, err
+// isNewID reports whether SQLite's writer has no row of an ID, which settles most pushes with one
+// query. It returns false on any other connection.
+func (r Reader) isNewID(itemID string) (bool, error) {
+	if b := r.Conn.inserts; b == nil || r.Conn.remote != nil || b.hasID(itemID) {
+		return false, nil
 	}
-	target, err := r.lineageOf(k.Target)
-	if err != nil {
-		return d, false, err
-	}
-	err = r.Conn.Query(func(row Row) error {
-		if at := row.Time(4); at.After(d.AcceptedAt) {
-			d.DedupKey = store.DedupKey{Sender: row.Key(0), ItemID: k.ItemID, Target: row.Key(1)}
-			d.Dedup = store.Dedup{Hash: row.Hash(2), Seq: row.Int(3), AcceptedAt: at}
-		}
-		return nil
-	}, `SELECT * FROM (SELECT sender_pubkey, target_pubkey, wire_hash, seq, accepted_at FROM dedup WHERE item_id = ? LIMIT ?) d
-		WHERE (target_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) = ?)
-		AND (sender_pubkey = ? OR (SELECT lineage FROM former_keys WHERE host_pubkey = sender_pubkey) = ?)`,
-		k.ItemID, MaxSameID, target.current, target.id, sender.current, sender.id)
-	if err != nil || d.Seq != 0 {
-		return d, true, err
-	}
-	more, err := r.Conn.Exists("SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, MaxSameID)
-	return d, !more, requireFound(false, err)
+	exists, err := r.Conn.Exists(idExists, itemID)
+	return !exists, err
 }
 
 // findDedupOfAny returns the item's dedup row for the first of senders that has one.
@@ -117,6 +84,7 @@ const ByDedupKey = " WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey =
 const (
 	selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
 	dedupExists = "SELECT 1 FROM dedup" + ByDedupKey
+	idExists    = "SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1"
 )
 
 // DedupRow returns the dedup row with exactly these keys. It follows no rotation.
@@ -126,7 +94,7 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 		if buffered, ok := b.findDedup(d.DedupKey); ok {
 			return dedupEntry{d.DedupKey, buffered}, nil
 		}
-		// Most items are new, and SQLite's driver describes every column even of an empty result.
+		// Most rows do not exist, and SQLite's driver describes every column even of an empty result.
 		if r.Conn.remote == nil {
 			if ok, err := r.Conn.Exists(dedupExists, sender, itemID, target); !ok || err != nil {
 				return d, requireFound(ok, err)
@@ -154,24 +122,23 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 // It reports whether it found the row. A damaged item has none. If a host used two keys, a
 // rotation can also merge two items with one ID into a queue, and only the first keeps its row.
 func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt time.Time) (bool, error) {
-	follow := func(sender wire.PublicKey) (bool, error) {
-		n, err := t.Conn.Exec("UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?"+ByDedupKey+" AND seq = ?",
-			seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq)
-		return n > 0, err
+	const update = "UPDATE dedup SET seq = ?, dropped = ?, outcome = ?, dropped_at = ?" + ByDedupKey + " AND seq = ?"
+	argsFor := func(sender wire.PublicKey) []any {
+		return []any{seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq}
 	}
-	if done, err := follow(it.Sender); done || err != nil {
-		return done, err
+	if n, err := t.Conn.Exec(update, argsFor(it.Sender)...); n > 0 || err != nil {
+		return n > 0, err
 	}
 	others, err := t.allKeysOf(it.Sender, maxRecentKeys)
 	if err != nil {
 		return false, err
 	}
+	var argLists [][]any
 	for _, sender := range others {
-		if done, err := follow(sender); done || err != nil {
-			return done, err
-		}
+		argLists = append(argLists, argsFor(sender))
 	}
-	return false, nil
+	n, err := t.Conn.countChanged(update, argLists)
+	return n > 0, err
 }
 
 var (
@@ -194,7 +161,8 @@ func (t *Tx) ForgetAcked(k store.DedupKey) error {
 	if err != nil || !acked {
 		return err
 	}
-	return t.Conn.Run("DELETE FROM dedup"+ByDedupKey, d.Sender, d.ItemID, d.Target)
+	t.Conn.prefetched.removeDedup(d.DedupKey)
+	return t.Conn.sendMaintained("DELETE FROM dedup"+ByDedupKey, d.Sender, d.ItemID, d.Target)
 }
 
 // FindAcked returns an item's dedup row and whether an ack removed the item.
@@ -206,7 +174,16 @@ func (r Reader) FindAcked(k store.DedupKey, recent keyLister) (d dedupEntry, ack
 	} else if err != nil {
 		return d, false, err
 	}
+	ahead := r.Conn.prefetched
+	if ahead != nil {
+		if acked, ok := ahead.wasAcked[d.DedupKey]; ok {
+			return d, acked, nil
+		}
+	}
 	acked, err = r.Conn.Exists("SELECT 1 FROM dedup d JOIN acked USING (target_pubkey)"+ByDedupKey+
 		" AND seq <= acked_through AND dropped = 0 AND "+ItemGone, d.Sender, d.ItemID, d.Target)
+	if ahead != nil && err == nil {
+		ahead.wasAcked[d.DedupKey] = acked
+	}
 	return d, acked, err
 }

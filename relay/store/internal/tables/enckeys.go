@@ -18,11 +18,11 @@ func (r Reader) EncAd(host wire.PublicKey) (ad store.EncAd, err error) {
 }
 
 func (t *Tx) PutEncKey(host wire.PublicKey, name string, k store.EncKey) error {
-	return t.Conn.Run(upsert("enc_ads", "host_pubkey", "host_pubkey, host_name, enc_pub, sig, at"),
+	return t.Conn.Send(upsert("enc_ads", "host_pubkey", "host_pubkey, host_name, enc_pub, sig, at"),
 		host, name, k.EncPub, k.Sig, k.At)
 }
 
 func (t *Tx) PutEncAd(host wire.PublicKey, ad store.EncAd) error {
-	return t.Conn.Run(upsert("enc_ad_records", "host_pubkey", "host_pubkey, record, sig, at"),
+	return t.Conn.Send(upsert("enc_ad_records", "host_pubkey", "host_pubkey, record, sig, at"),
 		host, ad.Record, ad.Sig, ad.At)
 }

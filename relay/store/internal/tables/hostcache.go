@@ -11,7 +11,7 @@ import (
 )
 
 // hostTables lists the tables that hostCache reads. Mail does not change them.
-var hostTables = []string{"meta", "enrolments", "deny", "policies", "sender_lists", "rotations"}
+var hostTables = []string{"meta", "enrolments", "deny", "policies", "sender_lists", "rotations", "lineages", "former_keys"}
 
 // ChangesHosts reports whether a statement may change one of hostTables. It decides by
 // the text, so that no write can forget to invalidate the cache. The schema has no
@@ -25,6 +25,7 @@ type hostCache struct {
 	info       memo[struct{}, store.Info]
 	enrolments memo[wire.PublicKey, store.Enrolment]
 	formerKeys memo[wire.PublicKey, []wire.PublicKey]
+	lineages   memo[wire.PublicKey, lineage]
 	policies   memo[[2]string, store.Policy]
 	listings   memo[shareKey, senderListing]
 	undenied   memo[[2]string, int64] // no denial matches from this Unix millisecond on
@@ -99,6 +100,16 @@ func (t *Tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
 // RecentKeys is Reader.RecentKeys with a cache.
 func (t *Tx) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 	return t.Conn.hosts.formerKeys.getOrRead(key, func() ([]wire.PublicKey, error) { return t.Reader.RecentKeys(key) })
+}
+
+// cachedLineage is Reader.lineageOf with a cache.
+func (t *Tx) cachedLineage(key wire.PublicKey) (lineage, error) {
+	return t.Conn.hosts.lineages.getOrRead(key, func() (lineage, error) { return t.lineageOf(key) })
+}
+
+func (t *Tx) CurrentKey(key wire.PublicKey) (wire.PublicKey, error) {
+	l, err := t.cachedLineage(key)
+	return l.current, err
 }
 
 func (t *Tx) Policy(kind, subject string) (store.Policy, error) {

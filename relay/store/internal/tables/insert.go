@@ -25,10 +25,10 @@ type insertBuffer struct {
 
 var itemTables = []string{"items", "dedup", "charged"}
 
-// needsItems reports whether a statement may depend on buffered rows. DedupRow searches
-// the buffer itself.
+// needsItems reports whether a statement may depend on buffered rows. DedupRow and
+// isNewID search the buffer themselves.
 func needsItems(query string) bool {
-	return query != selectDedup && query != dedupExists && mentionsAny(query, itemTables)
+	return query != selectDedup && query != dedupExists && query != idExists && mentionsAny(query, itemTables)
 }
 
 func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
@@ -40,6 +40,15 @@ func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
 	return store.Dedup{}, false
 }
 
+func (b *insertBuffer) hasID(itemID string) bool {
+	for i := range b.items {
+		if b.items[i].ID == itemID {
+			return true
+		}
+	}
+	return false
+}
+
 // dedupRowOf returns the dedup row of a new item, as it will be read back.
 func dedupRowOf(it *store.Item) store.Dedup {
 	return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: Row{bindValue(it.AcceptedAt)}.Time(0)}
@@ -48,7 +57,7 @@ func dedupRowOf(it *store.Item) store.Dedup {
 // insertItem adds an item and its dedup row, through the buffer if c has one.
 func (c *Conn) insertItem(it store.Item) error {
 	if c.prefetched != nil {
-		c.prefetched.dedup[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = dedupRowOf(&it)
+		c.prefetched.addDedup(dedupEntry{store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}, dedupRowOf(&it)})
 	}
 	b := c.inserts
 	if b == nil || len(it.Wire) > BufferedBytes/8 || c.Failed != nil {

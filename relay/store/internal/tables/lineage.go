@@ -14,6 +14,11 @@ type lineage struct {
 	size    int64 // former keys
 }
 
+// has reports whether a key is one of the host's, given the lineage in which it is a former key, or 0.
+func (l lineage) has(key wire.PublicKey, formerKeyOf int64) bool {
+	return key == l.current || (l.id != 0 && formerKeyOf == l.id)
+}
+
 // formerSenders selects the former keys of lineage ?1 that may still be the sender of
 // a queued or held item. The default limits allow about 350 within the retention;
 // the LIMIT bounds the cost for a host that merges many enrolments into one.
@@ -33,37 +38,38 @@ func (r Reader) CurrentKey(key wire.PublicKey) (wire.PublicKey, error) {
 	return l.current, err
 }
 
-func (r Reader) FormerShareUsage(target, sender wire.PublicKey) (u store.Usage, err error) {
+func (r Reader) FormerShareUsage(target, sender wire.PublicKey) (store.Usage, error) {
 	l, err := r.lineageOf(sender)
 	if err != nil {
-		return u, err
+		return store.Usage{}, err
 	}
-	_, err = r.Conn.One(scanUsage(&u), "SELECT CAST(sum(items) AS bigint), CAST(sum(bytes) AS bigint) FROM ("+formerSenders+
-		") f CROSS JOIN shares WHERE target_pubkey = ?2 AND sender_pubkey = host_pubkey", l.id, target)
-	return u, err
+	return r.sumFormerShares(target, l, nil)
 }
 
-// FormerShareUsage reads a short chain from the counters in memory, so a sender
-// that has never rotated costs no query beyond those of Dedup.
-func (t *Tx) FormerShareUsage(target, sender wire.PublicKey) (sum store.Usage, err error) {
-	keys, err := t.RecentKeys(sender)
+func (t *Tx) FormerShareUsage(target, sender wire.PublicKey) (store.Usage, error) {
+	l, err := t.cachedLineage(sender)
 	if err != nil {
-		return sum, err
+		return store.Usage{}, err
 	}
-	if len(keys) == maxRecentKeys {
-		if err := t.counters.flush(); err != nil {
-			return sum, err
-		}
-		return t.Reader.FormerShareUsage(target, sender)
+	return t.sumFormerShares(target, l, t.counters.shares)
+}
+
+// sumFormerShares adds up the shares of a host's former keys. A counter in cached overrides its row.
+func (r Reader) sumFormerShares(target wire.PublicKey, l lineage, cached map[shareKey]*counter[store.Usage]) (sum store.Usage, err error) {
+	if l.id == 0 {
+		return sum, nil
 	}
-	for _, key := range keys {
-		u, err := t.ShareUsage(target, key)
-		if err != nil {
-			return sum, err
+	// If the query named the column items, each new item would discard its prefetched result.
+	err = r.Conn.Query(func(row Row) error {
+		u := store.Usage{Items: row.Int(3), Bytes: row.Int(4)}
+		if c, ok := cached[shareKey{target, row.Key(0)}]; ok {
+			u = c.value
 		}
 		sum = AddUsage(sum, u)
-	}
-	return sum, nil
+		return nil
+	}, "SELECT host_pubkey, shares.* FROM ("+formerSenders+
+		") f LEFT JOIN shares ON target_pubkey = ?2 AND sender_pubkey = host_pubkey", l.id, target)
+	return sum, err
 }
 
 // JoinLineages makes both keys of a rotation one host. If both have a history,
@@ -83,10 +89,10 @@ func (t *Tx) JoinLineages(r store.Rotation) error {
 		if merged.size > kept.size {
 			kept, merged = merged, kept
 		}
-		if err := t.Conn.Run("UPDATE former_keys SET lineage = ? WHERE lineage = ?", kept.id, merged.id); err != nil {
+		if err := t.Conn.Send("UPDATE former_keys SET lineage = ? WHERE lineage = ?", kept.id, merged.id); err != nil {
 			return err
 		}
-		if err := t.Conn.Run("DELETE FROM lineages WHERE id = ?", merged.id); err != nil {
+		if err := t.Conn.Send("DELETE FROM lineages WHERE id = ?", merged.id); err != nil {
 			return err
 		}
 	}

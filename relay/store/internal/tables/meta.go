@@ -93,12 +93,12 @@ func (r Reader) StateNames(prefix, after string, limit int) ([]string, error) {
 
 func (t *Tx) SetState(name string, value []byte) (err error) {
 	if value == nil {
-		return t.Conn.Run("DELETE FROM state WHERE name = ?", name)
+		return t.Conn.Send("DELETE FROM state WHERE name = ?", name)
 	}
 	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid stops at a zero byte
 		return t.Conn.recordFailure(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
 	}
-	return t.Conn.Run(upsert("state", "name", "name, value"), name, string(value))
+	return t.Conn.Send(upsert("state", "name", "name, value"), name, string(value))
 }
 
 // SetJSON stores v as JSON in the state table.

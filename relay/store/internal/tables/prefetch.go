@@ -3,6 +3,8 @@ package tables
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -16,25 +18,60 @@ const prefetchRounds = 5
 // errNotFetched is the error of a read whose result a Prefetch does not have yet.
 var errNotFetched = errors.New("not fetched yet")
 
-// batch collects the queries of a Prefetch and holds their results.
+// batch collects the queries of one round of a Prefetch.
 type batch struct {
-	results map[string][]Row // by key; has no entry until the rows have arrived
-	queued  map[string]bool
-	keys    []string
+	queued  map[string]bool // by cacheKey
 	pending []Statement
 }
 
-// resultOrQueue returns the rows of s, or queues s and returns errNotFetched.
-func (b *batch) resultOrQueue(s Statement) ([]Row, error) {
-	key := s.cacheKey()
-	if rows, ok := b.results[key]; ok {
-		return rows, nil
-	}
-	if !b.queued[key] {
+// queue adds s to the next round trip, and returns errNotFetched.
+func (b *batch) queue(s Statement) error {
+	if key := s.cacheKey(); !b.queued[key] {
 		b.queued[key] = true
-		b.keys, b.pending = append(b.keys, key), append(b.pending, s)
+		b.pending = append(b.pending, s)
 	}
-	return nil, errNotFetched
+	return errNotFetched
+}
+
+// results holds the rows that one transaction has prefetched, by query and then by cacheKey.
+type results map[string]map[string][]Row
+
+func (r results) get(s Statement) (rows []Row, ok bool) {
+	if ofQuery := r[s.Query]; ofQuery != nil {
+		rows, ok = ofQuery[s.cacheKey()]
+	}
+	return rows, ok
+}
+
+func (r results) put(s Statement, rows []Row) {
+	if r[s.Query] == nil {
+		r[s.Query] = map[string][]Row{}
+	}
+	r[s.Query][s.cacheKey()] = rows
+}
+
+// invalidate forgets every query that may read one of tables, or all if there are none.
+func (r results) invalidate(tables []string) {
+	for query := range r {
+		mayRead := func(table string) bool { return strings.Contains(query, table) }
+		if len(tables) == 0 || slices.ContainsFunc(tables, mayRead) {
+			delete(r, query)
+		}
+	}
+}
+
+var writtenTable = lazyregexp.New(`(?:INSERT INTO|UPDATE|DELETE FROM) ([a-z_]+)`)
+
+// tablesWrittenBy returns the tables and views that a write changes, or none if it is of another
+// kind. It decides by the text, so that no write can leave a stale row behind.
+func tablesWrittenBy(query string) (tables []string) {
+	for _, match := range writtenTable().FindAllStringSubmatch(query, -1) {
+		tables = append(tables, match[1])
+		if match[1] == "items" || match[1] == "quarantine" {
+			tables = append(tables, "charged")
+		}
+	}
+	return tables
 }
 
 // cacheKey is equal for equal statements only.
@@ -57,43 +94,47 @@ func (s Statement) cacheKey() string {
 	return string(key)
 }
 
-// Prefetch fills the writer's caches with what reads looks up. It calls reads repeatedly. A lookup
-// that misses the caches fails, and is sent with all others between two calls. reads must
+// Prefetch makes the lookups of reads in a few round trips. It calls reads repeatedly. A lookup
+// whose result is not known fails, and is sent with all others between two calls. reads must
 // not write. On SQLite, Prefetch does nothing.
+//
+// The results serve the same queries until their tables are written, or until DropResults.
 func (c *Conn) Prefetch(reads func()) error {
 	if c.remote == nil {
 		return nil
 	}
-	return c.fetchInRounds(map[string][]Row{}, reads)
-}
-
-// Preload is Prefetch for a read-only snapshot, which has no caches. The results serve the
-// same queries until DropPreloaded.
-func (c *Conn) Preload(reads func()) error {
-	c.preloaded = map[string][]Row{}
-	return c.fetchInRounds(c.preloaded, reads)
-}
-
-// DropPreloaded discards the results of Preload.
-func (c *Conn) DropPreloaded() { c.preloaded = nil }
-
-func (c *Conn) fetchInRounds(results map[string][]Row, reads func()) error {
-	b := &batch{results: results, queued: map[string]bool{}}
+	if c.results == nil {
+		c.results = results{}
+	}
 	defer func(outer *batch) { c.batch = outer }(c.batch)
-	c.batch = b
 	for round := 0; ; round++ {
+		c.batch = &batch{queued: map[string]bool{}}
 		reads()
-		if len(b.pending) == 0 || round == prefetchRounds || c.Failed != nil {
+		pending := c.batch.pending
+		if len(pending) == 0 || round == prefetchRounds || c.Failed != nil {
 			return c.Failed
 		}
-		rows, err := c.remote.Query(b.pending...)
+		rows, err := c.remote.Query(pending...)
 		if err != nil {
 			return c.recordFailure(err)
 		}
-		for i, key := range b.keys {
-			results[key] = rows[i]
+		for i, s := range pending {
+			c.results.put(s, rows[i])
 		}
-		b.keys, b.pending = nil, nil
+	}
+}
+
+// DropResults discards the results of Prefetch. It must be called between two transactions.
+func (c *Conn) DropResults() { c.results = nil }
+
+// Prefetch is [Conn.Prefetch] for code that may itself run in a Prefetch, whose round trips it
+// then shares. A failed statement is in Conn.Failed, so the next lookup returns its error.
+func (r Reader) Prefetch(reads func()) {
+	switch c := r.Conn; {
+	case c.batch != nil:
+		reads()
+	case !c.Replaying(): // a replay has fetched its queries already
+		_ = c.Prefetch(reads)
 	}
 }
 
@@ -104,9 +145,12 @@ func (t *Tx) PrefetchTotals() {
 	}
 }
 
-// prefetched caches rows of the large tables for one transaction of a remote writer.
+// prefetched caches rows of the large tables for one transaction of a remote writer. Unlike
+// results, it outlasts the frequent writes, which keep it up to date.
 type prefetched struct {
 	dedup    map[store.DedupKey]store.Dedup // the zero value means that there is no row
+	sameID   map[string][]sameIDRow         // by item ID
+	wasAcked map[store.DedupKey]bool
 	acked    map[wire.PublicKey]int64
 	ackPlans map[wire.PublicKey]ackPlan
 	evidence map[int64]locatedEvidence
@@ -117,31 +161,38 @@ type prefetched struct {
 
 func newPrefetched() *prefetched {
 	return &prefetched{
-		dedup: map[store.DedupKey]store.Dedup{}, acked: map[wire.PublicKey]int64{},
-		ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]locatedEvidence{},
+		dedup: map[store.DedupKey]store.Dedup{}, sameID: map[string][]sameIDRow{}, wasAcked: map[store.DedupKey]bool{},
+		acked: map[wire.PublicKey]int64{}, ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]locatedEvidence{},
 	}
 }
 
-var writtenTable = lazyregexp.New(`^(?:INSERT INTO|UPDATE|DELETE FROM) (\w+)`)
-
-// invalidate forgets what a write may change. It decides by the text, so that no write can
-// leave a stale row behind.
-func (p *prefetched) invalidate(query string) {
+// invalidate forgets what a write to tables may change, or everything if there are none.
+func (p *prefetched) invalidate(tables []string) {
 	if p == nil || p.maintained {
 		return
 	}
-	table := writtenTable().FindStringSubmatch(query)
-	switch {
-	case table == nil:
+	if len(tables) == 0 {
 		*p = *newPrefetched()
-	case table[1] == "dedup":
-		clear(p.dedup)
-	case table[1] == "acked":
-		clear(p.acked)
-	case table[1] == "items":
-		clear(p.ackPlans)
-	case table[1] == "evidence_new", table[1] == "evidence_outbox":
-		clear(p.evidence)
+	}
+	for _, table := range tables {
+		switch table {
+		case "dedup":
+			clear(p.dedup)
+			clear(p.sameID)
+			clear(p.wasAcked)
+		case "former_keys":
+			clear(p.sameID)
+		case "acked":
+			clear(p.acked)
+			clear(p.wasAcked)
+		case "items":
+			clear(p.ackPlans)
+			clear(p.wasAcked)
+		case "quarantine":
+			clear(p.wasAcked)
+		case "evidence_new", "evidence_outbox":
+			clear(p.evidence)
+		}
 	}
 }
 
@@ -154,11 +205,32 @@ func (c *Conn) sendMaintained(query string, args ...any) error {
 	return c.Send(query, args...)
 }
 
+// addDedup records the row of a new item. Its keys are current, so they have no lineage as former keys.
+func (p *prefetched) addDedup(d dedupEntry) {
+	p.dedup[d.DedupKey], p.wasAcked[d.DedupKey] = d.Dedup, false
+	if rows, ok := p.sameID[d.ItemID]; ok {
+		p.sameID[d.ItemID] = append(rows, sameIDRow{dedupEntry: d})
+	}
+}
+
+// removeDedup records that a row was deleted.
+func (p *prefetched) removeDedup(k store.DedupKey) {
+	if p == nil {
+		return
+	}
+	p.dedup[k], p.wasAcked[k] = store.Dedup{}, false
+	if rows, ok := p.sameID[k.ItemID]; ok && len(rows) < maxListedCopies { // a longer list must stay incomplete
+		p.sameID[k.ItemID] = slices.DeleteFunc(rows, func(row sameIDRow) bool { return row.DedupKey == k })
+	}
+}
+
 // forgetDedup removes rows from the cache.
 func (p *prefetched) forgetDedup(keys ...store.DedupKey) {
 	for _, k := range keys {
 		if p != nil {
 			delete(p.dedup, k)
+			delete(p.sameID, k.ItemID)
+			delete(p.wasAcked, k)
 		}
 	}
 }

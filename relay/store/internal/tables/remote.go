@@ -1,6 +1,9 @@
 package tables
 
-import "database/sql/driver"
+import (
+	"database/sql/driver"
+	"strconv"
+)
 
 // Statement is a query with its arguments, which are nil, bool, int64, string or []byte.
 type Statement struct {
@@ -62,20 +65,14 @@ func (c *Conn) queryRemote(each func(Row) error, query string, args []any) error
 	if err != nil {
 		return err
 	}
-	if c.batch != nil {
-		rows, err := c.batch.resultOrQueue(s)
-		if err != nil {
-			return err
-		}
+	if rows, ok := c.results.get(s); ok {
 		return eachRow(rows, each)
+	}
+	if c.batch != nil {
+		return c.batch.queue(s)
 	}
 	if c.Replaying() && len(c.logged) < maxLogged {
 		return c.queryAndLog(s, each)
-	}
-	if c.preloaded != nil {
-		if rows, ok := c.preloaded[s.cacheKey()]; ok {
-			return eachRow(rows, each)
-		}
 	}
 	results, err := c.remote.Query(s)
 	if err != nil {
@@ -83,6 +80,9 @@ func (c *Conn) queryRemote(each func(Row) error, query string, args []any) error
 	}
 	return eachRow(results[0], each)
 }
+
+// prefetchedRows is the length from which Prefetch cannot fetch the result of queryUnbounded.
+const prefetchedRows = 32
 
 // queryUnbounded is Query for a statement without a limit. It reads only a little beyond the row
 // at which each stops.
@@ -93,6 +93,15 @@ func (c *Conn) queryUnbounded(each func(Row) error, query string, args ...any) e
 	s, err := c.prepareRemote(query, args)
 	if err != nil {
 		return err
+	}
+	first := Statement{query + " LIMIT " + strconv.Itoa(prefetchedRows), s.Args}
+	switch rows, fetched := c.results.get(first); {
+	case fetched && len(rows) < prefetchedRows:
+		return eachRow(rows, each)
+	case fetched && c.batch != nil:
+		return errNotFetched
+	case c.batch != nil:
+		return c.batch.queue(first)
 	}
 	for next := c.remote.Open(s); ; {
 		rows, err := next()

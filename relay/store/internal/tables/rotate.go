@@ -161,21 +161,30 @@ func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	targets, err := t.ListedBy(from)
+	return t.replaceListedKey(from, to)
+}
+
+// replaceListedKey replaces a key in every sender list that names it.
+func (t *Tx) replaceListedKey(from, to wire.PublicKey) error {
+	lists, err := Collect(t.Conn, func(row Row) store.SenderList {
+		return store.SenderList{Target: row.Key(0), Senders: UnpackKeys(row.Bytes(1))}
+	}, `SELECT l.target_pubkey, (SELECT senders FROM sender_lists s WHERE s.target_pubkey = l.target_pubkey)
+		FROM listed_senders l WHERE sender_pubkey = ?`, from)
 	if err != nil {
 		return err
 	}
-	for _, target := range targets {
-		l, err := t.SenderList(target)
-		if err != nil {
-			return err
-		}
+	for _, l := range lists {
+		was := packKeys(l.Senders)
 		for i, s := range l.Senders {
 			if s == from {
 				l.Senders[i] = to
 			}
 		}
-		if err := t.PutSenderList(l); err != nil {
+		now := packKeys(l.Senders)
+		if err := t.Conn.Send("UPDATE sender_lists SET senders = ? WHERE target_pubkey = ?", now, l.Target); err != nil {
+			return err
+		}
+		if err := t.indexSenders(l.Target, was, now); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -38,11 +39,11 @@ func (r Reader) rotationIn(table string, old wire.PublicKey) (store.Rotation, er
 // extends the host's lineage.
 func (t *Tx) RecordRotation(r store.Rotation) error {
 	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
-		if err := t.Conn.Run(q, r.Old); err != nil {
+		if err := t.Conn.Send(q, r.Old); err != nil {
 			return err
 		}
 	}
-	if err := t.Conn.Run(upsert("rotations", "old_pubkey", RotationColumns),
+	if err := t.Conn.Send(upsert("rotations", "old_pubkey", RotationColumns),
 		r.Old, r.New, r.Name, r.Record, r.At); err != nil {
 		return err
 	}
@@ -53,7 +54,10 @@ func (t *Tx) RecordRotation(r store.Rotation) error {
 	if err != nil {
 		return err
 	}
-	if err := t.Conn.Run(ClearIdleSenders+" AND lineage = ?", l.id); err != nil {
+	if err := t.counters.flush(); err != nil { // the next statement reads the shares
+		return err
+	}
+	if err := t.Conn.Send(ClearIdleSenders+" AND lineage = ?", l.id); err != nil {
 		return err
 	}
 	return t.movePublished(r.Old, l.current)
@@ -66,7 +70,7 @@ func (t *Tx) movePublished(from, to wire.PublicKey) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	return t.Conn.Run("DELETE FROM published_rotations WHERE "+t.Conn.inSubquery("rowid",
+	return t.Conn.Send("DELETE FROM published_rotations WHERE "+t.Conn.inSubquery("rowid",
 		`SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?`), to, math.MaxInt32, store.MaxPublishedRotations)
 }
 
@@ -79,45 +83,73 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 	if err != nil {
 		return err
 	}
+	t.Prefetch(func() {
+		for _, r := range links {
+			_, _ = t.PublishedRotation(r.Old)
+		}
+	})
+	var missing []store.Rotation // all are read first, because a write drops what was prefetched
+	taken := map[wire.PublicKey]bool{}
 	for _, r := range slices.Backward(links) {
-		if stored >= store.MaxPublishedRotations {
+		if stored+int64(len(missing)) >= store.MaxPublishedRotations {
 			break
 		}
-		if _, err := t.PublishedRotation(r.Old); err == nil {
+		if _, err := t.PublishedRotation(r.Old); err == nil || taken[r.Old] {
 			continue
 		} else if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
+		missing, taken[r.Old] = append(missing, r), true
+	}
+	for _, r := range missing {
 		if !t.reserveSpace(int64(len(r.Record))) {
 			return store.ErrFull
 		}
-		if err := t.Conn.Run("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
+		if err := t.Conn.Send("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
 			r.Old, r.New, r.Name, r.Record, r.At, host); err != nil {
 			return err
 		}
-		stored++
 	}
 	return nil
 }
 
-// RotatedTo follows a single chain, because a key is rotated only once.
-func (r Reader) RotatedTo(key wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
-	seen := map[wire.PublicKey]bool{key: true}
-	for len(keys) < limit {
-		ok, err := r.Conn.One(func(row Row) { key = row.Key(0) }, "SELECT new_pubkey FROM rotations WHERE old_pubkey = ?", key)
-		if err != nil {
-			return nil, err
-		}
-		if !ok || seen[key] {
-			break
-		}
-		seen[key] = true
-		keys = append(keys, key)
-	}
-	return keys, nil
+// chainQuery returns a query for the first ?2 keys after ?1 in a chain. next is an expression for the
+// successor of a key, which is in place of %[1]s. UNION ends the query at a cycle.
+func chainQuery(next string) string {
+	return "SELECT * FROM (WITH RECURSIVE later(k) AS (SELECT " + fmt.Sprintf(next, "?1") +
+		" UNION SELECT " + fmt.Sprintf(next, "k") + " FROM later WHERE k <> ?1) SELECT k FROM later WHERE k <> ?1 LIMIT ?2) later"
 }
 
+const (
+	recordedSuccessor  = "(SELECT new_pubkey FROM rotations WHERE old_pubkey = %[1]s)"
+	publishedSuccessor = "(SELECT new_pubkey FROM published_rotations WHERE old_pubkey = %[1]s)"
+)
+
+var (
+	selectRotatedTo = chainQuery(recordedSuccessor)
+	selectLaterKeys = chainQuery("coalesce(" + recordedSuccessor + ", " + publishedSuccessor + ")")
+)
+
+// RotatedTo follows a single chain, because a key is rotated only once.
+func (r Reader) RotatedTo(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
+	return Collect(r.Conn, KeyOf, selectRotatedTo, key, max(limit, 0))
+}
+
+// LaterKeys is like RotatedTo, but follows a published rotation where none is recorded.
+func (r Reader) LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
+	return Collect(r.Conn, KeyOf, selectLaterKeys, key, max(limit, 0))
+}
+
+// selectRotatedFrom is the loop of RotatedFrom in one statement, for PostgreSQL. A key has one
+// successor, so every cycle passes through ?1.
+const selectRotatedFrom = `SELECT * FROM (WITH RECURSIVE former(k) AS (SELECT CAST(?1 AS bytea) UNION ALL
+	SELECT old_pubkey FROM former, LATERAL (SELECT old_pubkey FROM rotations WHERE new_pubkey = k AND old_pubkey <> ?1
+	ORDER BY at DESC, old_pubkey DESC LIMIT ?2) r) SELECT k FROM former WHERE k <> ?1 LIMIT ?2) f`
+
 func (r Reader) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
+	if r.Conn.remote != nil {
+		return Collect(r.Conn, KeyOf, selectRotatedFrom, key, max(limit, 0))
+	}
 	seen := map[wire.PublicKey]bool{key: true}
 	for next := []wire.PublicKey{key}; len(next) > 0 && len(keys) < limit; next = next[1:] {
 		err := r.Conn.Query(func(row Row) error {

@@ -2,7 +2,6 @@ package tables
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"sort"
 	"time"
@@ -32,9 +31,10 @@ func (r Reader) ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error) {
 	return Collect(r.Conn, KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", sender)
 }
 
+const selectSenders = "SELECT senders FROM sender_lists WHERE target_pubkey = ?"
+
 func (r Reader) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
-	listed, err = r.Conn.One(func(row Row) { named = containsKey(row.Bytes(0), sender) },
-		"SELECT senders FROM sender_lists WHERE target_pubkey = ?", target)
+	listed, err = r.Conn.One(func(row Row) { named = containsKey(row.Bytes(0), sender) }, selectSenders, target)
 	return listed, named, err
 }
 
@@ -45,15 +45,39 @@ func (r Reader) SenderCount(target wire.PublicKey) (n int, listed bool, err erro
 }
 
 func (t *Tx) PutSenderList(l store.SenderList) error {
-	if err := t.dropSenderList(l.Target); err != nil {
+	was, err := t.listedSenders(l.Target)
+	if err != nil {
 		return err
 	}
-	if err := t.Conn.Run("INSERT INTO sender_lists (target_pubkey, senders, iat, record, sig) VALUES (?, ?, ?, ?, ?)",
-		l.Target, packKeys(l.Senders), l.IAT, l.Record, l.Sig); err != nil {
+	packed := packKeys(l.Senders)
+	if err := t.Conn.Send(upsert("sender_lists", "target_pubkey", "target_pubkey, senders, iat, record, sig"),
+		l.Target, packed, l.IAT, l.Record, l.Sig); err != nil {
 		return err
 	}
-	for _, s := range UnpackKeys(packKeys(l.Senders)) {
-		if err := t.Conn.Send("INSERT INTO listed_senders VALUES (?, ?)", s, l.Target); err != nil {
+	return t.indexSenders(l.Target, was, packed)
+}
+
+// listedSenders returns the packed keys in a host's list, or none if it has no list.
+func (r Reader) listedSenders(target wire.PublicKey) (packed []byte, err error) {
+	_, err = r.Conn.One(func(row Row) { packed = row.Bytes(0) }, selectSenders, target)
+	return packed, err
+}
+
+// indexSenders changes a target's rows in listed_senders from one list of packed keys to another.
+func (t *Tx) indexSenders(target wire.PublicKey, was, now []byte) error {
+	for _, s := range UnpackKeys(was) {
+		if containsKey(now, s) {
+			continue
+		}
+		if err := t.Conn.Send("DELETE FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", s, target); err != nil {
+			return err
+		}
+	}
+	for _, s := range UnpackKeys(now) {
+		if containsKey(was, s) {
+			continue
+		}
+		if err := t.Conn.Send("INSERT INTO listed_senders VALUES (?, ?)", s, target); err != nil {
 			return err
 		}
 	}
@@ -61,19 +85,14 @@ func (t *Tx) PutSenderList(l store.SenderList) error {
 }
 
 func (t *Tx) dropSenderList(target wire.PublicKey) error {
-	senders, err := findOne(t.Conn, func(row Row) []byte { return row.Bytes(0) }, "SELECT senders FROM sender_lists WHERE target_pubkey = ?", target)
-	if errors.Is(err, store.ErrNotFound) {
-		return nil
-	}
+	was, err := t.listedSenders(target)
 	if err != nil {
 		return err
 	}
-	for _, s := range UnpackKeys(senders) {
-		if err := t.Conn.Send("DELETE FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", s, target); err != nil {
-			return err
-		}
+	if err := t.indexSenders(target, was, nil); err != nil {
+		return err
 	}
-	return t.Conn.Run("DELETE FROM sender_lists WHERE target_pubkey = ?", target)
+	return t.Conn.Send("DELETE FROM sender_lists WHERE target_pubkey = ?", target)
 }
 
 // packKeys concatenates keys, sorted and without duplicates, so that containsKey can search

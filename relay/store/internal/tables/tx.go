@@ -47,6 +47,7 @@ func (t *Tx) Begin() {
 	t.Committed, t.Inserted = false, 0
 	if t.Conn.remote != nil {
 		t.Conn.prefetched = newPrefetched()
+		t.Conn.DropResults()
 	}
 }
 

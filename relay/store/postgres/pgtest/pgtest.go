@@ -3,11 +3,14 @@
 package pgtest
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/trips"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -25,11 +28,38 @@ func URL(t testing.TB) string {
 // it uses a new database. The store does not take a pause of the machine for an outage.
 func Open(t testing.TB, o postgres.Options) *postgres.Store {
 	t.Helper()
+	return open(t.Context(), t, o)
+}
+
+// CountingStore is a store that counts its round trips.
+type CountingStore struct {
+	*postgres.Store
+	trips atomic.Int64
+}
+
+// OpenCounting is like [Open] for a CountingStore.
+func OpenCounting(t testing.TB, o postgres.Options) *CountingStore {
+	t.Helper()
+	s := new(CountingStore)
+	s.Store = open(trips.With(t.Context(), &s.trips), t, o)
+	return s
+}
+
+// RoundTrips runs fn, and returns how many round trips the store's Views and Updates made meanwhile.
+// It omits rollbacks, opening connections and the store's background work, so the count is exact.
+func (s *CountingStore) RoundTrips(fn func()) int64 {
+	before := s.trips.Load()
+	fn()
+	return s.trips.Load() - before
+}
+
+func open(ctx context.Context, t testing.TB, o postgres.Options) *postgres.Store {
+	t.Helper()
 	o.Create = true
 	if o.URL == "" {
 		o.URL = URL(t)
 	}
-	s, err := postgres.Open(timeouts.With(t.Context(), testkit.Timeout), o)
+	s, err := postgres.Open(timeouts.With(ctx, testkit.Timeout), o)
 	if err != nil {
 		t.Fatalf("open the PostgreSQL store: %v", err)
 	}

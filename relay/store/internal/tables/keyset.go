@@ -1,0 +1,57 @@
+package tables
+
+import (
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Every host asks about all its peers' keys once a minute. The queries in this file take all
+// those keys at once.
+
+// queryKeySet runs a query in which the table asked has a row for each of keys, in its column k.
+func (c *Conn) queryKeySet(each func(Row) error, query string, keys []wire.PublicKey) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	packed := packKeys(keys)
+	if c.remote != nil {
+		const asked = "(SELECT substr(CAST(?1 AS bytea), i, 32) AS k FROM generate_series(1, length(CAST(?1 AS bytea)), 32) i) asked"
+		return c.Query(each, strings.Replace(query, "asked", asked, 1), packed)
+	}
+	const asked = "(SELECT substr(?1, 32 * key + 1, 32) AS k FROM json_each(?2)) asked"
+	onePerKey := "[" + strings.Repeat(",0", len(packed)/32)[1:] + "]"
+	return c.Query(each, strings.Replace(query, "asked", asked, 1), packed, onePerKey)
+}
+
+// LiveKeys returns those of keys that have a live enrolment and no successor, each with up to 20
+// recent former keys of its host; a host asks about 16. Those are one range of an index, which
+// costs far less than a lookup for each.
+func (r Reader) LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.PublicKey, error) {
+	if !r.hasSchema(7) {
+		return nil, nil
+	}
+	packed := r.Conn.byDialect("CAST(group_concat(host_pubkey, '') AS BLOB)", "string_agg(host_pubkey, '')")
+	live := make(map[wire.PublicKey][]wire.PublicKey, len(keys))
+	err := r.Conn.queryKeySet(func(row Row) error {
+		live[row.Key(0)] = UnpackKeys(row.Bytes(1))
+		return nil
+	}, "SELECT k, (SELECT "+packed+` FROM (SELECT host_pubkey FROM former_keys WHERE lineage = l.id ORDER BY sent DESC, at DESC LIMIT 20) f)
+		FROM asked LEFT JOIN lineages l ON l.host_pubkey = k
+		WHERE (SELECT revoked_at IS NULL FROM enrolments WHERE host_pubkey = k)
+		AND (l.id IS NOT NULL OR (SELECT 1 FROM former_keys WHERE host_pubkey = k) IS NULL)`, keys)
+	return live, err
+}
+
+// MaybeRevoked returns those of keys whose host's current key is revoked.
+func (r Reader) MaybeRevoked(keys []wire.PublicKey) (revoked []wire.PublicKey, err error) {
+	if !r.hasSchema(7) {
+		return keys, nil
+	}
+	err = r.Conn.queryKeySet(func(row Row) error {
+		revoked = append(revoked, row.Key(0))
+		return nil
+	}, `SELECT k FROM asked WHERE (SELECT revoked_at IS NOT NULL FROM enrolments WHERE host_pubkey = coalesce(
+		(SELECT host_pubkey FROM lineages WHERE id = (SELECT lineage FROM former_keys WHERE host_pubkey = k)), k))`, keys)
+	return revoked, err
+}
