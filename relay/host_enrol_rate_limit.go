@@ -98,7 +98,7 @@ func (r *Relay) AllowRotation(ctx context.Context, addr string, doc json.RawMess
 	}
 	var link store.Rotation
 	err = r.view(ctx, func(v store.Reader) (err error) {
-		if link, err = r.nextLink(v, rot.OldPub); err == errNoChains {
+		if link, err = nextLink(v, rot.OldPub, r.now()); err == errNoChains {
 			return nil
 		}
 		return ignoreNotFound(err)
