@@ -18,6 +18,7 @@ type Poll struct {
 	caller   Caller
 	query    PullQuery
 	epoch    string        // of the first page
+	infoTag  string        // of the first page
 	deadline time.Time     // on the system clock; zero if the pull does not wait
 	woken    chan struct{} // has a value if the queue or access may have changed since the last read
 	notify   func()        // guarded by the pollTable's lock
@@ -51,11 +52,12 @@ func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page P
 	last := !time.Now().Before(p.deadline) || p.r.polls.isClosed()
 	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
 	if p.epoch == "" {
-		p.epoch = page.Epoch
+		p.epoch, p.infoTag = page.Epoch, page.InfoTag
 	} else if err == nil { // the host was present while it waited
 		p.r.lastSeen.Record(p.caller.Key, p.r.now())
 	}
-	return page, last || err != nil || len(page.Items) > 0 || page.More || page.Epoch != p.epoch, err
+	changed := page.Epoch != p.epoch || page.InfoTag != p.infoTag
+	return page, last || err != nil || len(page.Items) > 0 || page.More || changed, err
 }
 
 // Wait returns when the next Read is due, or with ctx's error.

@@ -21,6 +21,9 @@ type PullQuery struct {
 
 	// MaxBytes, if positive, lowers Limits.MaxPullBytes for this page.
 	MaxBytes int64
+
+	// WatchInfo sets Page.InfoTag, and ends the wait when that changes.
+	WatchInfo bool
 }
 
 // Page is one page of a queue.
@@ -30,6 +33,10 @@ type Page struct {
 	Items   []store.Item
 	LastSeq int64
 	More    bool
+
+	// InfoTag is the current Info.Tag if PullQuery.WatchInfo is set, and otherwise "". It saves
+	// a host that is long-polling from asking for the info again.
+	InfoTag string
 }
 
 // Pull returns the caller's queued items after q.After, including expired ones that
@@ -131,7 +138,12 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
 	now := r.now()
-	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) { p.readForPull(q.After, limit+1) })
+	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) {
+		p.readForPull(q.After, limit+1)
+		if q.WatchInfo {
+			_, _ = ReadMove(p.Reader)
+		}
+	})
 	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
@@ -149,6 +161,13 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		}
 		if q.Epoch != "" && q.Epoch != in.Epoch {
 			return epochChangedError(&Position{in.Epoch, p.HeadSeq})
+		}
+		if q.WatchInfo {
+			move, err := ReadMove(v)
+			if err != nil {
+				return err
+			}
+			p.InfoTag = r.configuredInfo().tagWith(move)
 		}
 		bytes := int64(0)
 		return v.Page(caller.Key, q.After, limit+1, func(it store.Item) bool {

@@ -233,7 +233,9 @@ func (r *Relay) SetLimits(l Limits) {
 	r.floodRate.SetLimits(int(l.EnrolPerMinute*floodRateFactor), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
 	r.lastSeen.SetLimit(int(l.Enrolments))
-	r.limits.Store(&l)
+	if old := r.limits.Swap(&l); old != nil && *old != l {
+		r.polls.WakeAll() // see PullQuery.WatchInfo
+	}
 }
 
 // Key returns the relay's public key.

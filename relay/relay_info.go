@@ -3,6 +3,9 @@ package relay
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/fnv"
+	"strconv"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -19,6 +22,7 @@ type Info struct {
 	Features Features
 	Move     *SignedMove // nil if no new URL is announced
 	Issuer   string      // the URL of the accounts issuer, or ""
+	Tag      string      // changes with Version, Limits, Move and Issuer; see Page.InfoTag
 }
 
 // Features are the optional parts of the protocol that the relay's store supports.
@@ -38,10 +42,7 @@ type You struct {
 
 // Info describes the relay, and also the caller if caller is not nil.
 func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
-	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
-	if issuer, ok := r.issuer.(interface{ IssuerURL() string }); ok {
-		in.Issuer = issuer.IssuerURL()
-	}
+	in = r.configuredInfo()
 	ctx = r.withReads(ctx, func(v store.Reader) { prefetchInfo(v, caller) })
 	err = r.store.View(ctx, func(v store.Reader) error {
 		si, err := v.Info()
@@ -49,9 +50,12 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 			return err
 		}
 		in.Epoch = si.Epoch
-		if m, err := ReadMove(v); err != nil {
+		m, err := ReadMove(v)
+		if err != nil {
 			return err
-		} else if m != nil {
+		}
+		in.Tag = in.tagWith(m)
+		if m != nil {
 			in.Move = &SignedMove{m.URL, wire.Move{URL: m.URL, At: m.Since}.Sign(r.key)}
 		}
 		if in.Features, err = readFeatures(capability.ReaderOf(v)); err != nil || caller == nil {
@@ -71,6 +75,26 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 		return nil
 	})
 	return in, storeError(err)
+}
+
+// configuredInfo returns the part of Info that does not come from the store.
+func (r *Relay) configuredInfo() Info {
+	in := Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
+	if issuer, ok := r.issuer.(interface{ IssuerURL() string }); ok {
+		in.Issuer = issuer.IssuerURL()
+	}
+	return in
+}
+
+// tagWith returns the value for Tag, given the announced move or nil. Replicas with the
+// same version and settings return the same tag.
+func (in Info) tagWith(m *Move) string {
+	sum := fnv.New64a()
+	fmt.Fprintln(sum, in.Version, in.Issuer, in.Limits)
+	if m != nil {
+		fmt.Fprintln(sum, m.URL, m.Since.UnixMilli())
+	}
+	return strconv.FormatUint(sum.Sum64(), 36)
 }
 
 func readFeatures(v capability.Reader) (Features, error) {

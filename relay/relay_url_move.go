@@ -45,6 +45,7 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 			return false, err
 		}
 		entry.Change = Move{URL: url}
+		tx.WakeAll() // see PullQuery.WatchInfo
 		if url == "" {
 			m = nil
 			return true, tx.removePolicy(policyMove, "")
@@ -54,6 +55,9 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 		}
 		return true, err
 	})
+	if changed {
+		r.polls.WakeAll()
+	}
 	return m, changed, err
 }
 

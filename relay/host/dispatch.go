@@ -151,6 +151,7 @@ func (d *dispatcher) runRound(ctx context.Context) (Report, error) {
 	if err := d.prepareRound(ctx); err != nil {
 		return Report{}, err
 	}
+	d.errs = append(d.errs, d.db.EndReceiptDelays(ctx)) // the next round may be hours away
 	d.errs = append(d.errs, d.startPass(ctx))
 	d.waitForJobs()
 	started := map[string]bool{}

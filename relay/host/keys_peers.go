@@ -42,6 +42,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		got, err := s.client.LookUpPeers(ctx, s.relayCaller(), keys, former)
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
+			s.transport.doubts.Add(1)
 			return ctx.Err()
 		}
 		if len(got.Records) > 0 {

@@ -208,9 +208,9 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 	if !paired {
 		return m, true, nil
 	}
-	err = h.queueReceipt(t, id, origin, wire.Receipt{
+	err = h.queueLaterReceipt(t, id, origin, wire.Receipt{
 		Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
-	}, mailbox, false)
+	}, mailbox)
 	return m, err == nil, err
 }
 

@@ -15,6 +15,9 @@ import (
 const (
 	unsupportedReceiptDelay = time.Hour // retry delay if the peer does not support receipts
 
+	// readReceiptDelay is how long a daemon keeps a "read" or "notified" receipt before it is due.
+	readReceiptDelay = 3 * time.Second
+
 	maxConfirmations = 1000 // per message
 
 	// newMailboxNote is the note of a "delivered" receipt from a new mailbox. Senders
@@ -41,6 +44,43 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 		return err
 	}
 	return hostdb.QueueReceipt(t, origin, r, signed, overRelay)
+}
+
+// queueLaterReceipt is queueReceipt for a state after "delivered". The receipt replaces earlier
+// ones that are still queued. Unless it is "acked", it waits for readReceiptDelay, so that
+// "acked" can replace it in turn.
+func (h *Host) queueLaterReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string) error {
+	queued, err := hostdb.QueuedReceipts(t, origin, r)
+	if err != nil {
+		return err
+	}
+	overRelay := false
+	for _, q := range queued {
+		if !isReplaceable(q.Wire, r.State) {
+			continue
+		}
+		overRelay = overRelay || q.OverRelay
+		if err := q.Delete(t); err != nil {
+			return err
+		}
+	}
+	if err := h.queueReceipt(t, id, origin, r, mailbox, overRelay); err != nil || r.State == StateAcked {
+		return err
+	}
+	return hostdb.DelayNewestReceipt(t, origin, r, readReceiptDelay)
+}
+
+// isReplaceable reports whether a queued receipt is unnecessary once one with the given state
+// is queued. "delivered" must not be delayed, and its note may be a warning to the sender.
+func isReplaceable(queued []byte, state string) bool {
+	earlier, err := wire.CheckReceipt(queued)
+	switch {
+	case err != nil, earlier.Rank() >= stateRank[state]:
+		return false
+	case earlier.State == StateDelivered:
+		return state == StateAcked && earlier.Note == ""
+	}
+	return true
 }
 
 // isSenderPaired reports whether the peer with the ID origin is the host that sent m. A machine

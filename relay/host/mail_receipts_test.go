@@ -94,8 +94,8 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.Equal(t, "body", m.Body, "at this")
 	_, err = beta.Ack(ctx, "reviewer", s.ID, "fine", "merged it")
 	testkit.NoError(t, err)
-	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), []string{"read", "acked"})
-	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 2)
+	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), []string{"acked"})
+	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 1)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
 	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock.Now(), Note: "fine", Did: "merged it"})
 	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
@@ -233,30 +233,55 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 }
 
 // If receipts arrive out of order, the highest state wins.
+func TestLaterReceiptReplacesUnsentOnes(t *testing.T) {
+	w := newWorld(t)
+	ctx := t.Context()
+	alpha, beta := w.enrolledPair()
+	for _, afterAck := range [][]string{
+		{"delivered", "acked"}, // the first receipt warns of a new mailbox
+		{"acked"},
+	} {
+		msg := alpha.sendByRelay(beta, "hello")
+		testkit.Must(beta.relay.currentSession().receiveMail(ctx, 0, &RelayReport{}))
+		testkit.NoError(t, beta.Notify(ctx, "reviewer", msg))
+		testkit.Must(beta.Read(ctx, "reviewer", msg))
+		testkit.EqualSlices(t, "pending after the read", beta.pendingReceipts(), []string{"delivered", "read"})
+		testkit.Must(beta.Ack(ctx, "reviewer", msg, "", ""))
+		testkit.EqualSlices(t, "pending after the ack", beta.pendingReceipts(), afterAck)
+		testkit.Equal(t, "receipts that go straight to the relay", beta.tick().Relay.ReceiptsSent, 1)
+		alpha.tick()
+		testkit.Equal(t, "route", alpha.routeState(msg), "confirmed")
+		beta.sql("DELETE FROM receipts_out")
+	}
+}
+
+// A host without a daemon may not run again for hours.
+func TestTickSendsAReadReceiptAtOnce(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.pairedHosts(true)
+	msg := alpha.send(beta, "hello")
+	alpha.tick()
+	testkit.Must(beta.Read(t.Context(), "reviewer", msg))
+	beta.tick()
+	testkit.Equal(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "read")
+}
+
 func TestReceiptsOutOfOrder(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.pairedHosts(true)
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
-	_, err := beta.Read(ctx, "reviewer", msg)
-	testkit.NoError(t, err)
-	_, err = beta.Ack(ctx, "reviewer", msg, "", "done")
-	testkit.NoError(t, err)
-	var all [][]byte
-	testkit.NoError(t, beta.db.Read(ctx, func(t *tx) error {
-		return t.Each("SELECT wire FROM receipts_out ORDER BY seq DESC", nil, func(scan func(...any) error) error {
-			var b []byte
-			err := scan(&b)
-			all = append(all, b)
-			return err
-		})
-	}))
-	results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, all)
+	newest := func() []byte { return queryValue[[]byte](beta, "SELECT wire FROM receipts_out ORDER BY seq DESC") }
+	delivered := newest()
+	testkit.Must(beta.Read(ctx, "reviewer", msg))
+	read := newest()
+	testkit.Must(beta.Ack(ctx, "reviewer", msg, "", "done"))
+	results, err := alpha.Receipts(ctx, lan.Peer{Name: "beta", Key: beta.Key()}, [][]byte{newest(), read, delivered})
 	testkit.NoError(t, err)
 	testkit.EqualSlices(t, "results", results, []string{"accepted", "stale", "stale"})
 	testkit.Equal(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
-	testkit.Equal(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
+	testkit.Equal(t, "beta sends the two that it kept", beta.tick().Receipts.Sent, 2)
 	testkit.EqualSlices(t, "beta's pending receipts", beta.pendingReceipts(), nil)
 }
 

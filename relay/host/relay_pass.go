@@ -61,7 +61,12 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	// While the long poll shows that the relay is up, new rows use the open session and save a
 	// round trip. If they fail, the session may be the cause, so they are retried with the next one.
 	s, kind := rt.currentSession(), hostdb.FaultSession
-	if pull || !rt.isFresh(s) || (batch{rows: rows, receipts: receipts}).hasRetries() {
+	reopen := pull || (batch{rows: rows, receipts: receipts}).hasRetries()
+	if !reopen && !rt.isFresh(s) {
+		s, err = rt.continueSession(ctx, s)
+		reopen = s == nil && err == nil
+	}
+	if reopen {
 		if s, err = rt.openSession(ctx, url, false); err == nil {
 			kind = hostdb.FaultPush
 			rt.setSession(s)

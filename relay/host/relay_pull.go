@@ -53,6 +53,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
 		return false, err
 	case errors.Is(err, errRestarted):
+		s.transport.doubts.Add(1)
 		return false, s.transport.recordBehind(ctx, s.url, false, "")
 	case err != nil:
 		if recordErr := s.transport.recordBehind(ctx, s.url, true, err.Error()); recordErr != nil {
@@ -69,7 +70,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 // replaced meanwhile.
 func (s *session) readQueue(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	started := s.now()
-	rewound := false
+	rewound, polling := false, wait > 0
 	var page relayclient.Page
 	for range maxPages {
 		if s.now().Sub(started) > wait+maxPassDuration {
@@ -82,7 +83,8 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if r.Epoch != s.epoch {
 			return false, errRestarted
 		}
-		if r.Acked < r.Position { // repeat an ack that was lost
+		postponed := polling && s.transport.unacked.Load() > 0
+		if r.Acked < r.Position && !postponed { // repeat an ack that was lost
 			restored, err := s.ackThrough(ctx, r.Position)
 			if err != nil {
 				return false, err
@@ -134,6 +136,9 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 			return false, err
 		}
 		s.crashPoint("receive:checkpointed")
+		if polling && s.postponeAck(page) {
+			return false, nil
+		}
 		if restored, err := s.ackThrough(ctx, page.LastSeq); restored || err != nil {
 			return false, cmp.Or(err, errRestarted)
 		}
@@ -164,7 +169,7 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		if q.MaxBytes < maxPageBytes {
 			q.Limit = min(q.Limit, int(q.MaxBytes/smallRequest))
 		}
-		page, err := s.client.PullPage(ctx, s.relayCaller(), q)
+		page, err := s.requestPage(ctx, q)
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
 			return page, s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Pull = hostdb.SizeLimit{Bytes: q.MaxBytes, At: s.now().UnixMilli()} })
@@ -308,32 +313,4 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 		return resultUnreadable, nil
 	}
 	return result, err
-}
-
-// ackThrough acknowledges the stored items up to lastSeq. A failure loses nothing, because
-// the relay keeps the items and the next ack covers them. restored reports that the relay
-// was restored to an earlier state, so receiving must start over.
-func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool, err error) {
-	ack, err := s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
-	var status *relayclient.StatusError
-	switch epoch := s.changedEpoch(err); {
-	case epoch != "":
-		return true, s.recoverFromRestore(ctx, epoch, "")
-	case errors.As(err, &status) && status.Code == "BAD_ACK":
-		return true, s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", lastSeq))
-	case err != nil:
-		return false, s.translateError(err)
-	}
-	s.crashPoint("receive:acked") // a crash here only repeats the ack, which is harmless
-	if ack.AckedThrough > lastSeq {
-		if err := s.checkAck(ctx, ack.AckedThrough); err != nil {
-			return false, err
-		}
-	}
-	return false, s.db.Write(ctx, func(t *tx) error {
-		if err := s.checkKey(); err != nil {
-			return err
-		}
-		return hostdb.SetAcked(t, s.url, s.epoch, lastSeq)
-	})
 }

@@ -48,6 +48,9 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 // sealEnvelope seals env for an item's peer, or marks the item as failed.
 func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.Envelope) (err error) {
 	enc := it.peer.EncKey
+	if known := ps.knownKeys[it.peer.Key]; enc.IsZero() && ps.isRecent(known.at, encKeyReuse) {
+		enc = known.enc
+	}
 	if enc.IsZero() {
 		lookup, cached := ps.encKeys[it.peer.HostID]
 		if !cached {
@@ -62,6 +65,7 @@ func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.E
 			return nil
 		}
 		enc = lookup.enc
+		ps.knownKeys[it.peer.Key] = knownEncKey{enc, ps.now()}
 	}
 	if it.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
 		it.setRelayError(hostdb.FaultMessage, sealError(err).Error())
@@ -69,6 +73,15 @@ func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.E
 	}
 	it.hash = wire.HashHex(it.item.Wire)
 	return nil
+}
+
+// encKeyReuse is how long a session seals mail to a peer's advertised key before it looks that up again.
+const encKeyReuse = time.Minute
+
+// knownEncKey is an advertised key, and when it was looked up.
+type knownEncKey struct {
+	enc wire.EncPublicKey
+	at  time.Time
 }
 
 type encKeyLookup struct {

@@ -35,9 +35,13 @@ type session struct {
 	features   relayclient.Features
 	v1         bool
 	opened     time.Time
-	enrolled   bool      // the host enrolled during this pass
-	pairing    bool      // a recent link awaits a request or a reply
-	renewAt    time.Time // when to renew the token; zero without a token
+	continued  time.Time // when it was opened or last continued
+	info       infoStamp
+	knownKeys  map[wire.PublicKey]knownEncKey // by peer; only passes use it
+	maxUnacked int64                          // how many receipts may wait for a later ack
+	enrolled   bool                           // the host enrolled during this pass
+	pairing    bool                           // a recent link awaits a request or a reply
+	renewAt    time.Time                      // when to renew the token; zero without a token
 }
 
 // relayCaller returns the signer of the session's requests. Its key stays the same after a
@@ -76,7 +80,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if left := r.HoldUntil - rt.now().UnixMilli(); !urgent && left > 0 && left <= longestBackoff(r.Holds).Milliseconds() {
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
-	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now()}
+	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now(),
+		continued: rt.now(), knownKeys: map[wire.PublicKey]knownEncKey{}}
+	doubts := rt.doubts.Load()
 	if err := s.checkKey(); err != nil {
 		return nil, err
 	}
@@ -104,6 +110,8 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	s.version, s.issuer = info.Version, info.Issuer
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	s.shareItems = info.Served["max_sender_items"]
+	s.maxUnacked = min(maxUnackedReceipts, s.shareItems/10, info.Served["max_queue_items"]/10)
+	s.info = s.stampInfo(info, doubts)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
@@ -123,16 +131,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.syncPairings(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.lookUpRotations(ctx, r.Epoch != s.epoch || s.enrolled); err != nil {
-		return nil, err
-	}
-	if err := s.publishSenderList(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.syncGroups(ctx); err != nil {
+	if err := s.syncPeers(ctx, r.Epoch != s.epoch || s.enrolled); err != nil {
 		return nil, err
 	}
 	if !hostdb.IsWorking(r.State) && r.State != "" {
@@ -144,6 +143,44 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		setLimits(l, info)
 		l.Enrolled = true
 	})
+}
+
+// continueSession replaces the current session with a fresh one that has the same info. It makes
+// only the requests that are due, which is usually none. It returns nil if the info is not
+// current, and the caller must then open a session.
+func (rt *relayTransport) continueSession(ctx context.Context, previous *session) (*session, error) {
+	if !rt.hasCurrentInfo(previous) {
+		return nil, nil
+	}
+	defer rt.takeTurn(ctx)()
+	s := *previous
+	s.continued, s.enrolled, s.pairing = rt.now(), false, false
+	if err := s.checkKey(); err != nil {
+		return nil, err
+	}
+	if err := s.syncPeers(ctx, false); err != nil || !rt.hasCurrentInfo(&s) {
+		return nil, err
+	}
+	rt.setSession(&s)
+	return &s, nil
+}
+
+// syncPeers updates the pairings, the peers' keys, the sender list and the groups, and acks
+// any receipts that wait for that. If lookUp is set, it looks up the keys even if that is not due.
+func (s *session) syncPeers(ctx context.Context, lookUp bool) error {
+	if err := s.syncPairings(ctx); err != nil {
+		return err
+	}
+	if err := s.lookUpRotations(ctx, lookUp); err != nil {
+		return err
+	}
+	if err := s.publishSenderList(ctx); err != nil {
+		return err
+	}
+	if err := s.syncGroups(ctx); err != nil {
+		return err
+	}
+	return s.ackReceipts(ctx)
 }
 
 // checkRelayKey compares the key that a relay presents with the pinned or expected one, and

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +39,9 @@ type relayTransport struct {
 	// unreachable is set if the last pass could not reach the relay. The dispatcher then gives
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
 	unreachable atomic.Bool
+
+	doubts  atomic.Uint64 // counts the reasons to ask for the relay's info again; see hasCurrentInfo
+	unacked atomic.Int64  // receipts that are stored and wait for a later ack
 
 	offered   atomic.Pointer[string]         // what syncOffers last published
 	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited
@@ -127,6 +129,7 @@ func (rt *relayTransport) currentSession() *session {
 
 // markSessionStale makes the next tick open a new session.
 func (rt *relayTransport) markSessionStale() {
+	rt.doubts.Add(1)
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if rt.session != nil {
@@ -147,62 +150,27 @@ func (rt *relayTransport) dropSession(s *session) {
 
 // isFresh reports whether s is recent and still valid, so that a pass need not open another.
 func (rt *relayTransport) isFresh(s *session) bool {
-	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey.Public() == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
-		!s.isRenewalDue()
+	if !rt.isUsable(s) || s.pairing {
+		return false
+	}
+	if rt.hasCurrentInfo(s) {
+		return rt.isRecent(s.continued, hostdb.SessionCheckInterval)
+	}
+	return rt.isRecent(s.opened, hostdb.SessionCheckInterval)
+}
+
+// isUsable reports whether s, which may be nil, has the current URL, key and token.
+func (rt *relayTransport) isUsable(s *session) bool {
+	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey.Public() == rt.self.PublicKey() && !s.isRenewalDue()
+}
+
+// isRecent reports whether at is in the past, by less than limit.
+func (e *env) isRecent(at time.Time, limit time.Duration) bool {
+	age := e.now().Sub(at)
+	return 0 <= age && age < limit
 }
 
 func (s *session) isRenewalDue() bool { return !s.renewAt.IsZero() && !s.now().Before(s.renewAt) }
-
-// usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
-func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
-
-// Times of the long poll.
-const (
-	minPollGap = 100 * time.Millisecond // after a poll that brought nothing new
-	maxPollGap = 25 * time.Second
-	pollPause  = 2 * time.Second // after a failure
-)
-
-// pollLoop long-polls the relay, so that mail is received as soon as it is queued.
-func (rt *relayTransport) pollLoop(ctx context.Context) error {
-	for ctx.Err() == nil {
-		s := rt.currentSession()
-		if !s.usesLongPoll() {
-			select {
-			case <-ctx.Done():
-			case <-rt.opened:
-			}
-			continue
-		}
-		var report RelayReport
-		started := rt.now()
-		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
-		if report.Received+report.Duplicates+report.Receipts+report.Notices+report.Quarantined > 0 {
-			rt.requestTick() // send the new receipts or lists, or look up a new key
-		}
-		var failure *relayError
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
-			rt.dropSession(s)
-			rt.requestTick()
-		case errors.As(err, &failure):
-			rt.dropSession(s)
-			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
-				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
-			}
-			rt.requestTick() // open a new session
-			_ = backoff.Sleep(ctx, pollPause)
-		case err != nil:
-			rt.log.Error("receiving mail failed; will retry", "err", err)
-			_ = backoff.Sleep(ctx, pollPause)
-		case rt.now().Sub(started) < minPollGap && !report.receivedAny():
-			_ = backoff.Sleep(ctx, minPollGap) // avoid a busy loop if the relay does not hold the poll
-		}
-	}
-	return nil
-}
 
 // recordState stores the outcome of the last pass. It rewrites an unchanged state only
 // occasionally, to avoid a write every two seconds.

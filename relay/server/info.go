@@ -49,6 +49,7 @@ type infoResponse struct {
 	PushesPerMinute int64          `json:"pushes_per_minute"`
 	Issuer          string         `json:"issuer,omitzero"`
 	Move            jsontext.Value `json:"move,omitzero"`
+	Tag             string         `json:"info_tag,omitzero"`
 	You             *callerInfo    `json:"you,omitzero"`
 }
 
@@ -69,7 +70,7 @@ type encKeyInfo struct {
 
 func marshalInfo(in relay.Info) ([]byte, error) {
 	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
-		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer}
+		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer, Tag: in.Tag}
 	if in.Features.Rotations {
 		r.Features = append(r.Features, "rotations")
 	}

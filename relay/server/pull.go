@@ -89,7 +89,7 @@ func (c *call) awaitPage(pull *parkedPull) (relay.Page, error) {
 }
 
 func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
-	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait")
+	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait", "watch")
 	if err != nil {
 		return q, err
 	}
@@ -106,7 +106,7 @@ func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
 	q.Limit = int(min(limit, limits.MaxPull))
 	q.Wait = time.Duration(min(wait, limits.MaxWaitS)) * time.Second
 	q.MaxBytes = cmp.Or(q.MaxBytes, relay.DefaultPageBytes)
-	q.Epoch = got["epoch"]
+	q.Epoch, q.WatchInfo = got["epoch"], got["watch"] == "info"
 	return q, nil
 }
 
@@ -128,5 +128,8 @@ func (p *pageWriter) appendPage(pg relay.Page) {
 	}
 	p.b = appendInt(append(p.b, `],"last_seq":`...), pg.LastSeq)
 	p.b = strconv.AppendBool(append(p.b, `,"more":`...), pg.More)
+	if pg.InfoTag != "" {
+		p.b = wire.AppendString(append(p.b, `,"info_tag":`...), pg.InfoTag)
+	}
 	p.b = append(p.b, '}')
 }

@@ -33,6 +33,32 @@ func TestSetLimits(t *testing.T) {
 	testkit.Equal(t, "items queued before the quota was lowered", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 2)
 }
 
+func TestPollThatWatchesTheInfo(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"a limit": func(r *rig) { r.setLimits(func(l *relay.Limits) { l.MaxBatch, l.MaxWaitS = 1, 3600 }) },
+		"a move": func(r *rig) {
+			_, _, err := r.Relay.SetMove(t.Context(), "https://new.example", relay.Action{Actor: "ann"})
+			testkit.NoError(t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, longPolls)
+			b := r.enrol("b")
+			tagOf := func(target string) any { return r.call(b, "GET", target, nil).json()["info_tag"] }
+			before := tagOf("/v2/relay/info")
+			testkit.Equal(t, "the tag of a page", tagOf("/v2/relay/items?watch=info"), before)
+			testkit.Equal(t, "the tag without the parameter", tagOf("/v2/relay/items"), nil)
+			tags := make(chan any, 1)
+			go func() { tags <- tagOf(waitAnHour + "&watch=info") }()
+			r.wantLongPolls(1)
+			change(r)
+			after := testkit.Receive(t, "the poll", tags)
+			testkit.Equal(t, "the tag has changed", after != before, true)
+			testkit.Equal(t, "the tag of the info", tagOf("/v2/relay/info"), after)
+		})
+	}
+}
+
 func TestSetLimitsKeepsWaitingPolls(t *testing.T) {
 	r := newRig(t, longPolls, limits(func(l *relay.Limits) { l.PollsPerKey = 1 }))
 	a, b := r.enrol("a"), r.enrol("b")

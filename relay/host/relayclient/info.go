@@ -42,6 +42,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		Move     jsontext.Value            `json:"move"`
 		PushRate jsontext.Value            `json:"pushes_per_minute"`
 		Issuer   jsontext.Value            `json:"issuer"`
+		Tag      jsontext.Value            `json:"info_tag"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
@@ -54,7 +55,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		return Info{}, badResponse("relay_pubkey is not a key")
 	}
 	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}, Move: a.Move}
-	in.Issuer = printable(jsonString(a.Issuer))
+	in.Issuer, in.Tag = printable(jsonString(a.Issuer)), jsonString(a.Tag)
 	features, _ := a.Features.([]any) // any other value advertises nothing
 	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
 	for name, v := range a.Limits {

@@ -37,6 +37,9 @@ type PageQuery struct {
 	MaxBytes int64
 	Epoch    string        // if set, the relay refuses unless this is its current epoch
 	Wait     time.Duration // how long to wait for a first item: whole seconds, at most 25
+
+	// WatchInfo asks for Page.InfoTag, and ends the wait when that changes. Older relays ignore it.
+	WatchInfo bool
 }
 
 // Pull is PullPage without a byte limit.
@@ -62,6 +65,9 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 	if seconds > 0 {
 		target += "&wait=" + strconv.Itoa(seconds)
 	}
+	if q.WatchInfo {
+		target += "&watch=info"
+	}
 	pull := request{
 		operation: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
 		maxBytes: maxPageBytes(limit),
@@ -71,11 +77,12 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 
 func parsePage(body []byte, limit int) (Page, error) {
 	a := struct {
-		Epoch   *string   `json:"epoch"`
-		HeadSeq *int64    `json:"head_seq"`
-		Items   pageItems `json:"items"`
-		LastSeq *int64    `json:"last_seq"`
-		More    *bool     `json:"more"`
+		Epoch   *string        `json:"epoch"`
+		HeadSeq *int64         `json:"head_seq"`
+		Items   pageItems      `json:"items"`
+		LastSeq *int64         `json:"last_seq"`
+		More    *bool          `json:"more"`
+		InfoTag jsontext.Value `json:"info_tag"`
 	}{Items: pageItems{limit: limit}}
 	err := decode(body, &a)
 	switch {
@@ -86,7 +93,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 	case !isLabel(a.Epoch) || !validCounts(a.HeadSeq, a.LastSeq) || !a.Items.present || a.More == nil:
 		return Page{}, errMembers
 	}
-	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list}, nil
+	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list, InfoTag: jsonString(a.InfoTag)}, nil
 }
 
 // pageItems decodes at most limit items of a page.

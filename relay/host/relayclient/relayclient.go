@@ -32,6 +32,7 @@ type Info struct {
 	Features Features
 	Move     []byte // the unverified announcement of a new URL, or nil; see wire.ParseMove
 	Issuer   string // the unchecked URL of the accounts issuer; "" without one, and before 0.10.0
+	Tag      string // changes with the version, limits, move and issuer; "" before 0.10.0
 
 	// PushesPerMinute is the relay's rate limit for one host, or 0 if it is not published.
 	PushesPerMinute int
@@ -110,6 +111,7 @@ type Page struct {
 	LastSeq int64
 	More    bool
 	Items   []PulledItem
+	InfoTag string // the current Info.Tag, or ""; see PageQuery.WatchInfo
 }
 
 // Acked is the response to an ack.

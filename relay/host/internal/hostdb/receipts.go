@@ -1,6 +1,7 @@
 package hostdb
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -64,6 +65,42 @@ func (r ReceiptID) Postpone(t *Tx, wait time.Duration, f Fault, reason string) e
 func QueueReceipt(t *Tx, hostID string, r wire.Receipt, signed []byte, overRelay bool) error {
 	return t.Exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
 		r.Msg, r.Recipient, r.Seq, hostID, signed, t.Now, overRelay)
+}
+
+// QueuedReceipt is a receipt that has yet to be sent.
+type QueuedReceipt struct {
+	ReceiptID
+	Wire      []byte
+	OverRelay bool // its next attempt skips the LAN
+}
+
+// QueuedReceipts returns the receipts for r's message and recipient that are queued for a host.
+func QueuedReceipts(t *Tx, hostID string, r wire.Receipt) (queued []QueuedReceipt, err error) {
+	err = t.Each("SELECT seq, wire, relay OR attempts >= ? FROM receipts_out WHERE msg = ? AND recipient = ? AND +fold = ?",
+		[]any{RelayAfterAttempts, r.Msg, r.Recipient, hostID}, func(scan func(...any) error) error {
+			q := QueuedReceipt{ReceiptID: ReceiptID{Msg: r.Msg, Recipient: r.Recipient}}
+			err := scan(&q.Seq, &q.Wire, &q.OverRelay)
+			queued = append(queued, q)
+			return err
+		})
+	return queued, err
+}
+
+// DelayNewestReceipt delays the first attempt to send the receipt that was just queued for r.
+func DelayNewestReceipt(t *Tx, hostID string, r wire.Receipt, delay time.Duration) error {
+	return t.Exec(`UPDATE receipts_out SET next_at = ?1 WHERE msg = ?2 AND recipient = ?3
+		AND seq = (SELECT max(seq) FROM receipts_out WHERE msg = ?2 AND recipient = ?3 AND +fold = ?4)`,
+		t.Now+delay.Milliseconds(), r.Msg, r.Recipient, hostID)
+}
+
+// EndReceiptDelays makes the receipts due that DelayNewestReceipt has delayed.
+func (d *DB) EndReceiptDelays(ctx context.Context) error {
+	const delayed = " WHERE attempts = 0 AND next_at > ?1"
+	return d.WriteIf(ctx, func(t *Tx) (bool, error) {
+		return t.Exists("SELECT 1 FROM receipts_out"+delayed, t.Now)
+	}, func(t *Tx) error {
+		return t.Exec("UPDATE receipts_out SET next_at = ?1"+delayed, t.Now)
+	})
 }
 
 // MarkRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose

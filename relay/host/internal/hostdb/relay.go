@@ -212,7 +212,7 @@ func AdvanceCursor(t *Tx, url, epoch string, from, to int64) (int64, error) {
 
 // SetAcked records an ack, unless the cursor was reset meanwhile.
 func SetAcked(t *Tx, url, epoch string, seq int64) error {
-	return t.Exec("UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", seq, url, epoch, seq)
+	return t.Exec("UPDATE relays SET acked = max(acked, ?) WHERE url = ? AND epoch = ? AND position >= ?", seq, url, epoch, seq)
 }
 
 // SetServedKey stores the fingerprint of an unexpected key that a relay presented.

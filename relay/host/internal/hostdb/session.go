@@ -7,7 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 )
 
-// SessionCheckInterval is how often an idle daemon contacts the relay while its long poll is open.
+// SessionCheckInterval is how often an idle daemon checks whether a request to the relay is due
+// while its long poll is open.
 const SessionCheckInterval = 10 * time.Second
 
 // Values of Session.Reason that the host acts on.

@@ -1,0 +1,269 @@
+package host
+
+//test:file slow
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// meteredLink passes the daemons' requests to the relay, and counts them.
+type meteredLink struct {
+	relay *testRelay
+
+	mu       sync.Mutex
+	requests map[string]int // by method and path
+	items    int
+	frozen   bool // no response arrives
+	noTags   bool // the relay responds as one before 0.10.0
+}
+
+var infoTagMember = regexp.MustCompile(`,"info_tag":"\w+"`)
+
+func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
+	var push struct{ Items []struct{} }
+	if in.Body != nil {
+		body := testkit.Must(io.ReadAll(in.Body))
+		in.Body = io.NopCloser(bytes.NewReader(body))
+		if err := json.Unmarshal(body, &push); err != nil {
+			return nil, err
+		}
+	}
+	l.change(func() {
+		l.requests[in.Method+" "+in.URL.Path]++
+		l.items += len(push.Items)
+	})
+	out := httptest.NewRecorder()
+	l.relay.mu.Lock()
+	handler := l.relay.handler
+	l.relay.mu.Unlock()
+	handler.ServeHTTP(out, asServed(in))
+	var frozen, noTags bool
+	l.change(func() { frozen, noTags = l.frozen, l.noTags })
+	if frozen {
+		<-in.Context().Done()
+	}
+	if noTags {
+		out.Body = bytes.NewBuffer(infoTagMember.ReplaceAll(out.Body.Bytes(), nil))
+		out.Header().Del("Content-Length")
+	}
+	if err := in.Context().Err(); err != nil {
+		return nil, err
+	}
+	return out.Result(), nil
+}
+
+func (l *meteredLink) change(fn func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	fn()
+}
+
+// takeCounts returns what was sent since the last call.
+func (l *meteredLink) takeCounts() (requests map[string]int, total, items int) {
+	l.change(func() {
+		requests, items = l.requests, l.items
+		l.requests, l.items = map[string]int{}, 0
+	})
+	for _, n := range requests {
+		total += n
+	}
+	return requests, total, items
+}
+
+// idlePair is two idle daemons on the clock of testing/synctest. They use only the relay.
+type idlePair struct {
+	*world
+	link        *meteredLink
+	alpha, beta *testHost
+}
+
+// withIdlePair runs a test with the program's own timeouts, so the test must not be parallel.
+func withIdlePair(t *testing.T, run func(t *testing.T, p idlePair)) {
+	defer func(shortest time.Duration) { timeouts.Min = shortest }(timeouts.Min)
+	timeouts.Min = 0
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, clock: testkit.NewClock(t0), noSockets: true}
+		w.relay = newTestRelay(w, relay.DefaultLimits())
+		w.relay.url = "http://relay.example"
+		p := idlePair{world: w, link: &meteredLink{relay: w.relay, requests: map[string]int{}}}
+		p.alpha, p.beta = w.pairedHosts(false)
+		for _, h := range []*testHost{p.alpha, p.beta} {
+			testkit.NoError(t, h.AddMailbox(t.Context(), "reviewer", nil))
+			h.opts.Transport = p.link
+			h.reopen()
+			h.wakeUps = make(chan struct{})
+			ctx, stop := context.WithCancel(t.Context())
+			ended := make(chan error)
+			go func() { ended <- h.Daemon(ctx, DaemonOptions{}) }()
+			defer func() {
+				stop()
+				testkit.NoError(t, <-ended)
+			}()
+		}
+		p.pass(30 * time.Second)
+		p.link.takeCounts()
+		run(t, p)
+	})
+}
+
+// pass lets d pass on both clocks.
+func (p idlePair) pass(d time.Duration) {
+	synctest.Wait()
+	for range d / simInstant {
+		p.clock.Advance(simInstant)
+		time.Sleep(simInstant)
+		synctest.Wait()
+	}
+}
+
+// within fails the test unless done reports true before limit has passed.
+func (p idlePair) within(limit time.Duration, what string, done func() bool) {
+	p.t.Helper()
+	for synctest.Wait(); !done(); limit -= simInstant {
+		if limit <= 0 {
+			p.t.Fatalf("too late: %s", what)
+		}
+		p.pass(simInstant)
+	}
+}
+
+func TestCostOfAMessage(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		const messages = 10
+		from, to := p.alpha, p.beta
+		for range messages {
+			msg := from.send(to, "task")
+			p.within(0, "the message arrives", func() bool { return to.copiesOf(msg) == 1 })
+			testkit.Must(to.Read(t.Context(), "reviewer", msg))
+			p.pass(time.Second)
+			testkit.Equal(t, "state while the agent works", from.confirmation(msg, "reviewer@"+to.Name()).State, StateDelivered)
+			testkit.Must(to.Ack(t.Context(), "reviewer", msg, "", ""))
+			p.pass(time.Second)
+			testkit.Equal(t, "last state", from.confirmation(msg, "reviewer@"+to.Name()).State, StateAcked)
+			from, to = to, from
+		}
+		p.pass(15 * time.Second)
+		testkit.Equal(t, "items left at the relay", p.relay.queued(from)+p.relay.queued(to), 0)
+		requests, total, items := p.link.takeCounts()
+		testkit.Equal(t, "items", items, 3*messages)
+		if total > 8*messages {
+			t.Errorf("got %d requests for %d messages; want at most 8 each: %v", total, messages, requests)
+		}
+	})
+}
+
+func TestReadReceiptLeavesWithoutAnAck(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		msg := p.alpha.send(p.beta, "task")
+		p.pass(time.Second)
+		testkit.Must(p.beta.Read(t.Context(), "reviewer", msg))
+		p.within(6*time.Second, "the receipt arrives", func() bool { return p.alpha.confirmation(msg, "reviewer@beta").State == StateRead })
+	})
+}
+
+func TestCostOfAnIdleHost(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		const idle = 2 * maxInfoAge
+		p.pass(idle)
+		requests, total, _ := p.link.takeCounts()
+		if perDay := total / 2 * int(24*time.Hour/idle); perDay > 6000 {
+			t.Errorf("got %d requests a day; want at most 6000: %v", perDay, requests)
+		}
+		testkit.Equal(t, "info requests", requests["GET /v2/relay/info"], 4)
+		if age := p.clock.Now().Sub(time.UnixMilli(p.alpha.relayRow().OKAt)); age > successInterval+hostdb.SessionCheckInterval {
+			t.Errorf("the last sync was recorded %s ago", age)
+		}
+	})
+}
+
+func TestIdleHostKeepsAskingAnOlderRelay(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.link.change(func() { p.link.noTags = true })
+		p.pass(time.Minute)
+		p.link.takeCounts()
+		p.pass(time.Minute)
+		requests, _, _ := p.link.takeCounts()
+		testkit.Equal(t, "info requests of two hosts in a minute", requests["GET /v2/relay/info"], 12)
+	})
+}
+
+// Each change happens just after a long poll has begun, which is the worst time.
+func TestIdleHostNoticesChanges(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		within time.Duration
+		change func(p idlePair) (noticed func() bool)
+	}{
+		{"the relay stops responding", 25 * time.Second, func(p idlePair) func() bool {
+			p.link.change(func() { p.link.frozen = true })
+			return func() bool { return p.alpha.relayRow().State == hostdb.RelayDown }
+		}},
+		{"a new epoch", 10 * time.Second, func(p idlePair) func() bool {
+			before := p.alpha.relayRow().Enrolled
+			p.relay.newEpoch()
+			return func() bool { return p.alpha.relayRow().Enrolled != before }
+		}},
+		{"the host is revoked", 10 * time.Second, func(p idlePair) func() bool {
+			p.relay.revokeKey(p.alpha.Key())
+			return func() bool { return p.alpha.relayRow().Cause == hostdb.CauseRevoked }
+		}},
+		{"a peer is revoked", time.Minute, func(p idlePair) func() bool {
+			p.relay.revokeKey(p.beta.Key())
+			return func() bool { return testkit.Must(p.alpha.Peers(p.t.Context()))[0].Revoked }
+		}},
+		{"a peer rotates its key", time.Minute, func(p idlePair) func() bool {
+			testkit.Must(p.beta.RotateKey(p.t.Context()))
+			return func() bool { return p.alpha.auditCount("peer.rotated") == 1 }
+		}},
+		{"a new limit", 10 * time.Second, func(p idlePair) func() bool {
+			limits := relay.DefaultLimits()
+			limits.MaxBatch = 7
+			p.relay.Relay.SetLimits(limits)
+			return func() bool { return p.alpha.relay.currentSession().limits.MaxBatch == 7 }
+		}},
+		{"a new URL", 10 * time.Second, func(p idlePair) func() bool {
+			p.relay.announce("http://new.example")
+			return func() bool {
+				return testkit.Must(hostdb.ReadValue(p.t.Context(), p.alpha.db, hostdb.LoadMove)).To != ""
+			}
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withIdlePair(t, func(t *testing.T, p idlePair) {
+				p.beta.send(p.alpha, "ends alpha's poll")
+				synctest.Wait()
+				p.within(c.within, "the host notices", c.change(p))
+			})
+		})
+	}
+}
+
+// Once reported, a relay that hangs stays reported, and its return is noticed.
+func TestIdleHostReportsAHangingRelayUntilItIsBack(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.link.change(func() { p.link.frozen = true })
+		p.pass(25 * time.Second)
+		for range 90 {
+			testkit.Equal(t, "state", p.alpha.relayRow().State, hostdb.RelayDown)
+			p.pass(time.Second)
+		}
+		p.link.change(func() { p.link.frozen = false })
+		msg := p.beta.send(p.alpha, "hello")
+		p.within(20*time.Second, "mail arrives", func() bool { return p.alpha.copiesOf(msg) == 1 })
+	})
+}

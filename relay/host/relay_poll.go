@@ -1,0 +1,161 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"net/http/httptrace"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
+func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
+
+// Times of the long poll.
+const (
+	minPollGap = 100 * time.Millisecond // after a poll that brought nothing new
+	pollPause  = 2 * time.Second        // after a failure
+
+	// A relay that stops responding is reported within the sum of these two.
+	maxPollWait = 21 * time.Second
+	pollGrace   = 4 * time.Second
+
+	// maxInfoAge is how long the polls can confirm one response to an info request.
+	maxInfoAge = 10 * time.Minute
+)
+
+// pollLoop long-polls the relay, so that mail is received as soon as it is queued.
+func (rt *relayTransport) pollLoop(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s := rt.currentSession()
+		if !s.usesLongPoll() {
+			select {
+			case <-ctx.Done():
+			case <-rt.opened:
+			}
+			continue
+		}
+		var report RelayReport
+		started := rt.now()
+		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollWait), &report)
+		if report.Received+report.Duplicates+report.Receipts+report.Notices+report.Quarantined > 0 {
+			rt.requestTick() // send the new receipts or lists, or look up a new key
+		}
+		if err != nil {
+			rt.doubts.Add(1)
+		}
+		var failure *relayError
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
+			rt.dropSession(s)
+			rt.requestTick()
+		case errors.As(err, &failure):
+			rt.dropSession(s)
+			rt.recordPollFailure(ctx, s.url, failure)
+			rt.requestTick() // open a new session
+			_ = backoff.Sleep(ctx, pollPause)
+		case err != nil:
+			rt.log.Error("receiving mail failed; will retry", "err", err)
+			_ = backoff.Sleep(ctx, pollPause)
+		case rt.now().Sub(started) < minPollGap && !report.receivedAny():
+			_ = backoff.Sleep(ctx, minPollGap) // avoid a busy loop if the relay does not hold the poll
+		}
+	}
+	return nil
+}
+
+// infoStamp identifies the info that a session was opened with, so that long polls can confirm it.
+type infoStamp struct {
+	tag     string // "" if polls cannot confirm the info
+	headSeq int64
+	doubts  uint64 // relayTransport.doubts before the request
+}
+
+// stampInfo returns the stamp of an info. Polls cannot confirm one that leaves the host
+// something to do: to enrol, or to follow a move.
+func (s *session) stampInfo(info relayclient.Info, doubts uint64) infoStamp {
+	if info.You == nil {
+		return infoStamp{}
+	}
+	if info.Move != nil {
+		if move, err := wire.ParseMove(info.Move, s.relayKey, ""); err != nil || move.URL != s.url {
+			return infoStamp{}
+		}
+	}
+	return infoStamp{tag: info.Tag, headSeq: info.You.HeadSeq, doubts: doubts}
+}
+
+// hasCurrentInfo reports whether another info request would show nothing new, because every
+// long poll since the last one has ended as expected. s may be nil.
+func (rt *relayTransport) hasCurrentInfo(s *session) bool {
+	return rt.isUsable(s) && s.info.tag != "" && s.info.doubts == rt.doubts.Load() && rt.isRecent(s.opened, maxInfoAge)
+}
+
+// requestPage makes one pull. Unless a long poll confirms the session's info, the daemon asks
+// for the info again as soon as the session is older than hostdb.SessionCheckInterval.
+func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (relayclient.Page, error) {
+	if q.Wait == 0 {
+		return s.client.PullPage(ctx, s.relayCaller(), q)
+	}
+	q.WatchInfo = true
+	started := time.Now()
+	pollCtx, stop := s.watchPoll(ctx, q.Wait)
+	page, err := s.client.PullPage(pollCtx, s.relayCaller(), q)
+	stop()
+	if err != nil || !s.info.isConfirmedBy(page, q, time.Since(started)) {
+		s.transport.doubts.Add(1)
+		s.transport.requestTick()
+	}
+	return page, err
+}
+
+// isConfirmedBy reports whether the page that ended a long poll agrees with the info.
+func (in infoStamp) isConfirmedBy(page relayclient.Page, q relayclient.PageQuery, waited time.Duration) bool {
+	switch {
+	case page.InfoTag != in.tag, page.Epoch != q.Epoch, page.HeadSeq < q.After:
+		return false
+	case len(page.Items) > 0:
+		return true
+	case waited < q.Wait*9/10: // the relay is stopping, and may come back with older data
+		return false
+	}
+	// If items have come and gone, a copy of this home may have acked them.
+	return page.HeadSeq <= max(q.After, in.headSeq)
+}
+
+// watchPoll reports the relay as unreachable if a long poll that uses pollCtx is overdue. The
+// poll continues until its own timeout, because the relay may only be slow. The caller must
+// call stop when the poll has ended.
+func (s *session) watchPoll(ctx context.Context, wait time.Duration) (pollCtx context.Context, stop func()) {
+	waiting, responded := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		rt := s.transport
+		if backoff.Sleep(waiting, wait+timeouts.Of(pollGrace)) != nil || rt.currentSession() == nil {
+			return
+		}
+		failure := &relayError{state: hostdb.RelayDown, detail: "relay unreachable: the response to a long poll is overdue"}
+		rt.recordPollFailure(ctx, s.url, failure)
+		rt.markSessionStale()
+		rt.requestTick() // a new session shows whether only that connection is dead
+	})
+	pollCtx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: responded})
+	return pollCtx, func() {
+		responded()
+		watcher.Wait()
+	}
+}
+
+func (rt *relayTransport) recordPollFailure(ctx context.Context, url string, failure *relayError) {
+	if err := rt.recordState(ctx, url, failure.state, failure); err != nil && ctx.Err() == nil {
+		rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
+	}
+}
