@@ -94,7 +94,7 @@ func (s *survey) run(ctx context.Context) (err error) {
 	s.add(l.issuer.listConditions(s.Status)...)
 	s.checkChannels()
 	s.checkJobs()
-	return nil
+	return s.checkForecast(ctx)
 }
 
 func (s *survey) checkRelay(ctx context.Context) (err error) {

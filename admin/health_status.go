@@ -53,6 +53,8 @@ type Status struct {
 	ReadOnlyBucket string `json:"read_only_bucket,omitempty"`
 	// Issuer is the state of the token issuer's keys, or nil without an issuer.
 	Issuer *relay.IssuerState `json:"issuer,omitempty"`
+	// Forecast is nil until the relay has a day of history.
+	Forecast *Forecast `json:"forecast,omitempty"`
 	// Conditions lists everything that is wrong, on every replica. Problems has the text of
 	// each one that is not a notice.
 	Conditions []Condition `json:"conditions,omitempty"`

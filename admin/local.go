@@ -158,6 +158,7 @@ type Local struct {
 	issuer   *issuerSync
 	monitor  *health.Monitor
 	origin   originCheck
+	growth   growthCache
 
 	statusCall fault.Single[Status] // shared by concurrent calls of Conditions
 

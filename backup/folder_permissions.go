@@ -24,10 +24,7 @@ func (f *Folder) Probe() (shared bool, err error) {
 	if err := f.Check(); err != nil {
 		return false, err
 	}
-	dir := f.Dir
-	for _, err := os.Lstat(dir); isNotExist(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
-		dir = filepath.Dir(dir)
-	}
+	dir := f.existingDir()
 	if dir == f.Dir {
 		if err := f.prepareDir(); err != nil {
 			return false, f.explainNotWritable(err, f.Dir)
@@ -43,6 +40,15 @@ func (f *Folder) Probe() (shared bool, err error) {
 		return false, fmt.Errorf("the backup folder %s %w; mount it with local locks (nolock for NFS, nobrl for SMB), or set MBX_BACKUP_DIR to another folder", f.Dir, err)
 	}
 	return false, f.notWritableError(err)
+}
+
+// existingDir returns the folder, or its nearest parent that exists.
+func (f *Folder) existingDir() string {
+	dir := f.Dir
+	for _, err := os.Lstat(dir); isNotExist(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return dir
 }
 
 var errNoLocks = errors.New("does not support the file locks that SQLite needs")

@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
@@ -63,7 +64,7 @@ func (s *sweep) measureGrowth(v store.Reader, began time.Time) (growth int64, er
 	}
 	if s.dedupLeft || s.dedupStuck { // counting these rows would read them all, but each accepted item adds one
 		minutes, err := capability.ReaderOf(v).Rollups(time.Minute, began.Truncate(time.Minute), ended.Truncate(time.Minute))
-		if err != nil {
+		if err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no history
 			return 0, err
 		}
 		for _, m := range minutes {

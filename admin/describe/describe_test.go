@@ -34,6 +34,9 @@ func TestStatus(t *testing.T) {
 		AdminListen: ":7375", AlertChannels: []string{"ops", "mail"}, Heartbeat: true}
 	paused := Fact{"heartbeat", "paused because of a problem, so that the outside service alerts you", admin.SeverityCritical}
 	bare := admin.Status{Setup: &admin.Setup{Listen: "0.0.0.0:7374", Metrics: true}, Status: relay.Status{Enrolment: relay.EnrolOpen}}
+	forecast := func(backups int, volumes ...admin.VolumeForecast) admin.Status {
+		return admin.Status{Forecast: &admin.Forecast{ItemsPerDay: 200_000, Store: 1 << 30, Backup: 1 << 30, Backups: backups, Volumes: volumes}}
+	}
 	issuer := func(st relay.IssuerState) admin.Status { return admin.Status{Issuer: &st} }
 	for _, tt := range []struct {
 		st   admin.Status
@@ -54,6 +57,12 @@ func TestStatus(t *testing.T) {
 		{bare, Fact{"exposed", "mail on 0.0.0.0:7374, metrics without a token; no admin API", ""}},
 		{bare, Fact{"off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL", admin.SeverityWarning}},
 		{bare, Fact{"alerts", "no channel, so nobody is notified; set MBX_ALERTS", admin.SeverityWarning}},
+		{forecast(0), Fact{"forecast", "1.0 GiB of data at 200,000 items a day", ""}},
+		{forecast(7, admin.VolumeForecast{Name: admin.VolumeStore, Needed: 10 << 30, Minimum: 10 << 30, Available: 4 << 30}),
+			Fact{"forecast", "1.0 GiB of data and 7.0 GiB of backups at 200,000 items a day; the volume needs 10 GiB of 4.0 GiB available", admin.SeverityWarning}},
+		{forecast(7, admin.VolumeForecast{Name: admin.VolumeBackups, Needed: 7 << 30, Minimum: 2 << 30, Available: 4 << 30}),
+			Fact{"forecast", "1.0 GiB of data and 7.0 GiB of backups at 200,000 items a day; the backup folder needs 7.0 GiB of 4.0 GiB available, " +
+				"so only the bucket will have the older backups", ""}},
 		{admin.Status{}, Fact{"set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set", ""}},
 		{issuer(relay.IssuerState{Issuer: "https://a"}), Fact{"issuer", "https://a, no keys yet; new hosts are refused", admin.SeverityCritical}},
 		{issuer(relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: now.Add(-time.Hour), Usable: true, Trouble: "500"}),

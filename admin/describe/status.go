@@ -44,6 +44,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 		list.addAs(admin.SeverityWarning, "maintenance", st.Maintenance.String())
 	}
 	list.addDisk(st)
+	list.addForecast(st.Forecast)
 	d.addBackup(&list, st)
 	d.addOffsite(&list, st)
 	d.addDrill(&list, st)
@@ -136,6 +137,30 @@ func (list *Facts) addDisk(st admin.Status) {
 		text = "nearly full: " + text
 	}
 	list.addAs(criticalIf(s.Low), "disk", text)
+}
+
+func (list *Facts) addForecast(f *admin.Forecast) {
+	if f == nil {
+		return
+	}
+	text := display.Size(f.Store) + " of data"
+	if f.Backups > 0 {
+		text += " and " + display.Size(int64(f.Backups)*f.Backup) + " of backups"
+	}
+	text += " at " + display.Count(f.ItemsPerDay) + " items a day"
+	fits := true
+	for _, v := range f.Volumes {
+		subject := "the volume"
+		if v.Name == admin.VolumeBackups {
+			subject = "the backup folder"
+		}
+		text += fmt.Sprintf("; %s needs %s of %s available", subject, display.Size(v.Needed), display.Size(v.Available))
+		if v.Fits() && v.Needed > v.Available {
+			text += ", so only the bucket will have the older backups"
+		}
+		fits = fits && v.Fits()
+	}
+	list.addAs(warningIf(!fits), "forecast", text)
 }
 
 // nextRun says when a job runs next.

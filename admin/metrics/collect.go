@@ -138,6 +138,9 @@ func (e emitter) emitStatus(st admin.Status) {
 		e.emitGauge(descDisk, float64(size.Disk))
 	}
 	e.emitBool(descLow, size.Low)
+	if st.Forecast != nil {
+		e.emitGauge(descForecast, float64(st.Forecast.Store))
+	}
 	e.emitBool(descClock, st.Clock != nil)
 	e.emitBool(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
 	for _, state := range store.DeliveryStates {

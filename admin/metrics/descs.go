@@ -40,6 +40,8 @@ var (
 	descDisk = newDesc("disk_size_bytes", "Size of the store's disk.")
 	descLow  = newDesc("disk_low", "1 while new mail is refused for lack of disk space.")
 
+	descForecast = newDesc("store_forecast_bytes", "Size that the database will settle at with the present traffic.")
+
 	descClock = newDesc("clock_suspected", "1 while the clock is not trusted because it jumped.")
 	descSweep = newDesc("sweep_held", "1 while the sweep is held because it would expire mail after a clock jump.")
 

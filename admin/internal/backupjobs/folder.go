@@ -33,8 +33,9 @@ type folderView struct {
 	list       []backup.Entry // the last known one while the folder does not respond
 	listed     bool           // the last scan has read the folder
 	shortfall  backup.Shortfall
-	err        error // why the folder cannot be read
-	unwritable error // why it failed its write test
+	space      *Space // as last measured; nil if it never was
+	err        error  // why the folder cannot be read
+	unwritable error  // why it failed its write test
 }
 
 // folderScan is a scan in progress.
@@ -111,6 +112,9 @@ func (f *folder) startScan(first func()) (s *folderScan, started bool) {
 		}
 		if !f.inUse.Load() { // a running job's temporary files would skew the result
 			f.measureShortfall(list)
+			if err == nil {
+				f.measureSpace(list)
+			}
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()

@@ -19,6 +19,7 @@ import (
 type FolderStatus struct {
 	Backups    []backup.Entry // the last known ones while the folder does not respond
 	Listed     bool           // whether the last scan has read the folder
+	Space      *Space         // nil until a scan has measured it
 	Conditions []health.Condition
 }
 
@@ -29,7 +30,7 @@ func (m *Manager) FolderStatus(ctx context.Context, scan bool) FolderStatus {
 	if scan {
 		v = m.folderWorker.scanNow(ctx, m.FolderTimeout)
 	}
-	return FolderStatus{v.list, v.listed, health.OnlyActive(append(failedBackups(v.list), m.folderWorker.checkCondition(v)))}
+	return FolderStatus{v.list, v.listed, v.space, health.OnlyActive(append(failedBackups(v.list), m.folderWorker.checkCondition(v)))}
 }
 
 // NewestVerified returns the first verified backup in list, or nil.

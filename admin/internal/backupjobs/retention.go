@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -30,6 +31,26 @@ func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
 	s := f.currentFolder().Shortfall(list)
 	f.updateView(func(v *folderView) { v.shortfall = s })
 	return s
+}
+
+// Space describes the devices of the store and the backup folder at a time without temporary files.
+type Space struct {
+	Store  store.Size // zero for a database server
+	Folder backup.Device
+}
+
+// measureSpace stores the Space for Status. It keeps the earlier one if it fails, or if a job has begun.
+func (f *folder) measureSpace(list []backup.Entry) {
+	var space Space
+	var err error
+	if space.Folder, err = f.Folder.Device(list); err == nil && !f.Store.IsShared() {
+		space.Store, err = f.Source.Size(context.Background())
+	}
+	if err != nil { // the folder and the store have their own conditions
+		f.Log.Debug("cannot measure the disk space for the forecast", "err", err)
+	} else if !f.inUse.Load() {
+		f.updateView(func(v *folderView) { v.space = &space })
+	}
 }
 
 // logEviction records the result of removing old backups to free disk space.

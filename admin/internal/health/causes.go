@@ -12,7 +12,7 @@ var consequences = map[*Kind][]*Kind{
 	CertificateInvalid: {PublicURLFailing},
 
 	StoreDamaged:  {StoreFailing},
-	StoreFull:     {StoreFailing, DiskLow, BackupSpace, BackupFolder},
+	StoreFull:     {StoreFailing, DiskLow, StoreWillNotFit, BackupSpace, BackupFolder},
 	StoreReplaced: {PublicURLFailing, BackupFailed},
 
 	IssuerUnusable: {IssuerFailing, DenyListStale},

@@ -49,6 +49,9 @@ var (
 		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
 		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
+	StoreWillNotFit = declare(Kind{ID: "store-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
+		Summary: "the store's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP or MBX_RELAY_RETENTION_DAYS",
+		Docs: "docs/operate/monitor.md#plan-disk-space"})
 	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
 		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "docs/troubleshoot/disk.md#network-shares"})
 	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
@@ -135,6 +138,9 @@ var (
 		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "docs/operate/backups.md#the-backup-folder"})
 	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: "backup-space", AlertAfter: promptly,
 		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "docs/operate/backups.md#disk-space"})
+	BackupsWillNotFit = declare(Kind{ID: "backups-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
+		Summary: "the backup folder's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP or MBX_RELAY_RETENTION_DAYS",
+		Docs: "docs/operate/monitor.md#plan-disk-space"})
 	BackupUnencrypted = declare(Kind{ID: "backup-recipient", Severity: Warning, Private: true,
 		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "docs/operate/backups.md#encrypt-backups"})
 	BackupRecipientChanged = declare(Kind{ID: "backup-recipient-changed", Severity: Warning, Shared: true, Private: true, AlertAfter: time.Hour,

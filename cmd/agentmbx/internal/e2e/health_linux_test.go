@@ -53,6 +53,8 @@ var healthFaults = []healthFault{
 		r.wantPushToFail()
 		return func() { testkit.NoError(r.t, os.Remove(filepath.Join(volume, "stuffing"))) }
 	}},
+	{name: "a volume that will be too small", condition: "store-will-not-fit", cause: "needs a size of", delay: time.Minute, inject: outgrowVolume},
+	{name: "a sweep that falls behind", condition: "sweep-behind", cause: "grew by 90000 rows", inject: fallBehind},
 	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", losesStore: true, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.run("backup").want(r.t, 0, "")

@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+)
+
+// Forecast is the size that a store and its backups will settle at if the traffic stays as it is.
+type Forecast struct {
+	ItemsPerDay int64 `json:"items_per_day"` // the average of up to a week, without short bursts
+	Store       int64 `json:"store_bytes"`
+	Backup      int64 `json:"backup_bytes"` // of each one
+	Backups     int   `json:"backups"`      // how many are kept; 0 if none are scheduled
+	// Volumes lists the disks whose size the relay can measure. A database server's is not among them.
+	Volumes []VolumeForecast `json:"volumes,omitempty"`
+}
+
+// Values of VolumeForecast.Name.
+const (
+	VolumeStore   = "store"   // has the store, and the backup folder unless that is listed too
+	VolumeBackups = "backups" // has the backup folder, but not the store
+)
+
+// VolumeForecast compares a [Forecast] with the space on one disk.
+type VolumeForecast struct {
+	Name string `json:"name"`
+	// Needed includes the space to take a backup and to drill it. Minimum is less if a bucket has the
+	// backups too, because the folder then needs only the newest.
+	Needed  int64 `json:"needed_bytes"`
+	Minimum int64 `json:"minimum_bytes"`
+	// Available is the free space, and that which the store and its backups use now.
+	Available int64 `json:"available_bytes"`
+	Size      int64 `json:"disk_bytes"` // 0 if unknown
+}
+
+// Fits reports whether the relay will keep working on the volume.
+func (v VolumeForecast) Fits() bool { return v.Minimum <= v.Available }
+
+// The average bytes of a row, with its indexes and the unused parts of their pages.
+const (
+	sqliteDedupBytes   = 215
+	postgresDedupBytes = 400
+	queuedItemBytes    = 350 // apart from the item's own bytes
+)
+
+const (
+	day = 24 * time.Hour
+	// trafficWindow is how much traffic a forecast averages. It covers a weekend.
+	trafficWindow = 7 * day
+	// burstHours is how many of the busiest hours count only as much as the next one. It is less
+	// than the days of trafficWindow, so that a daily peak counts in full.
+	burstHours = 6
+	// forecastNotice is how long before a volume is too small the relay warns.
+	forecastNotice = 7 * day
+)
+
+// storeSize is the size of a store at one time.
+type storeSize struct{ store, backup, dedupRows int64 }
+
+// growth is how a store develops at the present traffic.
+type growth struct {
+	itemsPerDay int64
+	now         int64     // bytes in use
+	soon, final storeSize // after forecastNotice, and once as much is pruned as arrives
+}
+
+// growthCache holds the growth for an hour, because it comes from hundreds of hourly rollups.
+type growthCache struct {
+	mu    sync.Mutex
+	key   growthKey
+	value *growth
+}
+
+type growthKey struct {
+	hour    int64
+	horizon time.Duration
+	epoch   string
+}
+
+// readGrowth returns nil until the relay has a day of history.
+func (s *survey) readGrowth(ctx context.Context) (*growth, error) {
+	l, cache := s.l, &s.l.growth
+	hour, horizon := l.now().Truncate(time.Hour), l.o.Relay.DedupHorizon()
+	key := growthKey{hour.Unix(), horizon, s.Epoch}
+	cache.mu.Lock()
+	value, current := cache.value, cache.key == key
+	cache.mu.Unlock()
+	if current {
+		return value, nil
+	}
+	var hours []store.Rollup
+	if err := l.store.View(ctx, func(r store.Reader) (err error) {
+		hours, err = capability.ReaderOf(r).Rollups(time.Hour, hour.Add(-horizon), hour.Add(time.Hour))
+		return err
+	}); err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no history
+		return nil, fmt.Errorf("read the history of the traffic: %w", err)
+	}
+	value = projectGrowth(s.Status, hours, hour, horizon, time.Duration(l.o.Relay.Limits().RetentionDays)*day)
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	cache.key, cache.value = key, value
+	return value, nil
+}
+
+// projectGrowth adds the rows that are still to come to the store's measured size. Its constants
+// therefore matter less as the store nears its final size. hours has the rollups within the horizon.
+func projectGrowth(st Status, hours []store.Rollup, now time.Time, horizon, retention time.Duration) *growth {
+	if len(hours) == 0 || now.Sub(hours[0].At) < day {
+		return nil
+	}
+	from := now.Add(-min(now.Sub(hours[0].At).Truncate(day), trafficWindow))
+	accepted := dailyRate(hours, from, now, func(h store.Rollup) int64 { return h.Accepted })
+	uncollected := dailyRate(hours, from, now, func(h store.Rollup) int64 { return h.Accepted - h.Acked })
+
+	// The history may be shorter than the horizon and the store's life.
+	rows := scaleDaily(accepted, hours[0].At.Sub(slices.MaxFunc([]time.Time{st.CreatedAt, now.Add(-horizon)}, time.Time.Compare)))
+	for _, h := range hours {
+		rows += h.Accepted
+	}
+	itemBytes := st.Totals.Bytes/max(st.Totals.Items, 1) + queuedItemBytes
+	g := &growth{itemsPerDay: accepted, now: st.Store.Data - st.Store.Reusable}
+	sizeWith := func(dedupRows, items int64) storeSize {
+		items = max(items, st.Totals.Items)
+		rowBytes := int64(sqliteDedupBytes)
+		if st.Backend == BackendPostgreSQL {
+			rowBytes = postgresDedupBytes
+		}
+		added := (dedupRows-rows)*rowBytes + (items-st.Totals.Items)*itemBytes
+		size := max(g.now+added, dedupRows*rowBytes+items*itemBytes) // a restore may have dropped rows that the history counts
+		if st.Backend == BackendPostgreSQL {                         // its backups are SQLite files
+			return storeSize{size, dedupRows*sqliteDedupBytes + items*itemBytes, dedupRows}
+		}
+		return storeSize{size, size, dedupRows}
+	}
+	finalRows, finalItems := scaleDaily(accepted, horizon), scaleDaily(uncollected, retention)
+	g.final = sizeWith(finalRows, finalItems)
+	g.soon = sizeWith(min(finalRows, rows+scaleDaily(accepted, forecastNotice)), min(finalItems, st.Totals.Items+scaleDaily(uncollected, forecastNotice)))
+	return g
+}
+
+// dailyRate averages a count over whole days, without its bursts.
+func dailyRate(hours []store.Rollup, from, to time.Time, count func(store.Rollup) int64) (rate int64) {
+	counts := make([]int64, to.Sub(from)/time.Hour) // an hour without a rollup had no traffic
+	for _, h := range hours {
+		if !h.At.Before(from) && h.At.Before(to) {
+			counts[h.At.Sub(from)/time.Hour] += count(h)
+		}
+	}
+	slices.Sort(counts)
+	ceiling := counts[len(counts)-1-burstHours]
+	for _, n := range counts {
+		rate += min(n, ceiling)
+	}
+	return max(rate, 0) / int64(to.Sub(from)/day)
+}
+
+// scaleDaily returns the count that a daily rate adds up to in d, or 0 if d is negative.
+func scaleDaily(rate int64, d time.Duration) int64 { return rate * int64(max(d, 0)/time.Hour) / 24 }

@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// checkForecast sets the forecast, and finds the volumes that will be too small for it.
+func (s *survey) checkForecast(ctx context.Context) error {
+	if !s.thorough {
+		return nil
+	}
+	g, err := s.readGrowth(ctx)
+	if g == nil {
+		return err
+	}
+	f := &Forecast{ItemsPerDay: g.itemsPerDay, Store: g.final.store, Backup: g.final.backup}
+	if policy := s.l.backups.Policy(); policy.Backup.Spec != "" {
+		f.Backups = policy.Keep
+	}
+	s.Forecast = f
+	if s.folder.Space == nil || !s.l.serving.Load() { // a command may have other disks and settings than the relay
+		s.unsettled = append(s.unsettled, health.StoreWillNotFit, health.BackupsWillNotFit)
+		return nil
+	}
+	f.Volumes = s.planVolumes(g.final, f.Backups)
+	// A store that has stopped growing is left to the conditions that measure it.
+	growing := g.final.store > g.now+g.now/100
+	for i, soon := range s.planVolumes(g.soon, f.Backups) {
+		c := willNotFit(f, f.Volumes[i])
+		// The margin and the notice apply only to the start, so that the condition does not flap.
+		begins := growing && soon.Minimum > soon.Available+soon.Available/20
+		if begins || s.l.monitor.Has(c.Kind) || s.ledger.IsOpen(c) {
+			s.add(c)
+		}
+	}
+	return nil
+}
+
+// planVolumes returns what each volume needs for a store of the given size and keep backups.
+func (s *survey) planVolumes(size storeSize, keep int) (list []VolumeForecast) {
+	disk, folder := s.folder.Space.Store, s.folder.Space.Folder
+	backups := VolumeForecast{Name: VolumeBackups, Available: folder.Free + folder.Backups, Size: folder.Size}
+	backups.Needed, backups.Minimum = folder.SpaceFor(keep, size.backup, size.dedupRows)
+	if s.l.o.Offsite == nil {
+		backups.Minimum = backups.Needed
+	}
+	if disk.Disk > 0 {
+		v := VolumeForecast{VolumeStore, size.store, size.store, disk.Free + disk.Data, disk.Disk}
+		switch {
+		case keep == 0:
+			v.add(store.LeastFree(disk.Disk), store.LeastFree(disk.Disk))
+		case folder.HasStore:
+			v.add(backups.Needed, backups.Minimum)
+			v.Available += folder.Backups
+			return []VolumeForecast{v}
+		default:
+			v.add(backup.DrillSpace(size.backup, disk.Disk), backup.DrillSpace(size.backup, disk.Disk))
+		}
+		list = append(list, v)
+	}
+	if keep > 0 {
+		list = append(list, backups)
+	}
+	return list
+}
+
+func (v *VolumeForecast) add(needed, minimum int64) {
+	v.Needed, v.Minimum = v.Needed+needed, v.Minimum+minimum
+}
+
+// willNotFit returns the condition of a volume, which is absent if the forecast fits. The size that
+// it advises includes the volume's other files, and a tenth to spare.
+func willNotFit(f *Forecast, v VolumeForecast) health.Condition {
+	kind := health.StoreWillNotFit
+	if v.Name == VolumeBackups {
+		kind = health.BackupsWillNotFit
+	}
+	if v.Fits() {
+		return kind.If(false)
+	}
+	advised := max(v.Size-v.Available, 0) + v.Minimum + v.Minimum/10
+	return kind.Because("", fmt.Sprintf("at %s items a day, it needs a size of %s, but has %s",
+		display.Count(f.ItemsPerDay), display.Size(advised), display.Size(max(v.Size, v.Available))))
+}
