@@ -39,6 +39,7 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	}
 	drift := !published && r.AdFor == want
 	if drift && !s.transport.mayRepublish(now) {
+		s.transport.doubts.Add(1)
 		return nil // just republished, so wait before trying again
 	}
 	iat := now

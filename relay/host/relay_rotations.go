@@ -109,6 +109,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 			return s.recordLostKey(t, lost)
 		}
 	case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
+		s.transport.doubts.Add(1)
 		saveOutcome = func(t *tx) error { return s.recordRefusedRotation(t, r, status) }
 	default:
 		return false, s.translateSetupError(err)
@@ -132,6 +133,7 @@ func (s *session) confirmRotations(ctx context.Context) error {
 		if s.features.Rotations {
 			if n, err = s.countStoredRotations(ctx, records); err != nil { // not fatal: the next session repeats it
 				s.log.Warn("cannot look up this host's key rotations", "relay", s.url, "err", err)
+				s.transport.doubts.Add(1)
 				return ctx.Err()
 			}
 		}
