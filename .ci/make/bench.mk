@@ -1,11 +1,12 @@
 # Benchmarks. The Makefile includes this file.
 
-.PHONY: bench bench-build bench-relay bench-replicas bench-cluster bench-check bench-turn bench-host bench-backup bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
+.PHONY: bench bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
 
-bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces, accounts, metrics, alerts, evidence
+bench: ## run every benchmark: relay, replicas, fleet, host, backups, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
 	$(MAKE) bench-replicas
 	$(MAKE) bench-cluster
+	$(MAKE) bench-fleet
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
 	$(MAKE) bench-admin
@@ -33,6 +34,9 @@ bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS
 bench-cluster: ## measure the database traffic of idle replicas, and the time of a failover (needs PostgreSQL installed)
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterIdle -benchtime 1x ./cmd/agentmbx/internal/e2e
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterFailover -benchtime 5x ./cmd/agentmbx/internal/e2e
+
+bench-fleet: build ## run 10,000 hosts on an aged store through a backup, a restart and a restore (BENCH_FLAGS='-fleet-hosts 1000 -replicas')
+	$(GO) run -trimpath ./relay/bench -fleet -idle 30s -bin bin/agentmbx $(BENCH_FLAGS)
 
 bin/release-%:
 	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \

@@ -1,5 +1,6 @@
 // Package harness compares the relay with other servers under the same load. With -hosts,
-// it measures how long an agent waits for a message from another host.
+// it measures how long an agent waits for a message from another host. With -fleet, it
+// measures a relay that has many hosts and weeks of history.
 //
 // Every server is a child process with its data on a real disk. The servers of a row
 // take turns in each round, and a ratio is the median of the same-round ratios,
@@ -76,6 +77,7 @@ type options struct {
 	quick, json, presign bool
 	replicas             bool // compare PostgreSQL with SQLite
 	hosts                bool // measure turns between two hosts
+	fleet                fleetOptions
 	peerCLI              string
 	rounds               int
 	window, idle         time.Duration
@@ -107,14 +109,15 @@ func parseOptions(args []string) (options, error) {
 	f.BoolVar(&o.json, "json", false, "print JSON instead of Markdown")
 	f.BoolVar(&o.replicas, "replicas", false, "compare replicas on PostgreSQL, which must be installed, with SQLite")
 	f.BoolVar(&o.hosts, "hosts", false, "measure the turns of a conversation between two hosts, and an idle daemon")
+	o.fleet.bindFlags(f)
 	f.StringVar(&o.peerCLI, "peer-cli", "", "with -hosts, the `binary` of the NATS CLI to compare with")
 	f.IntVar(&o.longTurns, "turns", 400, "with -hosts, turns in the long conversation; the default exhausts the relay's rate limit")
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
 	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
-	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls, or an idle daemon")
+	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls, an idle daemon or an idle fleet")
 	f.DurationVar(&o.syncDelay, "sync-delay", 0, "time to add to each sync of a relay, a daemon or NATS, as on a network volume (requires strace)")
 	f.DurationVar(&o.overload, "overload", time.Minute, "how long the memory row loads each relay")
-	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+" (default all)")
+	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+"; with -fleet: "+strings.Join(rowNames(fleetRows), ", ")+" (default all)")
 	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
 	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
 	f.StringVar(&o.other, "other", "", "earlier agentmbx `binary` to measure in the same rounds")
@@ -127,6 +130,7 @@ func parseOptions(args []string) (options, error) {
 		o.rounds, o.window, o.idle, o.overload = 1, 20*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
 		o.senders, o.batch, o.depth, o.page, o.storedHosts, o.storedItems, o.polls = 2, 5, 20, 5, 50, 200, 12
 		o.roundTurns, o.shortTurns, o.longTurns, o.pause, o.settle = 2, 2, 3, time.Millisecond, 0
+		o.fleet.shrink()
 	}
 	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.overload <= 0 || o.body < 1 || o.profileBatch < 1 || o.longTurns < 1 {
 		return o, errors.New("-rounds, -window, -idle, -overload, -body, -turns and -profile-batch must be positive")
@@ -134,6 +138,14 @@ func parseOptions(args []string) (options, error) {
 	if o.hosts {
 		if o.replicas || o.presign || o.profile != "" {
 			return o, errors.New("-hosts cannot be combined with -replicas, -presign or -profile")
+		}
+	}
+	if o.fleet.enabled {
+		if o.hosts || o.presign || o.other != "" || o.profile != "" {
+			return o, errors.New("-fleet cannot be combined with -hosts, -presign, -other or -profile")
+		}
+		if err := o.fleet.validate(); err != nil {
+			return o, err
 		}
 	}
 	if o.replicas {
@@ -151,6 +163,9 @@ func parseOptions(args []string) (options, error) {
 }
 
 func (o options) selectedRows() []row {
+	if o.fleet.enabled {
+		return fleetRows
+	}
 	if o.hosts {
 		return hostRows
 	}
@@ -158,6 +173,10 @@ func (o options) selectedRows() []row {
 		return replicaRows
 	}
 	return rows
+}
+
+func (o options) selects(r row) bool {
+	return o.only == "" || slices.Contains(strings.Split(o.only, ","), r.name)
 }
 
 // bench is the state of one run.
@@ -170,6 +189,7 @@ type bench struct {
 	mail     *load.Mail
 	running  []*process
 	postgres *database // nil without -replicas
+	fleetRun *fleetRun // nil without -fleet
 	report   Report
 
 	delayNoted bool
@@ -194,9 +214,12 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 	if err := b.prepareRun(ctx); err != nil {
 		return err
 	}
-	if b.profile != "" {
+	switch {
+	case b.profile != "":
 		err = b.takeProfile(ctx)
-	} else {
+	case b.fleet.enabled:
+		err = b.measureFleet(ctx)
+	default:
 		err = b.measureRows(ctx)
 	}
 	if err != nil {
@@ -254,7 +277,7 @@ func buildRelay(ctx context.Context, binary string) error {
 
 func (b *bench) measureRows(ctx context.Context) error {
 	for _, row := range b.selectedRows() {
-		if b.only != "" && !slices.Contains(strings.Split(b.only, ","), row.name) {
+		if !b.selects(row) {
 			continue
 		}
 		began := time.Now()

@@ -38,6 +38,26 @@ func relayBinary(t *testing.T) string {
 	return path
 }
 
+// runQuickly runs the benchmark with -quick, and checks that it leaves no files behind.
+func runQuickly(t *testing.T, binary string, args ...string) (report Report) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "bench-") // PostgreSQL's user cannot reach t.TempDir
+	testkit.NoError(t, err)
+	defer os.RemoveAll(dir)
+	testkit.NoError(t, os.Chmod(dir, 0o711))
+	var out bytes.Buffer
+	err = Run(t.Context(), append(args, "-quick", "-json", "-bin", binary, "-dir", dir), &out, t.Output())
+	if errors.Is(err, postgrestest.ErrNotInstalled) && os.Getenv(postgrestest.Required) != "required" {
+		t.Skipf("PostgreSQL is not installed, and make test needs only Go; CI sets %s=required", postgrestest.Required)
+	}
+	testkit.NoError(t, err)
+	testkit.NoError(t, json.Unmarshal(out.Bytes(), &report))
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("the run left %v behind", left)
+	}
+	return report
+}
+
 //test:slow
 func TestQuickRun(t *testing.T) {
 	testkit.RequireLinux(t, "the benchmark reads /proc")
@@ -95,25 +115,7 @@ func TestQuickRun(t *testing.T) {
 		{"profile", []string{"-profile", profile, "-profile-batch", "2"}, []string{"push, 2 per request | profiled relay | 12"}, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			var out bytes.Buffer
-			dir, err := os.MkdirTemp("", "bench-") // PostgreSQL's user cannot reach t.TempDir
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer os.RemoveAll(dir)
-			if err := os.Chmod(dir, 0o711); err != nil {
-				t.Fatal(err)
-			}
-			err = Run(t.Context(), append(tc.args, "-quick", "-json", "-bin", binary, "-dir", dir), &out, t.Output())
-			if errors.Is(err, postgrestest.ErrNotInstalled) && os.Getenv(postgrestest.Required) != "required" {
-				t.Skipf("PostgreSQL is not installed, and make test needs only Go; CI sets %s=required", postgrestest.Required)
-			} else if err != nil {
-				t.Fatal(err)
-			}
-			var report Report
-			if err := json.Unmarshal(out.Bytes(), &report); err != nil {
-				t.Fatal(err)
-			}
+			report := runQuickly(t, binary, tc.args...)
 			var got []string
 			for _, r := range report.Rows {
 				got = append(got, fmt.Sprintf("%s | %s | %d", r.Load, r.Server, r.Stored))
@@ -129,9 +131,6 @@ func TestQuickRun(t *testing.T) {
 			}
 			if m := report.Memory; tc.polls > 0 && (len(m) != 2 || m[1].SmallPushes == 0 || m[1].LargeItems < 18) {
 				t.Errorf("got overloads %+v; want two, with a small item and at least 18 large ones", m)
-			}
-			if left, _ := os.ReadDir(dir); len(left) > 0 {
-				t.Errorf("the run left %v behind", left)
 			}
 		})
 	}
@@ -188,6 +187,9 @@ func TestBadArguments(t *testing.T) {
 		"-replicas -only full":     `unknown row "full"`,
 		"-replicas -presign":       "cannot be combined",
 		"-hosts -replicas":         "cannot be combined",
+		"-fleet -hosts":            "cannot be combined",
+		"-fleet -fleet-hosts 15":   "multiple of 10",
+		"-fleet -fleet-days 22":    "from 0 to 21",
 		"-hosts -turns 0":          "must be positive",
 		"-rounds 0":                "must be positive",
 		"-quick -bin false":        "relay did not start",

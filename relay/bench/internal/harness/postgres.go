@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	addedDelay = time.Millisecond
-	delayName  = "delaying forwarder"
-	socketEnv  = "MBX_BENCH_SOCKET" // where the forwarder connects
+	delayName = "delaying forwarder"
+	socketEnv = "MBX_BENCH_SOCKET" // where the forwarder connects
+	delayEnv  = "MBX_BENCH_DELAY"  // what it adds to a round trip
 )
 
 // database is a PostgreSQL server with default settings on loopback TCP.
@@ -83,9 +83,9 @@ func (d *database) cpuTime() (time.Duration, error) {
 	return sum + cpu, err
 }
 
-// delayedDSN returns a DSN whose round trips take addedDelay longer, and reports the measured delay.
-func (b *bench) delayedDSN(ctx context.Context, dsn string) (string, error) {
-	forwarder, err := b.startChild(ctx, delayName, b.newDir(), socketEnv+"="+b.postgres.Socket())
+// delayedDSN returns a DSN whose round trips take longer by delay, and reports the measured delay.
+func (b *bench) delayedDSN(ctx context.Context, dsn string, delay time.Duration) (string, error) {
+	forwarder, err := b.startChild(ctx, delayName, b.newDir(), socketEnv+"="+b.postgres.Socket(), delayEnv+"="+delay.String())
 	if err != nil {
 		return "", err
 	}
@@ -97,7 +97,7 @@ func (b *bench) delayedDSN(ctx context.Context, dsn string) (string, error) {
 	}
 	if !b.delayNoted {
 		b.delayNoted = true
-		b.report.addNote(fmt.Sprintf("The +1 ms rows connect through a delaying forwarder, which also shares the cores. It raises the median round trip from %.2f to %.2f ms.", millis(without), millis(with)))
+		b.report.addNote(fmt.Sprintf("The +%.0f ms replicas connect through a delaying forwarder, which also shares the cores. It raises the median round trip from %.2f to %.2f ms.", millis(delay), millis(without), millis(with)))
 	}
 	return slow, nil
 }
@@ -122,12 +122,16 @@ func roundTrip(ctx context.Context, dsn string) (time.Duration, error) {
 
 // serveDelay runs the forwarder in a process of its own, because it blocks threads.
 func serveDelay(ctx context.Context, _ string, ready func(string)) error {
+	delay, err := time.ParseDuration(os.Getenv(delayEnv))
+	if err != nil {
+		return err
+	}
 	f, err := postgrestest.NewForwarder(os.Getenv(socketEnv))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	f.SetDelay(addedDelay)
+	f.SetDelay(delay)
 	ready(f.Address())
 	<-ctx.Done()
 	return nil

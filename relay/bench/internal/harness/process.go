@@ -191,16 +191,22 @@ func (b *bench) stopAll() error {
 	return errors.Join(errs...)
 }
 
-func (p *process) stop() (err error) {
+func (p *process) stop() error { return errors.Join(p.terminate(), os.RemoveAll(p.dir)) }
+
+// terminate stops the server, unless it has done so before, and keeps its data.
+func (p *process) terminate() error {
+	if p.cmd.ProcessState != nil {
+		return nil
+	}
 	if p.client != nil {
 		p.client.Close()
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
 	defer time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() }).Stop()
 	if failure := errors.Join(p.reader.Wait(), p.cmd.Wait()); failure != nil {
-		err = fmt.Errorf("%s: %w\n%s", p.name, failure, &p.output)
+		return fmt.Errorf("%s: %w\n%s", p.name, failure, &p.output)
 	}
-	return errors.Join(err, os.RemoveAll(p.dir))
+	return nil
 }
 
 // liftedLimits returns the default limits with rates and quotas at their maximum, and

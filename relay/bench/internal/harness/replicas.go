@@ -104,7 +104,7 @@ func (b *bench) startLayout(ctx context.Context, l layout) (*process, error) {
 	}
 	dsn, err := b.postgres.createDatabase(ctx)
 	if err == nil && l.delayed {
-		dsn, err = b.delayedDSN(ctx, dsn)
+		dsn, err = b.delayedDSN(ctx, dsn, time.Millisecond)
 	}
 	if err != nil {
 		return nil, err

@@ -25,6 +25,7 @@ type Report struct {
 	Memory    []Overload `json:"memory,omitempty"`
 	Turns     []Turns    `json:"turns,omitempty"`
 	WakeUps   []WakeUps  `json:"wake_ups,omitempty"`
+	Fleet     []Figure   `json:"fleet,omitempty"`
 	Notes     []string   `json:"notes"`
 }
 
@@ -130,6 +131,9 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	}
 	if len(r.Turns) > 0 {
 		r.writeTurns(&b)
+	}
+	if len(r.Fleet) > 0 {
+		r.writeFleet(&b)
 	}
 	b.WriteString("\n")
 	if i := r.Idle; i != nil {
