@@ -99,6 +99,12 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	snap.prefetchEach(keys, func(k wire.PublicKey) {
+		_, _ = capability.ReaderOf(snap.Reader).ListedBy(k)
+		_, _ = snap.SenderList(k)
+		_ = snap.SharesOf(k, wire.PublicKey{}, skipShare)
+		_ = snap.Shares(k, wire.PublicKey{}, skipShare)
+	})
 	var listing, contacts []wire.PublicKey
 	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
 	for _, k := range keys {
@@ -118,6 +124,11 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 			return nil, err
 		}
 	}
+	snap.prefetchEach(slices.Concat(listing, contacts), func(k wire.PublicKey) {
+		if h, err := snap.currentHost(k); err == nil {
+			_, _, _ = snap.SenderCount(h.Key)
+		}
+	})
 	peers := []Host{}
 	for i, k := range slices.Concat(listing, contacts) {
 		h, err := snap.currentHost(k)

@@ -60,6 +60,11 @@ func (snap *snapshot) detailedView(e store.Enrolment) (Enrolment, error) {
 		return view, err
 	}
 	view.LeftAt = departure.LeftAt
+	snap.prefetchEach(keys, func(key wire.PublicKey) {
+		_, _ = relay.FormerNames(snap.Reader, key)
+		_, _ = snap.findEnrolment(key)
+		_ = snap.SharesOf(key, wire.PublicKey{}, skipShare)
+	})
 	var h HostHistory
 	for i, key := range keys {
 		names, errNames := relay.FormerNames(snap.Reader, key)

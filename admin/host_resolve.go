@@ -62,6 +62,10 @@ func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err er
 	if err != nil {
 		return nil, err
 	}
+	snap.prefetchEach(keys, func(key wire.PublicKey) {
+		_, _ = snap.currentHost(key)
+		_, _ = snap.findEnrolment(key)
+	})
 	seen := map[wire.PublicKey]bool{}
 	for _, key := range keys {
 		host, errHost := snap.currentHost(key)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,6 +27,17 @@ func (l *Local) view(ctx context.Context, fn func(snap *snapshot) error) error {
 		return fn(&snapshot{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }
+
+// prefetchEach combines the round trips of read for all keys; see [capability.Reader.Prefetch].
+func (snap *snapshot) prefetchEach(keys []wire.PublicKey, read func(wire.PublicKey)) {
+	capability.ReaderOf(snap.Reader).Prefetch(func() {
+		for _, key := range keys {
+			read(key)
+		}
+	})
+}
+
+func skipShare(wire.PublicKey, store.Usage) bool { return true }
 
 // findEnrolment returns the enrolment of key, or nil if there is none.
 func (snap *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {

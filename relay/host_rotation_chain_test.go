@@ -100,6 +100,25 @@ func TestBadChainsAreRefused(t *testing.T) {
 	r.wantChain(b)
 }
 
+// The relay does not verify a stored chain again, so it must recognise every difference from one.
+func TestAlteredCopiesOfAStoredChainAreRefused(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a, b, c := wiretest.NewHost("alpha"), wiretest.NewHost("alpha"), r.Enrol("alpha")
+	r.publishChain(a, b, c)
+	r.publishChain(a, b, c)
+	stored := chain(a, b, c)
+	for name, records := range map[string][][]byte{
+		"incomplete": stored[:1],
+		"reversed":   {stored[1], stored[0]},
+		"repeated":   {stored[0], stored[0], stored[1]},
+		"forged":     {bytes.Replace(stored[0], []byte("alpha"), []byte("omega"), 1), stored[1]},
+	} {
+		refused(t, name, r.Relay.PublishRotations(t.Context(), r.caller(c), records), relay.BadRequest, "BAD_ROTATION")
+	}
+	refused(t, "by another host", r.Relay.PublishRotations(t.Context(), r.caller(r.Enrol("beta")), stored), relay.BadRequest, "BAD_ROTATION")
+}
+
 func TestLookupStopsAtACycle(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -163,6 +163,7 @@ func scanSenderMail(v store.Reader, sender wire.PublicKey, op MailOp, at ItemRef
 // nextQueue returns a cursor at the start of the next queue that has mail from one of the
 // senders, or zero.
 func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (next ItemRef, err error) {
+	prefetchShares(v, senders, after)
 	for _, sender := range senders {
 		err := v.SharesOf(sender, after, func(target wire.PublicKey, _ store.Usage) bool {
 			if next.Target.IsZero() || bytes.Compare(target[:], next.Target[:]) < 0 {
@@ -181,6 +182,7 @@ func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (
 // but MaxActionBytes does not apply.
 func (tx *txn) holdSentMail(senders []wire.PublicKey, act Action) (held int, err error) {
 	targets := map[wire.PublicKey]bool{}
+	prefetchShares(tx, senders, wire.PublicKey{})
 	for _, sender := range senders {
 		err := tx.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })
 		if err != nil {

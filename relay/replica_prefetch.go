@@ -117,6 +117,13 @@ func prefetchChains(v store.Reader, chains []*chainCursor, now time.Time) {
 	})
 }
 
+// prefetchShares fetches the shares of each sender in the queues after a key.
+func prefetchShares(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) {
+	prefetchEach(v, senders, func(sender wire.PublicKey) {
+		_ = v.SharesOf(sender, after, func(wire.PublicKey, store.Usage) bool { return false })
+	})
+}
+
 // prefetchKnowsKey lists the reads of knowsKey.
 func prefetchKnowsKey(v store.Reader, key wire.PublicKey, now time.Time) {
 	prefetchLastEnrolment(v, key)

@@ -212,10 +212,16 @@ func (g *agedGroup) roundTrips(c tripCase) int64 {
 	cold := &rig{t: g.t, direct: true, server: server.New(server.Options{Relay: relay.Detached(o), Now: g.Clock.Now, Times: patient})}
 	var p *reply
 	n := g.counted.RoundTrips(func() { p = cold.do(q) })
-	if c.route == "POST /v2/relay/deny" && !g.accounts {
+	switch {
+	case c.route == "POST /v2/relay/deny" && !g.accounts:
 		p.wantStatus(http.StatusUnauthorized) // as for an unknown path
-	} else if p.wantStatus(http.StatusOK); !strings.Contains(string(p.body), c.want) || strings.Contains(string(p.body), "rejected:") {
-		g.t.Errorf("%s %s: got %.300s; want %s and no rejection", c.route, c.name, p.body, c.want)
+	case c.want == wire.ReasonRotationApplied:
+		p.wantStatus(http.StatusNotFound)
+	default:
+		p.wantStatus(http.StatusOK)
+	}
+	if body := string(p.body); !strings.Contains(body, c.want) || strings.Contains(body, "rejected:") {
+		g.t.Errorf("%s %s: got %.300s; want %s and no rejection", c.route, c.name, body, c.want)
 	}
 	g.t.Logf("%3d %s %s", n, c.route, c.name)
 	return n
@@ -320,8 +326,11 @@ var tripCases = []tripCase{
 	}},
 	{"POST /v2/relay/pairing/offers", "with requests", 20, "newcomer0", bySelf(func(g *agedGroup) any { return g.offers(2 * time.Hour) })},
 
-	{"POST /v2/relay/rotate", "with queued mail", 61, "", func(g *agedGroup) (*wiretest.Host, any) {
+	{"POST /v2/relay/rotate", "with queued mail", 75, "", func(g *agedGroup) (*wiretest.Host, any) {
 		return nil, m{"rotation": g.self.rotate(g.Clock.Now())}
+	}},
+	{"POST /v2/relay/rotate", "again", 3, wire.ReasonRotationApplied, func(g *agedGroup) (*wiretest.Host, any) {
+		return nil, m{"rotation": g.self.chain[0]}
 	}},
 	{"POST /v2/relay/ack", "", 7, "", bySelf(func(g *agedGroup) any { return g.ackAll(g.self) })},
 	{"POST /v1/relay/ack", "", 7, "", func(g *agedGroup) (*wiretest.Host, any) { return g.others[0].Host, g.ackAll(g.others[0]) }},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -135,16 +136,30 @@ func TestLongPagesAndLists(t *testing.T) {
 
 // step is a random write, and the lookups that precede it in a prefetch.
 type step struct {
-	reads func(store.Reader)
-	do    func(store.Tx) (int64, error)
+	reads  func(store.Reader)
+	lookUp func(store.Reader) string
+	do     func(store.Tx) (int64, error)
 }
 
 func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 	a, b, id := keys[rnd.IntN(len(keys))], keys[rnd.IntN(len(keys))], ids[rnd.IntN(len(ids))]
 	seq, at := rnd.Int64N(8), time.UnixMilli(1e12).UTC()
+	// lookUp describes what a push, a rotation and a sender list read.
+	lookUp := func(r store.Reader) string {
+		var out strings.Builder
+		note := func(results ...any) { fmt.Fprintln(&out, results...) }
+		note(r.Dedup(b, id, a))
+		note(r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: b, ItemID: id, Target: a}))
+		note(r.ShareUsage(a, b))
+		note(r.(store.LineageReader).FormerShareUsage(a, b))
+		note(r.RotatedFrom(a, 9))
+		note(r.RotatedTo(a, 9))
+		note(r.Accepts(a, b))
+		note(r.State(id))
+		return out.String()
+	}
 	reads := func(r store.Reader) {
-		_, _ = r.Dedup(b, id, a)
-		_, _ = r.ShareUsage(a, b)
+		lookUp(r)
 		r.(store.AckPrefetcher).PrefetchAck(a, seq)
 	}
 	insert := func(tx store.Tx) (int64, error) {
@@ -163,6 +178,10 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 	}
 	writes := []func(store.Tx) (int64, error){
 		insert, insert, insert, insert, insert, insert, ack, ack,
+		func(tx store.Tx) (int64, error) { return 0, tx.SetState(id, fmt.Append(nil, seq)) },
+		func(tx store.Tx) (int64, error) {
+			return 0, tx.PutSenderList(store.SenderList{Target: a, Senders: []wire.PublicKey{b}, IAT: at, Record: []byte("{}"), Sig: "sig"})
+		},
 		func(tx store.Tx) (int64, error) { return 0, tx.Hold(a, seq, at, "operator", "") },
 		func(tx store.Tx) (int64, error) { return tx.Release(a, seq) },
 		func(tx store.Tx) (int64, error) { return 0, tx.Drop(store.Item{Target: a, Seq: seq}) },
@@ -180,7 +199,7 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 			return tx.Rotate(store.Rotation{Old: a, New: b, Record: []byte("{}"), At: at})
 		},
 	}
-	return step{reads, writes[rnd.IntN(len(writes))]}
+	return step{reads, lookUp, writes[rnd.IntN(len(writes))]}
 }
 
 // Prefetched rows must stay correct through every write that follows them.
@@ -222,7 +241,7 @@ func TestPrefetchedWritesAgreeWithSQLite(t *testing.T) {
 				if err := s.Update(ctx, func(tx store.Tx) error {
 					results = ""
 					for _, step := range steps {
-						results += fmt.Sprintln(step.do(tx))
+						results += fmt.Sprintln(step.do(tx)) + step.lookUp(tx)
 					}
 					return nil
 				}); err != nil {
