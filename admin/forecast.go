@@ -45,8 +45,9 @@ func (v VolumeForecast) Fits() bool { return v.Minimum <= v.Available }
 
 // The average bytes of a row, with its indexes and the unused parts of their pages.
 const (
-	sqliteDedupBytes   = 215
+	sqliteDedupBytes   = 230
 	postgresDedupBytes = 400
+	exportedDedupBytes = 345 // in a backup of PostgreSQL, which indexes every row
 	queuedItemBytes    = 350 // apart from the item's own bytes
 )
 
@@ -135,7 +136,7 @@ func projectGrowth(st Status, hours []store.Rollup, now time.Time, horizon, rete
 		added := (dedupRows-rows)*rowBytes + (items-st.Totals.Items)*itemBytes
 		size := max(g.now+added, dedupRows*rowBytes+items*itemBytes) // a restore may have dropped rows that the history counts
 		if st.Backend == BackendPostgreSQL {                         // its backups are SQLite files
-			return storeSize{size, dedupRows*sqliteDedupBytes + items*itemBytes, dedupRows}
+			return storeSize{size, dedupRows*exportedDedupBytes + items*itemBytes, dedupRows}
 		}
 		return storeSize{size, size, dedupRows}
 	}
