@@ -17,6 +17,9 @@ import (
 // MaxRotationKeys is the maximum number of keys in one call of [Relay.Rotations].
 const MaxRotationKeys = 100
 
+// MaxFormerKeys is the maximum number of former keys in one call of [Relay.LookUpPeers].
+const MaxFormerKeys = 1000
+
 const (
 	rotationPage       = 50   // records in one lookup response
 	maxPublishedRecord = 1024 // bytes; a record without unknown members has about 500
@@ -47,8 +50,8 @@ func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [
 // LookUpPeers is like [Relay.Rotations], and also returns those of keys and former that
 // belong to a revoked host. It returns no records for former.
 func (r *Relay) LookUpPeers(ctx context.Context, keys, former []wire.PublicKey) (records [][]byte, more bool, revoked []wire.PublicKey, err error) {
-	if max(len(keys), len(former)) > MaxRotationKeys {
-		return nil, false, nil, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
+	if len(keys) > MaxRotationKeys || len(former) > MaxFormerKeys {
+		return nil, false, nil, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys or %d former keys", MaxRotationKeys, MaxFormerKeys))
 	}
 	var chains []*chainCursor
 	err = r.store.View(ctx, func(v store.Reader) error {

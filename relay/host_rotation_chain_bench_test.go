@@ -47,10 +47,8 @@ func BenchmarkLookUpPeers(b *testing.B) {
 	}
 	for i := 0; b.Loop(); i++ {
 		l := lookups[i%len(lookups)]
-		for _, page := range []lookup{{l.keys, l.former[:relay.MaxRotationKeys]}, {nil, l.former[relay.MaxRotationKeys:]}} {
-			if records, _, revoked, err := r.Relay.LookUpPeers(b.Context(), page.keys, page.former); err != nil || len(records)+len(revoked) > 0 {
-				b.Fatalf("got %d records, %d revoked keys and %v; want none", len(records), len(revoked), err)
-			}
+		if records, _, revoked, err := r.Relay.LookUpPeers(b.Context(), l.keys, l.former); err != nil || len(records)+len(revoked) > 0 {
+			b.Fatalf("got %d records, %d revoked keys and %v; want none", len(records), len(revoked), err)
 		}
 	}
 }

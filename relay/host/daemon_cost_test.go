@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -17,8 +19,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // meteredLink passes the daemons' requests to the relay, and counts them.
@@ -188,6 +192,52 @@ func TestCostOfAnIdleHost(t *testing.T) {
 		if age := p.clock.Now().Sub(time.UnixMilli(p.alpha.relayRow().OKAt)); age > successInterval+hostdb.SessionCheckInterval {
 			t.Errorf("the last sync was recorded %s ago", age)
 		}
+	})
+}
+
+func TestLookupOfManyFormerKeysIsOneRequest(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		const lookup = "POST /v2/relay/rotations/lookup"
+		for peer := range 9 {
+			name := fmt.Sprint("peer", peer)
+			testkit.NoError(t, p.alpha.db.Write(t.Context(), func(t *tx) error {
+				key := testkit.Must(wire.GenerateKey())
+				err := p.alpha.addPeer(t, name, key.Public(), "", "")
+				for range 12 {
+					next := testkit.Must(hostdir.NewKeyring())
+					_, errRotate := p.alpha.rotatePeer(t, wire.MakeRotation(key, next.Key, name, next.Enc.Public(), p.clock.Now()))
+					key, err = next.Key, errors.Join(err, errRotate)
+				}
+				return err
+			}))
+		}
+		lookupsInAMinute := func() int {
+			p.pass(30 * time.Second)
+			p.link.takeCounts()
+			p.pass(time.Minute)
+			requests, _, _ := p.link.takeCounts()
+			return requests[lookup] - 1 // beta's
+		}
+		testkit.Equal(t, "lookups", lookupsInAMinute(), 1)
+		p.link.change(func() { p.link.noTags = true })
+		testkit.Equal(t, "lookups at an older relay", lookupsInAMinute(), 2)
+	})
+}
+
+func TestOldReceiptsAreReplayedAfterRecentOnes(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.alpha.send(p.beta, "old")
+		p.pass(12 * time.Second)
+		p.clock.Advance(48*time.Hour + time.Minute)
+		p.alpha.send(p.beta, "recent")
+		p.pass(30 * time.Second)
+		p.link.takeCounts()
+		p.relay.newEpoch()
+		p.pass(15 * time.Second)
+		_, _, items := p.link.takeCounts()
+		testkit.Equal(t, "receipts replayed at once", items, 1)
+		p.clock.Advance(hostdb.MaxBackoff)
+		p.within(time.Minute, "the old receipt is replayed", func() bool { return len(p.beta.pendingReceipts()) == 0 })
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -30,16 +31,24 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	if !due {
 		return nil
 	}
-	for offset, tries := 0, 0; ; {
+	maxFormer := relayclient.MaxFormerKeys
+	if s.olderRelay {
+		maxFormer = relayclient.MaxRotationKeys
+	}
+	for page, tries := 0, 0; ; {
 		var keys, former []wire.PublicKey
 		err := s.db.Read(ctx, func(t *tx) (err error) {
-			keys, former, err = hostdb.LookupKeys(t, relayclient.MaxRotationKeys, offset)
+			keys, former, err = hostdb.LookupKeys(t, page, relayclient.MaxRotationKeys, maxFormer)
 			return err
 		})
 		if err != nil || len(keys)+len(former) == 0 {
 			return err
 		}
 		got, err := s.client.LookUpPeers(ctx, s.relayCaller(), keys, former)
+		if statusOf(err) == http.StatusBadRequest && len(former) > relayclient.MaxRotationKeys { // an older replica
+			page, tries, maxFormer = 0, 0, relayclient.MaxRotationKeys
+			continue
+		}
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			s.transport.doubts.Add(1)
@@ -57,7 +66,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		}
 		tries++
 		if !got.More || tries == maxLookUps {
-			offset, tries = offset+relayclient.MaxRotationKeys, 0
+			page, tries = page+1, 0
 		}
 	}
 }

@@ -34,6 +34,7 @@ type session struct {
 	shareItems int64 // the published max_sender_items, or 0
 	features   relayclient.Features
 	v1         bool
+	olderRelay bool // it predates 0.10.0
 	opened     time.Time
 	continued  time.Time // when it was opened or last continued
 	info       infoStamp
@@ -107,7 +108,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		return nil, err
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
-	s.version, s.issuer = info.Version, info.Issuer
+	s.version, s.issuer, s.olderRelay = info.Version, info.Issuer, info.Tag == ""
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	s.shareItems = info.Served["max_sender_items"]
 	s.maxUnacked = min(maxUnackedReceipts, s.shareItems/10, info.Served["max_queue_items"]/10)

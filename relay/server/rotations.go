@@ -20,11 +20,11 @@ func (c *call) handleLookUpRotations() error {
 	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	keys, err := keyArray(q.Keys)
+	keys, err := keyArray(q.Keys, relay.MaxRotationKeys)
 	if err != nil {
 		return err
 	}
-	former, err := keyArray(q.Former)
+	former, err := keyArray(q.Former, relay.MaxFormerKeys)
 	if err != nil {
 		return err
 	}
@@ -46,8 +46,8 @@ func (c *call) handleLookUpRotations() error {
 }
 
 // keyArray parses an array of keys in a lookup.
-func keyArray(array jsonField) ([]wire.PublicKey, error) {
-	list, err := arrayElements(array, relay.MaxRotationKeys)
+func keyArray(array jsonField, limit int) ([]wire.PublicKey, error) {
+	list, err := arrayElements(array, limit)
 	if err != nil {
 		return nil, err
 	}

@@ -152,7 +152,7 @@ func lookUp(keys []wire.PublicKey, hosts []*agedHost) m {
 			former = append(former, old.Pub())
 		}
 	}
-	return m{"keys": keys, "former": former[:min(len(former), relay.MaxRotationKeys)]}
+	return m{"keys": keys, "former": former[:min(len(former), relay.MaxFormerKeys)]}
 }
 
 // resent returns the items that self sent first, addressed to the current keys of their targets.

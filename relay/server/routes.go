@@ -54,7 +54,7 @@ func bodyLimit(method, path string) int {
 		return 1 << 20
 	case "/v2/relay/senders": // a full list has 48 KiB, and one that is twice as long still gets BAD_LIST
 		return 128 << 10
-	case "/v2/relay/rotations/lookup", "/v2/relay/pairing/offers": // 200 keys, or 50 slots
+	case "/v2/relay/rotations/lookup", "/v2/relay/pairing/offers": // 1,100 keys, or 50 slots
 		return 64 << 10
 	case "/v2/relay/ack", "/v1/relay/ack", "/v2/relay/enc-key", "/v1/relay/enc-key", "/v2/relay/pairing/requests",
 		"/v2/relay/challenge", "/v2/relay/leave":

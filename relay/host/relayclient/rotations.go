@@ -13,6 +13,10 @@ import (
 // MaxRotationKeys is how many keys one call of [Client.Rotations] may name.
 const MaxRotationKeys = 100
 
+// MaxFormerKeys is how many former keys one call of [Client.LookUpPeers] may name. A relay before
+// 0.10.0 accepts only MaxRotationKeys.
+const MaxFormerKeys = 1000
+
 const (
 	maxChain             = 1000    // records in a publication or a response
 	maxRotationsResponse = 2 << 20 // bytes: 50 of the largest records that a relay stores
@@ -40,8 +44,8 @@ func (c *Client) LookUpPeers(ctx context.Context, caller Caller, keys, former []
 		return l, nil
 	}
 	q := request{operation: "look up key rotations", method: "POST", target: "/v2/relay/rotations/lookup", caller: &caller, maxBytes: maxRotationsResponse}
-	if max(len(keys), len(former)) > MaxRotationKeys {
-		return l, q.wrapError(fmt.Errorf("more than %d keys", MaxRotationKeys))
+	if len(keys) > MaxRotationKeys || len(former) > MaxFormerKeys {
+		return l, q.wrapError(fmt.Errorf("more than %d keys or %d former keys", MaxRotationKeys, MaxFormerKeys))
 	}
 	q.body, err = wire.Marshal(struct {
 		Keys   []wire.PublicKey `json:"keys"`
@@ -62,7 +66,7 @@ func parseLookup(body []byte) (l PeerLookup, err error) {
 	if err := decode(body, &a); err != nil {
 		return l, err
 	}
-	if a.Rotations == nil || a.More == nil || len(a.Revoked) > 2*MaxRotationKeys {
+	if a.Rotations == nil || a.More == nil || len(a.Revoked) > MaxRotationKeys+MaxFormerKeys {
 		return l, errMembers
 	}
 	if *a.More && len(*a.Rotations) == 0 {

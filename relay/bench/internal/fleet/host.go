@@ -30,6 +30,8 @@ const (
 	receiptAckDelay        = 10 * time.Second
 	maxUnackedReceipts     = 20
 	unnoticedRestore       = 10 * time.Minute // what was sent this long before an outage is resent
+	replayAtOnce           = 25 * time.Hour
+	replaySpread           = 55 * time.Minute
 	receiptLife            = 14 * day
 )
 
@@ -274,7 +276,7 @@ func (h *host) lookUpPeers(ctx context.Context) {
 	}
 	h.lookedUp = time.Now()
 	keys, former := h.peerKeys()
-	for page := range slices.Chunk(former, relayclient.MaxRotationKeys) {
+	for page := range slices.Chunk(former, relayclient.MaxFormerKeys) {
 		if _, err := h.api.LookUpPeers(ctx, h.caller, keys, page); err != nil {
 			return
 		}

@@ -5,7 +5,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
+	"sort"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -24,14 +28,16 @@ const (
 
 // outbox is what a host has to push, or may have to push again.
 type outbox struct {
-	mail         []queuedMessage
-	unconfirmed  map[string]*message // accepted by the relay, and still without a receipt
-	receipts     []receipt
-	receiptsDue  time.Time
-	sentReceipts []receipt      // of acks, oldest first
-	lastReceipt  int64          // the last receipt's sequence number
-	replay       []savedReceipt // the part of the seeded history that is to be pushed again
-	listsDue     []dueList
+	mail          []queuedMessage
+	unconfirmed   map[string]*message // accepted by the relay, and still without a receipt
+	receipts      []receipt
+	receiptsDue   time.Time
+	sentReceipts  []receipt      // of acks, oldest first
+	lastReceipt   int64          // the last receipt's sequence number
+	replay        []savedReceipt // the part of the seeded history that is to be pushed again
+	laterReplay   []savedReceipt // the older part, until laterReplayAt
+	laterReplayAt time.Time
+	listsDue      []dueList
 }
 
 type queuedMessage struct {
@@ -74,12 +80,38 @@ func (h *host) startOver() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.resendSince(time.Time{})
-	h.replay, h.listsDue = h.Receipts, nil
+	recent := sort.Search(len(h.Receipts), func(i int) bool { return time.Since(h.signedAt(h.Receipts[i])) < replayAtOnce })
+	h.laterReplay, h.laterReplayAt = h.Receipts[:recent], time.Now().Add(rand.N(replaySpread))
+	h.replay, h.listsDue = h.Receipts[recent:], nil
 	for _, peer := range h.peers {
 		if h.isIntroducer || peer.isIntroducer {
 			h.listsDue = append(h.listsDue, dueList{to: peer, isRequest: true})
 		}
 	}
+}
+
+// readReceipt returns a receipt of the seeded history.
+func (h *host) readReceipt(r savedReceipt) (relayclient.Item, error) {
+	record := make([]byte, r.Size)
+	if _, err := h.fleet.receipts.ReadAt(record, r.Offset); err != nil {
+		h.fleet.ledger.recordFault(err)
+		return relayclient.Item{}, err
+	}
+	id, signed, _ := bytes.Cut(record, []byte(" "))
+	return relayclient.Item{Kind: wire.KindReceipt, ID: string(id), Target: h.fleet.hosts[r.To].Key, Wire: signed}, nil
+}
+
+// signedAt returns the time of a seeded receipt, which is the sequence number that ends its ID.
+func (h *host) signedAt(r savedReceipt) time.Time {
+	it, err := h.readReceipt(r)
+	if err != nil {
+		return time.Time{}
+	}
+	seq, err := strconv.ParseInt(it.ID[strings.LastIndexByte(it.ID, ':')+1:], 10, 64)
+	if err != nil {
+		h.fleet.ledger.recordFault(err)
+	}
+	return time.UnixMilli(seq)
 }
 
 // resendSince queues the unconfirmed mail, and the receipts of acks that were pushed after a time.
@@ -111,6 +143,9 @@ type batch struct {
 func (h *host) nextBatch(limit int) (b batch) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if len(h.laterReplay) > 0 && time.Now().After(h.laterReplayAt) { // at the next lookup, at the latest
+		h.replay, h.laterReplay = slices.Concat(h.replay, h.laterReplay), nil
+	}
 	b.mail = h.mail[:min(len(h.mail), limit)]
 	b.replay = h.replay[:min(len(h.replay), limit-len(b.mail))]
 	if len(b.mail)+len(b.replay) > 0 || !time.Now().Before(h.receiptsDue) {
@@ -156,13 +191,11 @@ func (h *host) itemsOf(b batch) (items []relayclient.Item, err error) {
 		items = append(items, r.Item)
 	}
 	for _, r := range b.replay {
-		record := make([]byte, r.Size)
-		if _, err := h.fleet.receipts.ReadAt(record, r.Offset); err != nil {
-			h.fleet.ledger.recordFault(err)
+		it, err := h.readReceipt(r)
+		if err != nil {
 			return nil, err
 		}
-		id, signed, _ := bytes.Cut(record, []byte(" "))
-		items = append(items, relayclient.Item{Kind: wire.KindReceipt, ID: string(id), Target: h.fleet.hosts[r.To].Key, Wire: signed})
+		items = append(items, it)
 	}
 	return items, nil
 }

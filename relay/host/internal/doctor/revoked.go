@@ -74,8 +74,8 @@ func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(contex
 }
 
 func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, client *relayclient.Client, reported map[string]bool) error {
-	for offset := 0; ; offset += relayclient.MaxRotationKeys {
-		keys, former, err := hostdb.LookupKeys(t, relayclient.MaxRotationKeys, offset)
+	for page := 0; ; page++ {
+		keys, former, err := hostdb.LookupKeys(t, page, relayclient.MaxRotationKeys, relayclient.MaxRotationKeys)
 		if err != nil || len(keys)+len(former) == 0 {
 			return err
 		}

@@ -93,7 +93,7 @@ func DelayNewestReceipt(t *Tx, hostID string, r wire.Receipt, delay time.Duratio
 		t.Now+delay.Milliseconds(), r.Msg, r.Recipient, hostID)
 }
 
-// EndReceiptDelays makes the receipts due that DelayNewestReceipt has delayed.
+// EndReceiptDelays makes the receipts due that DelayNewestReceipt or StartOver has delayed.
 func (d *DB) EndReceiptDelays(ctx context.Context) error {
 	const delayed = " WHERE attempts = 0 AND next_at > ?1"
 	return d.WriteIf(ctx, func(t *Tx) (bool, error) {

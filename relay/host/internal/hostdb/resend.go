@@ -22,6 +22,11 @@ const (
 	// of a relay's default quota for one sender, which leaves space for mail while the peer
 	// is offline.
 	MaxReplayed = 1000
+
+	// A restored relay probably still has the receipts that are older than a daily backup. A daemon
+	// resends those at some time within replaySpread, so that a fleet's do not hold up its mail.
+	replayAtOnce = 25 * time.Hour
+	replaySpread = 55 * time.Minute // less than MaxBackoff
 )
 
 // requeue puts the relay-accepted mail that matches where back into the outbox,
@@ -44,8 +49,13 @@ func requeue(t *Tx, where, resends string, args ...any) (int64, error) {
 // RequeueReceipts queues the relayed receipts that match where again. ?1 is the current
 // time, and args start at ?2.
 func RequeueReceipts(t *Tx, where string, args ...any) error {
+	return requeueReceiptsAt(t, "?1", where, args...)
+}
+
+// requeueReceiptsAt is RequeueReceipts with an SQL expression for the time at which they are due.
+func requeueReceiptsAt(t *Tx, due, where string, args ...any) error {
 	return t.Exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay)
-		SELECT msg, recipient, seq, fold, wire, ?1, ?1, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.Now}, args...)...)
+		SELECT msg, recipient, seq, fold, wire, ?1, `+due+`, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.Now}, args...)...)
 }
 
 // ResendDue queues the mail and receipts whose resend time has come.
@@ -107,7 +117,10 @@ func StartOver(t *Tx, url string) error {
 	}
 	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
 		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
-	return errors.Join(uncheckRotations(t), RequeueReceipts(t, newest, MaxReplayed), RetryAllFaults(t), RecheckGroups(t))
+	// A receipt's seq is the time of its signing, so their sum gives each host another delay.
+	const due = "?1 + iif(seq > ?1 - ?3, 0, (SELECT sum(seq % ?4) % ?4 FROM receipts_sent))"
+	errReplay := requeueReceiptsAt(t, due, newest, MaxReplayed, replayAtOnce.Milliseconds(), replaySpread.Milliseconds())
+	return errors.Join(errReplay, uncheckRotations(t), RetryAllFaults(t), RecheckGroups(t))
 }
 
 // MarkHandedOver records that a host accepted a message over the LAN. Its receipt can still

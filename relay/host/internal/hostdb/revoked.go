@@ -36,12 +36,12 @@ const maxFormerKeys = 16
 // LookupKeys returns a page of the peers' current keys, and one of their retired keys. A
 // thief who rotates only over the LAN leaves the revoked key among the retired ones. A peer's
 // oldest are returned, because further rotations cannot displace those.
-func LookupKeys(t *Tx, limit, offset int) (keys, former []wire.PublicKey, err error) {
-	if keys, err = keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", limit, offset); err != nil {
+func LookupKeys(t *Tx, page, maxKeys, maxFormer int) (keys, former []wire.PublicKey, err error) {
+	if keys, err = keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", maxKeys, page*maxKeys); err != nil {
 		return nil, nil, err
 	}
 	former, err = keyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
-		WHERE n <= ? ORDER BY fold, n LIMIT ? OFFSET ?`, maxFormerKeys, limit, offset)
+		WHERE n <= ? ORDER BY fold, n LIMIT ? OFFSET ?`, maxFormerKeys, maxFormer, page*maxFormer)
 	return keys, former, err
 }
 
