@@ -121,6 +121,11 @@ func (c *Conn) selectByTime(columns, condition string) string {
 		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + listedAs
 }
 
+// prefixesDiffer returns a row if one of prefixComparisons would, with half as many lookups.
+const prefixesDiffer = `SELECT 1 FROM (SELECT total(n) AS listed, count(*) - count(nullif(n, 0)) AS unused
+	FROM (SELECT (SELECT count(*) FROM dedup d WHERE ` + listedAs + `) AS n FROM dedup_prefixes p LIMIT -1 OFFSET 0))
+	WHERE unused > 0 OR listed <> (SELECT count(*) FROM dedup WHERE prefix_length <> 0)`
+
 // prefixComparisons find the rows of either table that would never be pruned.
 var prefixComparisons = []comparison{
 	{"dedup row is missing from the list of prefixes", `SELECT item_id, accepted_at FROM dedup d WHERE prefix_length <> 0 AND NOT EXISTS (
