@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
@@ -32,8 +33,9 @@ type meteredLink struct {
 	mu       sync.Mutex
 	requests map[string]int // by method and path
 	items    int
-	frozen   bool // no response arrives
-	noTags   bool // the relay responds as one before 0.10.0
+	frozen   bool          // no response arrives
+	delay    time.Duration // of each response
+	noTags   bool          // the relay responds as one before 0.10.0
 }
 
 var infoTagMember = regexp.MustCompile(`,"info_tag":"\w+"`)
@@ -57,7 +59,11 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 	l.relay.mu.Unlock()
 	handler.ServeHTTP(out, asServed(in))
 	var frozen, noTags bool
-	l.change(func() { frozen, noTags = l.frozen, l.noTags })
+	var delay time.Duration
+	l.change(func() { frozen, noTags, delay = l.frozen, l.noTags, l.delay })
+	if err := backoff.Sleep(in.Context(), delay); err != nil {
+		return nil, err
+	}
 	if frozen {
 		<-in.Context().Done()
 	}
@@ -315,5 +321,15 @@ func TestIdleHostReportsAHangingRelayUntilItIsBack(t *testing.T) {
 		p.link.change(func() { p.link.frozen = false })
 		msg := p.beta.send(p.alpha, "hello")
 		p.within(20*time.Second, "mail arrives", func() bool { return p.alpha.copiesOf(msg) == 1 })
+	})
+}
+
+// When a fleet reconnects, requests queue at the relay for several seconds.
+func TestDaemonReconnectsToASlowRelay(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.link.change(func() { p.link.frozen = true })
+		p.pass(time.Minute)
+		p.link.change(func() { p.link.frozen, p.link.delay = false, 8*time.Second })
+		p.within(time.Minute, "the host connects", func() bool { return p.alpha.relayRow().State == hostdb.RelayOK })
 	})
 }

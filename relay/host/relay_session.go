@@ -89,9 +89,10 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	}
 	caller := s.relayCaller()
 	// Use a shorter timeout once the relay is known to be down. Otherwise a hanging relay
-	// would delay every round as much as the first.
+	// would delay every round as much as the first. A daemon has no rounds, and must not give up
+	// early on a relay that a whole fleet is reconnecting to: its next request would queue again.
 	timeout := infoTimeout
-	if r.State == hostdb.RelayDown {
+	if r.State == hostdb.RelayDown && !rt.isDaemon.Load() {
 		timeout = infoTimeoutAfterOutage
 	}
 	infoCtx, cancel := context.WithTimeout(ctx, timeouts.Of(timeout))

@@ -21,18 +21,17 @@ const (
 	// PollWait is the length of a long poll.
 	PollWait = 21 * time.Second
 
-	lookupInterval         = time.Minute
-	sessionLife            = 10 * time.Minute
-	retryPause             = 2 * time.Second
-	minPollGap             = 100 * time.Millisecond
-	infoTimeoutAfterOutage = 4 * time.Second
-	receiptDelay           = 500 * time.Millisecond
-	receiptAckDelay        = 10 * time.Second
-	maxUnackedReceipts     = 20
-	unnoticedRestore       = 10 * time.Minute // what was sent this long before an outage is resent
-	replayAtOnce           = 25 * time.Hour
-	replaySpread           = 55 * time.Minute
-	receiptLife            = 14 * day
+	lookupInterval     = time.Minute
+	sessionLife        = 10 * time.Minute
+	retryPause         = 2 * time.Second
+	minPollGap         = 100 * time.Millisecond
+	receiptDelay       = 500 * time.Millisecond
+	receiptAckDelay    = 10 * time.Second
+	maxUnackedReceipts = 20
+	unnoticedRestore   = 10 * time.Minute // what was sent this long before an outage is resent
+	replayAtOnce       = 25 * time.Hour
+	replaySpread       = 55 * time.Minute
+	receiptLife        = 14 * day
 )
 
 // host is an imitated daemon. Like a real one, it has a loop that pushes and one that polls.
@@ -183,13 +182,8 @@ func (h *host) runPass(ctx context.Context) (s *session, err error) {
 }
 
 func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, error) {
-	infoCtx, starts := ctx, h.fleet.starts.Load()
-	if afterOutage {
-		var cancel context.CancelFunc
-		infoCtx, cancel = context.WithTimeout(ctx, infoTimeoutAfterOutage)
-		defer cancel()
-	}
-	info, err := h.api.Info(infoCtx, &h.caller)
+	starts := h.fleet.starts.Load()
+	info, err := h.api.Info(ctx, &h.caller)
 	if err != nil {
 		return nil, err
 	}
