@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"

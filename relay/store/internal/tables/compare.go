@@ -147,7 +147,8 @@ func CheckRows(c *Conn, schema int) (faults []error, err error) {
 	}
 	lastDenial := c.byDialect("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value('deny_id_seq')")
 	todo := append(slices.Clip(comparisons), comparison{"denial id is above the last one allocated", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
-	if c.hasPrefixes() {
+	olderFile := schema != 0 && schema < 9 // its connection may not know the schema
+	if c.hasPrefixes() && !olderFile {
 		if differ, err := c.Exists(prefixesDiffer); err != nil {
 			return nil, fmt.Errorf("compare the dedup rows with their prefixes: %w", err)
 		} else if differ {
