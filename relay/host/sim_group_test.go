@@ -184,7 +184,7 @@ func (g *groupSim) save(m *simMachine) {
 	restore, memory := m.snapshot(), m.clone()
 	m.undo = func() {
 		restore()
-		m.simMemory = memory.clone()
+		m.simMemory, m.rotations = memory.clone(), simRotations{}
 		for _, other := range g.machines {
 			other.atRisk = other.atRisk || m == g.home && !m.peers[other]
 		}
