@@ -92,6 +92,9 @@ func (r *Relay) AllowRotationBody(addr string) error {
 // the same refusal as [Relay.Rotate] from a snapshot, and leaves the address's limit to other
 // requests. Older hosts repeat all their rotations after a new epoch.
 func (r *Relay) AllowRotation(ctx context.Context, addr string, doc json.RawMessage) error {
+	if len(doc) > 2*maxPublishedRecord { // no host repeats such a record, so leave parsing it to Rotate
+		return r.AllowAddress(addr)
+	}
 	rot, err := wire.ParseUnverifiedRotation(doc)
 	if err != nil || len(rot.Doc) > maxPublishedRecord {
 		return r.AllowAddress(addr)
