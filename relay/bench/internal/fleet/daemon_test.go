@@ -288,6 +288,11 @@ func toleranceOf(situation, what string) int {
 		return 2
 	case isPeriodic:
 		return 1
+	case situation == "a restart", situation == "a new epoch":
+		// A daemon that reconnects skips its first pull if the long poll has begun already.
+		if strings.HasSuffix(what, "GET /v2/relay/items") {
+			return 1
+		}
 	}
 	return 0
 }
