@@ -14,15 +14,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// faultCase is one run of an operation. Each has its own keys, so that many can share a store.
+// faultCase is one run of an operation. Each has its own keys and item IDs, so that many can
+// share a store and still run the same statements.
 type faultCase struct{ n int }
 
 func (c faultCase) key(label string) wire.PublicKey { return storetest.Key(c.tag(label)) }
 func (c faultCase) tag(label string) string         { return fmt.Sprintf("%s-case%d", label, c.n) }
 
+// id returns an item ID that starts like a ULID, with a timestamp that only this case uses.
+func (c faultCase) id(label string) string { return fmt.Sprintf("%010d-%s", c.n, label) }
+
 func (c faultCase) item(target, sender, id string) store.Item {
 	w := []byte("wire of " + id)
-	return store.Item{Target: c.key(target), Sender: c.key(sender), ID: id, Kind: store.KindEnvelope, SenderHost: "box",
+	return store.Item{Target: c.key(target), Sender: c.key(sender), ID: c.id(id), Kind: store.KindEnvelope, SenderHost: "box",
 		Hash: sha256.Sum256(w), Size: int64(len(w)), AcceptedAt: faultTime, ExpiresAt: faultTime.Add(time.Hour), Wire: w}
 }
 
@@ -87,10 +91,12 @@ func (c faultCase) otherCaller(id string) func(store.Tx) error {
 func (c faultCase) describeStore(t *testing.T, s *Store) string {
 	t.Helper()
 	sc := storetest.Scope{Hosts: map[string]wire.PublicKey{}, Accounts: []string{c.tag("acme"), c.tag("zeta")},
-		Items: []string{"seed-1", "seed-2", "seed-3", "seed-4", "mate-1", "mate-2", "op-1", "op-2"}, Ops: []string{c.tag("op")},
-		Jobs: []string{c.tag("job")}, States: []string{c.tag("state"), c.tag("state 2")}, Denied: []string{c.tag("fp")},
+		Ops: []string{c.tag("op")}, Jobs: []string{c.tag("job")}, States: []string{c.tag("state"), c.tag("state 2")}, Denied: []string{c.tag("fp")},
 		Clients: []string{c.tag("client")}, DenyLists: []string{c.tag("jti"), c.tag("jti 2")}, Sources: []string{c.tag("issuer")},
 		Channels: []string{c.tag("ops")}}
+	for _, l := range []string{"seed-1", "seed-2", "seed-3", "seed-4", "mate-1", "mate-2", "op-1", "op-2"} {
+		sc.Items = append(sc.Items, c.id(l))
+	}
 	for _, l := range []string{"t", "s", "n"} {
 		sc.Hosts[l] = c.key(l)
 		sc.Names = append(sc.Names, c.tag(l))
@@ -107,7 +113,7 @@ func (c faultCase) describeStore(t *testing.T, s *Store) string {
 	}); err != nil {
 		t.Fatalf("facts: %v", err)
 	}
-	return strings.ReplaceAll(text, c.tag(""), "")
+	return strings.NewReplacer(c.tag(""), "", c.id(""), "").Replace(text)
 }
 
 var faultOps = []struct {
@@ -141,7 +147,7 @@ var faultOps = []struct {
 		return push(tx, notice)
 	}, false},
 	{"forget", func(c faultCase, tx store.Tx) error {
-		_, err := tx.Forget([]store.DedupKey{{Sender: c.key("s"), ItemID: "seed-1", Target: c.key("t")}}, faultTime.Add(time.Hour))
+		_, err := tx.Forget([]store.DedupKey{{Sender: c.key("s"), ItemID: c.id("seed-1"), Target: c.key("t")}}, faultTime.Add(time.Hour))
 		return err
 	}, false},
 	{"log, epoch and revoke", func(c faultCase, tx store.Tx) error {

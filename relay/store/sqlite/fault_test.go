@@ -206,8 +206,14 @@ func (x *faultTable) run(all bool) {
 	}
 }
 
+// insertsItems reports whether a statement writes the buffered items, which any caller may have added.
 func insertsItems(query string) bool {
-	return strings.HasPrefix(query, "INSERT INTO items (") && strings.Contains(query, "VALUES") || strings.HasPrefix(query, "INSERT INTO dedup (")
+	for _, p := range []string{"INSERT INTO dedup (", "INSERT OR IGNORE INTO dedup_prefixes", "SELECT count(*) FROM (SELECT 1 FROM dedup"} {
+		if strings.HasPrefix(query, p) {
+			return true
+		}
+	}
+	return strings.HasPrefix(query, "INSERT INTO items (") && strings.Contains(query, "VALUES")
 }
 
 func isTxControl(query string) bool {
@@ -241,7 +247,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 		}
 		if try == x.tries() {
 			if !storetest.RaceDetector {
-				t.Errorf("%s: never reached", what)
+				t.Fatalf("%s: never reached", what)
 			}
 			return false
 		}
@@ -266,7 +272,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 	}
 	ids := append(queued(t, x.s, c.tag("t")), queued(t, x.s, c.tag("n"))...)
 	for _, id := range []string{"mate-1", "mate-2", "later"} {
-		if n := count(ids, id); n != 1 {
+		if n := count(ids, c.id(id)); n != 1 {
 			t.Errorf("%s: tried again, %s is queued %d times in %v; want once", what, id, n, ids)
 		}
 	}
