@@ -47,7 +47,7 @@ func TestRailwayImageUpgrade(t *testing.T) {
 	before := o.takeSnapshot()
 	testkit.Equal(t, "version", before.Version, "0.9.0")
 	o.hosts = startHosts(t)
-	oldBackup := o.backUpThenChange()
+	oldBackup, oldCommit := o.backUpThenChange(), strings.TrimSpace(o.run("git rev-parse HEAD"))
 
 	o.step("upgrade", func() {
 		o.release(repository, testkit.Program(t))
@@ -67,6 +67,17 @@ func TestRailwayImageUpgrade(t *testing.T) {
 		o.run(restore)
 		o.set("REMOTE", o.find(`"rollback": "(.+)"`, o.run("railway ssh -- agentmbx relay log --op restore --json")))
 		o.run(restore)
+	})
+	o.step("return to 0.9.0", func() {
+		o.backUpThenChange()
+		o.waitForStatus("revocations up to date")
+		upgraded := o.takeSnapshot()
+		o.platform.builder.prepare(o.t, old, filepath.Join(old, "bin/agentmbx"))
+		o.set("BACKUP", oldBackup)
+		o.set("COMMIT", oldCommit)
+		o.follow("Return to an older schema", 1)
+		o.checkRestored(upgraded)
+		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.9.0")
 	})
 }
 
