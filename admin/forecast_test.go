@@ -68,7 +68,7 @@ func (r *forecastRig) warning(id string) string {
 	return ""
 }
 
-// deliverMail stores an hour of messages with two receipts each. Nobody collects the first message.
+// deliverMail stores an hour of messages with two receipts each. The first message stays queued.
 func (r *forecastRig) deliverMail(messages int) {
 	alpha, beta, absent := admintest.HostKey("alpha"), admintest.HostKey("beta"), admintest.HostKey("absent")
 	r.Update(func(tx store.Tx) error {

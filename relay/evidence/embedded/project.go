@@ -95,7 +95,8 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	needsRecovery := over(c.Claimed, evidence.RecoverAfters.Default)
 	pruneAt := p.pruneAt.Load()
 	sinkDue := pruneAt != nil && !at.Before(*pruneAt)
-	needsPruning := !suspected && (sinkDue || over(c.Delivered, keepDelivered))
+	pruneDue := sinkDue || over(c.Delivered, keepDelivered)
+	needsPruning := pruneDue && !suspected
 	return needsRecovery || needsPruning, err
 }
 

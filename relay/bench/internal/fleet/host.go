@@ -107,7 +107,8 @@ func (h *host) untilReopening() time.Duration {
 
 // isCutOff reports whether the relay is stopped, or has been since s was opened. s may be nil.
 func (h *host) isCutOff(s *session) bool {
-	return h.fleet.relayDown.Load() || s != nil && s.starts != h.fleet.starts.Load()
+	restarted := s != nil && s.starts != h.fleet.starts.Load()
+	return restarted || h.fleet.relayDown.Load()
 }
 
 // dropSession records a failure in s, unless another session has replaced it.

@@ -56,13 +56,16 @@ func (l *ledger) recordRedelivery(m *message) {
 	m.redeliveries++
 }
 
+// hasBytes reports whether wire is the message. The bytes of a member list are not compared.
+func (m *message) hasBytes(wire []byte) bool { return m.isList || bytes.Equal(m.wire, wire) }
+
 // recordArrival returns the message that a host has pulled, and whether this is its first copy.
-// It returns nil and records a fault if nobody sent those bytes to that host.
+// It returns nil and records a fault if those bytes were not sent to that host.
 func (l *ledger) recordArrival(to *host, id string, wire []byte, epoch string) (m *message, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m = l.messages[id]
-	if m == nil || m.to != to || !m.isList && !bytes.Equal(m.wire, wire) {
+	if m == nil || m.to != to || !m.hasBytes(wire) {
 		l.fault = cmp.Or(l.fault, fmt.Errorf("%s received item %s, which was not sent to it with those bytes", to.Name, id))
 		return nil, false
 	}

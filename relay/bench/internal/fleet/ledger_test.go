@@ -24,7 +24,7 @@ func TestLedgerFindsLostDoubledAndChangedMail(t *testing.T) {
 	testkit.Equal(t, "latencies", m.latency.Count(), 1)
 
 	l.recordArrival(to, "A", content, "second epoch")
-	testkit.Equal(t, "after a copy that nobody asked for", l.counts(), Counts{Sent: 1, Doubled: 1})
+	testkit.Equal(t, "after an unrequested copy", l.counts(), Counts{Sent: 1, Doubled: 1})
 	testkit.NoError(t, l.firstFault())
 
 	l.recordArrival(to, "A", []byte("changed"), "second epoch")

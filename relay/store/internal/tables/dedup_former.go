@@ -80,7 +80,10 @@ func firstOfKeys(rows []sameIDRow, senders, targets []wire.PublicKey) (d dedupEn
 	best := -1
 	for _, row := range rows {
 		s, t := slices.Index(senders, row.Sender), slices.Index(targets, row.Target)
-		if rank := t*len(senders) + s; s >= 0 && t >= 0 && (best < 0 || rank < best) {
+		if s < 0 || t < 0 {
+			continue
+		}
+		if rank := t*len(senders) + s; best < 0 || rank < best {
 			d, best = row.dedupEntry, rank
 		}
 	}

@@ -16,7 +16,8 @@ type lineage struct {
 
 // has reports whether a key is one of the host's, given the lineage in which it is a former key, or 0.
 func (l lineage) has(key wire.PublicKey, formerKeyOf int64) bool {
-	return key == l.current || (l.id != 0 && formerKeyOf == l.id)
+	isFormerKey := l.id != 0 && formerKeyOf == l.id
+	return key == l.current || isFormerKey
 }
 
 // formerSenders selects the former keys of lineage ?1 that may still be the sender of
