@@ -220,8 +220,12 @@ func TestDedupRowsAreFoundByTimeAfterAnyStatement(t *testing.T) {
 func TestCheckComparesDedupRowsWithTheirPrefixes(t *testing.T) {
 	t.Parallel()
 	for statement, want := range map[string]string{
-		"DELETE FROM dedup_prefixes":                          "dedup row is missing from the list of prefixes",
-		"INSERT INTO dedup_prefixes VALUES (1, '0123456789')": "listed prefix has no dedup row",
+		"DELETE FROM dedup_prefixes":                              "dedup row is missing from the list of prefixes",
+		"INSERT INTO dedup_prefixes VALUES (1, '0123456789')":     "listed prefix has no dedup row",
+		"UPDATE dedup_prefixes SET accepted_at = accepted_at + 1": "listed prefix has no dedup row",
+		"UPDATE dedup_prefixes SET abbreviated = prefix":          "dedup row is missing from the list of prefixes",
+		`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at, prefix_length)
+			SELECT randomblob(32), item_id, target_pubkey, wire_hash, seq, accepted_at, 3 FROM dedup`: "dedup row is missing from the list of prefixes",
 	} {
 		dir := t.TempDir()
 		s := mustOpen(t, testOptions(dir))

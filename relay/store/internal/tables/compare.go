@@ -149,9 +149,9 @@ func CheckRows(c *Conn, schema int) (faults []error, err error) {
 	todo := append(slices.Clip(comparisons), comparison{"denial id is above the last one allocated", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
 	olderFile := schema != 0 && schema < 9 // its connection may not know the schema
 	if c.hasPrefixes() && !olderFile {
-		if differ, err := c.Exists(prefixesDiffer); err != nil {
+		if agree, err := prefixesAgree(c); err != nil {
 			return nil, fmt.Errorf("compare the dedup rows with their prefixes: %w", err)
-		} else if differ {
+		} else if !agree {
 			todo = append(todo, prefixComparisons...)
 		}
 	}

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"hash/maphash"
 	"slices"
 	"strings"
 
@@ -32,6 +33,9 @@ func idPrefix(id string) string {
 	}
 	return id[:n]
 }
+
+// abbreviate returns a prefix as dedup_prefixes stores it.
+func abbreviate(prefix string) string { return strings.ReplaceAll(prefix, "receipt:", "\x01") }
 
 // hasPrefixes reports whether the database has the table dedup_prefixes.
 func (c *Conn) hasPrefixes() bool { return c.remote == nil && Reader{Conn: c}.hasSchema(9) }
@@ -78,10 +82,9 @@ const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
 func (c *Conn) listPrefix(prefix string, p newPrefix) (listed bool, err error) {
 	end, allowed := prefix+afterPrefix, MaxSamePrefix-p.rows
 	if allowed >= 0 {
-		abbreviated := strings.ReplaceAll(prefix, "receipt:", "\x01")
 		for _, at := range p.times {
 			n, err := c.Exec("INSERT OR IGNORE INTO dedup_prefixes SELECT ?3, ?5 WHERE NOT EXISTS (SELECT 1 FROM dedup"+withPrefix+" LIMIT 1 OFFSET ?4)",
-				prefix, end, at, allowed, abbreviated)
+				prefix, end, at, allowed, abbreviate(prefix))
 			if err != nil {
 				return false, err
 			}
@@ -121,10 +124,39 @@ func (c *Conn) selectByTime(columns, condition string) string {
 		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + listedAs
 }
 
-// prefixesDiffer returns a row if one of prefixComparisons would, with half as many lookups.
-const prefixesDiffer = `SELECT 1 FROM (SELECT total(n) AS listed, count(*) - count(nullif(n, 0)) AS unused
-	FROM (SELECT (SELECT count(*) FROM dedup d WHERE ` + listedAs + `) AS n FROM dedup_prefixes p LIMIT -1 OFFSET 0))
-	WHERE unused > 0 OR listed <> (SELECT count(*) FROM dedup WHERE prefix_length <> 0)`
+// prefixesAgree reports whether prefixComparisons would find nothing. They look up every row, which
+// takes minutes in a large store. It reads each table once, and compares the sums of their hashes.
+func prefixesAgree(c *Conn) (bool, error) {
+	type entry struct {
+		at          int64
+		abbreviated string
+	}
+	seed, regular := maphash.MakeSeed(), true
+	var needed, listed uint64
+	var current string
+	times := map[int64]bool{} // of the current prefix, whose rows are adjacent
+	err := c.queryUnbounded(func(r Row) error {
+		prefix, at := idPrefix(r.Text(0)), r.Int(1)
+		regular = regular && int64(len(prefix)) == r.Int(2)
+		if prefix != current {
+			current = prefix
+			clear(times)
+		}
+		if !times[at] {
+			times[at] = true
+			needed += maphash.Comparable(seed, entry{at, abbreviate(prefix)})
+		}
+		return nil
+	}, "SELECT item_id, accepted_at, prefix_length FROM dedup WHERE prefix_length <> 0 ORDER BY item_id")
+	if err != nil {
+		return false, err
+	}
+	err = c.queryUnbounded(func(r Row) error {
+		listed += maphash.Comparable(seed, entry{r.Int(0), r.Text(1)})
+		return nil
+	}, "SELECT accepted_at, abbreviated FROM dedup_prefixes")
+	return regular && needed == listed, err
+}
 
 // prefixComparisons find the rows of either table that would never be pruned.
 var prefixComparisons = []comparison{
