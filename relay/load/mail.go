@@ -14,7 +14,8 @@ import (
 // envelope's signature, which a relay does not check. Mail is safe for concurrent use.
 type Mail struct {
 	sealed []template
-	salt   string // the prefix of every ID
+	start  uint64 // in Unix milliseconds
+	salt   string // the middle of every ID
 	last   atomic.Uint64
 }
 
@@ -23,15 +24,17 @@ type template struct {
 	ids  []int // offsets of the ID in wire
 }
 
+// An ID has a timestamp, the salt and the item's number, in this many characters each.
 const (
-	saltLen = 16
-	tailLen = 26 - saltLen // enough for 32^10 items
+	timeLen = 10
+	saltLen = 6
+	tailLen = 10
 )
 
 // NewMail returns a generator of items from one host to another, with plain bytes of text each.
 func NewMail(from, to *Host, plain int) (*Mail, error) {
 	const different = 16
-	m := &Mail{salt: wire.NewID(time.Now())[:saltLen]}
+	m := &Mail{start: uint64(time.Now().UnixMilli()), salt: wire.NewID(time.Now())[timeLen:][:saltLen]}
 	text := strings.Repeat("The build is green. ", plain/20+1)[:plain]
 	for range different {
 		now := time.Now()
@@ -62,14 +65,24 @@ func (m *Mail) Size() int { return len(m.sealed[0].wire) }
 
 const crockford = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
+func base32Digits(n uint64, length int) string {
+	digits := make([]byte, length)
+	for i := length - 1; i >= 0; i, n = i-1, n/32 {
+		digits[i] = crockford[n%32]
+	}
+	return string(digits)
+}
+
+// idOf returns the ID of an item. Each has its own timestamp, as real mail usually does,
+// because a store handles many IDs with the same one differently.
+func (m *Mail) idOf(number uint64) string {
+	return base32Digits(m.start+number, timeLen) + m.salt + base32Digits(number, tailLen)
+}
+
 // Next returns a new, unique item. Numbers start at 1.
 func (m *Mail) Next() (number uint64, id string, w []byte) {
 	number = m.last.Add(1)
-	tail := []byte("0000000000")
-	for i, n := tailLen-1, number; n > 0; i, n = i-1, n/32 {
-		tail[i] = crockford[n%32]
-	}
-	id = m.salt + string(tail)
+	id = m.idOf(number)
 	t := &m.sealed[number%uint64(len(m.sealed))]
 	w = bytes.Clone(t.wire)
 	for _, at := range t.ids {
@@ -80,11 +93,10 @@ func (m *Mail) Next() (number uint64, id string, w []byte) {
 
 // parseID returns the number in an item's ID, or false if Next never returned that ID.
 func (m *Mail) parseID(id string) (uint64, bool) {
-	tail, ok := strings.CutPrefix(id, m.salt)
-	if !ok || len(tail) != tailLen {
+	if len(id) != timeLen+saltLen+tailLen {
 		return 0, false
 	}
-	n := uint64(0)
+	n, tail := uint64(0), id[timeLen+saltLen:]
 	for i := range len(tail) {
 		d := strings.IndexByte(crockford, tail[i])
 		if d < 0 {
@@ -92,5 +104,5 @@ func (m *Mail) parseID(id string) (uint64, bool) {
 		}
 		n = n*32 + uint64(d)
 	}
-	return n, n >= 1 && n <= m.last.Load()
+	return n, n >= 1 && n <= m.last.Load() && id == m.idOf(n)
 }
