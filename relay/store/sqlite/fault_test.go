@@ -27,7 +27,7 @@ func openWithoutWriter(t *testing.T, o Options) *Store {
 	still := &Store{
 		dir: s.dir, path: s.path, guard: s.guard, lock: s.lock, log: s.log, space: s.space,
 		calls: make(chan *call, 64), closing: make(chan struct{}), writerDone: make(chan struct{}),
-		writer: s.writer, readers: s.readers, openReaders: s.openReaders, file: s.file,
+		writer: s.writer, readers: s.readers, openReaders: s.openReaders, file: s.file, live: s.live,
 	}
 	still.writer.store, still.writer.groupTime, still.writer.committed = still, time.Hour, nil
 	close(still.writerDone)
