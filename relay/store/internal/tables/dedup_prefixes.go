@@ -2,8 +2,8 @@ package tables
 
 import (
 	"hash/maphash"
-	"slices"
 	"strings"
+	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -40,66 +40,78 @@ func abbreviate(prefix string) string { return strings.ReplaceAll(prefix, "recei
 // hasPrefixes reports whether the database has the table dedup_prefixes.
 func (c *Conn) hasPrefixes() bool { return c.remote == nil && Reader{Conn: c}.hasSchema(9) }
 
-// newPrefix describes the items of one insert that have the same prefix.
-type newPrefix struct {
-	rows  int
-	times []int64
+// prefixEntry is a row of dedup_prefixes.
+type prefixEntry struct {
+	at          int64
+	abbreviated string
 }
 
+// insertPrefixes takes a time, an abbreviated prefix and the range of its IDs for each item. It
+// skips a prefix that has more dedup rows than the last argument.
+var insertPrefixes = sync.OnceValue(func() map[int]string {
+	return forPowersOfTwo(`INSERT OR IGNORE INTO dedup_prefixes SELECT column1, column2 FROM (VALUES (?, ?, ?, ?))
+		WHERE column2 <> '' AND NOT EXISTS (SELECT 1 FROM dedup WHERE item_id >= column3 AND item_id < column4 LIMIT 1 OFFSET ?)`)
+})
+
 // listPrefixes lists items whose dedup rows are about to be inserted, and returns the
-// prefix_length of each.
+// prefix_length of each. One statement does that unless a prefix is common, or is already listed.
 func (c *Conn) listPrefixes(items []store.Item) ([]byte, error) {
-	prefixes := make(map[string]newPrefix, len(items))
-	for i := range items {
-		prefix, at := idPrefix(items[i].ID), items[i].AcceptedAt.UnixMilli()
-		p := prefixes[prefix]
-		p.rows++
-		if !slices.Contains(p.times, at) {
-			p.times = append(p.times, at)
-		}
-		prefixes[prefix] = p
-	}
-	lengths, listed := make([]byte, len(items)), map[string]bool{"": false}
+	lengths, args := make([]byte, len(items)), make([]any, 0, 4*len(items)+1)
+	entries, newRows, most := make(map[prefixEntry]bool, len(items)), make(map[string]int, len(items)), 0
 	for i := range items {
 		prefix := idPrefix(items[i].ID)
-		if _, done := listed[prefix]; !done {
-			var err error
-			if listed[prefix], err = c.listPrefix(prefix, prefixes[prefix]); err != nil {
+		e := prefixEntry{items[i].AcceptedAt.UnixMilli(), abbreviate(prefix)}
+		lengths[i], args = byte(len(prefix)), append(args, e.at, e.abbreviated, prefix, prefix+afterPrefix)
+		if prefix != "" {
+			entries[e] = true
+			newRows[prefix]++
+			most = max(most, newRows[prefix])
+		}
+	}
+	if most == 0 {
+		return lengths, nil
+	}
+	if most <= MaxSamePrefix {
+		n, err := c.Exec(insertPrefixes()[len(items)], append(args, MaxSamePrefix-most)...)
+		if err != nil || n == int64(len(entries)) {
+			return lengths, err
+		}
+	}
+	return c.listEachPrefix(items, newRows)
+}
+
+// listEachPrefix is listPrefixes with statements for each prefix. newRows counts the items of each.
+func (c *Conn) listEachPrefix(items []store.Item, newRows map[string]int) (lengths []byte, err error) {
+	lengths = make([]byte, len(items))
+	admitted := map[string]bool{"": false}
+	for i := range items {
+		prefix := idPrefix(items[i].ID)
+		if _, known := admitted[prefix]; !known {
+			if admitted[prefix], err = c.admitPrefix(prefix, newRows[prefix]); err != nil {
 				return nil, err
 			}
 		}
-		if listed[prefix] {
-			lengths[i] = byte(len(prefix))
+		if !admitted[prefix] {
+			continue
 		}
+		if err := c.Run("INSERT OR IGNORE INTO dedup_prefixes VALUES (?, ?)", items[i].AcceptedAt.UnixMilli(), abbreviate(prefix)); err != nil {
+			return nil, err
+		}
+		lengths[i] = byte(len(prefix))
 	}
 	return lengths, nil
 }
 
-const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
-
-// listPrefix lists a prefix unless the new rows make it too common, and reports whether it
-// did. The rows that pass the limit also move the earlier ones to the index.
-func (c *Conn) listPrefix(prefix string, p newPrefix) (listed bool, err error) {
-	end, allowed := prefix+afterPrefix, MaxSamePrefix-p.rows
-	if allowed >= 0 {
-		for _, at := range p.times {
-			n, err := c.Exec("INSERT OR IGNORE INTO dedup_prefixes SELECT ?3, ?5 WHERE NOT EXISTS (SELECT 1 FROM dedup"+withPrefix+" LIMIT 1 OFFSET ?4)",
-				prefix, end, at, allowed, abbreviate(prefix))
-			if err != nil {
-				return false, err
-			}
-			listed = listed || n > 0
-		}
-	}
-	if listed {
-		return true, nil
-	}
-	// Either the prefix is too common, or it was already listed at these times.
+// admitPrefix reports whether a prefix stays within MaxSamePrefix with so many new rows. The rows
+// that pass the limit also move the earlier ones to the index.
+func (c *Conn) admitPrefix(prefix string, newRows int) (bool, error) {
+	const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
+	end := prefix + afterPrefix
 	stored, err := c.Int("SELECT count(*) FROM (SELECT 1 FROM dedup"+withPrefix+" LIMIT ?3)", prefix, end, MaxSamePrefix+1)
 	switch {
 	case err != nil:
 		return false, err
-	case stored <= int64(allowed):
+	case stored+int64(newRows) <= MaxSamePrefix:
 		return true, nil
 	case stored <= MaxSamePrefix:
 		return false, c.Run("UPDATE dedup SET prefix_length = 0"+withPrefix+" AND prefix_length <> 0", prefix, end)
@@ -127,10 +139,6 @@ func (c *Conn) selectByTime(columns, condition string) string {
 // prefixesAgree reports whether prefixComparisons would find nothing. They look up every row, which
 // takes minutes in a large store. It reads each table once, and compares the sums of their hashes.
 func prefixesAgree(c *Conn) (bool, error) {
-	type entry struct {
-		at          int64
-		abbreviated string
-	}
 	seed, regular := maphash.MakeSeed(), true
 	var needed, listed uint64
 	var current string
@@ -144,7 +152,7 @@ func prefixesAgree(c *Conn) (bool, error) {
 		}
 		if !times[at] {
 			times[at] = true
-			needed += maphash.Comparable(seed, entry{at, abbreviate(prefix)})
+			needed += maphash.Comparable(seed, prefixEntry{at, abbreviate(prefix)})
 		}
 		return nil
 	}, "SELECT item_id, accepted_at, prefix_length FROM dedup WHERE prefix_length <> 0 ORDER BY item_id")
@@ -152,7 +160,7 @@ func prefixesAgree(c *Conn) (bool, error) {
 		return false, err
 	}
 	err = c.queryUnbounded(func(r Row) error {
-		listed += maphash.Comparable(seed, entry{r.Int(0), r.Text(1)})
+		listed += maphash.Comparable(seed, prefixEntry{r.Int(0), r.Text(1)})
 		return nil
 	}, "SELECT accepted_at, abbreviated FROM dedup_prefixes")
 	return regular && needed == listed, err
