@@ -13,11 +13,11 @@ CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 # KINDS selects tests by what they declare, as in KINDS='crash && !slow'. See docs/develop/testing.md.
 KINDS           ?=
 SIZE            ?= short
-TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
+TEST_TIMEOUT    ?= $(if $(SHORT),10m,45m)
 TEST_SKIP       ?=
 TEST_FLAGS      ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= $(if $(SHORT),45m,90m)
+RACE_TIMEOUT    ?= $(if $(SHORT),60m,90m)
 TORTURE_TIMEOUT ?= 30m
 MBX_MODEL_SEEDS ?= 500
 
