@@ -312,6 +312,9 @@ var faultOps = []struct {
 		_, err := tx.Totals()
 		return errors.Join(errOwn, err)
 	}, true},
+	{"insert an ID that another sender has used", func(c faultCase, tx store.Tx) error {
+		return push(tx, c.item("s", "t", "seed-3"))
+	}, false},
 }
 
 // ignoreNotFound ignores ErrNotFound, which a retry gets if the first attempt removed the row.
