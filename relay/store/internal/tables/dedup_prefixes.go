@@ -102,8 +102,8 @@ func (c *Conn) listEachPrefix(items []store.Item, newRows map[string]int) (lengt
 	return lengths, nil
 }
 
-// admitPrefix reports whether a prefix stays within MaxSamePrefix with so many new rows. The rows
-// that pass the limit also move the earlier ones to the index.
+// admitPrefix reports whether a prefix will have at most MaxSamePrefix rows after newRows are
+// added. If they take it over that limit, admitPrefix moves its existing rows to the index.
 func (c *Conn) admitPrefix(prefix string, newRows int) (bool, error) {
 	const withPrefix = " WHERE item_id >= ?1 AND item_id < ?2"
 	end := prefix + afterPrefix
@@ -136,8 +136,8 @@ func (c *Conn) selectByTime(columns, condition string) string {
 		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + listedAs
 }
 
-// prefixesAgree reports whether prefixComparisons would find nothing. They look up every row, which
-// takes minutes in a large store. It reads each table once, and compares the sums of their hashes.
+// prefixesAgree returns true only if prefixComparisons would find nothing. It reads each table
+// once and compares sums of hashes, which is much faster than their lookup of every row.
 func prefixesAgree(c *Conn) (bool, error) {
 	seed, regular := maphash.MakeSeed(), true
 	var needed, listed uint64
