@@ -1,9 +1,12 @@
 package server_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -33,6 +36,17 @@ func TestSetLimits(t *testing.T) {
 	testkit.Equal(t, "items queued before the quota was lowered", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 2)
 }
 
+// readWatcher calls afterRead when a read of the store has ended.
+type readWatcher struct {
+	store.Store
+	afterRead func()
+}
+
+func (s readWatcher) View(ctx context.Context, read func(store.Reader) error) error {
+	defer s.afterRead()
+	return s.Store.View(ctx, read)
+}
+
 func TestPollThatWatchesTheInfo(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"a limit": func(r *rig) { r.setLimits(func(l *relay.Limits) { l.MaxBatch, l.MaxWaitS = 1, 3600 }) },
@@ -42,7 +56,16 @@ func TestPollThatWatchesTheInfo(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, longPolls)
+			// A poll is counted before its first read, and compares later tags with the one that it reads then.
+			var r *rig
+			var pollHasRead atomic.Bool
+			watcher := readWatcher{afterRead: func() { pollHasRead.Store(r != nil && r.Relay.LongPolls() == 1) }}
+			r = newRig(t, longPolls, func(s *setup) {
+				s.Wrap = func(st store.Store) store.Store {
+					watcher.Store = st
+					return watcher
+				}
+			})
 			b := r.enrol("b")
 			tagOf := func(target string) any { return r.call(b, "GET", target, nil).json()["info_tag"] }
 			before := tagOf("/v2/relay/info")
@@ -50,7 +73,7 @@ func TestPollThatWatchesTheInfo(t *testing.T) {
 			testkit.Equal(t, "the tag without the parameter", tagOf("/v2/relay/items"), nil)
 			tags := make(chan any, 1)
 			go func() { tags <- tagOf(waitAnHour + "&watch=info") }()
-			r.wantLongPolls(1)
+			testkit.WaitUntil(t, "the poll has read the tag", pollHasRead.Load)
 			change(r)
 			after := testkit.Receive(t, "the poll", tags)
 			testkit.Equal(t, "the tag has changed", after != before, true)

@@ -200,8 +200,9 @@ func (g *agedGroup) roundTrips(c tripCase) int64 {
 	if c.name == "of a 0.5.x host" {
 		q.Header.Del("User-Agent")
 	}
-	// A write to the hosts' tables empties the caches of the other store.
-	testkit.NoError(g.t, g.Options.Store.Update(g.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(g.Clock.Now()) }))
+	// This write empties the caches of the other store. /readyz compares the heartbeat with the
+	// database's clock, which has not stopped with the rig's.
+	testkit.NoError(g.t, g.Options.Store.Update(g.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now()) }))
 	o := g.Options
 	var tick atomic.Int64
 	o.Store = g.counted
