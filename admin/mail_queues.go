@@ -26,6 +26,8 @@ type Queue struct {
 	// Limit is the host's effective quota, and Percent how much of it is used.
 	Limit   relay.Quota `json:"limit"`
 	Percent int         `json:"percent"`
+	// LastSeen is as in [Enrolment]. Relays before 0.10.0 do not report it.
+	LastSeen time.Time `json:"last_seen,omitzero"`
 }
 
 // QueueFilter selects queues.
@@ -216,6 +218,9 @@ func (snap *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok
 	}
 	if !text.matchesAny(view.Target.Fingerprint, view.Target.Name, view.Account) {
 		return view, false, nil
+	}
+	if view.LastSeen, err = snap.relay.LastSeen(snap.Reader, q.Target); err != nil {
+		return view, false, err
 	}
 	u, err := snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Host: q.Target})
 	view.Limit, view.Percent = u.Limit, u.Percent

@@ -24,6 +24,7 @@ func (d Describer) Queue(q admin.Queue) (list Facts) {
 	list.add("items", fmt.Sprintf("%d, %s", q.Items, display.Size(q.Bytes)))
 	list.add("held", fmt.Sprintf("%d of them, %s", q.HeldItems, display.Size(q.HeldBytes)))
 	list.add("oldest", d.Time(q.Oldest))
+	list.add("last seen", d.timeIfSet(q.LastSeen))
 	list.add("head", fmt.Sprint(q.Head))
 	list.add("acked", fmt.Sprint(q.Acked))
 	if q.Limit.Items > 0 { // an older relay has no quotas
