@@ -32,29 +32,53 @@ var ErrRestoreUnknown = errors.New("the restore was requested, and may have happ
 //
 // svc must keep working after the restart, as a client of the admin API does.
 func Restore(ctx context.Context, svc admin.API, a admin.RestoreAction, confirm func(plan backup.RestoreReceipt) error, progress func(stage string, done, total int64)) (backup.RestoreReceipt, error) {
+	planned, err := PlanRestore(ctx, svc, a, progress)
+	if err != nil || a.DryRun {
+		return planned.Receipt, err
+	}
+	if err := confirm(planned.Receipt); err != nil {
+		planned.Cancel(ctx)
+		return backup.RestoreReceipt{}, err
+	}
+	return planned.Confirm(ctx, a.Action)
+}
+
+// PlannedRestore is a restore that the relay has checked, and that waits for Confirm or Cancel.
+type PlannedRestore struct {
+	Receipt backup.RestoreReceipt // what the restore would do
+
+	run  restoreRun
+	took time.Duration
+}
+
+// PlanRestore is the first half of [Restore], for a caller that cannot wait in a callback for the
+// operator's decision. progress also receives the progress of Confirm.
+func PlanRestore(ctx context.Context, svc admin.API, a admin.RestoreAction, progress func(stage string, done, total int64)) (PlannedRestore, error) {
 	began := time.Now()
 	state, err := svc.PlanRestore(ctx, a)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return PlannedRestore{}, err
 	}
 	if progress == nil {
 		progress = func(string, int64, int64) {}
 	}
 	r := restoreRun{svc, admin.RestoreDecision{Action: a.Action, ID: state.ID}, progress}
 	plan, err := r.awaitPlan(ctx)
-	took := time.Since(began)
-	if err == nil && !a.DryRun {
-		err = confirm(plan)
-	}
 	if err != nil {
 		r.cancel(ctx)
-		return backup.RestoreReceipt{}, err
+		return PlannedRestore{}, err
 	}
-	if a.DryRun {
-		return plan, nil
-	}
-	return r.restart(ctx, plan, restartSilence+restartFactor*took)
+	return PlannedRestore{plan, r, time.Since(began)}, nil
 }
+
+// Confirm is the second half of [Restore]. The relay log records a with the request.
+func (p PlannedRestore) Confirm(ctx context.Context, a admin.Action) (backup.RestoreReceipt, error) {
+	p.run.decision.Action = a
+	return p.run.restart(ctx, p.Receipt, restartSilence+restartFactor*p.took)
+}
+
+// Cancel asks the relay to discard the plan, even if ctx is done.
+func (p PlannedRestore) Cancel(ctx context.Context) { p.run.cancel(ctx) }
 
 // restoreRun is one call of Restore.
 type restoreRun struct {
