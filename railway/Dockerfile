@@ -22,6 +22,9 @@ RUN apk add --no-cache ca-certificates su-exec \
 COPY --from=build /out/agentmbx /usr/local/bin/agentmbx
 COPY --chmod=0755 railway/entrypoint.sh /usr/local/bin/agentmbx-entrypoint
 
+# The TUI draws with Unicode only in a UTF-8 locale, and a container's shell has none.
+ENV LANG=C.UTF-8
+
 # The default port. On Railway, PORT overrides it.
 EXPOSE 7374
 STOPSIGNAL SIGTERM
