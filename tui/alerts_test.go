@@ -108,7 +108,7 @@ func TestAlertDetailShowsFullText(t *testing.T) {
 	f = newFullService()
 	s = newDriver(t, f).showTab(atQuarantine)
 	f.fail(errors.New("the disk does not answer"))
-	s.press("enter").sees("the disk does not answer", "loading the rest")
+	s.press("enter", "G").sees("the disk does not answer", "loading the rest")
 }
 
 // A test alert is interrupted, so its delivery is unconfirmed. It must be resent exactly
@@ -140,7 +140,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	r.showTab(atQuarantine).press("e").sees("no alerts yet", "once a channel is configured", ":conditions and the log").press("t").types("opps").press("enter", "y").sees("no such channel")
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
-	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "1 needs-review")
+	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "4 Quarantine (1)")
 	r.press(":").types("conditions").press("enter").sees("alerts-unresolved", "alert-channel-failing").press("d").sees("next step")
 	r.press("esc", "enter").sees("needs-review", "s resends it").press("esc", "esc")
 	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1", "requested by cli:test")

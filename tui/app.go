@@ -1,9 +1,11 @@
 package tui
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
@@ -33,6 +35,7 @@ type app struct {
 
 	dialog        *openDialog
 	pendingWrites int          // confirmed dialogs whose request has not returned
+	task          *kit.Task    // of such a dialog, or nil
 	runs          []trackedRun // started here, and not finished
 	results       []kit.Result // outcomes that fill the window, until each is closed
 	command       commandLine
@@ -102,7 +105,7 @@ func newApp(o Options) app {
 func newSession(o Options, contexts []Context, firstID int) app {
 	m := app{options: o, service: admin.AsAPI(o.Service), contexts: contexts, now: o.Now()}
 	if o.Colour {
-		m.theme = &widget.Theme{}
+		m.theme = widget.NewTheme()
 	}
 	for i, s := range screens.Tabs() {
 		m.tabs = append(m.tabs, tab{Screen: s, id: firstID + i})
@@ -115,7 +118,7 @@ func newSession(o Options, contexts []Context, firstID int) app {
 func (m app) env() kit.Env {
 	o := m.options
 	e := kit.Env{
-		Service: m.service, Actor: o.Actor, StoreDir: o.StoreDir, RelayName: o.relayName(), Theme: m.theme,
+		Service: m.service, Actor: o.Actor, StoreDir: o.StoreDir, RelayName: o.relayName(), RelayLabel: m.relayLabel(), Theme: m.theme,
 		Now: m.now, Width: m.w, Height: max(0, m.h-frameLines),
 		Status: m.status, StaleReason: m.staleReason(), Disconnected: m.disconnected, ReadOnly: m.isReadOnly(),
 	}
@@ -123,6 +126,20 @@ func (m app) env() kit.Env {
 		e.ContextFlag = "--context " + input.ShellQuote(o.Context)
 	}
 	return e
+}
+
+// relayLabel returns the name by which the operator knows the relay. Two relays often have the
+// same folder, such as /data, so that comes last.
+func (m app) relayLabel() string {
+	return cmp.Or(m.options.Context, m.publicName(), m.options.relayName())
+}
+
+// publicName returns the relay's public URL in short, or "" if it is unknown.
+func (m app) publicName() string {
+	if m.status.Setup == nil {
+		return ""
+	}
+	return strings.TrimSuffix(strings.TrimPrefix(m.status.Setup.PublicURL, "https://"), "/")
 }
 
 func (m app) isReadOnly() bool { return m.options.ReadOnly || m.status.ReadOnly }
@@ -150,6 +167,7 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 		return m.finishSwitch(msg)
 	case tea.WindowSizeMsg:
 		m.w, m.h = msg.Width, msg.Height
+		return m.sendToTab(m.current, msg)
 	case tickMsg:
 		return m.handleTick(msg)
 	case tea.KeyMsg:
@@ -178,9 +196,8 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 		return m.handleSearchResult(v)
 	case dialogLinesMsg:
 		return m.addDialogLines(v), nil
-	case kit.DoneMsg:
-		m.pendingWrites--
-		return m.reportOutcome(msg.tab, v)
+	case writeMsg:
+		return m.finishWrite(msg.tab, v)
 	case runMsg:
 		return m.updateRun(msg.tab, v)
 	}

@@ -73,7 +73,7 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 		return m.handleCommandKey(msg)
 	case m.showingHelp && !key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyCommand):
 		m.showingHelp = !key.Matches(msg, keyHelp, keyBack, keyQuit, kit.KeyOpen)
-		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
+		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines()), m.env().Inside().Height)
 		return m, nil
 	case key.Matches(msg, keyBack):
 		m, cmd, _ := m.goBack()
@@ -128,7 +128,8 @@ func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	case key.Matches(msg, kit.KeyCopy) && r.Value != "":
 		return m.copyToClipboard(r.Value)
 	default:
-		m.top, _ = widget.Scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
+		n := len(m.resultLines(m.w))
+		m.top, _ = widget.Scroll(m.top, msg, n, widget.ScrolledHeight(n, m.h-frameLines))
 	}
 	return m, nil
 }

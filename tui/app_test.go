@@ -112,7 +112,7 @@ func TestDisconnectAndReconnect(t *testing.T) {
 	s := newDriver(t, f)
 	s.showTab(atOverview).sees("0.6.0")
 	f.fail(errDisconnected)
-	s.advance(3*time.Second).sees("disconnected since 15:06:10Z, retrying", "DISCONNECTED", "DEEPEST QUEUES", "updated 3s ago")
+	s.advance(3*time.Second).sees("disconnected since 15:06:10Z, retrying", "DISCONNECTED", "Longest queues", "updated 3s ago")
 	s.advance(10*time.Second).sees("disconnected since 15:06:10Z, retrying", "updated 13s ago")
 	s.press("p").showTab(atJobs).sees("Waiting for a relay", "agentmbx relay serve --store-dir /data")
 	f.fail(nil)
@@ -355,7 +355,7 @@ func TestOtherScreensDoNotShortenTheTabs(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService("build-runner-production-eu-west-01"))
 	for _, line := range []string{"maintenance", "rejections", hostNamed(1, "").Fingerprint} {
-		s.command(line).sees(" 1 Overview 2 Queues 3 Hosts 4 Quarantine 5 Backups 6 Jobs 7 Log [")
+		s.command(line).inOrder("1 Overview", "2 Queues", "3 Hosts", "4 Quarantine", "5 Backups", "6 Jobs", "7 Log [")
 	}
 }
 

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,14 +38,7 @@ func (m app) showDialog(d kit.Dialog) (app, tea.Cmd) {
 	m.lastID++
 	open := openDialog{d, m.lastID, m.tabs[m.current].id}
 	m.dialog = &open
-	fetch := d.Plan
-	if fetch == nil {
-		fetch = d.More
-	}
-	if fetch == nil {
-		return m, nil
-	}
-	return m, m.routeToTab(open.tab, kit.Request(fetch, func(lines []string, err error) tea.Msg { return dialogLinesMsg{open.id, lines, err} }))
+	return m, m.routeToTab(open.tab, d.LoadLines(func(lines []string, err error) tea.Msg { return dialogLinesMsg{open.id, lines, err} }))
 }
 
 // withDialog replaces the state of the open dialog.
@@ -69,14 +63,29 @@ func (m app) handleDialogKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	d, verdict := m.dialog.Update(m.env(), msg)
 	switch id := m.dialog.tab; verdict {
 	case kit.Cancelled:
+		d.Task.Cancel()
 		m.dialog = nil
 		return m.setStatus("cancelled: nothing was changed", nil), nil
 	case kit.Confirmed:
-		m.dialog, m.pendingWrites = nil, m.pendingWrites+1
+		m.dialog, m.pendingWrites, m.task = nil, m.pendingWrites+1, cmp.Or(d.Task, m.task)
 		m, _ = m.setStatus("", nil).sendToTab(m.current, kit.ConfirmedMsg{}) // it has no effect
-		return m, m.routeToTab(id, d.Submit(m.env()))
+		e := m.env()
+		return m, m.routeToTab(id, func() tea.Msg { return writeMsg{d.Submit(e), d.Task} })
 	}
 	return m.withDialog(d), nil
+}
+
+// writeMsg is the outcome of a confirmed dialog.
+type writeMsg struct {
+	kit.DoneMsg
+	task *kit.Task // may be nil
+}
+
+func (m app) finishWrite(id int, msg writeMsg) (app, tea.Cmd) {
+	if m.pendingWrites--; msg.task == m.task {
+		m.task = nil
+	}
+	return m.reportOutcome(id, msg.DoneMsg)
 }
 
 // reportOutcome displays the outcome of a write, and reloads the screen with this id.
@@ -85,8 +94,8 @@ func (m app) reportOutcome(id int, done kit.DoneMsg) (app, tea.Cmd) {
 		m.runs = append(slices.Clip(m.runs), trackedRun{*done.Run, done.OnEnd})
 		return m.updateRun(id, runMsg{id: done.Run.ID, run: *done.Run})
 	}
-	fillsWindow := len(done.Lines) > 0 || done.Value != ""
-	if done.Err == nil && fillsWindow {
+	hasText := done.Err == nil && (len(done.Lines) > 0 || done.Value != "")
+	if hasText || len(done.Facts) > 0 {
 		m.results, m.top = append(slices.Clip(m.results), done.Result), 0
 	}
 	m = m.setStatus(done.Text, done.Err)
@@ -97,10 +106,10 @@ func (m app) reportOutcome(id int, done kit.DoneMsg) (app, tea.Cmd) {
 	}
 	m, _ = m.sendToTab(i, done) // it has no effect
 	m, load := m.loadTab(i)
-	if done.Open == nil || i != m.current || m.isTyping() {
+	if i != m.current || m.isTyping() {
 		return m, load
 	}
-	m, open := m.pushScreen(done.Open, false)
+	m, open := m.apply(i, kit.Effect{Open: done.Open, Dialog: done.Next})
 	return m, tea.Batch(load, open)
 }
 

@@ -21,7 +21,7 @@ func BenchmarkView(b *testing.B) {
 			s.resize(200, 60)
 			s.showTab(at)
 			for b.Loop() {
-				if !strings.Contains(s.view(), "agentmbx") {
+				if !strings.Contains(s.view(), "/data") {
 					b.Fatal("got no view")
 				}
 			}

@@ -19,8 +19,11 @@ import (
 var tabNames = kit.Map(screens.Tabs(), func(s kit.Screen) string { return strings.ToLower(s.Title()) })
 
 // aliases are other names that the command line accepts.
-var aliases = map[string]string{"enrolments": "hosts", "enrollments": "hosts", "deliveries": "alerts", "drills": "backups",
+var aliases = map[string]string{"enrolments": "hosts", "enrollments": "hosts", "deliveries": "alerts", "drills": "backups", "denials": "deny",
 	"context": "ctx", "contexts": "ctx", "logs": "log", "settings": "config", "q": "quit", "q!": "quit", "?": "help"}
+
+// commandTabs has the tabs for the other commands of "agentmbx relay". A host of that name comes first.
+var commandTabs = map[string]string{"status": "overview", "drill": "backups", "restore": "backups", "verify": "backups"}
 
 // commandLine is the line that ":" opens.
 type commandLine struct {
@@ -174,6 +177,8 @@ func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
 	switch names := m.completionsOf(msg.text); {
 	case msg.err != nil:
 		return m.setStatus("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
+	case !msg.exact && commandTabs[strings.ToLower(msg.text)] != "":
+		return m.runCommandLine(commandTabs[strings.ToLower(msg.text)])
 	case !msg.exact && len(names) == 1 && names[0] != "quit":
 		return m.runCommandLine(names[0])
 	case msg.found.Open != nil || msg.found.Jump != "":

@@ -17,7 +17,7 @@ func TestCommandLineJumps(t *testing.T) {
 	fp := studio.Pub().Fingerprint()
 	for line, want := range map[string][]string{
 		"Jobs":                 {"[6 Jobs]"},
-		"quar":                 {"[4 Quarantine]"},
+		"quar":                 {"[4 Quarantine"},
 		"hosts jobs":           {"[3 Hosts]", "filter: jobs"},
 		"studio":               {"[studio]", fp},
 		"STUDIO":               {"[studio]"},
@@ -43,8 +43,8 @@ func TestCommandLineCompletes(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService(), newGadgets(0).register).press(":").sees("tab: ctx gadgets trace overview")
 	s.types("qu").sees("tab: queues quarantine quit").press("tab").sees(":queues▏").press("tab").sees(":quarantine▏")
-	s.press("enter").sees("[4 Quarantine]")
-	s.press(":", "t", "tab", " ").sees(":trace ID  follow a message").press("esc").sees("[4 Quarantine]", "q quit")
+	s.press("enter").sees("[4 Quarantine")
+	s.press(":", "t", "tab", " ").sees(":trace ID  follow a message").press("esc").sees("[4 Quarantine", "q quit")
 }
 
 func TestCommandLineQuits(t *testing.T) {

@@ -44,7 +44,7 @@ func TestFailedBackupIsExplainedAndRepeated(t *testing.T) {
 	folder := filepath.Join(r.dir, "backups")
 	testkit.NoError(t, os.WriteFile(folder, nil, 0o600))
 	r.press("6", "/").types("backup").press("enter", "n", "y", "1").sees("the last backup failed")
-	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "failed", "\nrefused: the backup folder", "n runs the backup again")
+	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "failed", "│ refused: the backup folder", "n runs the backup again")
 	testkit.NoError(t, os.Remove(folder))
 	r.press("n", "y", "1").lacks("the last backup failed")
 }
@@ -61,16 +61,16 @@ func TestOverviewReachesEveryLink(t *testing.T) {
 		s := newDriver(t, f).press("1")
 		s.resize(size[0], size[1])
 		for _, text := range f.overview.Problems {
-			s.sees("▸! "+text).press("enter").sees("cause", text).press("esc", "j")
+			s.sees("▸ ! "+text).press("enter").sees("cause", text).press("esc", "j")
 		}
 		queues := f.overview.Deepest
-		if strings.Contains(s.view(), "LONGEST WAITING") {
+		if strings.Contains(s.view(), "Oldest mail") {
 			queues = slices.Concat(queues, f.overview.Longest)
 		}
 		for _, q := range queues {
 			s.sees("▸").press("enter").sees(describe.HostLabel(q.Target)).press("esc", "j")
 		}
-		s.press("g").sees("▸! problem 0")
+		s.press("g").sees("▸ ! problem 0")
 	}
 }
 

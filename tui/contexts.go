@@ -88,8 +88,8 @@ type contextsMsg struct{ page tea.Msg }
 func newContexts(contexts []Context) kit.Screen {
 	m := contextsScreen{contexts: contexts, probes: &probes{byName: map[string]probe{}}}
 	m.Screen = kit.NewList(kit.ListSpec[Context]{
-		Title: "Contexts", Caption: "to add a relay, run agentmbx relay context add NAME --url URL", ID: contextName, Row: m.row, Preview: true,
-		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "HEALTH"}, {Title: "RELAY", IsName: true, Drop: 1}, {Title: "VERSION", Drop: 2}, {Title: "DETAIL", IsText: true}},
+		Title: "Contexts", Caption: "to add a relay, run agentmbx relay context add NAME --url URL", ID: contextName, Row: m.row, WrapLast: true,
+		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "HEALTH", Tone: healthTone}, {Title: "RELAY", IsName: true, Drop: 1}, {Title: "VERSION", Drop: 2}, {Title: "DETAIL", IsText: true}},
 		Fetch: func(kit.Env, kit.Query) kit.Fetch[Context] {
 			return kit.OnePage(func(context.Context) ([]Context, error) { return contexts, nil })
 		},
@@ -160,4 +160,11 @@ func (p probe) describeHealth(now time.Time) (health, problem string) {
 		return strings.ToUpper(display.Plural(len(p.status.Problems), "alarm")), p.status.Problems[0]
 	}
 	return "healthy", ""
+}
+
+func healthTone(health string) widget.Tone {
+	if health == "healthy" {
+		return widget.Good
+	}
+	return widget.Plain
 }

@@ -3,7 +3,6 @@ package tui
 import (
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -179,8 +178,8 @@ func keyLines(list []key.Binding) string {
 
 func TestDocsAreFresh(t *testing.T) {
 	t.Parallel()
-	overview := newShowcaseWith(t, http.StatusOK).open(t, 100, 28, "1", func(o *Options) { o.Colour = true })
-	for file, want := range map[string]string{docsFile: docs(t, newShowcase(t)), pictureFile: picture(t, overview)} {
+	overview := newBusyShowcase(t).open(t, 100, 26, "1", withColour)
+	for file, want := range map[string]string{docsFile: docs(t, newShowcase(t)), pictureFile: picture(t, overview, darkPalette)} {
 		if flag.Lookup("update").Value.String() == "true" {
 			testkit.NoError(t, os.WriteFile(file, []byte(want), 0o644))
 		}

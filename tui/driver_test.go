@@ -148,6 +148,20 @@ func (s *driver) advance(d time.Duration) *driver {
 
 func (s *driver) view() string { return s.app.View() }
 
+// text returns the words of the view without its borders, so that a wrapped sentence is whole.
+func (s *driver) text() string {
+	return strings.Join(strings.Fields(strings.NewReplacer("│", "", "┃", "").Replace(s.view())), " ")
+}
+
+// reads is like sees for a text whose spacing does not matter.
+func (s *driver) reads(text string) *driver {
+	s.t.Helper()
+	if !strings.Contains(s.text(), text) {
+		s.t.Fatalf("got\n%s\nwant it to read %q", s.view(), text)
+	}
+	return s
+}
+
 // sees fails the test unless the view contains all of texts.
 func (s *driver) sees(texts ...string) *driver {
 	s.t.Helper()
@@ -178,7 +192,7 @@ func (s *driver) drawScreen(w, h int) string {
 	e.Width, e.Height = w, h
 	view := s.app.tabs[s.app.current].View(e)
 	if s.app.dialog != nil && h > 0 {
-		return widget.Overlay(view, s.app.dialog.View(e), w, h)
+		return widget.Overlay(nil, view, s.app.dialog.View(e), w, h)
 	}
 	return view
 }

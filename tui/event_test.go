@@ -133,8 +133,8 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 	if _, err := box.Finish(t.Context(), []evidence.Outcome{{ID: rows[0].ID, Attempts: rows[0].Attempts, ClaimedAt: rows[0].ClaimedAt, State: evidence.Poison, Reason: "no such sink"}}); err != nil {
 		t.Fatal(err)
 	}
-	r.showTab(atOverview).sees("1 cannot be projected")
-	r.showTab(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
+	r.showTab(atOverview).press("o").sees("1 cannot be projected")
+	r.showTab(atQuarantine).sees("event", "no such sink").press("enter", "G").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
 	r.showTab(atOverview).sees("1 to be projected")
 	if log := r.lastLogEntry("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {
 		t.Errorf("got %s; want the actor and the action", log)

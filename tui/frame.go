@@ -1,8 +1,8 @@
 package tui
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -46,61 +46,6 @@ func (m app) encodeForTerminal(view string) string {
 	return view
 }
 
-// headerLine shows the relay's name and health, and as much of its address, its version and
-// the age of the displayed data as fits.
-func (m app) headerLine() string {
-	name, end := widget.Sanitise(m.options.relayName()), strings.Join(m.statusBadges(), " · ")
-	if at := m.tabs[m.current].loadedAt; !at.IsZero() {
-		if longer := end + " · updated " + m.env().Ago(at); min(widget.Width(name), m.w/2)+2+widget.Width(longer) <= m.w {
-			end = longer
-		}
-	}
-	free := m.w - widget.Width(end) - 2
-	left := m.theme.Strong(widget.Shorten(name, nil, free))
-	if where := " · " + widget.Sanitise(m.options.Where); m.options.relayName() != m.options.Where && widget.Width(left+where) <= free {
-		left += where
-	}
-	if product := kit.Join(" ", "agentmbx relay", widget.Sanitise(m.status.Version)) + " · "; widget.Width(product+left) <= free {
-		left = product + left
-	}
-	return widget.TruncateStyled(left+strings.Repeat(" ", max(0, free-widget.Width(left))+2)+end, m.w)
-}
-
-// shortTabTitles replace the titles of the tabs in a line that is too narrow for them.
-var shortTabTitles = []string{"Over", "Queues", "Hosts", "Quar", "Backups", "Jobs", "Log"}
-
-// tabLine lists the tabs with the current one in brackets. A screen that has no tab follows them,
-// in the space that they leave.
-func (m app) tabLine() string {
-	head := m.trail()[0]
-	line := m.drawTabs(kit.Map(m.tabs[:len(tabNames)], tab.Title), !head.named)
-	if widget.Width(line)+minTabName > m.w {
-		line = m.drawTabs(shortTabTitles, !head.named)
-	}
-	if head.named {
-		name, _, _ := strings.Cut(head.Title(), " › ")
-		line += "[" + m.theme.Selected(widget.Truncate(name, m.w-widget.Width(line)-2)) + "]"
-	}
-	return widget.TruncateStyled(line, m.w)
-}
-
-// minTabName is the least space that the full titles leave for a screen without a tab.
-const minTabName = 6
-
-// drawTabs draws the numbered tabs, each between two cells for the brackets, which it shares
-// with its neighbours.
-func (m app) drawTabs(titles []string, markBase bool) (line string) {
-	for i, title := range titles {
-		name := fmt.Sprintf("%d %s", i+1, title)
-		if markBase && i == m.baseTab {
-			line = strings.TrimSuffix(line, " ") + "[" + m.theme.Selected(name) + "]"
-		} else {
-			line = cmp.Or(line, " ") + name + " "
-		}
-	}
-	return line
-}
-
 // drawBody draws the current screen, or the result, help or error that replaces it.
 func (m app) drawBody(w, h int) string {
 	t := m.tabs[m.current]
@@ -108,7 +53,7 @@ func (m app) drawBody(w, h int) string {
 	case len(m.results) > 0:
 		return widget.ScrolledView(m.theme, m.resultLines(w), m.top, w, h)
 	case m.showingHelp:
-		return widget.ScrolledView(m.theme, m.helpLines(w), m.top, w, h)
+		return strings.Join(m.env().Panel("Help").Scrolled(m.helpLines(), m.top, w, h), "\n")
 	case t.loadedAt.IsZero() && m.disconnected:
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.options.StoreDir != "" {
@@ -132,7 +77,7 @@ func (m app) drawBody(w, h int) string {
 		view = m.theme.GreyOut(view)
 	}
 	if m.dialog != nil {
-		return widget.Overlay(view, m.dialog.View(e), w, h)
+		return widget.Overlay(m.theme, view, m.dialog.View(e), w, h)
 	}
 	return view
 }
@@ -140,9 +85,9 @@ func (m app) drawBody(w, h int) string {
 // clipView forces a view to w columns and h lines, in case a screen draws outside them.
 func clipView(view string, w, h int) string { return widget.Block(strings.Split(view, "\n"), w, h) }
 
-const maxStatusLines = 2
+const maxStatusLines = 3
 
-// statusLines draws the latest message or error on a horizontal rule.
+// statusLines draws the latest message or error.
 func (m app) statusLines() []string {
 	t, text, paint := m.tabs[m.current], "", m.theme.Strong
 	switch {
@@ -150,6 +95,8 @@ func (m app) statusLines() []string {
 		text = "switching to " + m.switchingTo + " (esc cancels)"
 	case m.command.open:
 		text = m.commandHint()
+	case m.task != nil && m.statusText == "":
+		text = m.task.Name + ": " + m.task.Progress()
 	case m.disconnected:
 		text, paint = fmt.Sprintf("disconnected since %s, retrying", m.disconnectedAt.UTC().Format("15:04:05Z")), m.theme.Alarm
 		if m.statusText != "" {
@@ -171,18 +118,13 @@ func (m app) statusLines() []string {
 	case strings.Contains(m.breadcrumbs(), " › "):
 		text = m.breadcrumbs()
 	}
-	if text == "" {
-		hint := " press : for more screens and search ──"
-		if m.isTyping() || len(m.results) > 0 {
-			hint = ""
-		}
-		return []string{m.theme.Faint(strings.Repeat("─", m.w-widget.Width(hint)) + hint)}
+	if text != "" {
+		return kit.Map(widget.Wrap(text, m.w-2, maxStatusLines), func(line string) string { return " " + paint(line) })
 	}
-	lines := widget.Wrap(text, m.w-6, maxStatusLines)
-	for i, l := range lines {
-		lines[i] = m.theme.Faint("── ") + paint(l) + m.theme.Faint(" "+strings.Repeat("─", max(0, m.w-4-widget.Width(l))))
+	if m.isTyping() || len(m.results) > 0 {
+		return []string{""}
 	}
-	return lines
+	return []string{m.theme.Faint(widget.FitRight("press : for more screens and search", m.w-1))}
 }
 
 // resultLines draws the first result. It has no border, so that the value can be selected.
@@ -192,5 +134,5 @@ func (m app) resultLines(w int) []string {
 	if r.Value != "" {
 		lines = append(append(lines, widget.Wrap(r.Value, w, widget.MaxWrapped)...), "")
 	}
-	return append(lines, widget.WrapLines(r.Lines, w)...)
+	return slices.Concat(lines, m.env().DrawFacts(r.Facts), widget.WrapLines(r.Lines, w))
 }

@@ -22,6 +22,8 @@ const slowResponse = 3 * time.Second
 func (m app) staleReason() string {
 	slow := func(since time.Time) bool { return m.now.Sub(since) >= slowResponse }
 	switch err := m.tabs[m.current].err; {
+	case m.task != nil:
+		return m.task.Name
 	case m.disconnected:
 		return "disconnected"
 	case m.statusRequestErr != nil, err != nil && !kit.IsFilterError(err) && !errors.Is(err, admin.ErrRefused): // a refusal concerns one screen
@@ -41,12 +43,14 @@ func (m app) statusBadges() (list []string) {
 	switch why := m.staleReason(); {
 	case why == "connecting":
 		list = append(list, m.theme.Faint(why))
+	case m.task != nil:
+		list = append(list, m.theme.Warn(strings.ToUpper(why)))
 	case why != "" && why != "paused":
-		list = append(list, m.theme.Alarm(strings.ToUpper(why)))
+		list = append(list, m.theme.Alarm("✗ "+strings.ToUpper(why)))
 	case len(m.status.Problems) > 0:
-		list = append(list, m.theme.Alarm(strings.ToUpper(display.Plural(len(m.status.Problems), "alarm"))))
+		list = append(list, m.theme.Alarm("! "+strings.ToUpper(display.Plural(len(m.status.Problems), "alarm"))))
 	case why == "":
-		list = append(list, m.theme.Good("healthy"))
+		list = append(list, m.theme.Good("● healthy"))
 	}
 	if n := m.status.Pending; n > 0 {
 		list = append(list, m.theme.Warn(fmt.Sprintf("%s waiting (%s)", display.Count(n), keyPending.Help().Key)))

@@ -79,7 +79,8 @@ func (m app) keyHint(b key.Binding) string {
 }
 
 // helpLines lists the current screen's keys, the global keys, and the screens without a tab.
-func (m app) helpLines(w int) []string {
+func (m app) helpLines() []string {
+	w := m.env().Inside().Width
 	lines := []string{m.theme.Strong(widget.Truncate("Keys for "+m.breadcrumbs(), w))}
 	lines = append(lines, m.keyTable(m.currentKeys(), w)...)
 	lines = append(lines, m.theme.Strong("Everywhere"))
@@ -98,7 +99,7 @@ func (m app) helpLines(w int) []string {
 
 // keyTable lays out key bindings in columns, including those that do not apply to the selected row.
 func (m app) keyTable(list []key.Binding, w int) (lines []string) {
-	const cell = 38
+	const cell = 37
 	per := max(1, w/cell)
 	seen := map[key.Help]bool{}
 	n := 0

@@ -97,7 +97,7 @@ func TestShortenedNamesStayDistinct(t *testing.T) {
 		r.resize(size[0], size[1])
 		var shown []string
 		for _, line := range strings.Split(r.showTab(atHosts).view(), "\n")[4:][:len(names)] {
-			shown = append(shown, strings.Fields(strings.TrimPrefix(line, "▸"))[0])
+			shown = append(shown, strings.Fields(strings.TrimLeft(line, "│▸"))[0])
 		}
 		for i, short := range shown {
 			if slices.Index(shown, short) != i {

@@ -107,7 +107,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 	r.showTab(atBackups).sees("no backup", "no drill yet").press("b").sees("Back up now?").press("y").sees("✓ backup: run", "verified", "relay-")
 	r.press("v", "y").sees("a good backup", "ok    sha256").press("esc")
 	r.press("d", "y").sees("✓ drill passed", "ok    backup: sha256", "ok    restore", "ok    serve", "lines 1-").press("G").sees("ok    untouched").lacks("FAIL")
-	r.press("esc").sees("last drill passed 0s ago").press("l").sees("ok    integrity").press("esc")
+	r.press("esc").inOrder("verified", "local", "passed", "Drills (1)", "passed").press("l").sees("ok    integrity").press("esc")
 	r.press("t").sees("agentmbx relay restore "+filepath.Join(r.dir, "backups")[:40], "--store-dir").press("esc")
 
 	// Corrupt the file. The failed verification must also appear on the other screens.

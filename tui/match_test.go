@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
 // On every list, each ID, fingerprint and name of the first row works as a filter,
@@ -19,7 +20,10 @@ func TestFilterByVisibleText(t *testing.T) {
 		for _, w := range []int{minWidth, 200} {
 			s := newDriver(t, newFullService("build-runner-production-eu-west-01", "build-runner-production-eu-west-02", "studio"))
 			s.resize(w, 23)
-			lines := strings.Split(s.press(keys...).view(), "\n")
+			lines := kit.Map(strings.Split(s.press(keys...).view(), "\n"), func(line string) string {
+				row, _, _ := strings.Cut(strings.TrimPrefix(line, "│"), "│") // without the border and the preview
+				return row
+			})
 			at := 0
 			for !strings.HasPrefix(lines[at], "▸") {
 				at++

@@ -10,11 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// Once draws at most onceLines lines and runs at most onceLoads loads for each screen.
-const (
-	onceLines = 40
-	onceLoads = 4
-)
+// onceLines is the most lines that Once draws for a screen.
+const onceLines = 40
 
 // Once draws the first view of every numbered tab as plain text, w columns wide.
 func Once(ctx context.Context, o Options, w int) (_ string, err error) {
@@ -26,38 +23,16 @@ func Once(ctx context.Context, o Options, w int) (_ string, err error) {
 	if m.status, err = m.service.Status(ctx); err != nil {
 		return b.String(), err
 	}
+	e := m.env()
+	e.Role = kit.Snapshot
 	for i, t := range m.tabs {
-		s, err := loadOnce(ctx, m.env(), t.Screen)
+		s, err := kit.LoadNow(ctx, e, t.Screen)
 		if err != nil {
 			return b.String(), fmt.Errorf("%s: %w", t.Title(), err)
 		}
 		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.Title())
-		lines := strings.Split(clipView(s.View(m.env()), m.w, onceLines), "\n")
-		for j := range lines {
-			if rest, chosen := strings.CutPrefix(lines[j], "▸"); chosen { // a snapshot has no selection
-				lines[j] = " " + rest
-			}
-			lines[j] = strings.TrimRight(lines[j], " ")
-		}
+		lines := kit.Map(strings.Split(clipView(s.View(e), m.w, onceLines), "\n"), func(line string) string { return strings.TrimRight(line, " ") })
 		b.WriteString(strings.TrimRight(strings.Join(lines, "\n"), "\n") + "\n\n")
 	}
 	return m.encodeForTerminal(strings.TrimRight(b.String(), "\n") + "\n"), nil
-}
-
-// loadOnce loads a screen synchronously until it needs no more data, at most onceLoads times.
-func loadOnce(ctx context.Context, e kit.Env, s kit.Screen) (kit.Screen, error) {
-	for range onceLoads {
-		if err := ctx.Err(); err != nil {
-			return s, err
-		}
-		msg := s.Load(e)()
-		if err := kit.ErrorOf(msg); err != nil {
-			return s, err
-		}
-		var effect kit.Effect
-		if s, effect = s.Update(e, msg); !effect.Reload {
-			break
-		}
-	}
-	return s, nil
 }

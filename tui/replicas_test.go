@@ -36,5 +36,5 @@ func TestReplicasScreen(t *testing.T) {
 
 func TestOverviewOfReplicas(t *testing.T) {
 	t.Parallel()
-	newDriver(t, threeReplicas()).showTab(atOverview).sees("2 replicas, leader 0b9f7c1e", "free space is unknown").lacks("0 B free").lacks("long poll").fits()
+	newDriver(t, threeReplicas()).showTab(atOverview).sees("2 replicas", "of data").lacks("free").press("o").sees("2 replicas, leader 0b9f7c1e", "free space is unknown").lacks("0 B free").lacks("long poll").fits()
 }

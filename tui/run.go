@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/charmbracelet/x/term"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
 	_ "github.com/agentmbx/agentmbx/tui/noquery"
 )
 
@@ -69,7 +71,7 @@ func Run(ctx context.Context, o Options) error {
 		_, _ = out.Write([]byte("\x1b]52;c;" + base64.StdEncoding.EncodeToString([]byte(s)) + "\a")) // terminalConn reports write errors
 	}
 	p := tea.NewProgram(newApp(o), tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out),
-		tea.WithAltScreen(), tea.WithoutSignalHandler(), tea.WithFPS(fps))
+		tea.WithAltScreen(), tea.WithoutSignalHandler(), tea.WithFPS(fps), tea.WithFilter(withDefaultSize))
 	_, err := fault.Isolate(ctx, nil, func(context.Context) (tea.Model, error) {
 		_, _ = out.Write([]byte(noWrap)) // terminalConn reports write errors
 		model, err := p.Run()
@@ -83,4 +85,19 @@ func Run(ctx context.Context, o Options) error {
 		return nil
 	}
 	return err
+}
+
+// withDefaultSize replaces a size of zero, which serial lines and some container shells report,
+// with COLUMNS and LINES or else 80×24. It is a filter because the renderer needs the size too.
+func withDefaultSize(_ tea.Model, msg tea.Msg) tea.Msg {
+	size, ok := msg.(tea.WindowSizeMsg)
+	if !ok {
+		return msg
+	}
+	const maxCells = 1000
+	orElse := func(reported int, variable string, usual int) int {
+		set, _ := strconv.Atoi(os.Getenv(variable)) // 0 if it is not a number
+		return cmp.Or(reported, max(0, min(set, maxCells)), usual)
+	}
+	return tea.WindowSizeMsg{Width: orElse(size.Width, "COLUMNS", widget.UsualWidth), Height: orElse(size.Height, "LINES", 24)}
 }

@@ -24,7 +24,7 @@ func TestProgram(t *testing.T) {
 		t.Helper()
 		teatest.WaitFor(t, tm.Output(), func(b []byte) bool { return bytes.Contains(b, []byte(text)) }, teatest.WithDuration(testkit.Timeout))
 	}
-	shows("DEEPEST QUEUES")
+	shows("Longest queues")
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -93,7 +93,7 @@ func TestHeldMailIsListedBySender(t *testing.T) {
 	r.sendMany(other, target, 2)
 	single := r.sendMessage(target, other)
 	r.advance(0).sees("1 ALARM").press("enter", "A", "h", "enter", "y").press("2", "/").types("other").press("enter", "enter", "h", "x", "enter", "y")
-	r.press("1").sees("no alarms", "308 of them held")
+	r.press("1").sees("no alarms", "308 held")
 	if got := r.press("4").column(); len(got) != 3 {
 		t.Fatalf("got %d rows; want one for each sender:\n%s", len(got), r.view())
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,6 +26,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
 // showcase is a real relay with something on every screen, for the golden views and the docs. It
@@ -32,6 +35,7 @@ type showcase struct {
 	*admin.Local
 	toStable, toReal *strings.Replacer
 	now              time.Time
+	hasBucket        bool // it reports a copy of each backup in a bucket
 }
 
 // showcaseHosts returns 50 names, most of them long and alike.
@@ -44,20 +48,79 @@ func showcaseHosts() []string {
 }
 
 // newShowcase returns a showcase with alarms, because its alert channel fails.
-func newShowcase(t *testing.T) showcase { return newShowcaseWith(t, http.StatusBadGateway) }
+func newShowcase(t *testing.T) showcase { return newShowcaseWith(t, func(*realRelay) {}) }
 
-// newShowcaseWith returns a showcase whose alert channel responds with hookStatus.
-func newShowcaseWith(t *testing.T, hookStatus int) showcase {
+// newFailingShowcase adds a full queue, and a damaged backup that has failed its drill.
+func newFailingShowcase(t *testing.T) showcase {
+	return newShowcaseWith(t, func(r *realRelay) {
+		r.press("5", "b", "y")
+		newest := testkit.Must(r.local.Backups(t.Context()))[0].Path
+		content := testkit.Must(os.ReadFile(newest))
+		clear(content[8192:16384])
+		testkit.NoError(t, os.WriteFile(newest, content, 0o600))
+		r.advance(time.Minute).press("d", "y", "esc")
+		r.command("quotas").press("a").types("laptop-of-the-reviewer").press("enter", "enter").types("13").press("enter", "enter", "enter").types("test").press("enter", "y")
+	})
+}
+
+// newEmptyShowcase returns a relay just after its first start.
+func newEmptyShowcase(t *testing.T) showcase {
+	return newShowcaseRelay(t, func(o *admin.Options) {
+		o.Setup = func() admin.Setup { return admin.Setup{Listen: "127.0.0.1:7374", RestoresByRestart: true} }
+	}).stabilise()
+}
+
+// newBusyShowcase returns a healthy relay with a week of backups and an hour of mail.
+func newBusyShowcase(t *testing.T) showcase {
+	r, ctx := newShowcaseRelay(t, func(*admin.Options) {}), t.Context()
+	hosts := r.enrolShowcaseHosts(showcaseHosts()[:12])
+	pass := func(d time.Duration) {
+		r.now = r.now.Add(d)
+		testkit.NoError(t, r.relay.WriteHeartbeat(ctx), r.relay.RecordStats(ctx))
+	}
+	for day := range 7 {
+		pass(24 * time.Hour)
+		if r.advance(0).press("5", "b", "y"); day%3 == 2 {
+			r.press("d", "y", "esc")
+		}
+	}
+	pass(2 * time.Hour)
+	for minute := range 60 {
+		from, to := hosts[minute%len(hosts)], hosts[(minute*5+1)%len(hosts)]
+		r.sendMany(from, to, 1+(minute*7)%3+min(minute%30, 30-minute%30)/2)
+		if minute < 54 {
+			_, last := r.pull(to, 0)
+			r.ack(to, last)
+		}
+		pass(time.Minute)
+	}
+	r.tryEnrol(seededHost("studio-2"))
+	r.tryEnrol(seededHost("studio-3"))
+	s := r.stabilise()
+	s.hasBucket = true
+	return s
+}
+
+func newShowcaseRelay(t *testing.T, change func(*admin.Options)) *realRelay {
+	const version = "0.10.0"
+	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, version }, func(o *admin.Options) {
+		o.Version, o.Backups.Version, o.BackupSchedule, o.DrillSchedule = version, version, "17 3 * * *", "43 4 * * 0"
+		o.Setup, o.Diagnostics = showcaseSetup, showcaseDiagnostics
+	}, change)
+	r.app.options.Actor = "tui:ops"
+	return r
+}
+
+// newShowcaseWith returns newShowcase's relay after a further change.
+func newShowcaseWith(t *testing.T, change func(*realRelay)) showcase {
 	var dispatcher *delivery.Dispatcher
-	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(hookStatus) }))
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
 	t.Cleanup(hook.Close)
-	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, "0.9.0" }, func(o *admin.Options) {
+	r := newShowcaseRelay(t, func(o *admin.Options) {
 		channels := testkit.Must(delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{}))
 		dispatcher = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
-		o.Courier, o.Version, o.Backups.Version, o.BackupSchedule, o.DrillSchedule = dispatcher, "0.9.0", "0.9.0", "17 3 * * *", "43 4 * * 0"
-		o.Setup, o.Diagnostics = showcaseSetup, showcaseDiagnostics
+		o.Courier = dispatcher
 	})
-	r.app.options.Actor = "tui:ops"
 	r.addShowcaseHosts()
 	r.press("5", "b", "y", "d", "y", "esc")
 	r.command("invites").press("n", "5", "enter", "enter").types("new runners").press("enter", "y", "esc")
@@ -65,13 +128,14 @@ func newShowcaseWith(t *testing.T, hookStatus int) showcase {
 	r.command("quotas").press("a").types("studio").press("enter", "enter").types("500").press("enter", "enter", "enter").types("small disk").press("enter", "y")
 	r.command("alerts").press("t").types("ops").press("enter", "y")
 	testkit.Must(dispatcher.Pass(t.Context()))
+	change(r)
 	r.advance(90 * time.Second)
 	testkit.NoError(t, r.relay.WriteHeartbeat(t.Context()))
-	return r.stabilise(strings.TrimPrefix(hook.URL, "http://"))
+	return r.stabilise(strings.TrimPrefix(hook.URL, "http://"), "chat.example.org")
 }
 
 func showcaseSetup() admin.Setup {
-	return admin.Setup{PublicURL: "https://relay.example.org", Listen: "127.0.0.1:7374", AlertChannels: []string{"ops"}, Heartbeat: true}
+	return admin.Setup{PublicURL: "https://relay.example.org", Listen: "127.0.0.1:7374", AlertChannels: []string{"ops"}, Heartbeat: true, RestoresByRestart: true}
 }
 
 func showcaseDiagnostics() (admin.Diagnostics, error) {
@@ -83,15 +147,20 @@ func showcaseDiagnostics() (admin.Diagnostics, error) {
 	})}, nil
 }
 
-// addShowcaseHosts adds hosts with mail, a held flood, a blocked and a revoked host, and two that wait.
-func (r *realRelay) addShowcaseHosts() {
-	var hosts []*wiretest.Host
-	for _, name := range showcaseHosts() {
+func (r *realRelay) enrolShowcaseHosts(names []string) (hosts []*wiretest.Host) {
+	for _, name := range names {
 		testkit.Must(r.relay.Approve(r.t.Context(), []wire.PublicKey{seededKey(name).Public()}, relay.Action{Actor: "cli:ops"}))
 		hosts = append(hosts, r.enrol(name))
 	}
+	return hosts
+}
+
+// addShowcaseHosts adds hosts with mail, a held flood, a blocked and a revoked host, and two that wait.
+func (r *realRelay) addShowcaseHosts() {
+	hosts := r.enrolShowcaseHosts(showcaseHosts())
 	for i, target := range hosts[:24] {
 		r.sendMany(hosts[(i+5)%len(hosts)], target, 1+24/(i+1))
+		testkit.NoError(r.t, r.relay.RecordStats(r.t.Context()))
 		r.advance(7 * time.Minute)
 	}
 	r.sendMany(hosts[3], hosts[0], 300)
@@ -107,16 +176,19 @@ func (r *realRelay) addShowcaseHosts() {
 	r.tryEnrol(seededHost("studio-2"))
 }
 
-// stabilise returns the relay as a showcase. hook is the address of its alert channel.
-func (r *realRelay) stabilise(hook string) showcase {
+// stabilise returns the relay as a showcase. pairs has further values, each with its replacement.
+func (r *realRelay) stabilise(pairs ...string) showcase {
 	ctx, page := r.t.Context(), admin.Paging{Limit: 100}
-	pairs := []string{r.dir, "/data", hook, "chat.example.org", testkit.Must(r.local.Status(ctx)).Epoch, "3f0c7f2e-0000-4000-8000-000000000001",
-		testkit.Must(r.local.Invites(ctx, page)).Items[0].ID, "5d41402abc4b"}
+	pairs = append(pairs, r.dir, "/data", testkit.Must(r.local.Status(ctx)).Epoch, "3f0c7f2e-0000-4000-8000-000000000001")
+	for _, invite := range testkit.Must(r.local.Invites(ctx, page)).Items {
+		pairs = append(pairs, invite.ID, "5d41402abc4b")
+	}
 	for i, d := range testkit.Must(r.local.Deliveries(ctx, admin.DeliveryFilter{Paging: page})).Items {
 		pairs = append(pairs, d.ID, fmt.Sprintf(alertIDs+"%04d", i))
 	}
-	size := testkit.Must(r.local.Backups(ctx))[0].Receipt.Bytes // it depends on the schema
-	pairs = append(pairs, fmt.Sprint(":", size), ":1048576", display.Size(size), "1.0 MiB")
+	for i, b := range testkit.Must(r.local.Backups(ctx)) { // sizes depend on the schema
+		pairs = append(pairs, fmt.Sprint(":", b.Receipt.Bytes), ":1048576", display.Size(b.Receipt.Bytes), "1.0 MiB", b.Receipt.SHA256, strings.Repeat(fmt.Sprint("ab1", 2+i), 16))
+	}
 	reversed := slices.Clone(pairs)
 	slices.Reverse(reversed)
 	return showcase{Local: r.local, now: r.now, toStable: strings.NewReplacer(pairs...), toReal: strings.NewReplacer(reversed...)}
@@ -143,7 +215,8 @@ var unstableValues = []struct {
 	pattern *regexp.Regexp
 	with    string
 }{
-	{regexp.MustCompile(`[0-9a-f]{64}`), strings.Repeat("ab12", 16)},
+	{regexp.MustCompile(`"(contents_sha256|wire_hash)":"[0-9a-f]{64}"`), `"$1":"` + strings.Repeat("cd34", 16) + `"`},
+	{regexp.MustCompile(`"free_bytes":\d+,"disk_bytes":\d+`), `"free_bytes":3865470566,"disk_bytes":5368709120`},
 	{regexp.MustCompile(`"(data|log)_bytes":\d+`), `"${1}_bytes":1048576`},
 	{regexp.MustCompile(`"(rto|took)_seconds":[\d.e-]+`), `"${1}_seconds":0.5`},
 	{regexp.MustCompile(`restored in [\d.]+ s`), "restored in 0.5 s"},
@@ -165,7 +238,11 @@ func (s showcase) Status(ctx context.Context) (admin.Status, error) {
 }
 
 func (s showcase) Overview(ctx context.Context) (admin.Overview, error) {
-	return stable[admin.Overview](s)(s.Local.Overview(ctx))
+	v, err := stable[admin.Overview](s)(s.Local.Overview(ctx))
+	if s.hasBucket {
+		v.Offsite = &admin.OffsiteStatus{URL: showcaseBucket, CheckedAt: s.now, Backups: 7, Backup: v.Backup, RevocationsAt: s.now}
+	}
+	return v, err
 }
 
 func (s showcase) Conditions(ctx context.Context) ([]admin.Condition, error) {
@@ -173,7 +250,21 @@ func (s showcase) Conditions(ctx context.Context) ([]admin.Condition, error) {
 }
 
 func (s showcase) Backups(ctx context.Context) ([]backup.Entry, error) {
-	return stable[[]backup.Entry](s)(s.Local.Backups(ctx))
+	list, err := stable[[]backup.Entry](s)(s.Local.Backups(ctx))
+	if s.hasBucket {
+		list = append(list, kit.Map(list, inBucket)...)
+	}
+	return list, err
+}
+
+const showcaseBucket = "s3://backups/relay/"
+
+// inBucket returns the bucket's copy of a backup, which has a number of its own.
+func inBucket(e backup.Entry) backup.Entry {
+	name, _, _ := strings.Cut(filepath.Base(e.Path), "Z-")
+	e.Receipt.N += 7
+	e.Path = fmt.Sprintf("%s%sZ-%06d.db", showcaseBucket, name, e.Receipt.N)
+	return e
 }
 
 func (s showcase) Jobs(ctx context.Context) ([]jobs.State, error) {

@@ -3,6 +3,7 @@ package tui
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -51,7 +52,8 @@ var keySequences = []struct {
 	{[]string{"/", "a"}, []int{atQueues, atLog}},
 	{[]string{"?"}, []int{atOverview}},
 	{[]string{"enter", "o"}, []int{atQueues}},
-	{[]string{"o", "l"}, []int{atBackups}},
+	{[]string{"o", "enter"}, []int{atOverview, atBackups}},
+	{[]string{"l"}, []int{atBackups}},
 	{[]string{"d", "a"}, []int{atHosts}},
 	{[]string{"e"}, []int{atQuarantine}},
 	{[]string{"e", "t"}, []int{atQuarantine}},
@@ -85,6 +87,8 @@ func TestScreensFitAnySize(t *testing.T) {
 // supportedSizes are the window sizes at which every screen must be usable.
 var supportedSizes = [][2]int{{minWidth, minHeight}, {70, 20}, {80, 23}, {140, 45}}
 
+var focusedLine = regexp.MustCompile(`┃.*[▏▸].*┃`)
+
 // fits checks the current view at each supported size: it stays inside the window, and
 // the frame does not have to clip it. Call it in a screen's tests with data loaded.
 func (s *driver) fits() *driver {
@@ -96,7 +100,7 @@ func (s *driver) fits() *driver {
 		assertFits(s.t, "screen", s.drawScreen(w, h-frameLines), w, h-frameLines)
 		assertFits(s.t, "window", s.view(), w, h)
 		s.lacks("this window is")
-		if box := strings.Count(s.view(), "┌") + strings.Count(s.view(), "┘"); box == 1 || box == 2 && !strings.ContainsAny(s.view(), "▏▸") {
+		if box := strings.Count(s.view(), "┏") + strings.Count(s.view(), "┛"); box == 1 || box == 2 && !focusedLine.MatchString(s.view()) {
 			s.t.Fatalf("got\n%s\nwant the whole dialog, with its focused line", s.view())
 		}
 	}
@@ -135,7 +139,7 @@ func TestRandomInput(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			f := newFullService(hostile...)
 			s := newDriver(t, f, func(o *Options) { o.Colour, o.ASCII = seed%2 == 0, seed%3 == 0 })
-			pressed := []string{"1", "2", "3", "4", "5", "6", "7", "tab", "j", "k", "g", "G", "pgdown", "enter", "enter", "esc", "/", "a", "s", "o", "x", "b", "e", "h", "d", "u", "l", "v", "t", "y", "n", " ", "?", "p", "r", "backspace", ":", "S", "left", "pgdown"}
+			pressed := []string{"1", "2", "3", "4", "5", "6", "7", "tab", "j", "k", "g", "G", "pgdown", "enter", "enter", "esc", "/", "a", "s", "o", "x", "b", "e", "h", "d", "u", "l", "v", "t", "y", "n", " ", "?", "p", "r", "backspace", ":", "S", "R", "left", "pgdown"}
 			for range 250 {
 				switch r.IntN(12) {
 				case 0:
@@ -171,7 +175,7 @@ func FuzzResize(f *testing.F) {
 func TestSmallWindowScrolls(t *testing.T) {
 	t.Parallel()
 	for want, keys := range map[string][]string{
-		"since start":       {"1", "G"},
+		"last write":        {"1", "o", "r", "G"},
 		"Accepts mail from": {"3", "enter", "pgdown"},
 		":queues TEXT":      {"3", "?", "G"},
 		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},

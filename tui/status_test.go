@@ -20,7 +20,7 @@ func TestErrorStaysInStatusLine(t *testing.T) {
 	f.mu.Lock()
 	f.items = f.items[1:]
 	f.mu.Unlock()
-	s.press("enter", "y").sees("── ✗ not held: gone", itemIDs+"0000", "held 0 of 1 item")
+	s.press("enter", "y").sees(" ✗ not held: gone", itemIDs+"0000", "held 0 of 1 item")
 	assertFits(t, "two lines", s.view(), 80, 24)
 	s.press("j", "k", "G").sees("✗ not held")
 	s.press("esc").lacks("✗ not held")
@@ -136,7 +136,7 @@ func TestAlarmsAreNotTruncated(t *testing.T) {
 	f := newFullService()
 	f.overview.Problems = []string{"no verified backup stands in " + strings.Repeat("/long", 20) + " any more; run: agentmbx relay backup", "the last successful drill was 240h0m0s ago; run: agentmbx relay drill"}
 	s := newDriver(t, f).showTab(atOverview)
-	text := strings.Join(strings.Fields(s.view()), " ")
+	text := s.text()
 	for _, want := range []string{"run: agentmbx relay backup", "run: agentmbx relay drill"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("got\n%s\nwant %q", s.view(), want)

@@ -52,12 +52,11 @@ func FuzzSanitise(f *testing.F) {
 // wcwidth returns the width of s on a terminal that adds up the widths of its runes.
 func wcwidth(s string) (n int) {
 	for _, r := range widget.StripStyles(s) {
-		if unicode.In(r, unicode.Mn, unicode.Me) {
-			continue
-		}
-		n++
-		if ansi.StringWidth(string(r)) == 2 {
+		switch {
+		case r <= '~', r == '─', r == '│': // most of a view
 			n++
+		case !unicode.In(r, unicode.Mn, unicode.Me):
+			n += max(1, ansi.StringWidth(string(r)))
 		}
 	}
 	return n

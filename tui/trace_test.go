@@ -38,8 +38,8 @@ func TestRejectionsScreen(t *testing.T) {
 	r.press("t").sees("rejected: target not enrolled (2 attempts").lacks("\x1b[2J").fits()
 	r.command("rejections quota").lacks("target not enrolled")
 
-	r.command("overview").sees("pushes are being rejected", "2 items, the last").lacks("no alarms").lacks("0 refused").fits()
-	r.advance(time.Hour).sees("2 items, the last").lacks("being rejected")
+	r.command("overview").sees("pushes are being rejected").lacks("no alarms").fits().press("enter").sees("[Rejections]").press("esc")
+	r.advance(time.Hour).lacks("being rejected").press("o").sees("2 items, the last").lacks("0 refused")
 }
 
 func TestTraceSearch(t *testing.T) {

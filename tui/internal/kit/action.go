@@ -71,12 +71,12 @@ func (a Action[T]) appliesTo(row T) bool { return a.Applies == nil || a.Applies(
 
 // choice holds the rows that a key may act on.
 type choice[T any] struct {
-	selected []T // at most one
-	marked   []T
+	selected []*T // at most one
+	marked   []*T
 }
 
 // candidates returns the rows that the operator has chosen for an action.
-func (c choice[T]) candidates(a Action[T]) []T {
+func (c choice[T]) candidates(a Action[T]) []*T {
 	if a.Many && len(c.marked) > 0 {
 		return c.marked
 	}
@@ -84,7 +84,7 @@ func (c choice[T]) candidates(a Action[T]) []T {
 }
 
 func (c choice[T]) allows(a Action[T]) bool {
-	return a.NoRow || slices.ContainsFunc(c.candidates(a), a.appliesTo)
+	return a.NoRow || slices.ContainsFunc(c.candidates(a), func(row *T) bool { return a.appliesTo(*row) })
 }
 
 // keys returns the keys of the usual or of the rare actions. Those that do not apply are disabled.
@@ -115,11 +115,16 @@ func (c choice[T]) run(e Env, msg tea.KeyMsg, actions []Action[T]) Effect {
 	case a.Dialog == nil:
 		var row T
 		if len(c.selected) > 0 {
-			row = c.selected[0]
+			row = *c.selected[0]
 		}
 		return a.Run(e, row)
 	}
-	rows := slices.DeleteFunc(slices.Clone(c.candidates(a)), func(row T) bool { return !a.appliesTo(row) })
+	var rows []T
+	for _, row := range c.candidates(a) {
+		if a.appliesTo(*row) {
+			rows = append(rows, *row)
+		}
+	}
 	d := a.Dialog(e, rows)
 	if n := len(c.candidates(a)) - len(rows); n > 0 && a.Many {
 		d.Lines = append(d.Lines, "Skipped: "+display.Plural(n, "marked row")+" to which this does not apply.")
@@ -137,13 +142,13 @@ func (c choice[T]) whyNot(bound, all []Action[T]) string {
 		return name + " applies to none of the marked rows"
 	}
 	for _, a := range bound {
-		if a.WhyNot != nil && a.WhyNot(rows[0]) != "" {
-			return a.WhyNot(rows[0])
+		if a.WhyNot != nil && a.WhyNot(*rows[0]) != "" {
+			return a.WhyNot(*rows[0])
 		}
 	}
 	var others []string
 	for _, a := range all {
-		if a.Dialog != nil && !a.NoRow && a.appliesTo(rows[0]) {
+		if a.Dialog != nil && !a.NoRow && a.appliesTo(*rows[0]) {
 			others = append(others, fmt.Sprintf("%s (%s)", a.Key.Help().Desc, a.Key.Help().Key))
 		}
 	}

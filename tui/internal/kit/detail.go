@@ -27,8 +27,11 @@ type DetailSpec[T any] struct {
 	// with Env.DrawFacts or widget.Wrap.
 	Lines   func(e Env, d Detail[T]) []string
 	Actions []Action[T] // each receives the value as its only row
+	// Unframed reports whether Lines gets the whole window in a mode, for charts or panels of its
+	// own. It may be nil.
+	Unframed func(mode string) bool
 	// Links lists what enter can open, and may be nil. Lines must draw "▸" at the selected one.
-	Links func(Env, T) []Link
+	Links func(Env, Detail[T]) []Link
 }
 
 // Link is a line of a Detail that the operator can select and open.
@@ -117,7 +120,8 @@ func (m Detail[T]) handleKey(e Env, msg tea.KeyMsg) (Screen, Effect) {
 	if m, handled = m.moveToLink(e, msg); handled {
 		return m, Effect{}
 	}
-	if m.top, handled = widget.Scroll(m.top, msg, len(m.textLines(e)), e.Height); handled {
+	n := len(m.textLines(e))
+	if m.top, handled = widget.Scroll(m.top, msg, n, m.visibleLines(e, n)); handled {
 		return m, Effect{}
 	}
 	if key.Matches(msg, m.modeKeys()...) {
@@ -130,7 +134,7 @@ func (m Detail[T]) handleKey(e Env, msg tea.KeyMsg) (Screen, Effect) {
 // SelectedLink returns the screen's links and the index of the selected one, by default the first.
 func (m Detail[T]) SelectedLink(e Env) (links []Link, at int) {
 	if m.spec.Links != nil && m.hasValue() {
-		links = m.spec.Links(e, m.Value)
+		links = m.spec.Links(e, m)
 	}
 	return links, max(0, slices.IndexFunc(links, func(l Link) bool { return l.ID == m.linkID }))
 }
@@ -152,11 +156,11 @@ func (m Detail[T]) moveToLink(e Env, msg tea.KeyMsg) (_ Detail[T], handled bool)
 	m.linkID = links[at].ID
 	lines := m.textLines(e)
 	cursor := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, "▸") })
-	m.top = widget.KeepVisible(m.top, cursor, len(lines), e.Height-1)
+	m.top = widget.KeepVisible(m.top, cursor, len(lines), m.visibleLines(e, len(lines)))
 	return m, true
 }
 
-func (m Detail[T]) choice() choice[T] { return choice[T]{selected: []T{m.Value}} }
+func (m Detail[T]) choice() choice[T] { return choice[T]{selected: []*T{&m.Value}} }
 
 // actions returns none until there is a value, and no writes once it is removed.
 func (m Detail[T]) actions() []Action[T] {
@@ -182,7 +186,22 @@ func (m Detail[T]) Keys(e Env) (list []key.Binding) {
 	return slices.Concat(list, c.keys(e, actions, false), m.modeKeys(), c.keys(e, actions, true), widget.MovementKeys())
 }
 
+func (m Detail[T]) isUnframed() bool {
+	return m.hasValue() && m.spec.Unframed != nil && m.spec.Unframed(m.Mode)
+}
+
+// visibleLines returns how many of n lines the window shows.
+func (m Detail[T]) visibleLines(e Env, n int) int {
+	if m.isUnframed() {
+		return widget.ScrolledHeight(n, e.Height)
+	}
+	return e.Inside().Height
+}
+
 func (m Detail[T]) textLines(e Env) []string {
+	if !m.isUnframed() {
+		e = e.Inside()
+	}
 	switch {
 	case m.hasValue():
 		return m.spec.Lines(e, m)
@@ -193,5 +212,17 @@ func (m Detail[T]) textLines(e Env) []string {
 }
 
 func (m Detail[T]) View(e Env) string {
-	return widget.ScrolledView(e.Theme, m.textLines(e), m.top, e.Width, e.Height)
+	lines := m.textLines(e)
+	if m.isUnframed() {
+		return widget.ScrolledView(e.Theme, lines, m.top, e.Width, e.Height)
+	}
+	panel := e.Panel(m.Title())
+	panel.Caption = m.Mode
+	if e.Role != Companion {
+		return strings.Join(panel.Scrolled(lines, m.top, e.Width, e.Height), "\n")
+	}
+	if len(lines) > e.Inside().Height {
+		panel.Position = "enter shows more"
+	}
+	return strings.Join(panel.Draw(panel.Padded(lines), e.Width, e.Height), "\n")
 }

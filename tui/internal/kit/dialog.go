@@ -12,6 +12,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -25,6 +26,7 @@ type Dialog struct {
 	Fields      []Field
 	Reason      Reason
 	ConfirmWord string // must be typed in full; if empty, y confirms
+	Caution     string // precedes the request for ConfirmWord; the default says that there is no undo
 
 	// Plan, if set, fetches lines that come before Lines. If it fails, the dialog is closed.
 	// The write cannot be confirmed until it has succeeded.
@@ -35,6 +37,9 @@ type Dialog struct {
 	Validate func(Form) error // may be nil
 	Apply    Write
 	Timeout  time.Duration // 0 means WriteTimeout
+	// Task is set if Plan and Apply can take long. They then have no time limit, and the app
+	// shows the progress that they report.
+	Task *Task
 
 	typedWord        string
 	focus            int // index of the focused prompt; the confirmation follows the last
@@ -52,6 +57,7 @@ type Field struct {
 	Value       string // the initial text
 	Default     string // shown, and used while the field is empty
 	Required    bool
+	Secret      bool // its text is not displayed
 }
 
 // Reason is a dialog's last field, which is recorded in the relay log. The zero value asks for none.
@@ -78,11 +84,13 @@ func (f Form) Value(label string) string {
 // Result is the outcome of a write.
 type Result struct {
 	Text string // one line for the status bar
-	// With Lines or a Value, the result fills the window until the operator closes it.
+	// With Lines, Facts or a Value, the result fills the window until the operator closes it.
 	Lines   []string
-	Value   string // displayed unbroken where it fits, and copied with "y": a link or a token
-	Created string // ID of a new row, which the list selects
-	Open    Screen // opened unless the operator has moved on
+	Facts   describe.Facts // displayed even if the write has failed
+	Value   string         // displayed unbroken where it fits, and copied with "y": a link or a token
+	Created string         // ID of a new row, which the list selects
+	Open    Screen         // opened unless the operator has moved on
+	Next    *Dialog        // likewise
 
 	// Run is a job's run that the write started. The app shows its progress, and at its end
 	// reports the result of OnEnd, which may be nil.
@@ -105,6 +113,22 @@ func (d Dialog) prompts() []Field {
 func (d Dialog) FocusOnReason() Dialog {
 	d.focus = len(d.Fields)
 	return d
+}
+
+// LoadLines returns the command that runs the dialog's Plan or More, or nil if it has neither.
+func (d Dialog) LoadLines(toMsg func([]string, error) tea.Msg) tea.Cmd {
+	fetch := d.Plan
+	if fetch == nil {
+		fetch = d.More
+	}
+	if fetch == nil {
+		return nil
+	}
+	return func() tea.Msg {
+		ctx, stop := d.Task.context(ReadTimeout)
+		defer stop()
+		return toMsg(fetch(ctx))
+	}
 }
 
 // WithLines returns d with the result of its Plan or More.
@@ -162,7 +186,7 @@ func (d Dialog) handleKey(e Env, msg tea.KeyMsg) (Dialog, Verdict) {
 		return d, Cancelled
 	case msg.Type == tea.KeyPgUp, msg.Type == tea.KeyPgDown:
 		lines, _, height := d.layout(e)
-		d.top, _ = widget.Scroll(d.top, msg, len(lines), height)
+		d.top, _ = widget.Scroll(d.top, msg, len(lines), widget.ScrolledHeight(len(lines), height))
 	case msg.Type == tea.KeyTab, msg.Type == tea.KeyDown, msg.Type == tea.KeyEnter && d.focus < last:
 		d.focus = (d.focus + 1) % (last + 1)
 	case msg.Type == tea.KeyShiftTab, msg.Type == tea.KeyUp:
@@ -210,16 +234,14 @@ func (d Dialog) confirm(e Env) (Dialog, Verdict) {
 	return d, Confirmed
 }
 
-// Submit returns the command that performs the write of a confirmed dialog. Its message is a DoneMsg.
-func (d Dialog) Submit(e Env) tea.Cmd {
-	return func() tea.Msg {
-		ctx, stop := context.WithTimeout(context.Background(), cmp.Or(d.Timeout, WriteTimeout))
-		defer stop()
-		form := d.form(e)
-		r, err := d.Apply(ctx, admin.Action{Actor: e.Actor, Reason: form.Value(d.Reason.Label)}, form)
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("the request timed out and may have been applied; check before you retry")
-		}
-		return DoneMsg{Result: r, Err: err}
+// Submit performs the write of a confirmed dialog. Call it in a command.
+func (d Dialog) Submit(e Env) DoneMsg {
+	ctx, stop := d.Task.context(cmp.Or(d.Timeout, WriteTimeout))
+	defer stop()
+	form := d.form(e)
+	r, err := d.Apply(ctx, admin.Action{Actor: e.Actor, Reason: form.Value(d.Reason.Label)}, form)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = errors.New("the request timed out and may have been applied; check before you retry")
 	}
+	return DoneMsg{Result: r, Err: err}
 }

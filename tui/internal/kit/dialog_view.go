@@ -1,8 +1,10 @@
 package kit
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/charmbracelet/bubbles/key"
 
@@ -19,23 +21,17 @@ func (d Dialog) View(e Env) string {
 		return widget.Block([]string{widget.Truncate(d.Title, w)}, w, h)
 	}
 	text, form, height := d.layout(e)
-	if len(text) > height && height > 0 {
-		v := widget.NewViewport(text, d.top, 0, height)
-		text = text[v.YOffset:][:v.Height:v.Height]
-		text = append(text, e.Theme.Warn(widget.Truncate("… pgup/pgdown scrolls this text", w-4)))
+	if len(text) > height && height > 1 {
+		text, _ = widget.Visible(text, d.top, height-1)
+		text = append(text, e.Theme.Warn(widget.Truncate("… pgup/pgdown scrolls this text", w-widget.PanelCells)))
 	}
-	out := []string{borderLine(e, "┌", d.Title, "┐", w)}
-	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
-		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-widget.Width(l)))+" │")
+	const noteCells = 15 // the border and the words around the name
+	box := widget.Panel{Theme: e.Theme, Heavy: true, Tone: widget.Key, Title: d.Title, Note: "on relay " + widget.Shorten(e.RelayLabel, nil, w-noteCells)}
+	if d.ConfirmWord != "" {
+		box.Tone = widget.Alarm
 	}
-	out = append(out, borderLine(e, "└", "on relay "+widget.Shorten(e.RelayName, nil, w-15), "┘", w))
-	return widget.Block(out, w, len(out))
-}
-
-// borderLine draws the top or bottom of the box, with text in it.
-func borderLine(e Env, left, text, right string, w int) string {
-	text = widget.Truncate(text, w-6)
-	return left + "─ " + e.Theme.Strong(text) + " " + strings.Repeat("─", max(0, w-5-widget.Width(text))) + right
+	lines := slices.Concat(text[:min(len(text), height)], form)
+	return strings.Join(box.Draw(box.Padded(lines), w, len(lines)+widget.PanelLines), "\n")
 }
 
 // minDialogText is how many lines a long form leaves for the text above it.
@@ -46,6 +42,9 @@ const minDialogText = 2
 func (d Dialog) layout(e Env) (text, form []string, height int) {
 	w, h := min(e.Width, dialogWidth)-4, e.Height-2
 	text = widget.WrapLines(d.Lines, w)
+	if d.Task != nil && d.Plan != nil {
+		text = slices.Concat([]string{e.Theme.Chart(widget.Truncate(d.Task.Progress(), w)), ""}, text)
+	}
 	form, focus := d.formLines(e, w)
 	var note []string
 	for _, l := range widget.Wrap(d.warning, w, min(3, h-1)) {
@@ -83,6 +82,9 @@ func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 		if f.Default != "" {
 			hint = Join("; ", "default "+f.Default, hint)
 		}
+		if f.Secret {
+			f.Value = strings.Repeat("•", utf8.RuneCountInString(f.Value))
+		}
 		ask(i, f.Label+": ", f.Value, hint)
 	}
 	n := len(prompts)
@@ -93,7 +95,7 @@ func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 		}
 		return append(lines, widget.TruncateStyled(s, w)), focus
 	}
-	for _, l := range widget.Wrap("This cannot be undone. To confirm, type "+d.ConfirmWord, w, 4) {
+	for _, l := range widget.Wrap(cmp.Or(d.Caution, "This cannot be undone.")+" To confirm, type "+d.ConfirmWord, w, 4) {
 		lines = append(lines, e.Theme.Alarm(l))
 	}
 	ask(n, "confirm: ", d.typedWord, "")

@@ -76,13 +76,18 @@ func (f filter) goBack() (next filter, closed bool) {
 	return filter{}, f.Text != ""
 }
 
-// view returns the filter line, or "" if there is no filter.
-func (f filter) view(t *widget.Theme, w int) string {
-	switch {
-	case f.open:
-		return t.Key(f.LineInput.View("/ ", w, true))
-	case f.Text != "":
-		return t.Warn(widget.Truncate("filter: "+f.Text+"  (esc clears it)", w))
+// inputLine returns the line on which the filter is edited, or "" if it is not open.
+func (f filter) inputLine(t *widget.Theme, w int) string {
+	if !f.open {
+		return ""
 	}
-	return ""
+	return t.Key(f.LineInput.View("/ ", w, true))
+}
+
+// label returns the filter for the list's title, or "" if there is none or it is being edited.
+func (f filter) label() string {
+	if f.open || f.Text == "" {
+		return ""
+	}
+	return "filter: " + f.Text
 }

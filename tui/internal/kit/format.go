@@ -53,16 +53,19 @@ func Join(separator string, texts ...string) string {
 	return strings.Join(NonEmpty(texts...), separator)
 }
 
-// Paint styles sanitised text by the severity of a describe.Fact.
-func (e Env) Paint(severity, text string) string {
+// ToneOf returns the tone for the severity of a describe.Fact or a condition.
+func ToneOf(severity string) widget.Tone {
 	switch severity {
 	case admin.SeverityCritical:
-		return e.Theme.Alarm(text)
+		return widget.Alarm
 	case admin.SeverityWarning:
-		return e.Theme.Warn(text)
+		return widget.Warn
 	}
-	return text
+	return widget.Plain
 }
+
+// Paint styles sanitised text by the severity of a describe.Fact.
+func (e Env) Paint(severity, text string) string { return e.Theme.Paint(ToneOf(severity), text) }
 
 const (
 	maxLabelWidth = 24 // in cells
@@ -84,7 +87,7 @@ func (e Env) DrawFacts(facts describe.Facts) (lines []string) {
 }
 
 // Heading draws the title of a part of a detail view.
-func (e Env) Heading(text string) string { return e.Theme.Heading(widget.Truncate(text, e.Width)) }
+func (e Env) Heading(text string) string { return e.Theme.Strong(widget.Truncate(text, e.Width)) }
 
 // NextAfter returns the value that follows v in a cycle.
 func NextAfter[V comparable](v V, cycle ...V) V {

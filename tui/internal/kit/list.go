@@ -16,14 +16,14 @@ import (
 
 // ListSpec describes a List. All text is sanitised when it is drawn.
 type ListSpec[T any] struct {
-	Title   string // for example, "Invites"
-	Caption string // the line above the table
-	Empty   string // displayed when there are no rows
-	Columns []widget.Column
-	Preview bool // as in widget.Table
-	ID      func(T) string
-	Row     func(Env, T) widget.Row
-	Order   func(a, b T) int // nil keeps the order of the admin API
+	Title    string // for example, "Invites"
+	Caption  string // follows the title; it names the sort order, if there is one
+	Empty    string // displayed when there are no rows
+	Columns  []widget.Column
+	WrapLast bool // as in widget.Table
+	ID       func(T) string
+	Row      func(Env, T) widget.Row
+	Order    func(a, b T) int // nil keeps the order of the admin API
 
 	// Fetch applies the fields of the query. The list applies its terms to each row's ID,
 	// cells and Texts, unless SearchesTerms says that Fetch does.
@@ -33,14 +33,16 @@ type ListSpec[T any] struct {
 	SearchesTerms bool
 	// KindOf, if set, adds a key that limits the filter to the selected row's kind.
 	KindOf func(T) string
-	// Summary, if set, is loaded with the rows. The values are drawn above the caption.
+	// Summary, if set, is loaded with the rows. The values are drawn above the table.
 	Summary func(context.Context, Env) (describe.Facts, error)
+	// Below, if set, is loaded with the rows, and drawn under them in a window that is high enough.
+	Below Screen
 	// Version, if set, is a cheap check for a list whose refresh is costly. It must change
 	// whenever the rows do.
 	Version func(context.Context, Env) (string, error)
 
 	// Enter opens the screen that Open returns, or else shows the row's Facts with the list's
-	// actions. Both are optional.
+	// actions. Both are optional. A large window shows that screen as a preview.
 	Open  func(T) Screen
 	Facts func(Env, T) describe.Facts
 
@@ -60,6 +62,8 @@ type List[T any] struct {
 	spec      *ListSpec[T]
 	list      listRows[T]
 	summary   describe.Facts
+	below     Screen // spec.Below with its data
+	preview   preview
 	version   string
 	bulkWrite bool // a write to marked rows has not finished
 }
@@ -71,8 +75,8 @@ func NewList[T any](spec ListSpec[T], filter string) List[T] {
 
 // withSpec switches to spec and discards the rows. The filter and the marks stay.
 func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
-	m.spec, m.list.order = &spec, spec.Order
-	m.list.table.Columns, m.list.table.Preview = spec.Columns, spec.Preview
+	m.spec, m.below, m.list.order = &spec, spec.Below, spec.Order
+	m.list.table.Columns, m.list.table.WrapLast = spec.Columns, spec.WrapLast
 	m.list, _ = m.list.restart()
 	return m
 }
@@ -81,7 +85,9 @@ func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
 type Filterer interface{ WithFilter(text string) Screen }
 
 // WithFilter implements Filterer. If text is rejected, the list returns to its earlier filter.
-func (m List[T]) WithFilter(text string) Screen {
+func (m List[T]) WithFilter(text string) Screen { return m.withFilter(text) }
+
+func (m List[T]) withFilter(text string) List[T] {
 	m.list.filter = filter{LineInput: widget.LineInput{Text: text}, previous: m.list.filter.appliedText()}
 	m.list, _ = m.list.restart()
 	return m
@@ -99,6 +105,7 @@ func (m List[T]) Back() (_ Screen, cleared bool) {
 type listMsg[T any] struct {
 	pageMsg[T]
 	summary   describe.Facts
+	below     Screen
 	version   string
 	unchanged bool
 }
@@ -139,6 +146,9 @@ func (m List[T]) Load(e Env) tea.Cmd {
 		if msg.err == nil && m.spec.Summary != nil {
 			msg.summary, err = m.spec.Summary(ctx, e)
 		}
+		if cmp.Or(msg.err, err) == nil && m.below != nil {
+			msg.below, err = LoadNow(ctx, e.forCompanion(), m.below)
+		}
 		return msg, err
 	}, func(msg listMsg[T], err error) tea.Msg {
 		msg.err = cmp.Or(msg.err, err)
@@ -149,15 +159,18 @@ func (m List[T]) Load(e Env) tea.Cmd {
 func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 	switch msg := msg.(type) {
 	case tea.KeyMsg:
-		return m.handleKey(e, msg)
+		m, effect = m.handleKey(e, msg)
+		return m.loadPreview(e, effect)
 	case listMsg[T]:
-		if msg.unchanged {
-			break
+		if !msg.unchanged {
+			m, effect = m.applyLoad(msg)
 		}
-		if msg.err == nil && msg.generation == m.list.generation {
-			m.summary, m.version = msg.summary, msg.version
-		}
-		m.list, effect = m.list.applyPage(msg.pageMsg)
+		return m.loadPreview(e, effect)
+	case previewMsg:
+		m.preview = m.preview.with(msg)
+		return m.loadPreview(e, effect)
+	case tea.WindowSizeMsg:
+		return m.loadPreview(e, effect)
 	case RefreshMsg:
 		m.version = ""
 	case ConfirmedMsg:
@@ -176,10 +189,18 @@ func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 	return m, effect
 }
 
+func (m List[T]) applyLoad(msg listMsg[T]) (_ List[T], effect Effect) {
+	if msg.err == nil && msg.generation == m.list.generation {
+		m.summary, m.below, m.version, m.preview.stale = msg.summary, msg.below, msg.version, true
+	}
+	m.list, effect = m.list.applyPage(msg.pageMsg)
+	return m, effect
+}
+
 func (m List[T]) choice() choice[T] {
 	c := choice[T]{marked: m.list.marks}
 	if v, ok := m.list.selectedRow(); ok {
-		c.selected = []T{v}
+		c.selected = []*T{&v}
 	}
 	return c
 }
@@ -188,8 +209,8 @@ func (m List[T]) canMark(e Env) bool {
 	return !e.ReadOnly && slices.ContainsFunc(m.spec.Actions, func(a Action[T]) bool { return a.Many })
 }
 
-func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ Screen, effect Effect) {
-	page := m.list.table.PageRows(e.Height - len(m.summary) - 2) // below a caption and a filter
+func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ List[T], effect Effect) {
+	page := m.pageRows(e)
 	var handled bool
 	if m.list, effect, handled = m.list.handleKey(msg, page); handled {
 		return m, effect
@@ -210,7 +231,7 @@ func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ Screen, effect Effect) {
 }
 
 // toggleKind removes the kind from the filter or, if it has none, adds that of the selected row.
-func (m List[T]) toggleKind() Screen {
+func (m List[T]) toggleKind() List[T] {
 	words := strings.Fields(m.list.filter.Text)
 	others := slices.DeleteFunc(slices.Clone(words), func(word string) bool {
 		name, _ := m.spec.Grammar.fieldOf(word)
@@ -219,15 +240,20 @@ func (m List[T]) toggleKind() Screen {
 	if row, ok := m.list.selectedRow(); ok && len(others) == len(words) {
 		others = append(others, "kind:"+m.spec.KindOf(row))
 	}
-	return m.WithFilter(strings.Join(others, " "))
+	return m.withFilter(strings.Join(others, " "))
+}
+
+// opener returns what gives the screen of a row, or nil if rows have none.
+func (m List[T]) opener() func(T) Screen {
+	if m.spec.Open == nil && m.spec.Facts != nil {
+		return m.detailOf
+	}
+	return m.spec.Open
 }
 
 // actions returns the spec's actions, after the one that opens a row.
 func (m List[T]) actions() []Action[T] {
-	open := m.spec.Open
-	if open == nil && m.spec.Facts != nil {
-		open = m.detailOf
-	}
+	open := m.opener()
 	if open == nil {
 		return m.spec.Actions
 	}
@@ -274,18 +300,4 @@ func (m List[T]) Keys(e Env) []key.Binding {
 	}
 	c, actions := m.choice(), m.actions()
 	return slices.Concat(c.keys(e, actions, false), []key.Binding{KeyFilter}, mark, views, c.keys(e, actions, true), markMany, widget.MovementKeys())
-}
-
-func (m List[T]) View(e Env) string {
-	var lines []string
-	for _, f := range m.summary {
-		lines = append(lines, e.Paint(f.Severity, widget.Truncate(f.Value, e.Width)))
-	}
-	caption, rest := m.spec.Caption, e
-	if m.list.filter.open {
-		caption = m.spec.Grammar.Hint()
-	}
-	rest.Height -= len(lines)
-	lines = append(lines, strings.Split(m.list.view(rest, caption, m.spec.Empty, m.spec.Row), "\n")...)
-	return widget.Block(lines, e.Width, e.Height)
 }

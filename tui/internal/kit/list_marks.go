@@ -26,10 +26,20 @@ func (l listRows[T]) handleMarkKey(msg tea.KeyMsg, page int) (listRows[T], Effec
 }
 
 func (l listRows[T]) toggleMark(at int) listRows[T] {
-	if i, marked := l.markIndex[l.table.Rows[at].ID]; marked {
-		return l.clearMarks().addMarks(slices.Concat(l.marks[:i], l.marks[i+1:]))
+	removed, marked := l.markIndex[l.ids[at]]
+	if !marked {
+		return l.addMarks(at, at+1)
 	}
-	return l.addMarks(l.rows[at : at+1])
+	index := make(map[string]int, len(l.marks))
+	for id, i := range l.markIndex {
+		if i < removed {
+			index[id] = i
+		} else if i > removed {
+			index[id] = i - 1
+		}
+	}
+	l.marks, l.markIndex = slices.Concat(l.marks[:removed], l.marks[removed+1:]), index
+	return l
 }
 
 // markRange marks from the row that was marked last, if it is listed, to row at.
@@ -38,16 +48,17 @@ func (l listRows[T]) markRange(at int) listRows[T] {
 	if from < 0 {
 		from = at
 	}
-	return l.addMarks(l.rows[min(from, at) : max(from, at)+1])
+	return l.addMarks(min(from, at), max(from, at)+1)
 }
 
-func (l listRows[T]) addMarks(rows []T) listRows[T] {
-	index := map[string]int{}
+// addMarks marks the rows from position from up to, but without, end.
+func (l listRows[T]) addMarks(from, end int) listRows[T] {
+	index := make(map[string]int, len(l.marks)+end-from)
 	maps.Copy(index, l.markIndex)
 	l.marks, l.markIndex = slices.Clip(l.marks), index
-	for _, r := range rows {
-		if id := l.id(r); !l.isMarked(id) {
-			index[id], l.marks = len(l.marks), append(l.marks, r)
+	for i := from; i < end; i++ {
+		if !l.isMarked(l.ids[i]) {
+			index[l.ids[i]], l.marks = len(l.marks), append(l.marks, &l.rows[i])
 		}
 	}
 	return l
@@ -68,7 +79,7 @@ func (l listRows[T]) refreshMarks() listRows[T] {
 	l.marks = slices.Clone(l.marks)
 	for i, r := range l.table.Rows {
 		if at, marked := l.markIndex[r.ID]; marked {
-			l.marks[at] = l.rows[i]
+			l.marks[at] = &l.rows[i]
 		}
 	}
 	return l

@@ -1,9 +1,9 @@
 package kit
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -18,7 +18,7 @@ type listRows[T any] struct {
 	pager[T]
 	table     widget.Table
 	filter    filter
-	marks     []T            // in the order in which they were marked
+	marks     []*T           // in the order in which they were marked; loaded rows never change in place
 	markIndex map[string]int // position in marks, by ID
 	atEnd     endAction
 	created   string // ID of a row to select once it is loaded
@@ -35,9 +35,9 @@ func (l listRows[T]) applyPage(m pageMsg[T]) (listRows[T], Effect) {
 	var again bool
 	l.pager, again = l.pager.applyPage(m)
 	rows := make([]widget.Row, len(l.rows))
-	for i, r := range l.rows {
-		rows[i].ID = l.id(r)
-		if l.created != "" && rows[i].ID == l.created {
+	for i, id := range l.ids {
+		rows[i].ID = id
+		if l.created != "" && id == l.created {
 			l.table.Selected, l.created = l.created, ""
 		}
 	}
@@ -74,7 +74,7 @@ func (l listRows[T]) reachEnd() (_ listRows[T], effect Effect) {
 	case l.atEnd == noEndAction || !l.loaded || l.needsMore():
 		return l, Effect{}
 	case l.atEnd == markAll:
-		l = l.clearMarks().addMarks(l.rows)
+		l = l.clearMarks().addMarks(0, len(l.rows))
 	case len(l.rows) > 0:
 		l.table.Selected = l.table.Rows[len(l.rows)-1].ID
 	}
@@ -154,14 +154,8 @@ func (l listRows[T]) selectedRow() (row T, ok bool) {
 // sampledRows is how many rows on each side of the selection decide the widths of the columns.
 const sampledRows = PageSize
 
-// view draws the caption and the table. It formats only the rows near the selection.
-func (l listRows[T]) view(e Env, caption, emptyText string, row func(Env, T) widget.Row) string {
-	marked := ""
-	if len(l.marks) > 0 {
-		marked = display.Count(len(l.marks)) + " marked (A all, V range, esc none)"
-	}
-	caption = Join(" · ", marked, l.progressText(), caption) // the caption is cut first
-	lines := append([]string{e.Theme.Faint(widget.Truncate(caption, e.Width))}, NonEmpty(l.filter.view(e.Theme, e.Width))...)
+// formatted returns the table to draw. It formats only the rows near the selection.
+func (l listRows[T]) formatted(e Env, row func(Env, T) widget.Row) widget.Table {
 	t := l.table
 	t.Theme, t.Rows = e.Theme, slices.Clone(t.Rows)
 	at, reach := max(0, t.SelectedIndex()), max(sampledRows, e.Height)
@@ -170,6 +164,23 @@ func (l listRows[T]) view(e Env, caption, emptyText string, row func(Env, T) wid
 		t.Rows[i] = row(e, l.rows[i])
 		t.Rows[i].ID, t.Rows[i].Marked = id, l.isMarked(id)
 	}
-	table := t.View(e.Width, e.Height-len(lines), l.emptyText(l.filter.emptyText(emptyText)))
-	return widget.Block(append(lines, strings.Split(table, "\n")...), e.Width, e.Height)
+	if e.Role != Interactive {
+		t.Selected = noRow
+	}
+	return t
+}
+
+// noRow is an ID that no row has.
+const noRow = "\x00"
+
+// note describes the marks and any search in progress, or says how to clear the filter.
+func (l listRows[T]) note() string {
+	marked, filtered := "", ""
+	if len(l.marks) > 0 {
+		marked = display.Count(len(l.marks)) + " marked (A all, V range, esc none)"
+	}
+	if l.filter.label() != "" {
+		filtered = "esc clears the filter"
+	}
+	return cmp.Or(Join(" · ", marked, l.progressText()), filtered)
 }

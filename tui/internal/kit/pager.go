@@ -21,44 +21,65 @@ const (
 // pager accumulates the pages of a list. If a search returns too few rows, the pager keeps
 // requesting loads until it has enough or the list ends.
 type pager[T any] struct {
+	loadedRows[T]
 	id             func(T) string
-	rows           []T
-	next           string // cursor for the next page, or "" at the end
-	scanned        int64  // number of rows that the relay scanned
-	loaded         bool   // a load has succeeded
-	stopped        bool   // the operator stopped the search
+	stopped        bool // the operator stopped the search
 	lastLoadFailed bool
 	wanted         int // number of rows to load
 	generation     int // incremented when the query changes, so that stale responses are dropped
 
 	// order, if set, sorts the list here instead of in the admin API. Every load then
 	// reads all pages, and the rows are replaced when the last page has arrived.
-	order  func(a, b T) int
-	scan   admin.Page[T] // the rows read so far that may be among the first MaxRows
+	order func(a, b T) int
+}
+
+// loadedRows is the part of a pager that only a load changes.
+type loadedRows[T any] struct {
+	rows    []T
+	ids     []string // of rows
+	next    string   // cursor for the next page, or "" at the end
+	scanned int64    // number of rows that the relay scanned
+	loaded  bool     // a load has succeeded
+
+	scan   admin.Page[T] // of a sorted list: the rows read so far that may be among the first MaxRows
 	capped bool          // a sorted list has more than MaxRows rows
 }
 
-// pageMsg holds the next page of a list or, if refresh is set, its reread first rows.
+// pageMsg holds the rows of a list after a load.
 type pageMsg[T any] struct {
 	generation int
-	refresh    bool
-	page       admin.Page[T]
+	result     loadedRows[T]
 	err        error
 }
 
 func newPager[T any](id func(T) string) pager[T] { return pager[T]{id: id, wanted: PageSize} }
 
-// load fetches more rows if they are needed, and otherwise refreshes the loaded rows.
+// load fetches more rows if they are needed, and otherwise refreshes the loaded rows. It also
+// merges and sorts them, because doing that in an update would delay the keys of a long list.
 func (p pager[T]) load(ctx context.Context, f Fetch[T]) pageMsg[T] {
-	fresh := p.isComplete()
+	refresh := p.isComplete()
 	after, want, calls := p.next, min(admin.MaxPage, p.wanted-len(p.rows)), 1
 	if p.order != nil {
 		after, want = p.scan.Next, admin.MaxPage
-	} else if fresh {
+	} else if refresh {
 		after, want, calls = "", max(PageSize, min(len(p.rows), maxRefreshRows)), maxRefreshCalls
 	}
 	page, err := FetchRows(ctx, f, after, want, calls)
-	return pageMsg[T]{p.generation, fresh, page, err}
+	switch {
+	case err != nil:
+		return pageMsg[T]{generation: p.generation, err: err}
+	case p.order != nil:
+		p = p.withSortedPage(page)
+	case refresh:
+		p = p.withRefresh(page)
+	default:
+		p.rows = p.concatUnique(p.rows, page.Items)
+		p.next, p.scanned = page.Next, p.scanned+page.Looked
+	}
+	if p.scan.Next == "" {
+		p.ids, p.loaded = Map(p.rows, p.id), true
+	}
+	return pageMsg[T]{generation: p.generation, result: p.loadedRows}
 }
 
 // restart discards the rows and invalidates any load in flight.
@@ -109,41 +130,30 @@ func (p pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
 	if p.lastLoadFailed = m.err != nil; p.lastLoadFailed {
 		return p, false
 	}
-	if p.order != nil {
-		return p.applySortedPage(m.page)
-	}
-	if m.refresh {
-		p = p.applyRefresh(m.page)
-	} else {
-		p.rows = p.concatUnique(p.rows, m.page.Items)
-		p.next, p.scanned = m.page.Next, p.scanned+m.page.Looked
-	}
-	p.loaded = true
-	return p, p.needsMore()
+	p.loadedRows = m.result
+	return p, !p.isComplete()
 }
 
-// applySortedPage adds a page to the scan of a sorted list.
-func (p pager[T]) applySortedPage(page admin.Page[T]) (taken pager[T], again bool) {
+// withSortedPage adds a page to the scan of a sorted list.
+func (p pager[T]) withSortedPage(page admin.Page[T]) pager[T] {
 	rows := slices.Concat(p.scan.Items, page.Items)
 	if page.Next == "" || len(rows) > 2*MaxRows {
 		slices.SortStableFunc(rows, p.order)
 		rows = p.concatUnique(rows, nil)
 	}
 	p.scan = admin.Page[T]{Items: rows, Next: page.Next, Looked: p.scan.Looked + int64(len(page.Items))}
-	if page.Next != "" {
-		return p, true
+	if page.Next == "" {
+		p.rows, p.capped, p.scan = rows, p.scan.Looked > MaxRows, admin.Page[T]{}
 	}
-	p.rows, p.capped, p.loaded = p.scan.Items, p.scan.Looked > MaxRows, true
-	p.scan = admin.Page[T]{}
-	return p, false
+	return p
 }
 
-// applyRefresh replaces the leading rows with the reread rows in page and keeps the rest. If
+// withRefresh replaces the leading rows with the reread rows in page and keeps the rest. If
 // page does not overlap the old rows, there may be a gap, so it discards them all.
-func (p pager[T]) applyRefresh(page admin.Page[T]) pager[T] {
+func (p pager[T]) withRefresh(page admin.Page[T]) pager[T] {
 	at := make(map[string]int, len(p.rows))
-	for i, r := range p.rows {
-		at[p.id(r)] = i
+	for i, id := range p.ids {
+		at[id] = i
 	}
 	// Rows may have come or gone since they were loaded, so positions in page and p.rows differ.
 	// Find the last row of page that p.rows also has: the old rows continue after it.

@@ -177,7 +177,7 @@ func TestRefreshKeepsLaterRows(t *testing.T) {
 func TestErrorKeepsRows(t *testing.T) {
 	s := &sparseSource{n: 9, every: 1}
 	l, _ := s.loadOnce(t, newStringPager())
-	after, again := l.applyPage(pageMsg[string]{generation: l.generation, refresh: true, err: errors.New("unreachable")})
+	after, again := l.applyPage(pageMsg[string]{generation: l.generation, err: errors.New("unreachable")})
 	if again || len(after.rows) != 9 {
 		t.Errorf("got %v, again %v; want the rows as they were", after.rows, again)
 	}

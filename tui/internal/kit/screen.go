@@ -41,18 +41,43 @@ type Env struct {
 	Service     admin.API
 	Actor       string
 	StoreDir    string        // "" for a remote relay
-	RelayName   string        // the current context, or else the relay's URL or folder
+	RelayName   string        // the current context, or else the URL or folder of the admin API
+	RelayLabel  string        // names the relay to the operator: its context, or else its public URL
 	ContextFlag string        // selects this relay in a shell; "" if it has no saved context
 	Theme       *widget.Theme // nil draws without colour
 
 	Now           time.Time
 	Width, Height int
+	Role          Role
 
 	Status       admin.Status // zero until the relay has responded
 	StaleReason  string       // why Status may be out of date, or ""
 	Disconnected bool
 	ReadOnly     bool
 }
+
+// Role is the purpose for which a screen is drawn.
+type Role int
+
+const (
+	Interactive Role = iota
+	Companion        // beside the screen that has the keys, so without a selection
+	Snapshot         // as text, so also without a frame
+)
+
+// Panel returns a frame for a screen or a part of one.
+func (e Env) Panel(title string) widget.Panel {
+	return widget.Panel{Theme: e.Theme, Title: title, Bare: e.Role == Snapshot}
+}
+
+// Sized returns e for an area of another size.
+func (e Env) Sized(w, h int) Env {
+	e.Width, e.Height = max(0, w), max(0, h)
+	return e
+}
+
+// Inside returns e for the text in a panel of its size.
+func (e Env) Inside() Env { return e.Sized(e.Width-widget.PanelCells, e.Height-widget.PanelLines) }
 
 // Describer describes results for a detail view.
 func (e Env) Describer() describe.Describer { return describe.Describer{Now: e.Now} }
@@ -141,4 +166,26 @@ func Later(choose func(ctx context.Context) (Effect, error)) Effect {
 		}
 		return e
 	})}
+}
+
+// maxLoads limits the loads of one call of LoadNow.
+const maxLoads = 4
+
+// LoadNow loads a screen synchronously until it needs no more data, at most maxLoads times.
+func LoadNow(ctx context.Context, e Env, s Screen) (Screen, error) {
+	for range maxLoads {
+		load := s.Load(e)
+		if load == nil || ctx.Err() != nil {
+			return s, ctx.Err()
+		}
+		msg := load()
+		if err := ErrorOf(msg); err != nil {
+			return s, err
+		}
+		var effect Effect
+		if s, effect = s.Update(e, msg); !effect.Reload {
+			break
+		}
+	}
+	return s, nil
 }

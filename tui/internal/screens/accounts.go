@@ -16,7 +16,7 @@ func newAccounts(filter string) kit.Screen {
 		Title: "Accounts", Caption: "by name", Empty: "no accounts: only a hosted relay has them",
 		Columns: []widget.Column{
 			{Title: "ACCOUNT", IsName: true},
-			{Title: "STATE"},
+			{Title: "STATE", Tone: stateTone},
 			{Title: "HOSTS", AlignRight: true},
 			{Title: "ITEMS", AlignRight: true},
 			{Title: "BYTES", AlignRight: true, Drop: 2},

@@ -30,7 +30,7 @@ func alertsSpec(state string) kit.ListSpec[admin.Delivery] {
 		Title: "Alerts", Caption: caption, Empty: empty, ID: alertID, Open: newAlert,
 		Columns: []widget.Column{
 			{Title: "AGE", AlignRight: true},
-			{Title: "STATE"},
+			{Title: "STATE", Tone: stateTone},
 			{Title: "CHANNEL", IsName: true, Min: 12},
 			{Title: "KIND", Drop: 1},
 			{Title: "TRIED", AlignRight: true, Drop: 3},

@@ -14,7 +14,7 @@ import (
 
 func newConditions(filter string) kit.Screen {
 	return kit.NewList(kit.ListSpec[admin.Condition]{
-		Title: "Conditions", Caption: "of all replicas", Empty: "no conditions are active", ID: conditionID, Preview: true,
+		Title: "Conditions", Caption: "of all replicas", Empty: "no conditions are active", ID: conditionID, WrapLast: true,
 		Columns: []widget.Column{{Title: "CONDITION"}, {Title: "SEVERITY", Drop: 1}, {Title: "FOR", AlignRight: true}, {Title: "CAUSE", IsText: true}},
 		Row: func(e kit.Env, c admin.Condition) widget.Row {
 			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, e.Age(c.Since), e.WithContextFlag(c.Cause)}}

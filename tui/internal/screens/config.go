@@ -22,7 +22,7 @@ func configSpec(all bool) kit.ListSpec[workflow.Setting] {
 		caption, next = "all settings; secrets are masked", "only those set"
 	}
 	return kit.ListSpec[workflow.Setting]{
-		Title: "Config", Caption: caption, Empty: "every setting has its default", Preview: true,
+		Title: "Config", Caption: caption, Empty: "every setting has its default", WrapLast: true,
 		Columns: []widget.Column{{Title: "SETTING"}, {Title: "VALUE", IsText: true}, {Title: "SOURCE", IsText: true, Min: 12}},
 		ID:      func(s workflow.Setting) string { return s.Variable },
 		Row: func(_ kit.Env, s workflow.Setting) widget.Row {

@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-func newDenials() kit.Screen { return kit.NewList(denialsSpec(false), "") }
+func newDenials(filter string) kit.Screen { return kit.NewList(denialsSpec(false), filter) }
 
 // denialsSpec lists the active denials or, with all, the expired ones too.
 func denialsSpec(all bool) kit.ListSpec[admin.Denial] {
@@ -25,7 +25,7 @@ func denialsSpec(all bool) kit.ListSpec[admin.Denial] {
 		caption, empty = "all denials, newest first", "the deny list is empty"
 	}
 	return kit.ListSpec[admin.Denial]{
-		Title: "deny list", Caption: caption, Empty: empty, Preview: true,
+		Title: "Deny list", Caption: caption, Empty: empty, WrapLast: true,
 		Columns: []widget.Column{
 			{Title: "HOST OR CLIENT", IsName: true},
 			{Title: "BY", Drop: 1},

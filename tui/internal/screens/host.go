@@ -56,9 +56,13 @@ func hostLines(e kit.Env, d kit.Detail[hostDetails]) []string {
 	case list == nil:
 		return append(lines, e.Heading("Accepts mail from any host (no sender list)"))
 	}
-	lines = append(lines, e.Heading(fmt.Sprintf("Accepts mail from %s (list published %s)", display.Plural(list.Count, "host"), e.Ago(list.IAT))))
+	return append(lines, senderListLines(e, *list)...)
+}
+
+func senderListLines(e kit.Env, list admin.SenderList) []string {
+	lines := []string{e.Heading(fmt.Sprintf("Accepts mail from %s (list published %s)", display.Plural(list.Count, "host"), e.Ago(list.IAT)))}
 	for _, s := range list.Senders {
-		lines = append(lines, widget.Truncate("  "+describe.HostLabel(s), e.Width))
+		lines = append(lines, widget.HangingIndent("  ", widget.Wrap(describe.HostLabel(s), e.Width-2, 2))...)
 	}
 	return lines
 }

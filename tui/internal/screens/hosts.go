@@ -26,7 +26,7 @@ type hostsView struct {
 
 var hostColumns = []widget.Column{
 	{Title: "HOST", IsName: true},
-	{Title: "STATE"},
+	{Title: "STATE", Tone: stateTone},
 	{Title: "ITEMS", AlignRight: true, Drop: 1},
 	{Title: "LAST SEEN", AlignRight: true},
 	{Title: "FINGERPRINT", Drop: 2},
@@ -67,11 +67,11 @@ func (v hostsView) spec(kit.Env) kit.ListSpec[admin.Enrolment] {
 	caption, empty := v.captionTexts()
 	forget := kit.Action[admin.Enrolment]{Key: widget.Bind("forget", "f"), Many: true, Rare: v.idleDays == 0,
 		Dialog: func(e kit.Env, hosts []admin.Enrolment) kit.Dialog { return forgetDialog(e, hosts, v.idleSince(e.Now)) }}
-	denials := opens[admin.Enrolment](widget.Bind("deny list", "d"), newDenials)
+	denials := opens[admin.Enrolment](widget.Bind("deny list", "d"), func() kit.Screen { return newDenials("") })
 	denials.Rare = true
 	return kit.ListSpec[admin.Enrolment]{
 		Title: "Hosts", Caption: caption, Empty: empty, Columns: v.tableColumns(), Order: v.compareFunc(),
-		ID: hostID, Row: hostRow, Open: func(h admin.Enrolment) kit.Screen { return newHost(h, "") }, SearchesTerms: true,
+		Summary: waitingHosts, ID: hostID, Row: hostRow, Open: func(h admin.Enrolment) kit.Screen { return newHost(h, "") }, SearchesTerms: true,
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Enrolment] {
 			return fetchHosts(e.Service, admin.EnrolmentFilter{State: v.state, NotSeenSince: v.idleSince(e.Now)}, q)
 		},
@@ -83,6 +83,14 @@ func (v hostsView) spec(kit.Env) kit.ListSpec[admin.Enrolment] {
 			{Key: widget.Bind("not seen for", "n"), Spec: nextIdle.spec, ClearMarks: true},
 		},
 	}
+}
+
+// waitingHosts explains the count on the tab, because those hosts are not enrolled and so not listed.
+func waitingHosts(_ context.Context, e kit.Env) (describe.Facts, error) {
+	if e.Status.Pending == 0 {
+		return nil, nil
+	}
+	return describe.Facts{{Value: pendingText(e.Status.Pending) + ": press w", Severity: admin.SeverityWarning}}, nil
 }
 
 func (v hostsView) idleSince(now time.Time) time.Time {

@@ -18,7 +18,7 @@ func newInvites(filter string) kit.Screen {
 	isOpen := func(i relay.Invite) bool { return i.State == store.InviteOpen }
 	return kit.NewList(kit.ListSpec[relay.Invite]{
 		Title: "Invites", Caption: "newest first", Empty: "no invites",
-		Columns: []widget.Column{{Title: "ID"}, {Title: "STATE"}, {Title: "USES"}, {Title: "EXPIRES"}, {Title: "BY", IsActor: true, Drop: 1}, {Title: "REASON", IsText: true}},
+		Columns: []widget.Column{{Title: "ID"}, {Title: "STATE", Tone: stateTone}, {Title: "USES"}, {Title: "EXPIRES"}, {Title: "BY", IsActor: true, Drop: 1}, {Title: "REASON", IsText: true}},
 		ID:      func(i relay.Invite) string { return i.ID },
 		Row: func(e kit.Env, i relay.Invite) widget.Row {
 			expires := "-"

@@ -16,14 +16,35 @@ import (
 
 // newItems lists the items in target's queue. A zero sender means any sender.
 func newItems(title string, target, sender admin.Host) kit.Screen {
+	return kit.NewList(itemsSpec(title, target, sender), "")
+}
+
+// newAllItems lists the items of every queue.
+func newAllItems(filter string) kit.Screen {
+	spec := itemsSpec("Items", admin.Host{}, admin.Host{})
+	row := spec.Row
+	spec.Caption, spec.Summary, spec.Actions = "by target, in delivery order", nil, queuedItemActions()
+	spec.Columns = slices.Insert(spec.Columns, 0, widget.Column{Title: "TO", IsName: true})
+	spec.Row = func(e kit.Env, it admin.Item) widget.Row {
+		return widget.Row{Cells: append([]string{hostName(it.TargetHost)}, row(e, it).Cells...)}
+	}
+	spec.Grammar.Fields = append(spec.Grammar.Fields, "to")
+	return kit.NewList(spec, filter)
+}
+
+func queuedItemActions() []kit.Action[admin.Item] {
+	return append(itemActions(), traceAction(messageID), kit.Copy(messageID))
+}
+
+func itemsSpec(title string, target, sender admin.Host) kit.ListSpec[admin.Item] {
 	caption, empty := "queued items in delivery order", "nothing is queued"
-	actions := append(itemActions(), traceAction(messageID), kit.Copy(messageID))
+	actions := queuedItemActions()
 	if sender.Key.IsZero() {
 		actions = append(actions, opens[admin.Item](keySenders, func() kit.Screen { return newSenders("senders", target, kit.Effect{Close: true}) }))
 	} else {
 		caption, empty = "only from "+hostName(sender), "nothing is queued from "+hostName(sender)
 	}
-	return kit.NewList(kit.ListSpec[admin.Item]{
+	return kit.ListSpec[admin.Item]{
 		Title: title, Caption: caption, Empty: empty, Open: newItem, Actions: actions, Summary: queueSummary(target),
 		Columns: []widget.Column{
 			{Title: "FROM", IsName: true},
@@ -41,14 +62,14 @@ func newItems(title string, target, sender admin.Host) kit.Screen {
 		Grammar: kit.Grammar{Fields: []string{"kind", "from", "until"}, Kinds: []string{store.KindEnvelope, store.KindReceipt, store.KindExpired}},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Item] {
 			return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Item], error) {
-				typed, err := filterKey(ctx, e.Service, q.From)
+				from, to, err := routeKeys(ctx, e.Service, q)
 				if err != nil {
 					return admin.Page[admin.Item]{}, err
 				}
-				return e.Service.Items(ctx, admin.ItemFilter{Paging: p, Target: target.Key, Sender: cmp.Or(typed, sender.Key), Kind: q.Kind, OlderThan: q.Until})
+				return e.Service.Items(ctx, admin.ItemFilter{Paging: p, Target: cmp.Or(target.Key, to), Sender: cmp.Or(from, sender.Key), Kind: q.Kind, OlderThan: q.Until})
 			}
 		},
-	}, "")
+	}
 }
 
 func messageID(it admin.Item) string { return it.ID }
@@ -63,7 +84,7 @@ func refID(r relay.ItemRef) string { return fmt.Sprintf("%s/%d/%s", r.Target, r.
 // newItem shows an item's metadata. The body is never shown.
 func newItem(it admin.Item) kit.Screen {
 	return kit.NewDetail(kit.DetailSpec[admin.Item]{
-		Title: "item " + it.ID, Initial: &it, Removable: true, Actions: append(itemActions(), traceAction(messageID), kit.Copy(messageID)),
+		Title: "item " + it.ID, Initial: &it, Removable: true, Actions: queuedItemActions(),
 		Fetch: func(ctx context.Context, e kit.Env, _ string) (admin.Item, error) {
 			return e.Service.Item(ctx, it.ItemRef)
 		},

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 
@@ -25,7 +24,7 @@ import (
 func newJobs() kit.Screen {
 	name := func(j jobs.State) string { return j.Name }
 	return kit.NewList(kit.ListSpec[jobs.State]{
-		Title: "Jobs", Caption: "schedules are in UTC unless they name a zone", Empty: "no jobs", Columns: jobColumns, Preview: true, ID: name, Row: jobRow,
+		Title: "Jobs", Caption: "schedules are in UTC unless they name a zone", Empty: "no jobs", Columns: jobColumns, WrapLast: true, ID: name, Row: jobRow,
 		Fetch:   func(e kit.Env, _ kit.Query) kit.Fetch[jobs.State] { return kit.OnePage(e.Service.Jobs) },
 		Summary: suspendedSweep,
 		Open:    func(j jobs.State) kit.Screen { return newRuns(j.Name) },
@@ -38,13 +37,13 @@ func newJobs() kit.Screen {
 
 var keyRunNow = key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")) // x is kept for compatibility
 
-var jobColumns = []widget.Column{{Title: "JOB"}, {Title: "SCHEDULE", Drop: 1}, {Title: "NEXT RUN"}, {Title: "OUTCOME"}, {Title: "LAST RUN"}, {Title: "DETAIL", IsText: true, Min: 16}}
+var jobColumns = []widget.Column{{Title: "JOB"}, {Title: "SCHEDULE", Drop: 1}, {Title: "NEXT RUN"}, {Title: "OUTCOME", Tone: stateTone}, {Title: "LAST RUN"}, {Title: "DETAIL", IsText: true, Min: 16}}
 
 func jobRow(e kit.Env, j jobs.State) widget.Row {
 	facts := e.RowDescriber().Job(j, true)
 	cells := facts.Values("job", "schedule", "next", "last", "ended", "detail")
 	if j.Running != nil {
-		cells[2], cells[5] = "running", progressText(j.Running.Progress)
+		cells[2], cells[5] = "running", kit.ProgressText(j.Running.Progress)
 	}
 	return widget.Row{ID: j.Name, Alarm: facts.IsCritical(), Cells: cells}
 }
@@ -113,23 +112,7 @@ func runResult(r jobs.Run) (result kit.Result) {
 
 // RunProgress describes a run in progress in one line.
 func RunProgress(e kit.Env, r jobs.Run) string {
-	return fmt.Sprintf("%s: run %d for %s · %s", r.Job, r.ID, e.Age(r.StartedAt), progressText(r.Progress))
-}
-
-// progressText describes a run's progress, with a bar if the total is known.
-func progressText(p *jobs.Progress) string {
-	switch {
-	case p == nil:
-		return "running"
-	case p.Total <= 0 && p.Done <= 0:
-		return p.Stage
-	case p.Total <= 0:
-		return fmt.Sprintf("%s: %s", p.Stage, display.Count(p.Done))
-	}
-	const cells = 20
-	part := max(0, min(1, float64(p.Done)/float64(p.Total)))
-	full := int(part * cells)
-	return fmt.Sprintf("%s%s %3.0f%% %s", strings.Repeat("█", full), strings.Repeat("░", cells-full), part*100, p.Stage)
+	return fmt.Sprintf("%s: run %d for %s · %s", r.Job, r.ID, e.Age(r.StartedAt), kit.ProgressText(r.Progress))
 }
 
 // maxRuns is the number of runs to request. It matches the number that the relay keeps.
@@ -145,12 +128,12 @@ func newRuns(job string) kit.Screen {
 		}},
 	}
 	return kit.NewList(kit.ListSpec[jobs.Run]{
-		Title: job, Caption: "recent runs of " + job + ", newest first", Empty: "no runs yet", Preview: true, ID: runID, Actions: actions,
-		Columns: []widget.Column{{Title: "STARTED"}, {Title: "TOOK", AlignRight: true, Drop: 1}, {Title: "OUTCOME"}, {Title: "BY", Drop: 2, IsActor: true}, {Title: "DETAIL", IsText: true}},
+		Title: job, Caption: "recent runs of " + job + ", newest first", Empty: "no runs yet", WrapLast: true, ID: runID, Actions: actions,
+		Columns: []widget.Column{{Title: "STARTED"}, {Title: "TOOK", AlignRight: true, Drop: 1}, {Title: "OUTCOME", Tone: stateTone}, {Title: "BY", Drop: 2, IsActor: true}, {Title: "DETAIL", IsText: true}},
 		Row: func(_ kit.Env, r jobs.Run) widget.Row {
 			took, detail := kit.ShortDuration(r.FinishedAt.Sub(r.StartedAt)), r.Detail
 			if r.Outcome == "" {
-				took, detail = "-", progressText(r.Progress)
+				took, detail = "-", kit.ProgressText(r.Progress)
 			}
 			return widget.Row{Alarm: workflow.RunError(r) != nil, Cells: []string{display.Time(r.StartedAt), took, cmp.Or(r.Outcome, "running"), r.AskedBy, detail}}
 		},
@@ -170,7 +153,7 @@ func runID(r jobs.Run) string { return strconv.FormatInt(r.ID, 10) }
 func runLines(e kit.Env, d kit.Detail[jobs.Run]) []string {
 	r, when := d.Value, e.Describer().Time
 	lines := e.DrawFacts(factsOf(fact("job", r.Job), fact("run", runID(r)), fact("actor", r.AskedBy), fact("started", when(r.StartedAt)), fact("finished", when(r.FinishedAt)),
-		alarmIf(workflow.RunError(r) != nil, "outcome", cmp.Or(r.Outcome, "running: "+progressText(r.Progress))), fact("detail", r.Detail)))
+		alarmIf(workflow.RunError(r) != nil, "outcome", cmp.Or(r.Outcome, "running: "+kit.ProgressText(r.Progress))), fact("detail", r.Detail)))
 	if len(r.Result) == 0 {
 		return lines
 	}

@@ -37,7 +37,7 @@ func (r logRow) key() string { return fmt.Sprint(r.id, " ", r.at.UnixMilli(), " 
 // newLog lists the relay log, newest first.
 func newLog() kit.Screen {
 	return kit.NewList(kit.ListSpec[logRow]{
-		Title: "Log", Caption: "newest first", Empty: "the log is empty", Preview: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
+		Title: "Log", Caption: "newest first", Empty: "the log is empty", WrapLast: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
 		Open:    newLogEntry,
 		Columns: []widget.Column{{Title: "TIME (UTC)"}, {Title: "KIND"}, {Title: "BY", Drop: 1, IsActor: true}, {Title: "SUMMARY", IsText: true}},
 		Grammar: kit.Grammar{Fields: []string{"since", "until", "actor", "host", "kind"}}, SearchesTerms: true,
@@ -48,12 +48,16 @@ func newLog() kit.Screen {
 				return append(newLogRow(entry).tableRow(e).Cells, string(entry.Receipt))
 			}), newLogRow)
 		},
-		Version: func(ctx context.Context, e kit.Env) (string, error) {
-			newest, err := e.Service.Log(ctx, admin.LogFilter{Limit: 1})
-			return cmp.Or(kit.Map(newest, func(entry admin.LogEntry) string { return newLogRow(entry).key() })...), err
-		},
+		Version: func(ctx context.Context, e kit.Env) (string, error) { return newestLogEntry(ctx, e.Service, "") },
 		Actions: []kit.Action[logRow]{{Key: kit.KeyCopy, Rare: true, Run: copyLogEntry}},
 	}, "")
+}
+
+// newestLogEntry returns the key of the newest entry of a kind or, with "", of any kind. It returns
+// "" if there is none.
+func newestLogEntry(ctx context.Context, svc admin.API, op string) (string, error) {
+	newest, err := svc.Log(ctx, admin.LogFilter{Op: op, Limit: 1})
+	return cmp.Or(kit.Map(newest, func(entry admin.LogEntry) string { return newLogRow(entry).key() })...), err
 }
 
 // Below wideLogWidth columns, times have no year, which leaves more for the summary.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -15,32 +15,71 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-const detailsMode = "details"
+const summaryMode, detailsMode = "summary", "details"
 
-// newOverview shows the alarms, the largest queues and the relay's status.
+// overviewData is the relay's overview with some history. The overview matters most when the
+// relay has a fault, so it is shown even if the history cannot be read.
+type overviewData struct {
+	admin.Overview
+	lastHour   relay.StatsReport
+	statsErr   error
+	backupRuns []jobs.Run // newest first
+	runsErr    error
+}
+
+// backupMarks is how many runs of the backup job the overview shows.
+const backupMarks = 7
+
+func fetchOverview(ctx context.Context, e kit.Env, _ string) (v overviewData, err error) {
+	if v.Overview, err = e.Service.Overview(ctx); err != nil {
+		return v, err
+	}
+	v.lastHour, v.statsErr = e.Service.Stats(ctx, admin.StatsFilter{LastSeconds: int64(time.Hour.Seconds()), StepSeconds: 60})
+	v.backupRuns, v.runsErr = e.Service.Runs(ctx, admin.RunFilter{Job: admin.JobBackup, Limit: backupMarks})
+	return v, nil
+}
+
+// newOverview shows what needs the operator, whether mail is moving, and whether the relay could
+// be recovered. Its details are what "agentmbx relay status --details" prints.
 func newOverview() kit.Screen {
-	copier := kit.Copy(func(v admin.Overview) string { return v.Fingerprint })
+	copier := kit.Copy(func(v overviewData) string { return v.Fingerprint })
 	copier.Key.SetHelp("y", "copy the relay key")
-	return kit.NewDetail(kit.DetailSpec[admin.Overview]{
-		Title: "Overview", Modes: []string{"summary", detailsMode}, Links: overviewLinks, Actions: []kit.Action[admin.Overview]{copier},
-		Fetch: func(ctx context.Context, e kit.Env, _ string) (admin.Overview, error) { return e.Service.Overview(ctx) },
-		Lines: func(e kit.Env, d kit.Detail[admin.Overview]) []string {
+	return kit.NewDetail(kit.DetailSpec[overviewData]{
+		Title: "Overview", Modes: []string{summaryMode, detailsMode}, Fetch: fetchOverview, Actions: []kit.Action[overviewData]{copier},
+		Unframed: func(mode string) bool { return mode == summaryMode },
+		Links: func(e kit.Env, d kit.Detail[overviewData]) []kit.Link {
+			if d.Mode == detailsMode {
+				return nil
+			}
+			return overview{Env: e, data: d.Value}.links()
+		},
+		Lines: func(e kit.Env, d kit.Detail[overviewData]) []string {
 			_, selected := d.SelectedLink(e)
-			return overview{e, d.Value, selected}.drawLines(d.Mode == detailsMode)
+			m := overview{e, d.Value, selected}
+			switch {
+			case e.Role == kit.Snapshot:
+				return m.snapshotLines()
+			case d.Mode == detailsMode:
+				return e.DrawFacts(m.facts(true))
+			}
+			return m.drawPanels()
 		},
 	})
 }
 
-// overviewLinks lists the alarms, the deepest queues and the longest-waiting queues.
-func overviewLinks(e kit.Env, v admin.Overview) (links []kit.Link) {
-	for _, text := range v.Problems {
-		c, ok := kit.FindByID(v.Conditions, text, func(c admin.Condition) string { return c.Text })
-		if !ok { // an older relay reports no conditions
-			c = admin.Condition{Subject: text, Cause: text}
-		}
-		links = append(links, kit.Link{ID: conditionID(c), Open: openSubject(e, c)})
+// overview draws the first tab.
+type overview struct {
+	kit.Env
+	data     overviewData
+	selected int // index in links
+}
+
+// links lists what needs the operator, and then the queues.
+func (m overview) links() (links []kit.Link) {
+	for _, n := range m.needs() {
+		links = append(links, n.Link)
 	}
-	for i, queues := range queueLists(e, v) {
+	for i, queues := range m.queueLists() {
 		for _, q := range queues {
 			links = append(links, kit.Link{ID: fmt.Sprint(i, queueID(q)), Open: kit.Effect{Open: openQueue(q)}})
 		}
@@ -48,158 +87,112 @@ func overviewLinks(e kit.Env, v admin.Overview) (links []kit.Link) {
 	return links
 }
 
-// minTwoTablesWidth leaves enough for long names when two tables share a line.
-const minTwoTablesWidth = 110
+// From this size, there is space for higher charts and a second list of queues.
+const (
+	wideOverview = 130
+	highOverview = 30
+)
 
-// queueLists returns the deepest queues and, in a wide window, the longest-waiting ones.
-func queueLists(e kit.Env, v admin.Overview) [][]admin.Queue {
-	if e.Width < minTwoTablesWidth {
-		return [][]admin.Queue{v.Deepest}
+// queueLists returns the longest queues and, in a wide window, those with the oldest mail.
+func (m overview) queueLists() [][]admin.Queue {
+	if m.Width < wideOverview {
+		return [][]admin.Queue{m.data.Deepest}
 	}
-	return [][]admin.Queue{v.Deepest, v.Longest}
+	return [][]admin.Queue{m.data.Deepest, m.data.Longest}
 }
 
-// overview draws the first tab.
-type overview struct {
-	kit.Env
-	data     admin.Overview
-	selected int // index in overviewLinks
+// minTableHeight is that of a panel with a heading and two rows.
+const minTableHeight = widget.PanelLines + 3
+
+// drawPanels fills the window. Only in one below the usual size do the lines scroll.
+func (m overview) drawPanels() []string {
+	left, middle := m.leftWidth(), widget.PanelLines+4
+	if m.Height >= highOverview {
+		middle = widget.PanelLines + 8
+	}
+	lines := m.drawNeeds(m.Height - middle - minTableHeight)
+	lines = append(lines, widget.Beside(m.drawMail(left, middle), m.drawRecovery(m.Width-left, middle))...)
+	rest := max(minTableHeight, m.Height-len(lines))
+	queues := max(minTableHeight, widget.PanelLines+1+len(m.data.Deepest))
+	active := m.jobTable(slices.DeleteFunc(slices.Clone(m.data.Jobs), func(j jobs.State) bool { return j.Last == nil && j.Running == nil }))
+	if rest-queues < minTableHeight || len(active.Rows) == 0 {
+		return append(lines, m.drawQueues(rest)...)
+	}
+	queues = max(queues, rest-widget.PanelLines-1-len(active.Rows))
+	return slices.Concat(lines, m.drawQueues(queues), m.drawTable(m.Panel("Jobs"), active, m.Width, rest-queues, ""))
 }
 
-// minQueueRows is how many of the largest queues a short window shows.
-const minQueueRows = 2
-
-// drawLines fills the window. In a short one the lines scroll.
-func (m overview) drawLines(details bool) []string {
-	status := m.statusLines(details)
-	parts := [][]string{m.drawAlarms(m.Width, max(m.Height/2, m.Height-len(status)-1-minQueueRows))}
-	free := m.Height - len(parts[0]) - len(status)
-	if n := max(len(m.data.Deepest), len(m.data.Longest)); n > 0 {
-		parts = append(parts, m.queueTables(m.Width, 1+min(n, max(minQueueRows, free-3))))
-		free -= len(parts[1])
+// leftWidth returns the width of the left one of two panels.
+func (m overview) leftWidth() int {
+	if m.Width < wideOverview {
+		return m.Width / 2
 	}
-	parts = append(parts, status)
-	if rows := free - len(parts) - 1; rows >= 3 && len(m.data.Jobs) > 0 {
-		table := widget.Table{Theme: m.Theme, NoFooter: true, Columns: jobColumns, Rows: kit.Map(m.data.Jobs, func(j jobs.State) widget.Row { return jobRow(m.Env, j) })}
-		parts = append(parts, strings.Split(table.View(m.Width, 1+min(rows, len(m.data.Jobs)), ""), "\n"))
-	}
-	lines := parts[0]
-	for _, part := range parts[1:] {
-		if free > 0 {
-			lines, free = append(lines, ""), free-1
-		}
-		lines = append(lines, part...)
-	}
-	return lines
+	return m.Width * 11 / 20
 }
 
-// statusLines draws what "agentmbx relay admin overview" prints.
-func (m overview) statusLines(details bool) []string {
-	v, d := m.data, m.Describer()
-	facts := slices.Concat(d.Status(v.Status, true), d.Refusals(v))
-	if v.Backend == admin.BackendPostgreSQL { // the activity is only that of the process that responded
-		facts = append(facts, fact("traffic", "see :stats and :replicas"))
-	} else {
-		facts = append(facts, fact("accepted", m.activityText(v.Activity.Accepted, v.Activity.TotalAccepted)), fact("pulled", m.activityText(v.Activity.Pulled, v.Activity.TotalPulled)))
+// drawQueues draws the panels of queueLists side by side.
+func (m overview) drawQueues(h int) []string {
+	lists, selected := m.queueLists(), m.selected-len(m.needs())
+	if len(lists) == 1 {
+		return m.drawTable(m.Panel("Longest queues"), m.queueTable(lists[0], selected), m.Width, h, "nothing is queued")
 	}
-	if details {
-		facts = append(d.StatusDetails(v.Status, m.StoreDir), facts...)
-	}
-	return m.DrawFacts(facts)
+	return widget.Beside(
+		m.drawTable(m.Panel("Longest queues"), m.queueTable(lists[0], selected), m.leftWidth(), h, "nothing is queued"),
+		m.drawTable(m.Panel("Oldest mail"), m.queueTable(lists[1], selected-len(lists[0])), m.Width-m.leftWidth(), h, "nothing is queued"))
 }
 
-// activityText draws a sparkline followed by its totals.
-func (m overview) activityText(slots []int64, total int64) string {
-	recent := int64(0)
-	for _, n := range slots {
-		recent += n
-	}
-	const cells, labelCells = relay.ActivitySlots / 2, 13 // two slots per column
-	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
-	totals := fmt.Sprintf("%s in %dm, %s since start", display.Count(recent), minutes, display.Count(total))
-	n := min(cells, m.Width-labelCells-2-len(totals)) // a narrow window shows only the latest slots
-	return kit.Join("  ", widget.Sparkline(sumPairs(slots), n), totals)
+func (m overview) drawTable(p widget.Panel, t widget.Table, w, h int, empty string) []string {
+	p.Position = t.Position(h - widget.PanelLines)
+	return p.Draw(t.Lines(w, h-widget.PanelLines, empty), w, h)
 }
 
-// sumPairs sums adjacent pairs of values. If the count is odd, the first value is unpaired.
-func sumPairs(values []int64) (sums []int64) {
-	if len(values)%2 == 1 {
-		values = append([]int64{0}, values...)
-	}
-	for i := 0; i < len(values); i += 2 {
-		sums = append(sums, values[i]+values[i+1])
-	}
-	return sums
-}
-
-const maxAlarmLines = 4
-
-// drawAlarms draws the relay's problems in at most n lines. It wraps them instead of
-// truncating them, because they contain commands to run.
-func (m overview) drawAlarms(w, n int) (lines []string) {
-	if len(m.data.Problems) == 0 {
-		switch {
-		case m.StaleReason != "":
-			return []string{m.Theme.Warn(widget.Truncate("? alarm status unknown: "+m.StaleReason, w))}
-		case m.data.Rejected.Count > 0 && m.Now.Sub(m.data.Rejected.LastAt) < 10*time.Minute:
-			return []string{m.Theme.Warn(widget.Truncate("! pushes are being rejected: see :rejections", w))}
-		}
-		return []string{m.Theme.Good(widget.Truncate("✓ no alarms", w))}
-	}
-	for first := 0; ; first++ { // scroll to the selected alarm
-		if lines, end := m.drawAlarmsFrom(first, w, n); m.selected < end || m.selected >= len(m.data.Problems) {
-			return lines
-		}
-	}
-}
-
-// drawAlarmsFrom draws the problems from first up to end, and counts the others.
-func (m overview) drawAlarmsFrom(first, w, n int) (lines []string, end int) {
-	problems := m.data.Problems
-	for end = first; end < len(problems); end++ {
-		free := n - len(lines)
-		if first > 0 || end < len(problems)-1 {
-			free-- // reserve a line for "N more"
-		}
-		if free < 1 {
-			break
-		}
-		prefix := " ! "
-		if end == m.selected {
-			prefix = "▸! "
-		}
-		for _, line := range widget.HangingIndent(prefix, widget.Wrap(m.WithContextFlag(problems[end]), w-3, min(maxAlarmLines, free))) {
-			lines = append(lines, m.Theme.Alarm(widget.Truncate(line, w)))
-		}
-	}
-	if hidden := len(problems) - (end - first); hidden > 0 {
-		lines = append(lines, m.Theme.Alarm(widget.Truncate(fmt.Sprintf(" ! %d more: see :conditions", hidden), w)))
-	}
-	return lines, end
-}
-
-// queueTables draws the tables of queueLists side by side in h lines.
-func (m overview) queueTables(w, h int) []string {
-	lists, selected := queueLists(m.Env, m.data), m.selected-len(m.data.Problems)
-	lines, each := make([]string, h), w/len(lists)
-	for i, list := range lists {
-		table := m.queueTable([]string{"DEEPEST QUEUES", "LONGEST WAITING"}[i], list, selected)
-		for at, line := range strings.Split(table.View(each, h, "nothing is queued"), "\n") {
-			lines[at] += strings.Repeat(" ", max(0, i*each-widget.Width(lines[at]))) + line
-		}
-		selected -= len(list)
-	}
-	return lines
-}
-
-func (m overview) queueTable(title string, list []admin.Queue, selected int) widget.Table {
-	t := widget.Table{Theme: m.Theme, NoFooter: true, Columns: []widget.Column{
-		{Title: title, IsName: true}, {Title: "ITEMS", AlignRight: true}, {Title: "OLDEST", AlignRight: true}}}
+func (m overview) queueTable(list []admin.Queue, selected int) widget.Table {
+	t := widget.Table{Theme: m.Theme, Columns: queueColumns}
 	for _, q := range list {
-		t.Rows = append(t.Rows, widget.Row{ID: queueID(q), Cells: []string{hostName(q.Target), display.Count(q.Items), m.Age(q.Oldest)}, Alarm: !q.Live})
+		row := queueRow(m.Env, q)
+		row.ID = queueID(q)
+		t.Rows = append(t.Rows, row)
 	}
 	if selected >= 0 && selected < len(list) {
 		t.Selected = t.Rows[selected].ID
 	}
 	return t
+}
+
+func (m overview) jobTable(list []jobs.State) widget.Table {
+	return widget.Table{Theme: m.Theme, Columns: jobColumns, Rows: kit.Map(list, func(j jobs.State) widget.Row { return jobRow(m.Env, j) })}
+}
+
+// facts returns what "agentmbx relay admin overview" prints, without the tables.
+func (m overview) facts(details bool) describe.Facts {
+	v, d := m.data.Overview, m.Describer()
+	facts := kit.Map(v.Problems, func(text string) describe.Fact { return alarmIf(true, "PROBLEM", text) })
+	facts = slices.Concat(facts, d.Status(v.Status, true), d.Refusals(v))
+	if v.Backend == admin.BackendPostgreSQL { // the totals are only those of the process that responded
+		facts = append(facts, fact("traffic", "see :stats and :replicas"))
+	} else {
+		facts = append(facts, fact("accepted", activityText(v.Activity.Accepted, v.Activity.TotalAccepted)), fact("pulled", activityText(v.Activity.Pulled, v.Activity.TotalPulled)))
+	}
+	if details {
+		facts = append(facts, d.StatusDetails(v.Status, m.StoreDir)...)
+	}
+	return facts
+}
+
+func activityText(slots []int64, total int64) string {
+	return fmt.Sprintf("%s in %s, %s since start", display.Count(sum(slots)), display.Duration(relay.ActivitySlots*relay.ActivitySlot), display.Count(total))
+}
+
+// snapshotLines draws the overview for a file or a script, which has no key for the details.
+func (m overview) snapshotLines() (lines []string) {
+	if len(m.data.Problems) == 0 {
+		lines = []string{"✓ no alarms"}
+	}
+	lines = append(lines, m.DrawFacts(m.facts(false))...)
+	for _, t := range []widget.Table{m.queueTable(m.data.Deepest, -1), m.jobTable(m.data.Jobs)} {
+		if len(t.Rows) > 0 {
+			lines = slices.Concat(lines, []string{""}, t.Lines(m.Width, 1+len(t.Rows), ""))
+		}
+	}
+	return lines
 }

@@ -45,7 +45,7 @@ func quarantineSpec(kind string) kit.ListSpec[quarantineEntry] {
 			{Title: "ID", Drop: 3},
 			{Title: "REASON", IsText: true, Min: 16},
 		},
-		Preview: true, ID: quarantineEntry.rowID, Row: quarantineRow, Texts: quarantineEntry.searchTexts, Open: quarantineEntry.open,
+		WrapLast: true, ID: quarantineEntry.rowID, Row: quarantineRow, Texts: quarantineEntry.searchTexts, Open: quarantineEntry.open,
 		Grammar: kit.Grammar{Fields: []string{"kind", "from", "to"}, Kinds: quarantineKinds},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[quarantineEntry] {
 			return fetchQuarantine(e, q, cmp.Or(q.Kind, kind))

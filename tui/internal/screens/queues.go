@@ -3,6 +3,7 @@ package screens
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -21,17 +22,7 @@ func queuesSpec(order store.QueueOrder) kit.ListSpec[admin.Queue] {
 		empty = "no queue has 1 MiB or more"
 	}
 	return kit.ListSpec[admin.Queue]{
-		Title: "Queues", Caption: queueOrders[order], Empty: empty, ID: queueID, Row: queueRow, Open: openQueue,
-		Columns: []widget.Column{
-			{Title: "HOST", IsName: true},
-			{Title: "STATE"},
-			{Title: "ITEMS", AlignRight: true},
-			{Title: "HELD", AlignRight: true, Drop: 1},
-			{Title: "BYTES", AlignRight: true, Drop: 2},
-			{Title: "OLDEST", AlignRight: true},
-			{Title: "FINGERPRINT", Drop: 3},
-			{Title: "ACCOUNT", Drop: 4, IsName: true},
-		},
+		Title: "Queues", Caption: queueOrders[order], Empty: empty, Columns: queueColumns, ID: queueID, Row: queueRow, Open: openQueue,
 		SearchesTerms: true,
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Queue] {
 			return refine(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Queue], error) {
@@ -47,23 +38,53 @@ func queuesSpec(order store.QueueOrder) kit.ListSpec[admin.Queue] {
 	}
 }
 
+// maxHostName is the length of the longest valid host name.
+const maxHostName = 63
+
+var queueColumns = []widget.Column{
+	{Title: "HOST", IsName: true, Min: maxHostName},
+	{Title: "STATE", Drop: 1},
+	{Title: "ITEMS", AlignRight: true},
+	{Title: "HELD", AlignRight: true, Drop: 5},
+	{Title: "BYTES", AlignRight: true, Drop: 6},
+	{Title: "QUOTA", AlignRight: true, Drop: 3},
+	{Title: "", Drop: 4, Tone: func(string) widget.Tone { return widget.Chart }},
+	{Title: "OLDEST", AlignRight: true},
+	{Title: "SEEN", AlignRight: true, Drop: 2},
+	{Title: "FINGERPRINT", Drop: 7},
+	{Title: "ACCOUNT", Drop: 8, IsName: true},
+}
+
 func queueID(q admin.Queue) string { return q.Target.Key.String() }
 
 func openQueue(q admin.Queue) kit.Screen { return newItems(hostName(q.Target), q.Target, admin.Host{}) }
 
 var queueOrders = map[store.QueueOrder]string{
-	store.ByDepth:  "queues by item count",
-	store.ByBytes:  "queues of 1 MiB or more, by size",
-	store.ByOldest: "queues by oldest item",
+	store.ByDepth:  "by item count",
+	store.ByBytes:  "by size, from 1 MiB",
+	store.ByOldest: "by oldest item",
 }
+
+// nearlyFullPercent is the share of its quota from which the relay reports a queue.
+const nearlyFullPercent = 80
+
+// thinGauge keeps the gauges of adjacent rows from merging into one block.
+var thinGauge = strings.NewReplacer("█", "━", "░", "─")
 
 func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	state := ""
 	if !q.Live {
 		state = e.RowDescriber().Queue(q).Value("state")
 	}
-	return widget.Row{Alarm: !q.Live, Cells: []string{hostName(q.Target), state, display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
-		e.Age(q.Oldest), q.Target.Fingerprint, q.Account}}
+	percent, gauge := "", ""
+	if q.Limit.Items > 0 { // an older relay has no quotas
+		percent = fmt.Sprintf("%d%%", q.Percent)
+	}
+	if q.Percent > 0 {
+		gauge = thinGauge.Replace(widget.Gauge(float64(q.Percent)/100, 5))
+	}
+	return widget.Row{Alarm: !q.Live || q.Percent >= nearlyFullPercent, Cells: []string{hostName(q.Target), state, display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+		percent, gauge, e.Age(q.Oldest), e.Age(q.LastSeen), q.Target.Fingerprint, q.Account}}
 }
 
 // queueSummary describes a host's queue in two lines.
@@ -80,6 +101,9 @@ func queueSummary(target admin.Host) func(context.Context, kit.Env) (describe.Fa
 		}
 		if !q.Live {
 			host += ", " + e.RowDescriber().Queue(q).Value("state")
+		}
+		if !q.LastSeen.IsZero() {
+			host += ", last seen " + e.Ago(q.LastSeen)
 		}
 		if q.HeldItems > 0 {
 			contents += ", " + display.Count(q.HeldItems) + " held in Quarantine (4)"

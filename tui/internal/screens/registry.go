@@ -5,6 +5,9 @@ package screens
 import (
 	"strings"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
@@ -27,6 +30,15 @@ func Tabs() []kit.Screen {
 	return []kit.Screen{newOverview(), newQueues(), newHosts(), newQuarantine(""), newBackups(), newJobs(), newLog()}
 }
 
+// TabCounts returns how many things wait for the operator on each tab that has any, by title.
+func TabCounts(st admin.Status) map[string]int64 {
+	quarantined := st.Totals.Held + st.Deliveries[store.DeliveryReview] + st.Deliveries[store.DeliveryFailed]
+	if st.Evidence != nil {
+		quarantined += st.Evidence.ByState[evidence.Poison]
+	}
+	return map[string]int64{"Hosts": int64(st.Pending), "Quarantine": quarantined}
+}
+
 // Others returns the screens that have no numbered tab.
 func Others() []Entry {
 	return []Entry{
@@ -34,6 +46,10 @@ func Others() []Entry {
 		{Name: "rejections", Arg: "FILTER", About: "rejected pushes by sender and target", Open: newRejections},
 		{Name: "alerts", About: "alerts, and whether they arrived", Open: newAlerts},
 		{Name: "pending", About: "approve or reject new hosts", Open: newPending},
+		{Name: "deny", About: "denials of hosts and client IDs", Open: newDenials},
+		{Name: "senders", About: "whose mail each host accepts", Open: newSenderLists},
+		{Name: "items", Arg: "FILTER", About: "queued items of all hosts", Open: newAllItems},
+		{Name: "evidence", About: "events that cannot be projected", Open: func(filter string) kit.Screen { return kit.NewList(quarantineSpec(kindEvent), filter) }},
 		{Name: "invites", About: "create and revoke invites", Open: newInvites},
 		{Name: "tokens", About: "create and revoke admin tokens", Open: newTokens},
 		{Name: "quotas", Arg: "[HOST]", About: "limits of hosts and accounts", Open: newQuotas},

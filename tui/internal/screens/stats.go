@@ -56,6 +56,7 @@ func newStats(arg string) kit.Screen {
 	}
 	return kit.NewDetail(kit.DetailSpec[statsView]{
 		Title: "Stats", Modes: modes, Lines: statsLines,
+		Unframed: func(string) bool { return true }, // an hour by the minute needs all of 80 columns
 		Fetch: func(ctx context.Context, e kit.Env, mode string) (v statsView, err error) {
 			v.period = statsPeriods[statsPeriodIndex(mode)]
 			v.report, err = e.Service.Stats(ctx, admin.StatsFilter{LastSeconds: int64(v.period.length.Seconds()), StepSeconds: int64(v.period.step.Seconds())})
@@ -128,7 +129,7 @@ func statsLines(e kit.Env, d kit.Detail[statsView]) []string {
 		if peak := slices.Max(values); peak > 0 && !series.gauge {
 			labels = append(labels, e.Theme.Faint(statsLabel("  peak", series.format(peak))))
 		}
-		for i, bars := range barChart(values, height, repeat) {
+		for i, bars := range widget.BarChart(values, slices.Max(values), height, repeat) {
 			label := strings.Repeat(" ", statsLabelWidth)
 			if i < len(labels) {
 				label = labels[i]
@@ -158,25 +159,6 @@ func chartColumns(buckets []relay.StatsBucket, bucketStep time.Duration, n int) 
 		}
 	}
 	return columns, step
-}
-
-// barChart draws values as bars that are repeat cells wide, top line first. Zero is a
-// baseline, any larger value is higher than that, and a negative one is left blank.
-func barChart(values []int64, height, repeat int) []string {
-	glyphs := []rune(" " + widget.Bars)
-	perLine, peak := len(glyphs)-1, slices.Max(values)
-	lines := make([]string, height)
-	for _, v := range values {
-		level := int(min(v+1, 1))
-		if v > 0 {
-			level = max(2, int(float64(v)/float64(peak)*float64(height*perLine-1)+0.5))
-		}
-		for i := range lines {
-			below := (height - 1 - i) * perLine
-			lines[i] += strings.Repeat(string(glyphs[max(0, min(level-below, perLine))]), repeat)
-		}
-	}
-	return lines
 }
 
 func hasDowntime(b relay.StatsBucket) bool { return b.UpMinutes+b.MinutesBeforeStore < b.Minutes }

@@ -43,6 +43,15 @@ func countIfAny(n int64) string {
 	return display.Count(n)
 }
 
+// stateTones has the tones of the words in a column of states.
+var stateTones = map[string]widget.Tone{
+	"live": widget.Good, "ok": widget.Good, "verified": widget.Good, "passed": widget.Good, "delivered": widget.Good, "active": widget.Good,
+	"pending": widget.Warn, "running": widget.Warn, "held": widget.Warn, "hash only": widget.Warn,
+	"FAILED": widget.Alarm, "no": widget.Faint,
+}
+
+func stateTone(text string) widget.Tone { return stateTones[text] }
+
 func oneOrMany[T any](list []T, one, many string) string {
 	if len(list) == 1 {
 		return one

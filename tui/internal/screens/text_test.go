@@ -20,13 +20,17 @@ func TestTypeable(t *testing.T) {
 // The command quotes paths for the shell. For a remote relay it comes from the backup's manifest.
 func TestRestoreCommand(t *testing.T) {
 	b := backup.Entry{Path: "/data/it's here/b.db", Verified: true, Receipt: backup.Manifest{Restore: "agentmbx relay restore b.db"}}
-	if got, want := restoreCommand(kit.Env{StoreDir: "/data"}, b), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
+	restoreCommand := func(e kit.Env) string {
+		command, _ := howToRestore(e, b)
+		return command
+	}
+	if got, want := restoreCommand(kit.Env{StoreDir: "/data"}), `agentmbx relay restore '/data/it'\''s here/b.db' --store-dir /data`; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
-	if got := restoreCommand(kit.Env{}, b); got != b.Receipt.Restore {
+	if got := restoreCommand(kit.Env{}); got != b.Receipt.Restore {
 		t.Errorf("remote relay: got %s; want %s", got, b.Receipt.Restore)
 	}
-	if text := newBackup(b).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
+	if text := newBackup(backupRow{copies: []backup.Entry{b}}).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
 		t.Errorf("got\n%s\nwant no restore command for another relay's backup", text)
 	}
 }
@@ -40,7 +44,7 @@ func TestRestoreAdviceForARunningRelay(t *testing.T) {
 		"--url https://r.example": {RelayName: "https://r.example"},
 	} {
 		e.Status, e.Width, e.Height = status, 100, 40
-		text, want := newBackup(b).View(e), "agentmbx relay restore /data/b.db.age --restart "+selection
+		text, want := newBackup(backupRow{copies: []backup.Entry{b}}).View(e), "agentmbx relay restore /data/b.db.age --restart "+selection
 		if !strings.Contains(text, want) || strings.Contains(text, "stop") || strings.Contains(text, "--identity") {
 			t.Errorf("got\n%s\nwant only %s", text, want)
 		}

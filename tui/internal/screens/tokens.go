@@ -18,7 +18,7 @@ func newTokens(filter string) kit.Screen {
 	isActive := func(t relay.AdminToken) bool { return t.State == relay.TokenActive }
 	return kit.NewList(kit.ListSpec[relay.AdminToken]{
 		Title: "Tokens", Caption: "named admin tokens, newest first; those in the settings are not listed", Empty: "no tokens",
-		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "ACCESS"}, {Title: "STATE"},
+		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "ACCESS"}, {Title: "STATE", Tone: stateTone},
 			{Title: "EXPIRES", Drop: 1}, {Title: "LAST USED"}, {Title: "CREATED BY", IsActor: true, Drop: 2}},
 		ID: func(t relay.AdminToken) string { return t.ID },
 		Row: func(e kit.Env, t relay.AdminToken) widget.Row {

@@ -57,7 +57,7 @@ func traceLines(e kit.Env, d kit.Detail[admin.Trace]) []string {
 func newMessages(filter string) kit.Screen {
 	return kit.NewList(kit.ListSpec[admin.TracedItem]{
 		Title: "Messages", Caption: "accepted and rejected messages, newest first", Empty: "no messages",
-		Columns: []widget.Column{{Title: "AGE", AlignRight: true}, {Title: "SENDER", IsName: true}, {Title: "TARGET", IsName: true}, {Title: "STATE"},
+		Columns: []widget.Column{{Title: "AGE", AlignRight: true}, {Title: "SENDER", IsName: true}, {Title: "TARGET", IsName: true}, {Title: "STATE", Tone: stateTone},
 			{Title: "ID", IsName: true, Min: 26, Drop: 1}},
 		ID: func(it admin.TracedItem) string {
 			return fmt.Sprintln(it.Sender.Key, it.Target.Key, it.To(), it.State == admin.StateRejected, it.ID)
@@ -82,7 +82,7 @@ func newMessages(filter string) kit.Screen {
 
 func newRejections(filter string) kit.Screen {
 	return kit.NewList(kit.ListSpec[admin.Rejection]{
-		Title: "Rejections", Caption: "rejected items, most recent first; counts include retries", Empty: "no rejections", Preview: true,
+		Title: "Rejections", Caption: "rejected items, most recent first; counts include retries", Empty: "no rejections", WrapLast: true,
 		Columns: []widget.Column{
 			{Title: "SENDER", IsName: true}, {Title: "TARGET", IsName: true}, {Title: "COUNT", AlignRight: true},
 			{Title: "LAST", AlignRight: true, Drop: 1}, {Title: "REASON", IsText: true},

@@ -45,6 +45,15 @@ func truncateCells(s string, w int) string {
 	return b.String()
 }
 
+// lastCells returns the end of s that fits into w cells. s must have no styles.
+func lastCells(s string, w int) string {
+	for rest := Width(s); s != "" && rest > w; {
+		c, n := firstCluster(s)
+		s, rest = s[len(c):], rest-n
+	}
+	return s
+}
+
 // firstCluster returns the first style sequence or grapheme cluster of s, and its maximum width.
 func firstCluster(s string) (string, int) {
 	if s[0] == '\x1b' { // the only escape sequences in sanitised text are styles
@@ -57,9 +66,17 @@ func firstCluster(s string) (string, int) {
 	if s[0] < utf8.RuneSelf && !mayContinue {
 		return s[:1], 1
 	}
+	if r, n := utf8.DecodeRuneInString(s); isDrawing(r) { // fast path for borders and charts
+		if next, _ := utf8.DecodeRuneInString(s[n:]); n == len(s) || next < utf8.RuneSelf || isDrawing(next) {
+			return s[:n], 1
+		}
+	}
 	c, w := ansi.FirstGraphemeCluster(s, ansi.GraphemeWidth)
 	return c, max(w, sumRuneWidths(c))
 }
+
+// isDrawing reports whether r is a box drawing character or a block element.
+func isDrawing(r rune) bool { return 0x2500 <= r && r <= 0x259f }
 
 // sumRuneWidths returns the width of s if each rune is drawn separately. Only combining
 // marks have no width.

@@ -9,8 +9,10 @@ const (
 	minActor    = 12
 	maxFixed    = 36 // any other column, so that one odd value cannot take the row
 	minNarrowed = 10 // no column is narrowed below this
-	maxPadding  = 2  // added to each column if there are cells to spare
 )
+
+// UsualWidth is the width of a terminal that nobody has resized.
+const UsualWidth = 80
 
 // placed is a column that is drawn.
 type placed struct {
@@ -18,11 +20,16 @@ type placed struct {
 	index int // in Table.Columns
 	need  int // the width of its longest text
 	width int
+	gap   int // the blank cells after it
 }
 
-// layout returns the columns that fit into w cells. The widths follow the texts, and names come
+// layout returns the columns for a Panel. The widths follow the texts, and names come
 // first: it drops optional columns, narrows the others, and last drops columns from the right.
-func (t Table) layout(w int) []placed {
+func (t Table) layout(panelWidth int) []placed {
+	w := panelWidth - tableBorder
+	if panelWidth >= UsualWidth { // the border must cost no name here, so spread takes its cells from the gaps
+		w = max(w, UsualWidth)
+	}
 	columns := t.measure(w)
 	spare := func() int {
 		rest := w - tableMark + tableGap
@@ -54,8 +61,29 @@ func (t Table) layout(w int) []placed {
 	widen(func(c placed) bool { return c.IsText && c.width < w/2 })
 	widen(func(c placed) bool { return !c.IsText })
 	widen(func(placed) bool { return true })
-	for i, padding := 0, min(maxPadding, spare()/max(1, len(columns))); i < len(columns) && padding > 0; i++ {
-		columns[i].width += padding
+	return spread(columns, spare()+panelWidth-tableBorder-w)
+}
+
+// spread sets the gaps so that the columns fill the line. spare is the number of cells that are
+// left with the usual gaps. If it is negative, those come from texts that are already cut, and
+// then from the gaps.
+func spread(columns []placed, spare int) []placed {
+	if len(columns) == 0 {
+		return nil
+	}
+	for i, c := range slices.Backward(columns) {
+		if c.width < c.need && spare < 0 {
+			n := max(0, min(-spare, c.width-max(minNarrowed, len(c.Title))))
+			columns[i].width, spare = c.width-n, spare+n
+		}
+	}
+	gaps := len(columns)
+	if spare < 0 || columns[gaps-1].AlignRight {
+		gaps-- // no gap follows the last column
+	}
+	for i := range gaps {
+		share := max(1-tableGap, spare/(gaps-i))
+		columns[i].gap, spare = tableGap+share, spare-share
 	}
 	return columns
 }

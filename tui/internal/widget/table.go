@@ -20,6 +20,8 @@ type Column struct {
 	KeepEnd    bool // truncate on the left, because values differ at the end
 	Drop       int  // the highest Drop is hidden first in a narrow window; 0 shrinks instead
 	Min        int  // replaces the width that it asks for before other columns are dropped
+
+	Tone func(text string) Tone // colours the cells of ordinary rows; may be nil
 }
 
 // Row is one row of a table. The selection refers to its ID, not its position.
@@ -39,14 +41,14 @@ type Table struct {
 	Rows     []Row
 	Selected string // ID of the selected row
 	Top      int    // index of the first visible row
-	HasMore  bool   // more rows exist; the footer shows a "+"
-	NoFooter bool   // omit the line that counts the rows
-	Preview  bool   // wrap the selected row's last cell below the table, if it is cut
+	HasMore  bool   // more rows exist, so the count has a "+"
+	WrapLast bool   // wrap the selected row's last cell below the table, if it is cut
 }
 
 const (
-	tableGap  = 2 // cells between columns
-	tableMark = 3 // cells for the selection, mark and alarm prefixes
+	tableGap    = 2 // cells between columns
+	tableMark   = 3 // cells for the selection, mark and alarm prefixes
+	tableBorder = 3 // cells for the sides of the Panel, and a margin on the right
 )
 
 // WithRows replaces the rows and keeps the same ID selected, if it still exists.
@@ -68,7 +70,7 @@ func (t Table) SelectedIndex() int {
 }
 
 // PageRows returns how many rows a table of h lines always shows. Move takes it as its page.
-func (t Table) PageRows(h int) int { return max(1, h-t.previewLines(h)-2) }
+func (t Table) PageRows(h int) int { return max(1, h-t.wrappedLines(h)-1) }
 
 // Move handles the keys that move the selection. page is the number of visible rows.
 func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
@@ -109,65 +111,73 @@ func KeepVisible(top, at, n, page int) int {
 	return max(0, top, at-page+1)
 }
 
-// View draws the table in w columns and h lines. If there are no rows, it displays empty.
-func (t Table) View(w, h int, empty string) string {
-	columns := t.layout(w)
-	cells := make([]string, len(t.Columns))
-	for i, c := range t.Columns {
-		cells[i] = c.Title
-	}
-	lines := []string{t.Theme.Heading(TruncateStyled(strings.Repeat(" ", tableMark)+t.drawCells(columns, cells), w))}
+// Lines draws the table in at most h lines, for a Panel of w cells. If there are no rows, it
+// displays empty.
+func (t Table) Lines(w, h int, empty string) []string {
+	indent := strings.Repeat(" ", tableMark)
 	if len(t.Rows) == 0 {
-		for _, l := range Wrap(empty, max(1, w-3), h) {
-			lines = append(lines, t.Theme.Faint(Truncate("   "+l, w)))
+		var lines []string
+		for _, l := range Wrap(empty, max(1, w-tableMark-tableBorder), h) {
+			lines = append(lines, indent+t.Theme.Faint(l))
 		}
-		return Block(lines, w, h)
+		if len(lines) < h {
+			lines = slices.Insert(lines, 0, "")
+		}
+		return lines
 	}
-	top, end, foot := t.visibleRange(h)
+	columns := t.layout(w)
+	titles := make([]string, len(t.Columns))
+	for i, c := range t.Columns {
+		titles[i] = c.Title
+	}
+	lines := []string{indent + t.Theme.Strong(t.drawCells(nil, columns, titles))}
+	top, end := t.visibleRange(h)
 	for _, r := range t.Rows[top:end] {
-		lines = append(lines, t.drawRow(r, columns, w))
+		lines = append(lines, t.drawRow(r, columns, w-2))
 	}
-	for foot && len(lines) < h-1-t.previewLines(h) {
-		lines = append(lines, "")
-	}
-	if foot {
-		plus := ""
-		if t.HasMore {
-			plus = "+"
-		}
-		lines = append(lines, t.Theme.Faint(Truncate(fmt.Sprintf("   %d-%d of %d%s", top+1, end, len(t.Rows), plus), w)))
-	}
-	if at := t.SelectedIndex(); at >= 0 && t.previewLines(h) > 0 {
+	if at := t.SelectedIndex(); at >= 0 && t.wrappedLines(h) > 0 {
 		text, last := t.Rows[at].Cells[len(t.Columns)-1], columns[len(columns)-1]
-		if last.index < len(t.Columns)-1 || Width(Sanitise(text)) > last.width {
-			lines = slices.Concat(lines, make([]string, h-t.previewLines(h)-len(lines)), Wrap(text, w, t.previewLines(h)))
+		if text != "" && (last.index < len(t.Columns)-1 || Width(Sanitise(text)) > last.width) {
+			lines = append(lines, make([]string, h-t.wrappedLines(h)-len(lines))...)
+			for _, l := range Wrap(text, w-PanelCells, t.wrappedLines(h)) {
+				lines = append(lines, " "+t.Theme.Chart(l))
+			}
 		}
 	}
-	return Block(lines, w, h)
+	return lines
 }
 
-// previewHeight is the height of a table's preview.
-const previewHeight = 2
+// Count returns the number of rows, with a "+" if more exist.
+func (t Table) Count() string {
+	if t.HasMore {
+		return fmt.Sprint(len(t.Rows)) + "+"
+	}
+	return fmt.Sprint(len(t.Rows))
+}
 
-// previewLines returns how many of h lines are reserved for Preview.
-func (t Table) previewLines(h int) int {
-	if !t.Preview || h < 14 {
+// Position says which rows a table of h lines shows, or returns "" if it shows all.
+func (t Table) Position(h int) string {
+	top, end := t.visibleRange(h)
+	if len(t.Rows) == 0 || end-top == len(t.Rows) && !t.HasMore {
+		return ""
+	}
+	return fmt.Sprintf("%d-%d of %s", top+1, end, t.Count())
+}
+
+// wrappedLines returns how many of h lines are reserved for WrapLast.
+func (t Table) wrappedLines(h int) int {
+	const lines, minHeight = 2, 8
+	if !t.WrapLast || h < minHeight {
 		return 0
 	}
-	return previewHeight
+	return lines
 }
 
-// visibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
-func (t Table) visibleRange(h int) (top, end int, foot bool) {
-	h -= t.previewLines(h)
-	page := max(1, h-1)
-	overflows := t.HasMore || len(t.Rows) > page
-	foot = overflows && !t.NoFooter
-	if foot {
-		page = max(1, h-2)
-	}
+// visibleRange returns the range of rows that fit in h lines.
+func (t Table) visibleRange(h int) (top, end int) {
+	page := t.PageRows(h)
 	top = KeepVisible(t.Top, max(0, t.SelectedIndex()), len(t.Rows), page)
-	return top, min(len(t.Rows), top+page), foot
+	return top, min(len(t.Rows), top+page)
 }
 
 func (t Table) drawRow(r Row, columns []placed, w int) string {
@@ -178,47 +188,51 @@ func (t Table) drawRow(r Row, columns []placed, w int) string {
 	if r.Alarm {
 		mark[2] = '!'
 	}
-	at := " "
-	chosen := r.ID == t.Selected
-	if chosen {
-		at = "▸"
-	}
-	s := TruncateStyled(at+string(mark[1:])+t.drawCells(columns, r.Cells), w)
+	at, tone := " ", Plain
 	switch {
-	case chosen:
-		return t.Theme.Selected(s + strings.Repeat(" ", max(0, w-Width(s))))
+	case r.ID == t.Selected:
+		at, tone = "▸", Selected
 	case r.Alarm:
-		return t.Theme.Alarm(s)
+		tone = Alarm
 	case r.Faint:
-		return t.Theme.Faint(s)
+		tone = Faint
 	}
-	return s
+	cellTheme := t.Theme
+	if tone != Plain {
+		cellTheme = nil
+	}
+	return t.Theme.Paint(tone, FitStyled(at+string(mark[1:])+t.drawCells(cellTheme, columns, r.Cells), w))
 }
 
-func (t Table) drawCells(columns []placed, cells []string) string {
+// drawCells draws a row's texts. With a theme, it applies the tones of the columns.
+func (t Table) drawCells(theme *Theme, columns []placed, cells []string) string {
 	var b strings.Builder
-	for i, c := range columns {
-		if i > 0 {
-			b.WriteString(strings.Repeat(" ", tableGap))
-		}
+	for _, c := range columns {
 		text := ""
 		if c.index < len(cells) {
 			text = cells[c.index]
 		}
-		switch {
-		case c.AlignRight:
-			b.WriteString(FitRight(text, c.width))
-		case c.IsName && Width(Sanitise(text)) > c.width:
-			b.WriteString(Fit(Shorten(text, t.cellsOf(c.index), c.width), c.width))
-		case c.IsActor:
-			b.WriteString(Fit(shortenActor(text, c.width), c.width))
-		case c.KeepEnd:
-			b.WriteString(Fit(truncateLeft(text, c.width), c.width))
-		default:
-			b.WriteString(Fit(text, c.width))
+		cell := t.fitCell(c, text)
+		if c.Tone != nil {
+			cell = theme.Paint(c.Tone(text), cell)
 		}
+		b.WriteString(cell + strings.Repeat(" ", c.gap))
 	}
 	return strings.TrimRight(b.String(), " ")
+}
+
+func (t Table) fitCell(c placed, text string) string {
+	switch {
+	case c.AlignRight:
+		return FitRight(text, c.width)
+	case c.IsName && Width(Sanitise(text)) > c.width:
+		text = Shorten(text, t.cellsOf(c.index), c.width)
+	case c.IsActor:
+		text = shortenActor(text, c.width)
+	case c.KeepEnd:
+		text = truncateLeft(text, c.width)
+	}
+	return Fit(text, c.width)
 }
 
 // cellsOf returns the texts in a column.

@@ -53,7 +53,7 @@ func TestTableKeys(t *testing.T) {
 		if tab, handled = tab.Move(keyNamed(step.key), 10); !handled || tab.Selected != step.want {
 			t.Errorf("%s: got %q, handled %v; want %q", step.key, tab.Selected, handled, step.want)
 		}
-		if view := tab.View(20, 12, ""); !strings.Contains(view, "▸  row "+step.want) {
+		if view := strings.Join(tab.Lines(20, 11, ""), "\n"); !strings.Contains(view, "▸  row "+step.want) {
 			t.Errorf("%s: got\n%s\nwant the selection visible", step.key, view)
 		}
 	}
@@ -63,7 +63,7 @@ func TestTableKeys(t *testing.T) {
 	// The selection moves up within the visible rows before the table scrolls.
 	tab, _ = tab.Move(keyNamed("G"), 10)
 	tab, _ = tab.Move(keyNamed("k"), 10)
-	if view := tab.View(20, 12, ""); !strings.Contains(view, "row 99") {
+	if view := strings.Join(tab.Lines(20, 11, ""), "\n"); !strings.Contains(view, "row 99") {
 		t.Errorf("up from the last: got\n%s\nwant the last row still visible", view)
 	}
 }
@@ -77,7 +77,7 @@ func TestLayout(t *testing.T) {
 		Rows:    []Row{{Cells: []string{strings.Repeat("n", 40), "-", "1,000", strings.Repeat("k", 19), strings.Repeat("w", 60)}}, {Cells: []string{"b", "", "2", "k", "w"}}},
 	}
 	for w, want := range map[int]string{
-		160: "NAME 42 N 7 KEY 21 WHY 62", 110: "NAME 40 N 5 KEY 19 WHY 37", 80: "NAME 40 N 5 WHY 28", 60: "NAME 31 WHY 24", 30: "NAME 12 WHY 13", 5: "NAME 5", 0: "NAME 4",
+		160: "NAME 40 N 5 KEY 19 WHY 60", 110: "NAME 40 N 5 KEY 19 WHY 34", 80: "NAME 40 N 5 WHY 25", 60: "NAME 28 WHY 24", 30: "NAME 11 WHY 11", 5: "NAME 4", 0: "NAME 4",
 	} {
 		var got []string
 		for _, c := range tab.layout(w) {

@@ -126,11 +126,17 @@ func truncateLeft(s string, w int) string {
 	if Width(s) <= w {
 		return s
 	}
-	for s != "" && Width(s) >= w {
-		c, _ := firstCluster(s)
-		s = s[len(c):]
+	return Truncate("…"+lastCells(s, w-1), w)
+}
+
+// FitStyled cuts or pads an already styled line to exactly w cells.
+func FitStyled(s string, w int) string {
+	n := Width(s)
+	if n > w {
+		s = truncateCells(s, max(0, w))
+		n = Width(s)
 	}
-	return Truncate("…"+s, w)
+	return s + strings.Repeat(" ", max(0, w-n))
 }
 
 // TruncateStyled cuts an already styled line to w cells and preserves its styles.
@@ -179,23 +185,7 @@ func Block(lines []string, w, h int) string {
 	return strings.Join(out, "\n")
 }
 
-// Overlay draws box centred over base, which is w columns wide and h lines high.
-func Overlay(base, box string, w, h int) string {
-	lines := strings.Split(base, "\n")
-	for len(lines) < h {
-		lines = append(lines, "")
-	}
-	drawn := strings.Split(box, "\n")
-	top := max(0, (h-len(drawn))/2)
-	for i, l := range drawn {
-		if top+i < h {
-			lines[top+i] = strings.Repeat(" ", max(0, (w-Width(l))/2)) + TruncateStyled(l, w)
-		}
-	}
-	return strings.Join(lines[:h], "\n")
-}
-
-// ToASCII replaces non-ASCII characters with ASCII of the same width.
+// ToASCII replaces non-ASCII characters with ASCII of the same width, and keeps the styles.
 func ToASCII(s string) string {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r > '~' }) {
 		return s
@@ -207,7 +197,7 @@ func ToASCII(s string) string {
 		r, n := utf8.DecodeRuneInString(c)
 		to, known := asciiFor[r]
 		switch {
-		case r <= '~' && n == len(c):
+		case r == '\x1b', r <= '~' && n == len(c): // a style, or one ASCII character
 			b.WriteString(c)
 		case known && n == len(c):
 			b.WriteByte(to)
@@ -219,7 +209,9 @@ func ToASCII(s string) string {
 }
 
 var asciiFor = map[rune]byte{
-	'…': '~', '×': 'x', '›': '>', '·': '.', '─': '-', '│': '|', '┌': '+', '┐': '+', '└': '+', '┘': '+', '├': '+', '┤': '+',
+	'…': '~', '×': 'x', '›': '>', '·': '.', '●': '*',
+	'─': '-', '│': '|', '╭': '+', '╮': '+', '╰': '+', '╯': '+',
+	'━': '=', '┃': '#', '┏': '#', '┓': '#', '┗': '#', '┛': '#',
 	'▸': '>', '•': '*', '↑': '^', '↓': 'v', '←': '<', '→': '>', '✓': '+', '✗': 'x', '–': '-', '▏': '_', '⏎': '#',
 	'▁': '_', '▂': '.', '▃': '-', '▄': '=', '▅': '+', '▆': '*', '▇': '#', '█': '@', '░': '.',
 }

@@ -1,6 +1,7 @@
 package widget
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -67,13 +68,18 @@ func TestFit(t *testing.T) {
 	}
 }
 
-func TestSparkline(t *testing.T) {
+func TestDrawing(t *testing.T) {
 	t.Parallel()
+	theme := NewTheme()
 	for _, tt := range []struct{ name, got, want string }{
-		{"zeros", Sparkline([]int64{0, 0}, 2), "▁▁"},
-		{"the lowest positive value is visible", Sparkline([]int64{0, 1, 1000}, 3), "▁▂█"},
-		{"only the last values fit", Sparkline([]int64{9, 9, 0, 5}, 2), "▁█"},
-		{"few values", Sparkline([]int64{1}, 3), "  █"},
+		{"zeros", BarChart([]int64{0, 0}, 0, 1, 1)[0], "▁▁"},
+		{"the lowest positive value is visible", BarChart([]int64{0, 1, 1000}, 1000, 1, 1)[0], "▁▂▇"},
+		{"a missing value", BarChart([]int64{-1, 5}, 10, 1, 2)[0], "  ▄▄"},
+		{"a gauge that is nearly full", Gauge(0.99, 4), "███░"},
+		{"a gauge beyond its limit", Gauge(7, 4), "████"},
+		{"ASCII keeps the styles", ToASCII(theme.Selected("▸ a") + theme.Alarm("✗")), "\x1b[7m> a\x1b[0m\x1b[1;31mx\x1b[0m"},
+		{"an overlay on wide characters", Overlay(nil, "全角文字の名前です", "x", 18, 1), "全角    x   前です"},
+		{"a mark on a border character", fmt.Sprint(Width("─\u0301─│")), "3"},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, tt.got, tt.want)

@@ -9,14 +9,10 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// NewViewport returns a viewport over lines in a window of w×h cells, scrolled to top.
-// If the lines do not fit, the window's last line is left for the position. Screens keep
-// only the offset, because their text changes with every refresh and resize.
-func NewViewport(lines []string, top, w, h int) viewport.Model {
-	if len(lines) > h {
-		h = max(1, h-1)
-	}
-	v := viewport.New(w, h)
+// newViewport returns a viewport over lines in a window of h lines, scrolled to top. Screens
+// keep only the offset, because their text changes with every refresh and resize.
+func newViewport(lines []string, top, h int) viewport.Model {
+	v := viewport.New(0, max(1, h))
 	v.KeyMap = viewport.KeyMap{Up: KeyUp, Down: KeyDown, PageUp: KeyPageUp, PageDown: KeyPageDown}
 	v.SetContent(strings.Join(lines, "\n"))
 	v.SetYOffset(top)
@@ -25,7 +21,7 @@ func NewViewport(lines []string, top, w, h int) viewport.Model {
 
 // Scroll applies a movement key to the offset of n lines in a window of h lines.
 func Scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
-	v := NewViewport(make([]string, n), top, 0, h)
+	v := newViewport(make([]string, n), top, h)
 	switch {
 	case key.Matches(msg, KeyTop):
 		v.GotoTop()
@@ -39,18 +35,42 @@ func Scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
 	return v.YOffset, true
 }
 
-// ScrolledView draws sanitised lines from the offset top, with the position if some are hidden.
+// Visible returns the h lines from the offset top, and their position if some are hidden.
+func Visible(lines []string, top, h int) (visible []string, position string) {
+	if len(lines) <= h {
+		return lines, ""
+	}
+	v := newViewport(lines, top, h)
+	return lines[v.YOffset:][:v.Height:v.Height], fmt.Sprintf("lines %d-%d of %d", v.YOffset+1, v.YOffset+v.Height, len(lines))
+}
+
+// ScrollHint follows a position where j and k scroll.
+const ScrollHint = " (j/k to scroll)"
+
+// Scrolled draws sanitised lines from the offset top in the panel.
+func (p Panel) Scrolled(lines []string, top, w, h int) []string {
+	if lines, p.Position = Visible(lines, top, h-PanelLines); p.Position != "" {
+		p.Position += ScrollHint
+	}
+	return p.Draw(p.Padded(lines), w, h)
+}
+
+// ScrolledView is like Panel.Scrolled without the panel. If some lines are hidden, the last
+// line of the window has the position.
 func ScrolledView(t *Theme, lines []string, top, w, h int) string {
 	if len(lines) <= h || h < 2 {
 		return Block(lines, w, h)
 	}
-	v := NewViewport(lines, top, 0, h) // width 0 leaves truncation to Block, which measures more safely
-	visible := strings.Split(v.View(), "\n")
-	for i := range visible {
-		visible[i] = strings.TrimRight(visible[i], " ")
+	visible, position := Visible(lines, top, h-1)
+	return Block(append(visible, t.Faint(Truncate(position+ScrollHint, w))), w, h)
+}
+
+// ScrolledHeight returns how many of n lines a ScrolledView of h lines shows.
+func ScrolledHeight(n, h int) int {
+	if n > h {
+		return h - 1
 	}
-	position := fmt.Sprintf("lines %d-%d of %d (j/k to scroll)", v.YOffset+1, v.YOffset+v.Height, len(lines))
-	return Block(append(visible, t.Faint(Truncate(position, w))), w, h)
+	return h
 }
 
 // MaxWrapped limits the rows of one wrapped line: enough for 100,000 wide characters in

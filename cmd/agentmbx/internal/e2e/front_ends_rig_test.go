@@ -161,7 +161,7 @@ type keystrokes []struct{ await, text string }
 func (r *twinRelay) typeInTUI(t *testing.T, keys keystrokes) *tmux {
 	t.Helper()
 	m := newTmux(t, 240, 50, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--store-dir", r.dir, "--refresh", "300ms")
-	m.awaitText(r.key.Fingerprint())
+	m.awaitText("Needs you")
 	for _, k := range keys {
 		if k.await != "" {
 			m.await("the TUI shows "+k.await, func(screen string) bool { return showsFact(screen, k.await) })
@@ -250,13 +250,13 @@ func (r *twinRelay) changesOf(t *testing.T, do func()) (changes []string) {
 var (
 	// movingValue matches what changes by itself: ages, run times and the use of the disk.
 	movingValue = regexp.MustCompile(`\d+ (second|minute|hour|day)s?|run \d+ ok in \S+|\S+ \S+ of data.* free`)
-	// besideDialog matches the sides of a dialog, and the screen behind it.
-	besideDialog = regexp.MustCompile(`(?m)^[^│\n]*│|│[^│\n]*$`)
+	// borders matches the sides of a dialog with the screen behind it, and the sides of a panel.
+	borders = regexp.MustCompile(`(?m)^[^┃\n]*┃|┃[^┃\n]*$|│`)
 )
 
 // comparableText returns text without its layout and without the values that change by themselves.
 func comparableText(text string) string {
-	text = movingValue.ReplaceAllString(besideDialog.ReplaceAllString(text, ""), "_")
+	text = movingValue.ReplaceAllString(borders.ReplaceAllString(text, ""), "_")
 	return strings.Join(strings.Fields(text), "")
 }
 

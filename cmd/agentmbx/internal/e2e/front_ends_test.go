@@ -60,12 +60,13 @@ func TestFrontEndsAgree(t *testing.T) {
 		{"held item details", describingJob{command: "admin items show" + w.tui.itemArgs(t, held), keys: keystrokes{{"", ":quarantine from:suspect\r"}, {held, "\r"}},
 			facts: everyLine, about: "by fixture"}},
 		{"trace", describingJob{command: "admin trace " + queued, keys: keystrokes{{"", ":" + queued + "\r"}}, facts: everyLine, about: fp("laptop")}},
-		{"status", describingJob{command: "status", facts: withoutScriptRows(withoutLabel("PROBLEM")), about: w.tui.url}},
-		{"overview", describingJob{command: "admin overview", facts: withoutScriptRows(overviewFacts), about: "laptop"}},
+		{"status", describingJob{command: "status", keys: keystrokes{{"", "o"}}, facts: withoutScriptRows(everyLine), about: w.tui.url}},
+		{"overview", describingJob{command: "admin overview", keys: keystrokes{{"", "o"}}, facts: withoutScriptRows(overviewStatus), about: "laptop"}},
+		{"overview's queues", describingJob{command: "admin overview", facts: overviewQueues, about: "laptop"}},
 		{"jobs", describingJob{command: "admin jobs", keys: keystrokes{{"", "6"}, {"[6 Jobs]", ""}}, facts: tableColumns("JOB", "SCHEDULE", "LAST", "DETAIL"), about: "0 expired"}},
 		{"quotas", describingJob{command: "admin quotas", keys: keystrokes{{"", ":quotas\r"}},
 			facts: tableColumns("KIND", "NAME", "FINGERPRINT", "ITEMS", "BYTES", "USED"), about: "1/20*"}},
-		{"backup manifest", describingJob{printed: manifest.out, keys: keystrokes{{"", "5"}, {"no drill yet", "\r"}}, facts: withoutLabel("restore with"), about: "sha256"}},
+		{"backup manifest", describingJob{printed: manifest.out, keys: keystrokes{{"", "5"}, {"no drill yet", "\r"}, {"copy the command", ""}}, facts: withoutLabel("restore with"), about: "sha256"}},
 		{"quarantine row", describingJob{command: "admin quarantine --sender suspect", keys: keystrokes{{"", "4"}},
 			facts: tableColumns("KIND", "HOST", "ITEM", "SENDER", "BY", "REASON"), about: held}},
 		{"denials", describingJob{command: "admin deny --host denied", keys: keystrokes{{"", "3d"}, {"HOST OR CLIENT", ""}},
@@ -104,7 +105,7 @@ func TestFrontEndsAgree(t *testing.T) {
 		}},
 		{"block hosts with no end", changingJob{
 			command: "admin hosts block - --reason flood --yes", stdin: "noisy-1\nnoisy-2\n",
-			keys:   keystrokes{{"", ":hosts noisy-\r"}, {fp("noisy-2"), "  b"}, {"Block 2 hosts?", "\x15until unblocked\rflood\ry"}},
+			keys:   keystrokes{{"", ":hosts noisy-\r"}, {"Hosts (2) · filter", "  b"}, {"Block 2 hosts?", "\x15until unblocked\rflood\ry"}},
 			says:   "blocked 2 of 2 hosts",
 			stores: []string{`\+denial .*` + fp("noisy-1"), `\+denial .*` + fp("noisy-2")},
 		}},
@@ -128,7 +129,7 @@ func TestFrontEndsAgree(t *testing.T) {
 		}},
 		{"revoke hosts", changingJob{
 			command: "admin hosts revoke - --reason sold --yes", stdin: "retired-1\nretired-2\n",
-			keys:   keystrokes{{"", ":hosts retired-\r"}, {fp("retired-2"), "  x"}, {"Revoke 2 hosts", "sold\rrevoke 2\r"}},
+			keys:   keystrokes{{"", ":hosts retired-\r"}, {"Hosts (2) · filter", "  x"}, {"Revoke 2 hosts", "sold\rrevoke 2\r"}},
 			says:   "revoked 2 of 2 hosts",
 			stores: []string{`\+host .*"retired-1".*"revoked_at":"\+0h"`, `\+host .*"retired-2".*"revoked_at":"\+0h"`},
 		}},
@@ -146,7 +147,7 @@ func TestFrontEndsAgree(t *testing.T) {
 		}},
 		{"forget hosts, and skip one that has mail", changingJob{
 			command: "admin hosts forget - --reason unused --yes", stdin: "idle-1\nidle-2\nidle-with-mail\n", code: 1,
-			keys:   keystrokes{{"", ":hosts idle-\r"}, {fp("idle-with-mail"), "   f"}, {"Forget 3 hosts?", "unused\ry"}},
+			keys:   keystrokes{{"", ":hosts idle-\r"}, {"Hosts (3) · filter", "   f"}, {"Forget 3 hosts?", "unused\ry"}},
 			says:   "its queue has mail: hold and discard the items, or let them expire",
 			prints: "2 of 3 hosts forgotten", shows: "forgot 2 of 3 hosts",
 			stores: []string{`-host .*"idle-1"`, `-host .*"idle-2"`, `\+log .*"op":"forget"`},
@@ -214,6 +215,7 @@ func TestFrontEndsAgree(t *testing.T) {
 			prints:  "turned maintenance mode on", shows: "maintenance mode is on",
 			stores: []string{`\+maintenance .*upgrade`, `\+log .*"op":"maintenance"`},
 		}},
+		{"restore a backup", restoringJob{}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { tt.job.compare(t, w) })
 	}
@@ -249,11 +251,14 @@ func (j describingJob) compare(t *testing.T, w *twinRelays) {
 	})
 }
 
-// overviewFacts returns the status and the fullest queues. It omits the traffic, which the TUI draws as a chart.
-func overviewFacts(out string) []string {
-	parts := strings.Split(out, "\n\n")
-	status := slices.DeleteFunc(withoutLabel("PROBLEM")(parts[0]), func(line string) bool { return strings.HasPrefix(line, "traffic ") })
-	return append(status, tableColumns("FULLEST", "ITEMS")(parts[1])...)
+// overviewStatus returns the status. It omits the traffic, which the TUI words differently.
+func overviewStatus(out string) []string {
+	status, _, _ := strings.Cut(out, "\n\n")
+	return slices.DeleteFunc(everyLine(status), func(line string) bool { return strings.HasPrefix(line, "traffic ") })
+}
+
+func overviewQueues(out string) []string {
+	return tableColumns("FULLEST", "ITEMS")(strings.Split(out, "\n\n")[1])
 }
 
 // changingJob requires a command and the TUI to make the same change.
@@ -350,7 +355,7 @@ type followingJob struct{}
 func (followingJob) compare(t *testing.T, w *twinRelays) {
 	follower := launch(t, program(t, "relay", "admin", "log", "--follow", "--store-dir", w.tui.dir))
 	follower.WaitForText("fixture", 1)
-	m := w.tui.typeInTUI(t, keystrokes{{"", "7"}, {"SUMMARY", ""}, {"fixture", ""}})
+	m := w.tui.typeInTUI(t, keystrokes{{"", "7"}, {"SUMMARY", ""}})
 	for _, clientID := range []string{"first-entry", "second-entry"} {
 		w.deny(t, "away", clientID)
 		line := follower.WaitForMatch(regexp.MustCompile(`(.*` + clientID + `.*)\n`))[1]

@@ -52,7 +52,7 @@ func TestTwoRelaysByKeyboard(t *testing.T) {
 			m.keys(":ctx", "Enter")
 			m.awaitText("dev (current)", "healthy")
 			m.keys(":ctx prod", "Enter")
-			m.awaitText("switched to prod", "320 items")
+			m.awaitText("switched to prod", "320 queued")
 			m.keys("Enter")
 			m.awaitText("o by sender")
 			m.keys("o")

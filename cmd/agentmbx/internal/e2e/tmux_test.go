@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -107,7 +109,7 @@ func TestScreensInATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := newTmux(t, 100, 30, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8", "NO_COLOR="}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
-	m.awaitText("[1 Overview]", "no alarms", "2 enrolled", "2 items", "reviewer")
+	m.awaitText("[1 Overview]", "no alarms", "2 hosts", "2 queued", "reviewer")
 	m.keys("o") // the details
 	m.awaitText(p.epoch)
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
@@ -158,7 +160,7 @@ func TestKeyboardIn80x23(t *testing.T) {
 		newClient(name).enrol(t, p.url)
 	}
 	m := newTmux(t, 80, 23, []string{"LANG=C.UTF-8", "LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--store-dir", dir, "--refresh", "300ms")
-	m.awaitText("[1 Overview]", "no alarms", "3 enrolled")
+	m.awaitText("[1 Overview]", "no alarms", "3 hosts")
 	if size := m.run("display-message", "-p", "#{pane_width}x#{pane_height}"); strings.TrimSpace(size) != "80x23" {
 		t.Fatalf("got a pane of %s; want 80x23", size)
 	}
@@ -190,4 +192,42 @@ func TestScreensWithoutColourOrUTF8(t *testing.T) {
 	}
 	m.keys("C-c")
 	m.awaitText("ended with 0")
+}
+
+// A container's shell has no locale, and may report no size.
+func TestScreensInAContainersShell(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p := serve(t, dir)
+	newClient("studio").enrol(t, p.url)
+	m := newTmux(t, 100, 30, []string{"LANG=", "LC_ALL=", "LC_CTYPE=", "NO_COLOR=", "COLUMNS=", "LINES="},
+		"sh", "-c", `stty rows 0 cols 0 && exec "$0" "$@"`, testkit.Program(t), "relay", "admin", "--store-dir", dir)
+	m.awaitText("[1 Overview]", "Recovery")
+	m.keys("3")
+	m.awaitText("[3 Hosts]", "|>  studio", "+"+strings.Repeat("-", 78)+"+\n")
+	m.await("the footer of the overview is erased", func(s string) bool { return strings.Contains(s, "q quit\n") && !strings.Contains(s, "relay key") })
+	if s := m.screen(true); !strings.Contains(s, "\x1b[7m") || !strings.Contains(s, "\x1b[32m") {
+		t.Errorf("got no selection bar or no colour in\n%q", s)
+	}
+}
+
+// Each command of "relay admin" has a screen of the same name.
+func TestEveryAdminNounOpensAScreen(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	serve(t, dir)
+	nouns := regexp.MustCompile(`(?m)^  ([a-z]+) +[A-Z]`).FindAllStringSubmatch(runProgram(t, nil, "relay", "admin", "-h").out, -1)
+	if len(nouns) < 20 {
+		t.Fatalf("got the commands %q; want at least 20", nouns)
+	}
+	m := newTmux(t, 160, 30, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--store-dir", dir)
+	m.awaitText("Needs you")
+	titles := map[string]string{"deny": "deny list", "drills": "backups", "evidence": "quarantine"}
+	for _, noun := range nouns {
+		m.keys(":log", "Enter")
+		m.awaitText("[7 Log]")
+		m.keys(":"+noun[1], "Enter")
+		title := cmp.Or(titles[noun[1]], noun[1])
+		m.await("the screen of "+noun[1], func(s string) bool { return strings.Contains(strings.ToLower(s), title+"]") })
+	}
 }

@@ -1,0 +1,77 @@
+package e2e
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// restoringJob requires a command and the TUI to show the same plan for a backup, and to restore
+// the same store. The TUI must then show the restarted relay without being started again.
+type restoringJob struct{}
+
+func (restoringJob) compare(t *testing.T, w *twinRelays) {
+	ctx := t.Context()
+	for _, r := range w.both() {
+		testkit.Must(r.api.SetMaintenance(ctx, admin.MaintenanceAction{Action: byFixture}))
+	}
+	w.enrol(t, "restored", "revoked-later")
+	kept := w.send(t, "studio", "restored", 1)[0]
+	for _, r := range w.both() {
+		r.run(t, "backup", "").want(t, 0, "verified")
+	}
+	newer := w.send(t, "studio", "restored", 1)[0]
+	for _, r := range w.both() {
+		testkit.Must(r.api.Revoke(ctx, admin.HostAction{Action: byFixture, Key: w.hosts["revoked-later"].Pub()}))
+	}
+	oldEpoch := testkit.Must(w.tui.api.Status(ctx)).Epoch
+
+	var printed commandResult
+	byCommand := w.cli.changesOf(t, func() { printed = w.cli.run(t, "restore latest --restart --reason deploy --yes", "") })
+	printed.want(t, 0, "the relay is serving again")
+	byKeyboard := w.tui.changesOf(t, func() {
+		m := w.tui.typeInTUI(t, keystrokes{{"", "5"}, {"R restore", "R"}, {"would restore", ""}})
+		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw, ": ") })
+		m.keys("-l", "deploy\r"+w.tui.url+"\r")
+		awaitFacts(t, m, func() []string {
+			return append(restoreCounts(printed.out, " "), "✓ restored", "to go back", "--restart --store-dir "+w.tui.dir)
+		})
+		newEpoch := testkit.Must(w.tui.api.Status(ctx)).Epoch
+		testkit.Equal(t, "the epoch has changed", newEpoch != oldEpoch, true)
+		m.keys("Escape")
+		m.awaitText("Backups (")
+		m.keys("1", "o")
+		m.awaitText("epoch", newEpoch, "updated 0s ago")
+	})
+
+	// The log names each relay's own files, and the restarted relays run jobs in their own time.
+	for _, changes := range []*[]string{&byCommand, &byKeyboard} {
+		if !slices.ContainsFunc(*changes, func(row string) bool {
+			return strings.Contains(row, `"op":"restore-request"`) && strings.Contains(row, `"reason":"deploy"`)
+		}) {
+			t.Errorf("got the changes\n%s\nwant the request and its reason in the log", strings.Join(*changes, "\n"))
+		}
+		*changes = slices.DeleteFunc(*changes, func(row string) bool { return strings.HasPrefix(row[1:], "log ") || strings.HasPrefix(row[1:], "run ") })
+	}
+	changes := strings.Join(byKeyboard, "\n")
+	testkit.Equal(t, "what the TUI changed", changes, strings.Join(byCommand, "\n"))
+	if !strings.Contains(changes, newer) || strings.Contains(changes, kept) {
+		t.Errorf("got the changes\n%s\nwant only the item after the backup, %s, removed", changes, newer)
+	}
+	w.tui.run(t, "admin hosts show revoked-later", "").want(t, 0, "revoked")
+}
+
+// restoreCounts returns the lines of a restore's report that are the same for both twins, with
+// separator after each label.
+func restoreCounts(report, separator string) (facts []string) {
+	for _, line := range everyLine(report) {
+		label, value, _ := strings.Cut(line, "  ")
+		if slices.Contains([]string{"before", "after", "newer mail", "merged"}, label) {
+			facts = append(facts, label+separator+value)
+		}
+	}
+	return facts
+}

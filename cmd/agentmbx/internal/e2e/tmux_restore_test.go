@@ -1,0 +1,51 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// An operator without a shell on the relay's machine drills and restores an encrypted backup, of
+// which only the bucket has a copy. The relay has no identity, and the window is 80×24.
+func TestRemoteRestoreByKeyboard(t *testing.T) {
+	tokenFile, hash := newToken(t)
+	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY=", "MBX_ADMIN_LISTEN=127.0.0.1:"+quietPort(t), "MBX_ADMIN_TOKEN_SHA256="+hash)
+	r.serveHosts()
+	r.push()
+	manifest, _ := r.backup()
+	r.push()
+	r.revoke("alpha")
+	adminURL := r.WaitForMatch(adminAddressLine)[1]
+
+	m := newTmux(t, 80, 24, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--url", adminURL, "--token-file", tokenFile, "--refresh", "300ms")
+	m.awaitText("Needs you", "2 queued")
+	m.keys("5")
+	m.awaitText("Backups (1)", "local+bucket", filepath.Base(manifest.File))
+	m.keys("d", "y")
+	m.awaitText("checked only the hash of the off-site copy")
+	m.keys("Escape")
+	m.awaitText("Drills (1)", "hash only")
+
+	testkit.NoError(t, os.Remove(manifest.File), os.Remove(manifest.File+".json"))
+	m.await("only the bucket's copy", func(s string) bool { return !strings.Contains(s, "local+bucket") })
+	m.keys("R")
+	m.awaitText("The backup is encrypted")
+	m.keys("Enter", r.identity.String(), "Enter", "y")
+	m.awaitText("would restore", "s3://", "To confirm, type")
+	m.keys("Enter", adminURL, "Enter")
+	m.awaitText("✓ restored", "1 revocations")
+	m.keys("Escape")
+	m.awaitText("Backups (")
+	m.keys("1")
+	m.awaitText("1 queued")
+
+	r.wantKeptOut(r.alpha)
+	wantPull(t, r.beta, r.process, 1)
+	if log := r.run("log", "--json").out + r.Output.String(); strings.Contains(log, r.identity.String()) {
+		t.Error("a log has the identity")
+	}
+}

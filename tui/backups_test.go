@@ -1,0 +1,102 @@
+package tui
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+)
+
+// newServiceWithBucket has seven backups in the bucket, and the newest six in the folder too.
+func newServiceWithBucket() *fakeService {
+	f := newFullService()
+	f.entries = nil
+	for i := range f.backups {
+		f.backups[i].Receipt.SHA256 = strings.Repeat(string(rune('a'+i)), 64)
+		f.backups[i].Verified, f.backups[i].Problem = true, ""
+	}
+	f.backups = slices.Concat(f.backups[:6], kit.Map(f.backups, inBucket))
+	return f
+}
+
+// rowsOf returns the words of each line of the view that has text.
+func (s *driver) rowsOf(text string) (rows []string) {
+	for line := range strings.SplitSeq(s.view(), "\n") {
+		if strings.Contains(line, text) {
+			rows = append(rows, strings.Join(strings.Fields(strings.Trim(line, "│▸ ")), " "))
+		}
+	}
+	return rows
+}
+
+func TestBackupIsOneRow(t *testing.T) {
+	t.Parallel()
+	f := newServiceWithBucket()
+	f.backups[7].Verified, f.backups[7].Problem = false, "it has changed"
+	f.backups = slices.Delete(f.backups, 2, 3) // removed from the folder to free space
+	passed, failed := drillFixture(true), drillFixture(false)
+	passed.File, passed.SHA256 = f.backups[5].Path, f.backups[5].Receipt.SHA256
+	failed.File, failed.SHA256 = "/data/another-name.db", f.backups[1].Receipt.SHA256
+	f.entries = []admin.LogEntry{{ID: 2, Op: "drill", Receipt: mustJSON(passed)}, {ID: 1, Op: "drill", Receipt: mustJSON(failed)}}
+
+	s := newDriver(t, f)
+	s.resize(80, 30)
+	s.press("5").sees("Backups (7)").inOrder("Drills (2)", "passed", "1.42s", "bucket", "FAILED", "local", "same items")
+	testkit.Equal(t, "the rows", strings.Join(s.rowsOf(".db"), "\n"), strings.Join([]string{
+		"12h00m verified local+bucket passed " + backupNamed(70),
+		"! 1d12h BAD COPY local+bucket FAILED " + backupNamed(69),
+		"2d12h verified bucket no " + strings.Replace(backupNamed(68), "000068", "000075", 1),
+		"3d12h verified local+bucket no " + backupNamed(67),
+		"4d12h verified local+bucket no " + backupNamed(66),
+		"5d12h verified local+bucket no " + backupNamed(65),
+		"6d12h verified bucket no " + strings.Replace(backupNamed(64), "000064", "000071", 1),
+	}, "\n"))
+	s.press("j").sees("bucket: it has changed").press("enter").sees("BAD COPY: bucket: it has changed", "off-site", "restore "+f.backups[1].Path).press("esc")
+	s.command("backups 000077").sees("Backups (1)", backupNamed(70))
+	s.press("o", "j", "enter").sees("FAIL  same items")
+}
+
+func TestBucketThatCannotBeListed(t *testing.T) {
+	t.Parallel()
+	f := newServiceWithBucket()
+	f.backups = append(f.backups[:6], backup.Entry{Path: showcaseBucket, Ours: true, Problem: "the bucket does not respond"})
+	newDriver(t, f).press("5").inOrder("INVALID", "bucket", "verified", "local", "the bucket does not respond")
+}
+
+// The drill of the newest backup is the job that "agentmbx relay drill" runs, which reads the bucket.
+func TestActionsChooseACopy(t *testing.T) {
+	t.Parallel()
+	list := newServiceWithBucket().backups
+	onFile := func(job string, at int) string {
+		return "start " + job + ` by cli:test confirm=false args={"file":"` + list[at].Path + `"}`
+	}
+	for keys, want := range map[string]string{
+		"d y":                "start drill by cli:test confirm=false args=",
+		"j d y":              onFile("drill-file", 7),
+		"d up local enter y": onFile("drill-file", 0),
+		"v y":                onFile("verify", 0),
+		"v up bucket down y": onFile("verify", 6),
+		"G v y":              onFile("verify", 12),
+	} {
+		newDriver(t, newServiceWithBucket()).press("5").press(strings.Fields(keys)...).assertCalls(want).sees("█████░░░░░░░░░░░░░░░  25% copying")
+	}
+	newDriver(t, newServiceWithBucket()).press("5", "d").sees(filepath.Base(list[6].Path)).press("up", "tape", "enter", "y").sees("copy: ", "local").assertCalls()
+}
+
+func TestDrillReportsAreReadOnlyWhenThereIsANewOne(t *testing.T) {
+	t.Parallel()
+	f := withFailedDrill()
+	s := newDriver(t, f).press("5").sees("Drills (12)")
+	first := f.logBytesServed
+	if s.advance(time.Minute); (f.logBytesServed-first)*4 > first {
+		t.Errorf("a refresh read %d bytes of the log; want much less than the first load's %d", f.logBytesServed-first, first)
+	}
+	f.entries = slices.Insert(f.entries, 0, admin.LogEntry{ID: 501, At: clock, Op: "drill", Receipt: []byte(`{"checks":7}`)})
+	s.advance(time.Minute).sees("Drills (13)", "report: it cannot be read")
+}

@@ -1,0 +1,191 @@
+package screens
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+func restoreAction() kit.Action[backupRow] {
+	return kit.Action[backupRow]{
+		Key: widget.Bind("restore", "R"), Applies: backupRow.isRestorable,
+		WhyNot: func(backupRow) string { return "only a verified backup of this relay can be restored" },
+		Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
+			b, setup := rows[0].preferred(placeLocal), e.Status.Setup
+			if b.Receipt.Encrypted && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
+				return identityDialog(e, b)
+			}
+			return restoreDialog(e, b, "")
+		},
+	}
+}
+
+const identityFileLabel, identityKeyLabel = "identity file", "or paste the key"
+
+// identityDialog asks for the identity of an encrypted backup, and leads to the restore's dialog.
+func identityDialog(e kit.Env, b backup.Entry) kit.Dialog {
+	return kit.Dialog{
+		Title:  "Check " + filepath.Base(b.Path) + "?",
+		Lines:  []string{"The backup is encrypted, and the relay has no age identity. Yours is sent to the relay, which neither stores nor logs it. You confirm the restore in the next step."},
+		Fields: []kit.Field{{Label: identityFileLabel, Hint: "on this machine"}, {Label: identityKeyLabel, Hint: "AGE-SECRET-KEY-1…", Secret: true}},
+		Validate: func(f kit.Form) error {
+			if (f.Value(identityFileLabel) == "") == (f.Value(identityKeyLabel) == "") {
+				return errors.New("enter either the file or the key")
+			}
+			return nil
+		},
+		Apply: func(_ context.Context, _ admin.Action, f kit.Form) (kit.Result, error) {
+			identity, err := readIdentity(f)
+			if err != nil {
+				return kit.Result{}, err
+			}
+			return kit.Result{Next: new(restoreDialog(e, b, identity))}, nil
+		},
+	}
+}
+
+const maxIdentityBytes = 32 << 10
+
+func readIdentity(f kit.Form) (string, error) {
+	source, text := "the pasted text", []byte(f.Value(identityKeyLabel))
+	if len(text) == 0 {
+		var err error
+		if source, err = input.Path(f.Value(identityFileLabel)); err == nil {
+			text, err = safefile.Read(source, maxIdentityBytes)
+		}
+		if err != nil {
+			return "", fmt.Errorf("read the age identity: %w", err)
+		}
+	}
+	_, err := backup.ParseIdentities(source, text)
+	return string(input.Text(text)), err
+}
+
+// restore is one restore of a running relay, from its plan to its outcome.
+type restore struct {
+	kit.Env
+	action   admin.RestoreAction
+	task     *kit.Task
+	planned  workflow.PlannedRestore
+	keepPlan func() bool // stops the plan from being cancelled with the dialog
+}
+
+// restoreDialog has the relay check a backup, shows the plan, and restores once it is confirmed.
+func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
+	r := &restore{Env: e, action: admin.RestoreAction{Action: admin.Action{Actor: e.Actor}, Name: b.Path, Identity: identity}, task: kit.NewTask("restoring")}
+	return kit.Dialog{
+		Title: "Restore " + filepath.Base(b.Path) + "?", Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Apply: r.apply,
+		Caution: "The relay restarts and its store is replaced, even if you then quit.", ConfirmWord: typeable(e.RelayLabel, "restore"),
+	}
+}
+
+func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
+	r.task.Report("checking the backup", 0, 0)
+	st, err := r.Service.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if st.Setup == nil || !st.Setup.RestoresByRestart {
+		return nil, errors.New("this relay cannot restore while it runs: on the backup's row, t shows the steps")
+	}
+	if r.action.Force = slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" }); r.action.Force {
+		lines = []string{"WARNING: the store is damaged, so its mail and its latest changes may not be merged."}
+	}
+	if r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report); err != nil {
+		return nil, err
+	}
+	r.keepPlan = context.AfterFunc(ctx, func() { r.planned.Cancel(ctx) })
+	return append(lines, planLines(r.planned.Receipt)...), nil
+}
+
+// planLines describes a plan. Its warnings come first, because a small window shows only the start.
+func planLines(plan backup.RestoreReceipt) []string {
+	var warnings, rest []string
+	for _, f := range describe.RestorePlan(plan) {
+		switch {
+		case f.Severity != "":
+			warnings = append(warnings, f.Label+": "+f.Value)
+		case f.Label == "": // it continues the previous fact
+			rest[len(rest)-1] += " " + f.Value
+		default:
+			rest = append(rest, f.Label+": "+f.Value)
+		}
+	}
+	return append(warnings, rest...)
+}
+
+func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
+	r.keepPlan()
+	r.task.Report("asking the relay to restart", 0, 0)
+	receipt, err := r.planned.Confirm(ctx, a)
+	if err != nil {
+		// The error is not wrapped: if the last poll was unsent, it would read as "nothing was changed".
+		return kit.Result{Text: "The restore did not finish", Facts: describe.Facts{alarmIf(true, "error", err.Error())}}, errors.New(err.Error())
+	}
+	if receipt.Undo != "" {
+		receipt.Undo = describe.RestartCommand(receipt.Rollback, relayFlags(r.Env))
+	}
+	if receipt.Undo != "" && r.action.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
+		receipt.Undo += " --identity IDENTITY_FILE"
+	}
+	return kit.Result{Text: "✓ restored: the relay is serving again, and takes a backup immediately", Facts: describe.Restored(receipt)}, nil
+}
+
+// relayFlags returns the flags that select this relay in a command.
+func relayFlags(e kit.Env) string {
+	if e.StoreDir != "" {
+		return "--store-dir " + input.ShellQuote(e.StoreDir)
+	}
+	return cmp.Or(e.ContextFlag, "--url "+input.ShellQuote(e.RelayName))
+}
+
+// howToRestore is describe.HowToRestore for a listed backup. command is "" if there is none.
+func howToRestore(e kit.Env, b backup.Entry) (command, step string) {
+	m := b.Receipt
+	m.File = b.Path
+	if e.StoreDir != "" || m.Restore == "" { // for a remote relay, only the manifest knows the store's folder
+		m.Restore = backup.RestoreCommand(b.Path, cmp.Or(e.StoreDir, "DIR"), m.Encrypted)
+	}
+	return describe.HowToRestore(e.Status, m, relayFlags(e))
+}
+
+// restoreSteps draws how to restore b from a shell.
+func restoreSteps(e kit.Env, b backup.Entry) []string {
+	command, step := howToRestore(e, b)
+	if command == "" {
+		return widget.Wrap("To restore, "+step, e.Width, 4)
+	}
+	heading := "To restore, " + cmp.Or(step, "run this while the relay is running") + ":"
+	if step == "" && !e.ReadOnly {
+		heading = "To restore, press R, or run this while the relay is running:"
+	}
+	lines := kit.Map(widget.Wrap(heading, e.Width, 3), e.Theme.Strong)
+	for _, l := range widget.Wrap(command, max(1, e.Width-4), 20) {
+		lines = append(lines, "    "+e.Theme.Chart(l))
+	}
+	advice := "Senders resend mail that is newer than the backup, and revocations are preserved."
+	switch {
+	case step == "" && e.StoreDir+e.ContextFlag == "":
+		advice = "Add your --token-file. It shows the plan and asks. " + advice
+	case step == "":
+		advice = "It shows the plan and asks. " + advice
+	case e.Status.Setup != nil && e.Status.Setup.Railway: // the command is Railway's
+	case e.StoreDir == "":
+		advice = "Run it on the relay's machine. Add --dry-run to preview it. Then start the relay. " + advice
+	default:
+		advice = "Add --dry-run to preview it. Then start the relay. " + advice
+	}
+	return append(lines, kit.Map(widget.Wrap(advice, e.Width, 4), e.Theme.Faint)...)
+}

@@ -1,0 +1,145 @@
+package tui
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// scriptedRestore stands in for the process that restarts. The admin service around it is real;
+// TestFrontEndsAgree restores a real store.
+type scriptedRestore struct {
+	*realRelay
+	planned   chan admin.RestoreAction
+	planErr   error
+	restarted chan func(backup.RestoreReceipt, error)
+	discarded chan struct{}
+}
+
+func newScriptedRestore(t *testing.T, change ...func(*admin.Options)) *scriptedRestore {
+	s := &scriptedRestore{planned: make(chan admin.RestoreAction, 9), restarted: make(chan func(backup.RestoreReceipt, error), 9), discarded: make(chan struct{}, 9)}
+	s.realRelay = newRealRelay(t, append([]func(*admin.Options){func(o *admin.Options) {
+		o.Setup, o.Restores = showcaseSetup, &admin.Restores{}
+		o.PlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (admin.RestorePlan, error) {
+			s.planned <- a
+			return s, s.planErr
+		}
+	}}, change...)...)
+	s.press("5", "b", "y").sees("verified")
+	return s
+}
+
+func (s *scriptedRestore) Preview() backup.RestoreReceipt {
+	return backup.RestoreReceipt{Source: "the-backup.db", NewerMail: 7, Warnings: []string{"the bucket was not reached"}}
+}
+func (s *scriptedRestore) Check(context.Context) error { return nil }
+func (s *scriptedRestore) Discard()                    { s.discarded <- struct{}{} }
+func (s *scriptedRestore) Restart(_ string, done func(backup.RestoreReceipt, error)) {
+	s.restarted <- done
+}
+
+// confirm types the relay's name, and returns once the relay is restarting. finish ends the
+// restart, and lets the TUI see its outcome.
+func (s *scriptedRestore) confirm() (finish func(backup.RestoreReceipt, error)) {
+	s.t.Helper()
+	write, outcome := s.types("bad deploy").press("enter").types("relay.example.org").pressLate("enter"), make(chan tea.Msg)
+	go func() { outcome <- write() }()
+	done := testkit.Receive(s.t, "the restart", s.restarted)
+	return func(r backup.RestoreReceipt, err error) {
+		done(r, err)
+		s.send(testkit.Receive(s.t, "the outcome", outcome))
+	}
+}
+
+func TestRestore(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	plan := s.pressLate("R")
+	s.press("enter").types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u", "up").runCmd(plan)
+	s.inOrder("WARNING: the bucket was not reached", "would restore", "the-backup.db", "7 queued items", "type relay.example.org", "on relay relay.example.org").fits()
+	s.press("enter").types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u", "up")
+	if a := <-s.planned; a.Force || a.DryRun || len(s.restarted) > 0 {
+		t.Fatalf("got %+v and %d restarts; want a plain plan that still waits", a, len(s.restarted))
+	}
+
+	finish := s.confirm()
+	s.advance(time.Second).sees("RESTORING", "restoring: ").claimsNoHealth()
+	s.command("ctx " + s.app.options.Where).sees("not switched").press("esc")
+	finish(backup.RestoreReceipt{Source: "the-backup.db", To: "new-epoch", Rollback: "/data/before.db", Undo: "the relay's own command"}, nil)
+	s.sees("✓ restored", "new-epoch", "agentmbx relay restore /data/before.db --restart --store-dir").lacks("RESTORING").fits()
+	s.press("esc").sees("[5 Backups]", "healthy")
+	if got := s.lastLogEntry("restore-request"); !strings.Contains(got, "bad deploy") || !strings.Contains(got, "cli:test") {
+		t.Errorf("got %s; want the actor and the reason", got)
+	}
+}
+
+func TestRestoreThatIsCancelled(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	s.press("enter", "R").sees("would restore").press("esc").sees("cancelled: nothing was changed")
+	testkit.Receive(t, "the relay to discard the plan", s.discarded)
+
+	plan := s.pressLate("R")
+	s.press("esc").runCmd(plan)
+	s.lacks("would restore").lacks("✗")
+	testkit.Equal(t, "restarts", len(s.restarted), 0)
+}
+
+func TestRestoreThatFails(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	s.planErr = errors.New("the backup is truncated")
+	s.press("R").sees("✗ the backup is truncated").lacks("type relay")
+
+	s.planErr, s.app.options.Unsent = nil, func(err error) bool { return admin.Kind(err) != "" }
+	s.press("R")
+	s.confirm()(backup.RestoreReceipt{}, admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the disk is full"))
+	s.sees("The restore did not finish", "the disk is full; the relay serves its old store").lacks("nothing was changed").lacks("✓")
+}
+
+func TestRestoreIsNotOffered(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	newDriver(t, admin.ReadOnly(s.local)).press("1", "5").lacks("R restore").press("R").sees("read-only").press("t").lacks("press R")
+	newDriver(t, newFullService()).press("5", "R").sees("cannot restore while it runs").press("t").sees("stop the relay").lacks("press R")
+	newDriver(t, newFullService()).press("5", "G", "k").sees("INVALID").press("R").sees("only a verified backup")
+	testkit.Equal(t, "plans", len(s.planned), 0)
+}
+
+func TestRestoreAsksForTheIdentity(t *testing.T) {
+	t.Parallel()
+	identity := testkit.Must(age.GenerateX25519Identity())
+	key, file := identity.String(), filepath.Join(t.TempDir(), "identity.txt")
+	testkit.NoError(t, os.WriteFile(file, []byte("\ufeff# from Notepad\r\n"+key+"\r\n"), 0o600))
+	s := newScriptedRestore(t, func(o *admin.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
+	for _, tt := range []struct{ file, key, refusal string }{
+		{file: file},
+		{key: strings.ToLower(key)},
+		{refusal: "either the file or the key"},
+		{file: file + "x", refusal: "read the age identity"},
+		{file: key, refusal: "not the key itself"},
+		{key: key[:40], refusal: "not an age identity"},
+	} {
+		s.press("5", "R").sees("The backup is encrypted").types(tt.file).press("enter").types(tt.key).fits()
+		if tt.key != "" {
+			s.sees("••••").lacks(tt.key[16:30])
+		}
+		s.press("enter", "y").sees(cmp.Or(tt.refusal, "would restore")).lacks(key[16:30]).press("esc")
+		if tt.refusal == "" && !strings.Contains(strings.ToUpper((<-s.planned).Identity), key) {
+			t.Errorf("%+v: the relay did not get the identity", tt)
+		}
+	}
+	testkit.Equal(t, "plans with a refused identity", len(s.planned), 0)
+}
