@@ -39,22 +39,26 @@ agentmbx relay admin --refresh 5s                   200ms to 1h; the default is 
 agentmbx relay admin --once                         print the seven tabs as text
 '''
 
+- The header and every dialog name the relay by its context, or else by its public URL.
 - The header shows 'healthy' only while the relay responds. Otherwise it shows
   'DISCONNECTED', 'NO RESPONSE' or 'REQUEST FAILED', and the last data stays on screen.
   It also shows hosts that wait for approval, 'MAINTENANCE', and 'read-only'.
 - 'enter' opens the selected row and 'esc' returns. Switching tabs closes what you opened.
+- A list's frame shows its count, filter and order. From 130 columns, or from 100×34, a
+  preview shows what 'enter' would open.
 - Names come first in a narrow window. Columns that do not fit, or that are empty in every
   row, are left out; open a row to see all of its values.
 - '--once' needs no terminal. If no relay is running, it opens the store directly.
-- 'NO_COLOR' turns colour off. A locale without UTF-8 selects ASCII. With 'TERM=dumb' or
-  no terminal, the exit code is 2.
+- Colours come from your terminal's palette, and 'NO_COLOR' turns them off. A locale without
+  UTF-8 selects ASCII. A terminal that reports no size gets 'COLUMNS' and 'LINES', or 80×24.
+  With 'TERM=dumb' or no terminal, the exit code is 2.
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
 - 'y' copies with OSC 52, which your terminal may block.
 
 ## Filter a list
 
 '/' filters a list by any ID, fingerprint or name. Every word must match. Type '…', '...' or
-'~' for the omitted part of a shortened name. While you type, the line above the list shows
+'~' for the omitted part of a shortened name. While you type, the list's title shows
 which of these fields it accepts:
 
 | field | other spelling | selects |
@@ -72,8 +76,7 @@ which of these fields it accepts:
 ':ctx' lists the relays that 'agentmbx relay context add' has saved, with their health.
 'enter' or ':ctx NAME' switches, and closes all screens, filters and marks. Other commands
 keep their context, so a suggested command shows the '--context' to use. A restore command
-has '--store-dir' instead. The header and every dialog name the relay. You cannot switch
-while a change is in progress.
+has '--store-dir' instead. You cannot switch while a change is in progress.
 
 ## Find a message without its ID
 
@@ -89,6 +92,19 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
    unless you change its duration. The row then shows 'blocked', and the alarm ends.
 4. Later, release ('l') or discard ('x') the held mail in Quarantine (4).
+
+## Restore a backup
+
+1. In Backups (5), select a backup and press 'R'. The relay checks it while it still serves.
+   It uses the local copy if that is good, and otherwise the bucket's.
+2. Read the plan, and type the relay's name. 'esc' discards the plan and changes nothing.
+3. The header shows 'RESTORING' while the relay restarts. The TUI reconnects, and shows the
+   result and the command that undoes it.
+
+If the backup is encrypted and the relay has no age identity, the TUI first asks for your
+identity file or key. If the store is damaged, the plan says so, and the restore is forced.
+Replicas and relays before 0.10.0 cannot restore while they run; 't' shows their steps.
+See also [Restore a relay](../operate/restore.md).
 
 ## Mark rows
 
@@ -110,17 +126,17 @@ filter to reach the rest.
 
 // docsViews lists the screenshots in docsFile, each with the keys that lead to it.
 var docsViews = []struct{ title, keys, text string }{
-	{"1 Overview", "1", "Alarms, the largest queues, and what `agentmbx relay status` prints. `enter` opens the selected\nqueue, or the screen on which you can act on the selected alarm."},
-	{"2 Queues", "2", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown."},
+	{"1 Overview", "1", "What needs you, whether mail is moving, and whether the relay could be recovered. `!` marks an\nalarm. `enter` opens the selected queue, or the screen for the selected entry's next step. `in`\ncounts accepted items and `out` acked ones. `o` shows what `agentmbx relay status --details` prints."},
+	{"2 Queues", "2", "Queued mail by target. `QUOTA` is the share of its limit that a queue uses, and `SEEN` is the time\nsince its host's last request, or `gone` if the host is revoked. Open a queue for its items, and\nan item for its metadata. Bodies are never shown."},
 	{"Items of a queue", "2 enter", ""},
 	{"Senders of a queue", "2 enter o", ""},
 	{"A dialog", "2 enter h", "A dialog applies only to the items that it names, even if the list changes."},
 	{"3 Hosts", "3", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent."},
 	{"The deny list", "3 d", "Blocks by host, client ID, or both."},
-	{"Pending", "w", "Hosts that wait for approval. The header counts them, and `w` opens this list."},
-	{"4 Quarantine", "4", "Unconfirmed and failed alerts, held items, and refused pushes. A sender's held items share one\nrow: `l` and `x` apply to all of them, and `enter` lists them. With `MBX_EVIDENCE`, events that\ncannot be projected are listed too."},
+	{"Pending", "w", "Hosts that wait for approval. The header and tab 3 count them, and `w` opens this list."},
+	{"4 Quarantine", "4", "Unconfirmed and failed alerts, held items, and refused pushes. A sender's held items share one\nrow: `l` and `x` apply to all of them, and `enter` lists them. With `MBX_EVIDENCE`, events that\ncannot be projected are listed too. The tab counts these items, alerts and events."},
 	{"One alert", "4 enter", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it."},
-	{"5 Backups", "5", ""},
+	{"5 Backups", "5", "Each backup has one row, with the places of its copies and the result of its last drill. `BAD COPY`\nmeans that one copy has failed a check and another is good. Below are the latest 60 drills. Like\n`agentmbx relay drill`, `d` uses the bucket's copy if there is one; its dialog can choose another."},
 	{"6 Jobs", "6", ""},
 	{"7 Log", "7", "The relay log. `!` marks a crash or the start of a condition. Open a row for the full entry.\nTo see what happened last night, enter `:log since:yesterday 22:00`."},
 }

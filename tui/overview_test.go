@@ -44,17 +44,17 @@ func TestOverviewShowsWhetherRecoveryWorks(t *testing.T) {
 		return func(f *fakeService) { f.overview.Conditions = []admin.Condition{{ID: id}} }
 	}
 	for want, change := range map[string]func(*fakeService){
-		"drill passed 1m00s ago in 1.42s": func(*fakeService) {},
-		"drill ✗ failed 1m00s ago":        func(f *fakeService) { f.overview.Drill.Passed = false },
-		"drill hash only":                 func(f *fakeService) { f.overview.Drill.Source = drill.FromOffsiteHash },
-		"drill ✗ failed 0s ago":           func(f *fakeService) { f.jobs[3].Last = &jobs.Run{StartedAt: clock, Outcome: store.OutcomeFailed} },
-		"drill overdue! passed":           has("drill-overdue"),
-		"backups ✓✓✓✓✓✓✗ 12h00m ago":      func(f *fakeService) { f.runs[2].Outcome = store.OutcomeFailed },
-		"damage! 12h00m ago":              has("backup-bad"),
-		"off-site behind! 12h00m ago":     has("bucket-lag"),
-		"off-site ✗ access denied":        func(f *fakeService) { f.overview.Offsite.Error = "access denied" },
-		"off-site none: set MBX_BACKUP":   func(f *fakeService) { f.overview.Offsite, f.overview.Setup = nil, &admin.Setup{} },
-		"FULL: 1.0 MiB free":              func(f *fakeService) { f.overview.Store = store.Size{Free: 1 << 20, Disk: 1 << 30, Low: true} },
+		"drill passed 1m00s ago in 1.42s":  func(*fakeService) {},
+		"drill ✗ failed 1m00s ago":         func(f *fakeService) { f.overview.Drill.Passed = false },
+		"drill hash only":                  func(f *fakeService) { f.overview.Drill.Source = drill.FromOffsiteHash },
+		"drill ✗ failed 0s ago":            func(f *fakeService) { f.jobs[3].Last = &jobs.Run{StartedAt: clock, Outcome: store.OutcomeFailed} },
+		"drill overdue; passed":            has("drill-overdue"),
+		"backups ✓✓✓✓✓✓✗ 12h00m ago":       func(f *fakeService) { f.runs[2].Outcome = store.OutcomeFailed },
+		"✓ one is damaged; 1":              has("backup-bad"),
+		"off-site revocations lag; 12h00m": has("bucket-lag"),
+		"off-site ✗ access denied":         func(f *fakeService) { f.overview.Offsite.Error = "access denied" },
+		"off-site none: set MBX_BACKUP":    func(f *fakeService) { f.overview.Offsite, f.overview.Setup = nil, &admin.Setup{} },
+		"FULL: 1.0 MiB free":               func(f *fakeService) { f.overview.Store = store.Size{Free: 1 << 20, Disk: 1 << 30, Low: true} },
 	} {
 		f := newHealthyService()
 		f.overview.Drill, f.overview.Offsite = new(drillFixture(true)), &admin.OffsiteStatus{CheckedAt: clock, Backup: &f.backups[0]}

@@ -107,8 +107,10 @@ func pixels(text string) int { return widget.Width(text) * cellWidth }
 
 func withColour(o *Options) { o.Colour = true }
 
-// Every tab fills its window, and colour adds nothing that the plain view lacks. To look at the
-// pictures, run: go test ./tui -run TestPictures -artifacts -outputdir DIR
+// Every tab fills its window, and colour adds nothing that the plain view lacks. The package's
+// documentation says how to keep the pictures.
+//
+//test:slow
 func TestPictures(t *testing.T) {
 	t.Parallel()
 	for name, newRelay := range map[string]func(*testing.T) showcase{"new": newEmptyShowcase, "busy": newBusyShowcase, "failing": newFailingShowcase} {

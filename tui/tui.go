@@ -22,7 +22,10 @@
 //
 //	r.command("invites").press("x").types("why").press("enter", "y").sees("revoked invite")
 //
-// Add .fits() to check a view at every supported window size.
+// Add .fits() to check a view at every supported window size. To get every tab as an SVG picture,
+// in two sizes on a light and a dark background, run:
+//
+//	go test ./tui -run TestPictures -artifacts -outputdir DIR
 package tui
 
 import (

@@ -64,10 +64,10 @@ bench-backup: ## measure backup, verify, drill, restore and a bucket round trip 
 
 bench-desk: bench-admin # the released name of this target
 
-bench-admin: ## measure admin lists with a million items, holding a message to many hosts, and drawing a TUI screen
+bench-admin: ## measure admin lists with a million items, holding a message to many hosts, and the TUI's response to a key
 	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay
 	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
-	$(GO) test -run '^$$' -bench View ./tui
+	$(GO) test -run '^$$' -bench 'View|KeyPress' ./tui
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
 	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin

@@ -109,7 +109,7 @@ func (v hostsView) captionTexts() (caption, empty string) {
 	case v.idleDays != 0:
 		return fmt.Sprintf("not seen for %dd: %s", v.idleDays, caption), fmt.Sprintf("no matching host has been idle for %d days", v.idleDays)
 	case v.state == admin.StateAll:
-		return caption, "no hosts are enrolled yet"
+		return caption, "no hosts are enrolled yet; :invites makes a link for one"
 	}
 	return caption, "no host is " + v.state
 }

@@ -77,8 +77,13 @@ func (m overview) drawNeeds(h int) []string {
 	if m.selected < len(needs) {
 		panel.Position = "enter opens the next step"
 	}
-	if s := m.data.Setup; s != nil && !s.Rehearsal && len(s.AlertChannels) == 0 {
-		panel.Note = "nobody is notified of alarms: set MBX_ALERTS"
+	const unwatched = "nobody is notified of alarms: set MBX_ALERTS" // not a need, because it would always have the cursor
+	switch s := m.data.Setup; {
+	case s == nil, s.Rehearsal, len(s.AlertChannels) > 0:
+	case len(needs) > 0:
+		panel.Note = unwatched
+	default:
+		lines = append(lines, m.Theme.Warn("  • "+widget.Truncate(unwatched, m.Width-widget.PanelCells-3)))
 	}
 	shown, hidden := m.fitNeeds(needs, max(1, h-widget.PanelLines-len(lines)))
 	if lines = append(lines, shown...); hidden > 0 {

@@ -76,19 +76,21 @@ func (m overview) backupsText(cells int) (marks string) {
 	return marks + m.Theme.Paint(tone, widget.Truncate(text, cells))
 }
 
-// These have a word for each condition that makes a row's last success count for less.
+// These describe the conditions that make a row's last success count for less, by ID.
 var (
-	backupFaults  = map[string]string{"backup-bad": "damage", "backup-overdue": "overdue", "backup-missing": "missing"}
-	offsiteFaults = map[string]string{"bucket-backup-damaged": "damage", "bucket-backup-missing": "missing", "bucket-backup-unreadable": "unreadable",
-		"bucket-conflict": "conflict", "bucket-identity": "identity", "bucket-lag": "behind"}
-	drillFaults = map[string]string{"drill-overdue": "overdue"}
+	backupFaults  = map[string]string{"backup-bad": "one is damaged", "backup-overdue": "overdue", "backup-missing": "missing"}
+	drillFaults   = map[string]string{"drill-overdue": "overdue"}
+	offsiteFaults = map[string]string{
+		"bucket-backup-damaged": "one is damaged", "bucket-backup-missing": "the latest is missing", "bucket-backup-unreadable": "one is unreadable",
+		"bucket-conflict": "in conflict", "bucket-identity": "wrong identity", "bucket-lag": "revocations lag",
+	}
 )
 
-// flagged puts the word for an active fault before the text of a row.
+// flagged puts an active fault before the text of a row.
 func (m overview) flagged(text string, faults map[string]string) (string, widget.Tone) {
 	for _, c := range m.data.Conditions {
-		if word := faults[c.ID]; word != "" {
-			return word + "! " + text, widget.Alarm
+		if fault := faults[c.ID]; fault != "" {
+			return fault + "; " + text, widget.Alarm
 		}
 	}
 	return text, widget.Plain

@@ -43,16 +43,15 @@ const maxHostName = 63
 
 var queueColumns = []widget.Column{
 	{Title: "HOST", IsName: true, Min: maxHostName},
-	{Title: "STATE", Drop: 1},
 	{Title: "ITEMS", AlignRight: true},
-	{Title: "HELD", AlignRight: true, Drop: 5},
-	{Title: "BYTES", AlignRight: true, Drop: 6},
-	{Title: "QUOTA", AlignRight: true, Drop: 3},
-	{Title: "", Drop: 4, Tone: func(string) widget.Tone { return widget.Chart }},
+	{Title: "HELD", AlignRight: true, Drop: 4},
+	{Title: "BYTES", AlignRight: true, Drop: 5},
+	{Title: "QUOTA", AlignRight: true, Drop: 2},
+	{Title: "", Drop: 3, Tone: func(string) widget.Tone { return widget.Chart }},
 	{Title: "OLDEST", AlignRight: true},
-	{Title: "SEEN", AlignRight: true, Drop: 2},
-	{Title: "FINGERPRINT", Drop: 7},
-	{Title: "ACCOUNT", Drop: 8, IsName: true},
+	{Title: "SEEN", AlignRight: true, Drop: 1},
+	{Title: "FINGERPRINT", Drop: 6},
+	{Title: "ACCOUNT", Drop: 7, IsName: true},
 }
 
 func queueID(q admin.Queue) string { return q.Target.Key.String() }
@@ -72,9 +71,9 @@ const nearlyFullPercent = 80
 var thinGauge = strings.NewReplacer("█", "━", "░", "─")
 
 func queueRow(e kit.Env, q admin.Queue) widget.Row {
-	state := ""
-	if !q.Live {
-		state = e.RowDescriber().Queue(q).Value("state")
+	seen := e.Age(q.LastSeen)
+	if !q.Live { // a column of its own would leave no space for the quota
+		seen = e.RowDescriber().Queue(q).Value("state")
 	}
 	percent, gauge := "", ""
 	if q.Limit.Items > 0 { // an older relay has no quotas
@@ -83,8 +82,8 @@ func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	if q.Percent > 0 {
 		gauge = thinGauge.Replace(widget.Gauge(float64(q.Percent)/100, 5))
 	}
-	return widget.Row{Alarm: !q.Live || q.Percent >= nearlyFullPercent, Cells: []string{hostName(q.Target), state, display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
-		percent, gauge, e.Age(q.Oldest), e.Age(q.LastSeen), q.Target.Fingerprint, q.Account}}
+	return widget.Row{Alarm: !q.Live || q.Percent >= nearlyFullPercent, Cells: []string{hostName(q.Target), display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+		percent, gauge, e.Age(q.Oldest), seen, q.Target.Fingerprint, q.Account}}
 }
 
 // queueSummary describes a host's queue in two lines.

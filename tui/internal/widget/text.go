@@ -1,4 +1,4 @@
-// Package widget draws text, tables and inputs for the TUI. It knows nothing about the relay.
+// Package widget draws text, panels, tables, charts and inputs for the TUI. It knows nothing about the relay.
 //
 // Widths are counted in terminal cells. Functions that take plain text sanitise it.
 // Functions that take styled text expect sanitised text with the styles of a Theme.
