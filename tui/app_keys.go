@@ -93,7 +93,7 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	case key.Matches(msg, keyQuit):
 		m, cmd, closed := m.goBack()
 		if !closed {
-			return m, tea.Quit
+			return m.quit()
 		}
 		return m, cmd
 	case key.Matches(msg, keyHelp):

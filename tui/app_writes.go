@@ -82,8 +82,10 @@ type writeMsg struct {
 }
 
 func (m app) finishWrite(id int, msg writeMsg) (app, tea.Cmd) {
-	if m.pendingWrites--; msg.task == m.task {
-		m.task = nil
+	if m.pendingWrites--; msg.task != nil && msg.task == m.task {
+		// Requests fail while a task restarts the relay, which says nothing about its health now.
+		m.task, m.hasStatus, m.statusRequestErr = nil, false, nil
+		m = m.withTab(m.current, func(t *tab) { t.err = nil })
 	}
 	return m.reportOutcome(id, msg.DoneMsg)
 }
@@ -166,4 +168,12 @@ func (m app) pollRun(id int64) tea.Cmd {
 	poll := kit.Request(func(ctx context.Context) (jobs.Run, error) { return m.service.Run(ctx, id) },
 		func(r jobs.Run, err error) tea.Msg { return runMsg{id, r, err} })
 	return m.options.schedule(runPollInterval, func(time.Time) tea.Msg { return poll() })
+}
+
+// quit ends the program, unless the operator would then miss the outcome of a task.
+func (m app) quit() (app, tea.Cmd) {
+	if m.task != nil {
+		return m.setStatus("still "+m.task.Name+": wait for the outcome, or press ctrl+c; the relay then continues, and records it in its log", nil), nil
+	}
+	return m, tea.Quit
 }

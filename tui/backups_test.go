@@ -100,3 +100,14 @@ func TestDrillReportsAreReadOnlyWhenThereIsANewOne(t *testing.T) {
 	f.entries = slices.Insert(f.entries, 0, admin.LogEntry{ID: 501, At: clock, Op: "drill", Receipt: []byte(`{"checks":7}`)})
 	s.advance(time.Minute).sees("Drills (13)", "report: it cannot be read")
 }
+
+func TestBackupOnAnotherReplica(t *testing.T) {
+	t.Parallel()
+	f := newServiceWithBucket()
+	f.backups = f.backups[:2]
+	f.backups[0].Ours, f.backups[0].Problem = false, "it is in the folder of the replica web-2"
+	f.backups[1].Ours, f.backups[1].Verified, f.backups[1].Problem = false, false, "it belongs to another relay"
+	s := newDriver(t, f).press("5").inOrder("verified", "replica", "foreign", "local")
+	s.press("R").sees("replica web-2: restore it there").press("enter").sees("use the machine of that replica").lacks("Do not restore")
+	s.press("esc", "j", "enter").sees("Do not restore")
+}

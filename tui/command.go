@@ -136,7 +136,7 @@ func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	case at >= 0:
 		m, cmd = m.showFiltered(at, arg)
 	case name == "quit" && arg == "":
-		cmd = tea.Quit
+		m, cmd = m.quit()
 	case name == "help" && arg == "":
 		m.showingHelp, m.top = true, 0
 	default:

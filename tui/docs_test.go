@@ -97,9 +97,10 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 
 1. In Backups (5), select a backup and press 'R'. The relay checks it while it still serves.
    It uses the local copy if that is good, and otherwise the bucket's.
-2. Read the plan, and type the relay's name. 'esc' discards the plan and changes nothing.
+2. Read the plan, and type the relay's name, or 'restore' if it has none. 'esc' discards the
+   plan and changes nothing.
 3. The header shows 'RESTORING' while the relay restarts. The TUI reconnects, and shows the
-   result and the command that undoes it.
+   result and the command that undoes it, which 'y' copies.
 
 If the backup is encrypted and the relay has no age identity, the TUI first asks for your
 identity file or key. If the store is damaged, the plan says so, and the restore is forced.

@@ -95,6 +95,7 @@ func (m app) statusLines() []string {
 		text = "switching to " + m.switchingTo + " (esc cancels)"
 	case m.command.open:
 		text = m.commandHint()
+	case len(m.results) > 0 && m.statusIsOutcome && !m.disconnected: // the result has the same text
 	case m.task != nil && m.statusText == "":
 		text = m.task.Name + ": " + m.task.Progress()
 	case m.disconnected:

@@ -11,7 +11,7 @@ import (
 )
 
 // onceLines is the most lines that Once draws for a screen.
-const onceLines = 40
+const onceLines = 64
 
 // Once draws the first view of every numbered tab as plain text, w columns wide.
 func Once(ctx context.Context, o Options, w int) (_ string, err error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -77,8 +78,15 @@ func TestRestore(t *testing.T) {
 	finish := s.confirm()
 	s.advance(time.Second).sees("RESTORING", "restoring: ").claimsNoHealth()
 	s.command("ctx " + s.app.options.Where).sees("not switched").press("esc")
+	if s.pressLate("q") != nil {
+		t.Error("q ended the program during the restore")
+	}
+	s.sees("still restoring")
 	finish(backup.RestoreReceipt{Source: "the-backup.db", To: "new-epoch", Rollback: "/data/before.db", Undo: "the relay's own command"}, nil)
-	s.sees("✓ restored", "new-epoch", "agentmbx relay restore /data/before.db --restart --store-dir").lacks("RESTORING").fits()
+	var copied string
+	copyTo(&copied)(&s.app.options)
+	s.sees("✓ restored", "new-epoch", "To go back").lacks("RESTORING").lacks("own command").fits().press("y")
+	testkit.Equal(t, "the copied command", copied, "agentmbx relay restore /data/before.db --restart --store-dir "+s.dir)
 	s.press("esc").sees("[5 Backups]", "healthy")
 	if got := s.lastLogEntry("restore-request"); !strings.Contains(got, "bad deploy") || !strings.Contains(got, "cli:test") {
 		t.Errorf("got %s; want the actor and the reason", got)
@@ -100,13 +108,21 @@ func TestRestoreThatIsCancelled(t *testing.T) {
 func TestRestoreThatFails(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
-	s.planErr = errors.New("the backup is truncated")
-	s.press("R").sees("✗ the backup is truncated").lacks("type relay")
+	s.planErr = fmt.Errorf("%w: it is truncated", backup.ErrBad)
+	s.press("R").sees("✗ the backup failed a check; v verifies").reads("it is truncated").lacks("type relay")
 
 	s.planErr, s.app.options.Unsent = nil, func(err error) bool { return admin.Kind(err) != "" }
 	s.press("R")
 	s.confirm()(backup.RestoreReceipt{}, admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the disk is full"))
-	s.sees("The restore did not finish", "the disk is full; the relay serves its old store").lacks("nothing was changed").lacks("✓")
+	s.sees("The restore failed", "the disk is full; the relay serves its old store").lacks("nothing was changed").lacks("✓")
+}
+
+func TestRestoreWithWarnings(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	s.press("R")
+	s.confirm()(backup.RestoreReceipt{Source: "the-backup.db", Warnings: []string{"revocations may be missing"}}, nil)
+	s.inOrder("! restored, with 1 warning", "revocations may be missing", "the-backup.db").lacks("✓").lacks("To go back")
 }
 
 func TestRestoreIsNotOffered(t *testing.T) {
@@ -142,4 +158,25 @@ func TestRestoreAsksForTheIdentity(t *testing.T) {
 		}
 	}
 	testkit.Equal(t, "plans with a refused identity", len(s.planned), 0)
+}
+
+// damagedRelay reports a damaged store, and cannot read its log.
+type damagedRelay struct{ *admin.Local }
+
+func (r damagedRelay) Status(ctx context.Context) (admin.Status, error) {
+	st, err := r.Local.Status(ctx)
+	st.Conditions = []admin.Condition{{ID: "store-damaged"}}
+	return st, err
+}
+
+func (damagedRelay) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
+	return nil, errors.New("the database is malformed")
+}
+
+func TestRestoreOverADamagedStore(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	newDriver(t, damagedRelay{s.local}).press("5").sees("verified", "Cannot load: the database is malformed").
+		press("R").sees("the store is damaged, so this restore is forced", "To confirm, type")
+	testkit.Equal(t, "force", (<-s.planned).Force, true)
 }

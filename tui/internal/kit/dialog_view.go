@@ -43,7 +43,7 @@ func (d Dialog) layout(e Env) (text, form []string, height int) {
 	w, h := min(e.Width, dialogWidth)-4, e.Height-2
 	text = widget.WrapLines(d.Lines, w)
 	if d.Task != nil && d.Plan != nil {
-		text = slices.Concat([]string{e.Theme.Chart(widget.Truncate(d.Task.Progress(), w)), ""}, text)
+		text = slices.Concat([]string{widget.Truncate("Making the plan. Nothing is changed yet.", w), e.Theme.Chart(widget.Truncate(d.Task.Progress(), w))}, text)
 	}
 	form, focus := d.formLines(e, w)
 	var note []string

@@ -62,7 +62,7 @@ type List[T any] struct {
 	spec      *ListSpec[T]
 	list      listRows[T]
 	summary   describe.Facts
-	below     Screen // spec.Below with its data
+	below     companion
 	preview   preview
 	version   string
 	bulkWrite bool // a write to marked rows has not finished
@@ -75,7 +75,7 @@ func NewList[T any](spec ListSpec[T], filter string) List[T] {
 
 // withSpec switches to spec and discards the rows. The filter and the marks stay.
 func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
-	m.spec, m.below, m.list.order = &spec, spec.Below, spec.Order
+	m.spec, m.below, m.list.order = &spec, companion{screen: spec.Below}, spec.Order
 	m.list.table.Columns, m.list.table.WrapLast = spec.Columns, spec.WrapLast
 	m.list, _ = m.list.restart()
 	return m
@@ -105,7 +105,7 @@ func (m List[T]) Back() (_ Screen, cleared bool) {
 type listMsg[T any] struct {
 	pageMsg[T]
 	summary   describe.Facts
-	below     Screen
+	below     companion
 	version   string
 	unchanged bool
 }
@@ -146,8 +146,8 @@ func (m List[T]) Load(e Env) tea.Cmd {
 		if msg.err == nil && m.spec.Summary != nil {
 			msg.summary, err = m.spec.Summary(ctx, e)
 		}
-		if cmp.Or(msg.err, err) == nil && m.below != nil {
-			msg.below, err = LoadNow(ctx, e.forCompanion(), m.below)
+		if cmp.Or(msg.err, err) == nil && m.below.screen != nil {
+			msg.below.screen, msg.below.err = LoadNow(ctx, e.forCompanion(), m.below.screen)
 		}
 		return msg, err
 	}, func(msg listMsg[T], err error) tea.Msg {

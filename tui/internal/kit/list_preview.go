@@ -2,11 +2,28 @@ package kit
 
 import (
 	"context"
+	"strings"
 
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
+
+// companion is a screen that is drawn beside a list. It shows its own error, so that a fault in
+// its data does not hide the list.
+type companion struct {
+	screen Screen
+	err    error // of its last load
+}
+
+func (c companion) draw(e Env) []string {
+	if c.err == nil {
+		return strings.Split(c.screen.View(e), "\n")
+	}
+	panel := e.Panel(c.screen.Title())
+	text := Map(widget.WrapLines([]string{"Cannot load: " + c.err.Error()}, e.Inside().Width), e.Theme.Alarm)
+	return panel.Draw(panel.Padded(text), e.Width, e.Height)
+}
 
 // preview is the screen of a list's selected row, loaded in the background. At most one load is
 // in flight, so a key that is held down does not flood the relay.
@@ -16,12 +33,10 @@ type preview struct {
 	stale   bool // the list was refreshed after the load began
 }
 
-// previewMsg holds the loaded screen of a row. It is not a Response, because its error concerns
-// only the preview.
+// previewMsg holds the loaded screen of a row.
 type previewMsg struct {
-	rowID  string
-	screen Screen
-	err    error
+	companion
+	rowID string
 }
 
 func (p preview) with(msg previewMsg) preview {
@@ -53,7 +68,7 @@ func (m List[T]) loadPreview(e Env, effect Effect) (Screen, Effect) {
 	id, screen := m.spec.ID(row), m.spec.Open(row)
 	effect.Cmd = tea.Batch(effect.Cmd, Request(
 		func(ctx context.Context) (Screen, error) { return LoadNow(ctx, area, screen) },
-		func(loaded Screen, err error) tea.Msg { return previewMsg{id, loaded, err} }))
+		func(loaded Screen, err error) tea.Msg { return previewMsg{companion{loaded, err}, id} }))
 	return m, effect
 }
 
@@ -63,14 +78,8 @@ func (m List[T]) drawPreview(e Env) []string {
 	if !ok {
 		return nil
 	}
-	screen := m.opener()(row)
 	if m.preview.isOf(m.spec.ID(row)) {
-		screen = m.preview.screen
-		if m.preview.err != nil {
-			panel := e.Panel(screen.Title())
-			text := widget.WrapLines([]string{"Cannot load: " + m.preview.err.Error()}, e.Inside().Width)
-			return panel.Draw(panel.Padded(text), e.Width, e.Height)
-		}
+		return m.preview.draw(e)
 	}
-	return linesOf(e, screen)
+	return companion{screen: m.opener()(row)}.draw(e)
 }

@@ -2,7 +2,6 @@ package kit
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -13,7 +12,7 @@ const (
 	minPreviewWidth = 50
 	minStackWidth   = 100 // with minStackHeight, for a preview under the list
 	minStackHeight  = 30
-	minBelowHeight  = 16 // for ListSpec.Below
+	minBelowHeight  = 15 // for ListSpec.Below
 )
 
 // listAreas is the division of a list's window. An area without height is not drawn.
@@ -24,9 +23,9 @@ type listAreas struct {
 
 // areas divides the window. A list with free text keeps the full width if the window is high enough.
 func (m List[T]) areas(e Env) (a listAreas) {
-	w, h, companion := e.Width, e.Height, e.forCompanion()
-	if m.below != nil && e.Role != Companion && h >= minBelowHeight {
-		a.below = companion.Sized(w, h*2/5)
+	w, h, other := e.Width, e.Height, e.forCompanion()
+	if m.below.screen != nil && e.Role != Companion && h >= minBelowHeight {
+		a.below = other.Sized(w, h/3)
 		h -= a.below.Height
 	}
 	a.rows = e.Sized(w, h)
@@ -38,9 +37,9 @@ func (m List[T]) areas(e Env) (a listAreas) {
 	switch {
 	case w >= minListWidth+minPreviewWidth && !(hasText && canStack):
 		listWidth := max(minListWidth, w*3/5)
-		a.rows, a.preview, a.sideBySide = e.Sized(listWidth, h), companion.Sized(w-listWidth, h), true
+		a.rows, a.preview, a.sideBySide = e.Sized(listWidth, h), other.Sized(w-listWidth, h), true
 	case canStack:
-		a.rows, a.preview = e.Sized(w, h-h*2/5), companion.Sized(w, h*2/5)
+		a.rows, a.preview = e.Sized(w, h-h*2/5), other.Sized(w, h*2/5)
 	}
 	return a
 }
@@ -55,12 +54,13 @@ func (m List[T]) View(e Env) string {
 		lines = append(lines, m.drawPreview(a.preview)...)
 	}
 	if a.below.Height > 0 {
-		lines = append(lines, linesOf(a.below, m.below)...)
+		if e.Role == Snapshot { // no frame names it
+			lines = append(lines, "", m.below.screen.Title())
+		}
+		lines = append(lines, m.below.draw(a.below)...)
 	}
 	return widget.Block(lines, e.Width, min(len(lines), e.Height))
 }
-
-func linesOf(e Env, s Screen) []string { return strings.Split(s.View(e), "\n") }
 
 // headLines returns the summary and the line on which the filter is edited.
 func (m List[T]) headLines(e Env) (lines []string) {

@@ -86,13 +86,18 @@ func isDamaged(e backup.Entry) bool { return e.Ours && !e.Verified }
 func (r backupRow) isRestorable() bool { return slices.ContainsFunc(r.copies, isRestorable) }
 func (r backupRow) isDamaged() bool    { return slices.ContainsFunc(r.copies, isDamaged) }
 
+// isOnAnotherReplica reports whether the only good copy is in the folder of another replica.
+func (r backupRow) isOnAnotherReplica() bool {
+	return !r.isRestorable() && slices.Contains(r.places(), placeReplica)
+}
+
 func (r backupRow) status() string {
 	switch {
 	case r.isDamaged() && r.isRestorable():
 		return "BAD COPY"
 	case r.isDamaged():
 		return "INVALID"
-	case r.isRestorable():
+	case r.isRestorable(), r.isOnAnotherReplica():
 		return "verified"
 	}
 	return "foreign"

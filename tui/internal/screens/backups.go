@@ -39,7 +39,7 @@ func newBackups() kit.Screen {
 				if err != nil {
 					return nil, err
 				}
-				drills, _ := history.load(ctx, e.Service) // the list below reports the error; a damaged log must not hide the backups
+				drills, _ := history.load(ctx, e.Service) // the list of drills shows the error
 				return groupBackups(list, drills), nil
 			})
 		},
@@ -65,7 +65,7 @@ func newBackups() kit.Screen {
 
 func backupCells(e kit.Env, r backupRow) widget.Row {
 	m := r.manifest()
-	return widget.Row{Alarm: r.isDamaged(), Faint: !r.isRestorable(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.places(), "+"), r.drillWord(),
+	return widget.Row{Alarm: r.isDamaged(), Faint: !r.isRestorable() && !r.isOnAnotherReplica(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.places(), "+"), r.drillWord(),
 		display.Size(m.Bytes), display.Count(m.Items), display.Count(m.Enrolments), filepath.Base(r.id()), r.problem()}}
 }
 
@@ -135,7 +135,7 @@ func (r backupRow) copyForCommand(e kit.Env) backup.Entry {
 
 func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 	r, m := d.Value, d.Value.manifest()
-	m.File, m.Offsite, m.Verified, m.Restore = r.id(), "", r.isRestorable(), "" // the other copies and the command follow
+	m.File, m.Offsite, m.Verified, m.Restore = r.id(), "", r.isRestorable() || r.isOnAnotherReplica(), "" // the other copies and the command follow
 	facts := e.Describer().Manifest(m, e.Status.Version)
 	for i, other := range r.copies[1:] {
 		label := "other copy"
@@ -147,16 +147,21 @@ func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 	if r.drill != nil {
 		facts = append(facts, alarmIf(!r.drill.Passed, "drilled", e.Ago(r.drill.At)+", "+r.drill.Verdict()))
 	}
-	problem := r.problem()
+	problem := alarmIf(true, "problem", r.problem())
 	switch {
 	case r.isDamaged():
-		problem = r.status() + ": " + cmp.Or(problem, "it is not verified")
-	case !r.isRestorable():
-		problem = cmp.Or(problem, "it belongs to another relay") + ", so it is never counted or pruned here"
+		problem.Value = r.status() + ": " + cmp.Or(problem.Value, "it is not verified")
+	case r.isRestorable(), r.isOnAnotherReplica():
+		problem = fact("note", problem.Value)
+	default:
+		problem.Value = cmp.Or(problem.Value, "it belongs to another relay") + ", so it is never counted or pruned"
 	}
-	lines := append(e.DrawFacts(factsOf(slices.Insert(facts, 0, alarmIf(true, "problem", problem))...)), "")
-	if !r.isRestorable() {
-		return append(lines, e.Theme.Alarm(widget.Truncate("Do not restore this file. Use a verified backup.", e.Width)))
+	lines := append(e.DrawFacts(factsOf(slices.Insert(facts, 0, problem)...)), "")
+	switch {
+	case r.isRestorable():
+		return append(lines, restoreSteps(e, r.copyForCommand(e))...)
+	case r.isOnAnotherReplica():
+		return append(lines, widget.Wrap("To verify, drill or restore it, use the machine of that replica.", e.Width, 3)...)
 	}
-	return append(lines, restoreSteps(e, r.copyForCommand(e))...)
+	return append(lines, e.Theme.Alarm(widget.Truncate("Do not restore this file. Use a verified backup.", e.Width)))
 }

@@ -189,10 +189,13 @@ func (m overview) snapshotLines() (lines []string) {
 		lines = []string{"✓ no alarms"}
 	}
 	lines = append(lines, m.DrawFacts(m.facts(false))...)
-	for _, t := range []widget.Table{m.queueTable(m.data.Deepest, -1), m.jobTable(m.data.Jobs)} {
+	add := func(title string, t widget.Table) {
 		if len(t.Rows) > 0 {
-			lines = slices.Concat(lines, []string{""}, t.Lines(m.Width, 1+len(t.Rows), ""))
+			lines = slices.Concat(lines, []string{"", title}, t.Lines(m.Width, 1+len(t.Rows), ""))
 		}
 	}
+	add("Longest queues", m.queueTable(m.data.Deepest, -1))
+	add("Oldest mail", m.queueTable(m.data.Longest, -1))
+	add("Jobs", m.jobTable(m.data.Jobs))
 	return lines
 }

@@ -19,6 +19,13 @@ import (
 // that may not have arrived, evidence events that cannot be projected, held items and refused pushes.
 func newQuarantine(kind string) kit.Screen { return kit.NewList(quarantineSpec(kind), "") }
 
+// newEvidence lists the quarantine's evidence events alone.
+func newEvidence(filter string) kit.Screen {
+	spec := quarantineSpec(kindEvent)
+	spec.Title, spec.Views = "Evidence", nil
+	return kit.NewList(spec, filter)
+}
+
 // quarantineTexts holds the caption and the text for an empty list, by kind.
 var quarantineTexts = map[string]struct{ caption, empty string }{
 	"":                      {"undelivered alerts, held items by sender, refused pushes", "nothing needs attention"},

@@ -49,7 +49,7 @@ func Others() []Entry {
 		{Name: "deny", About: "denials of hosts and client IDs", Open: newDenials},
 		{Name: "senders", About: "whose mail each host accepts", Open: newSenderLists},
 		{Name: "items", Arg: "FILTER", About: "queued items of all hosts", Open: newAllItems},
-		{Name: "evidence", About: "events that cannot be projected", Open: func(filter string) kit.Screen { return kit.NewList(quarantineSpec(kindEvent), filter) }},
+		{Name: "evidence", About: "events that cannot be projected", Open: newEvidence},
 		{Name: "invites", About: "create and revoke invites", Open: newInvites},
 		{Name: "tokens", About: "create and revoke admin tokens", Open: newTokens},
 		{Name: "quotas", Arg: "[HOST]", About: "limits of hosts and accounts", Open: newQuotas},

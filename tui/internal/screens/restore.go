@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -21,7 +23,12 @@ import (
 func restoreAction() kit.Action[backupRow] {
 	return kit.Action[backupRow]{
 		Key: widget.Bind("restore", "R"), Applies: backupRow.isRestorable,
-		WhyNot: func(backupRow) string { return "only a verified backup of this relay can be restored" },
+		WhyNot: func(r backupRow) string {
+			if r.isOnAnotherReplica() {
+				return r.problem() + ": restore it there"
+			}
+			return "only a verified backup of this relay can be restored"
+		},
 		Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
 			b, setup := rows[0].preferred(placeLocal), e.Status.Setup
 			if b.Receipt.Encrypted && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
@@ -85,14 +92,18 @@ type restore struct {
 // restoreDialog has the relay check a backup, shows the plan, and restores once it is confirmed.
 func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
 	r := &restore{Env: e, action: admin.RestoreAction{Action: admin.Action{Actor: e.Actor}, Name: b.Path, Identity: identity}, task: kit.NewTask("restoring")}
+	word := "restore"
+	if isNamed := e.ContextFlag != "" || e.RelayLabel != e.RelayName; isNamed { // a folder or a tunnel's address tells no two relays apart
+		word = typeable(e.RelayLabel, word)
+	}
 	return kit.Dialog{
 		Title: "Restore " + filepath.Base(b.Path) + "?", Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Apply: r.apply,
-		Caution: "The relay restarts and its store is replaced, even if you then quit.", ConfirmWord: typeable(e.RelayLabel, "restore"),
+		Caution: "The relay restarts and its store is replaced, even if you then quit.", ConfirmWord: word,
 	}
 }
 
 func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
-	r.task.Report("checking the backup", 0, 0)
+	r.task.Report("starting", 0, 0)
 	st, err := r.Service.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -101,46 +112,77 @@ func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
 		return nil, errors.New("this relay cannot restore while it runs: on the backup's row, t shows the steps")
 	}
 	if r.action.Force = slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" }); r.action.Force {
-		lines = []string{"WARNING: the store is damaged, so its mail and its latest changes may not be merged."}
+		lines = []string{"WARNING: the store is damaged, so this restore is forced. Revocations that cannot be read from it or from a bucket are lost."}
 	}
-	if r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report); err != nil {
+	r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report)
+	if errors.Is(err, admin.ErrUnhealthy) { // a restore never changes the list of backups
+		err = fmt.Errorf("the backup failed a check; v verifies and marks it: %w", err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	r.keepPlan = context.AfterFunc(ctx, func() { r.planned.Cancel(ctx) })
 	return append(lines, planLines(r.planned.Receipt)...), nil
 }
 
-// planLines describes a plan. Its warnings come first, because a small window shows only the start.
-func planLines(plan backup.RestoreReceipt) []string {
-	var warnings, rest []string
-	for _, f := range describe.RestorePlan(plan) {
-		switch {
-		case f.Severity != "":
-			warnings = append(warnings, f.Label+": "+f.Value)
-		case f.Label == "": // it continues the previous fact
-			rest[len(rest)-1] += " " + f.Value
-		default:
-			rest = append(rest, f.Label+": "+f.Value)
+// warningsFirst reorders a restore's facts, because a small window shows only the start.
+func warningsFirst(facts describe.Facts) (sorted describe.Facts) {
+	for _, isWarning := range []bool{true, false} {
+		for _, f := range facts {
+			if (f.Severity != "") == isWarning {
+				sorted = append(sorted, f)
+			}
 		}
 	}
-	return append(warnings, rest...)
+	return sorted
+}
+
+func planLines(plan backup.RestoreReceipt) (lines []string) {
+	for _, f := range warningsFirst(describe.RestorePlan(plan)) {
+		if f.Label == "" { // it continues the previous fact
+			lines[len(lines)-1] += " " + f.Value
+		} else {
+			lines = append(lines, f.Label+": "+f.Value)
+		}
+	}
+	return lines
 }
 
 func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 	r.keepPlan()
 	r.task.Report("asking the relay to restart", 0, 0)
 	receipt, err := r.planned.Confirm(ctx, a)
-	if err != nil {
-		// The error is not wrapped: if the last poll was unsent, it would read as "nothing was changed".
-		return kit.Result{Text: "The restore did not finish", Facts: describe.Facts{alarmIf(true, "error", err.Error())}}, errors.New(err.Error())
+	if err == nil {
+		return r.result(receipt), nil
 	}
-	if receipt.Undo != "" {
-		receipt.Undo = describe.RestartCommand(receipt.Rollback, relayFlags(r.Env))
+	title, text := "The restore failed", strings.ReplaceAll(err.Error(), "\n", "; ")
+	if errors.Is(err, workflow.ErrRestoreUnknown) {
+		title = "The outcome of the restore is unknown"
 	}
-	if receipt.Undo != "" && r.action.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
-		receipt.Undo += " --identity IDENTITY_FILE"
+	// The error is not wrapped: if the last poll was unsent, it would read as "nothing was changed".
+	return kit.Result{Text: title, Facts: describe.Facts{alarmIf(true, "error", text)}}, errors.New(text)
+}
+
+// result describes a restore that has happened. Its value is the command that undoes it.
+func (r *restore) result(receipt backup.RestoreReceipt) kit.Result {
+	result, canUndo := kit.Result{Text: "✓ restored"}, receipt.Undo != ""
+	if n := len(receipt.Warnings); n > 0 {
+		result.Text = "! restored, with " + display.Plural(n, "warning")
 	}
-	return kit.Result{Text: "✓ restored: the relay is serving again, and takes a backup immediately", Facts: describe.Restored(receipt)}, nil
+	receipt.Undo = "" // the relay's own command may not work from here
+	result.Text, result.Facts = result.Text+": the relay is serving again", warningsFirst(describe.Restored(receipt))
+	if !canUndo {
+		return result
+	}
+	result.Text += ". To go back, run:"
+	result.Value = describe.RestartCommand(receipt.Rollback, relayFlags(r.Env))
+	if r.StoreDir+r.ContextFlag == "" {
+		result.Value += " --token-file TOKEN_FILE"
+	}
+	if r.action.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
+		result.Value += " --identity IDENTITY_FILE"
+	}
+	return result
 }
 
 // relayFlags returns the flags that select this relay in a command.

@@ -37,7 +37,7 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw, ": ") })
 		m.keys("-l", "deploy\r"+w.tui.url+"\r")
 		awaitFacts(t, m, func() []string {
-			return append(restoreCounts(printed.out, " "), "✓ restored", "to go back", "--restart --store-dir "+w.tui.dir)
+			return append(restoreCounts(printed.out, " "), "restored, with 1 warning", "To go back", "--restart --store-dir "+w.tui.dir)
 		})
 		newEpoch := testkit.Must(w.tui.api.Status(ctx)).Epoch
 		testkit.Equal(t, "the epoch has changed", newEpoch != oldEpoch, true)

@@ -222,7 +222,7 @@ func TestEveryAdminNounOpensAScreen(t *testing.T) {
 	}
 	m := newTmux(t, 160, 30, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--store-dir", dir)
 	m.awaitText("Needs you")
-	titles := map[string]string{"deny": "deny list", "drills": "backups", "evidence": "quarantine"}
+	titles := map[string]string{"deny": "deny list", "drills": "backups"}
 	for _, noun := range nouns {
 		m.keys(":log", "Enter")
 		m.awaitText("[7 Log]")
