@@ -29,7 +29,11 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 	}
 	serving, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- server.New(server.Options{Relay: d.relay, Now: d.Now}).Serve(serving, l) }()
+	// The test hosts do not retry, so closing their connection during a slow check would fail the drill.
+	patient := server.Timeouts{Header: time.Hour, Body: time.Hour, Idle: time.Hour}
+	go func() {
+		ended <- server.New(server.Options{Relay: d.relay, Now: d.Now, Times: patient}).Serve(serving, l)
+	}()
 	d.stopRelay = func() error { stop(); return <-ended }
 	if d.client, err = relayclient.New("http://"+l.Addr().String(), relayclient.Options{Now: d.Now, Timeout: time.Minute}); err != nil {
 		return err
