@@ -195,7 +195,7 @@ func keyLines(list []key.Binding) string {
 
 func TestDocsAreFresh(t *testing.T) {
 	t.Parallel()
-	overview := newBusyShowcase(t).open(t, 100, 26, "1", withColour)
+	overview := newBusyShowcase(t).open(t, 100, 23, "1", withColour)
 	for file, want := range map[string]string{docsFile: docs(t, newShowcase(t)), pictureFile: picture(t, overview, darkPalette)} {
 		if flag.Lookup("update").Value.String() == "true" {
 			testkit.NoError(t, os.WriteFile(file, []byte(want), 0o644))

@@ -218,6 +218,7 @@ var unstableValues = []struct {
 	{regexp.MustCompile(`"(contents_sha256|wire_hash)":"[0-9a-f]{64}"`), `"$1":"` + strings.Repeat("cd34", 16) + `"`},
 	{regexp.MustCompile(`"free_bytes":\d+,"disk_bytes":\d+`), `"free_bytes":3865470566,"disk_bytes":5368709120`},
 	{regexp.MustCompile(`"(data|log)_bytes":\d+`), `"${1}_bytes":1048576`},
+	{regexp.MustCompile(`"items_per_day":\d+,"store_bytes":\d+,"backup_bytes":\d+`), `"items_per_day":7900,"store_bytes":41943040,"backup_bytes":41943040`},
 	{regexp.MustCompile(`"(rto|took)_seconds":[\d.e-]+`), `"${1}_seconds":0.5`},
 	{regexp.MustCompile(`restored in [\d.]+ s`), "restored in 0.5 s"},
 }
