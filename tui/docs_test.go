@@ -44,12 +44,12 @@ agentmbx relay admin --once                         print the seven tabs as text
   'DISCONNECTED', 'NO RESPONSE' or 'REQUEST FAILED', and the last data stays on screen.
   It also shows hosts that wait for approval, 'MAINTENANCE', and 'read-only'.
 - 'enter' opens the selected row and 'esc' returns. Switching tabs closes what you opened.
-- A list's frame shows its count, filter and order. From 130 columns, or from 100×34, a
+- The frame of a list shows its count, filter and order. From 130 columns, or from 100×34, a
   preview shows what 'enter' would open.
 - Names come first in a narrow window. Columns that do not fit, or that are empty in every
   row, are left out; open a row to see all of its values.
 - '--once' needs no terminal. If no relay is running, it opens the store directly.
-- Colours come from your terminal's palette, and 'NO_COLOR' turns them off. A locale without
+- Colours come from the terminal palette, and 'NO_COLOR' turns them off. A locale without
   UTF-8 selects ASCII. A terminal that reports no size gets 'COLUMNS' and 'LINES', or 80×24.
   With 'TERM=dumb' or no terminal, the exit code is 2.
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
@@ -58,7 +58,7 @@ agentmbx relay admin --once                         print the seven tabs as text
 ## Filter a list
 
 '/' filters a list by any ID, fingerprint or name. Every word must match. Type '…', '...' or
-'~' for the omitted part of a shortened name. While you type, the list's title shows
+'~' for the omitted part of a shortened name. While you type, the title of the list shows
 which of these fields it accepts:
 
 | field | other spelling | selects |
@@ -85,8 +85,8 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 
 ## End a flood
 
-1. On the overview, open the queue with 'enter' and press 'o' for its senders. An alarm about
-   a full queue opens them directly. The largest sender is first.
+1. On the overview, select the queue, open it with 'enter' and press 'o' for its senders.
+   An alarm about a full queue opens them directly. The largest sender is first.
 2. Press 'B' to block the sender and hold its mail in every queue, or 'X' to block it and
    discard the mail. 'h' only holds, and 'b' only blocks.
 3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
@@ -96,9 +96,9 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 ## Restore a backup
 
 1. In Backups (5), select a backup and press 'R'. The relay checks it while it still serves.
-   It uses the local copy if that is good, and otherwise the bucket's.
-2. Read the plan, and type the relay's name, or 'restore' if it has none. 'esc' discards the
-   plan and changes nothing.
+   It uses the local copy if that is good, and otherwise the one in the bucket.
+2. Read the plan, and type the name of the relay, or 'restore' if it has none. 'esc' discards
+   the plan and changes nothing.
 3. The header shows 'RESTORING' while the relay restarts. The TUI reconnects, and shows the
    result and the command that undoes it, which 'y' copies.
 
