@@ -19,7 +19,7 @@ func TestTypeable(t *testing.T) {
 
 // The command quotes paths for the shell. For a remote relay it comes from the backup's manifest.
 func TestRestoreCommand(t *testing.T) {
-	b := backup.Entry{Path: "/data/it's here/b.db", Verified: true, Receipt: backup.Manifest{Restore: "agentmbx relay restore b.db"}}
+	b := backup.Entry{Path: "/data/it's here/b.db", Receipt: backup.Manifest{Restore: "agentmbx relay restore b.db"}}
 	restoreCommand := func(e kit.Env) string {
 		command, _ := howToRestore(e, b)
 		return command
