@@ -100,7 +100,8 @@ func (s *driver) fits() *driver {
 		assertFits(s.t, "screen", s.drawScreen(w, h-frameLines), w, h-frameLines)
 		assertFits(s.t, "window", s.view(), w, h)
 		s.lacks("this window is")
-		if box := strings.Count(s.view(), "┏") + strings.Count(s.view(), "┛"); box == 1 || box == 2 && !focusedLine.MatchString(s.view()) {
+		corners := strings.Count(s.view(), "┏") + strings.Count(s.view(), "┛")
+		if isWhole := corners == 2 && focusedLine.MatchString(s.view()); corners > 0 && !isWhole {
 			s.t.Fatalf("got\n%s\nwant the whole dialog, with its focused line", s.view())
 		}
 	}

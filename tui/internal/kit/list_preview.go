@@ -61,7 +61,10 @@ func (m List[T]) loadPreview(e Env, effect Effect) (Screen, Effect) {
 		return m, effect
 	}
 	row, ok := m.list.selectedRow()
-	if !ok || m.preview.isOf(m.spec.ID(row)) && !m.preview.stale {
+	if !ok {
+		return m, effect
+	}
+	if isCurrent := m.preview.isOf(m.spec.ID(row)) && !m.preview.stale; isCurrent {
 		return m, effect
 	}
 	m.preview.loading, m.preview.stale = true, false

@@ -54,7 +54,7 @@ func (t *Task) context(limit time.Duration) (context.Context, context.CancelFunc
 // ProgressText describes the progress of a task or a job's run, with a bar if the total is known.
 func ProgressText(p *jobs.Progress) string {
 	switch {
-	case p == nil || p.Stage == "" && p.Total <= 0:
+	case p == nil, p.Stage == "" && p.Total <= 0:
 		return "running"
 	case p.Total <= 0 && p.Done <= 0:
 		return p.Stage

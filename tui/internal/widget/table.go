@@ -158,7 +158,8 @@ func (t Table) Count() string {
 // Position says which rows a table of h lines shows, or returns "" if it shows all.
 func (t Table) Position(h int) string {
 	top, end := t.visibleRange(h)
-	if len(t.Rows) == 0 || end-top == len(t.Rows) && !t.HasMore {
+	showsAll := end-top == len(t.Rows) && !t.HasMore
+	if showsAll || len(t.Rows) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%d-%d of %s", top+1, end, t.Count())
