@@ -96,8 +96,7 @@ func (m app) reportOutcome(id int, done kit.DoneMsg) (app, tea.Cmd) {
 		m.runs = append(slices.Clip(m.runs), trackedRun{*done.Run, done.OnEnd})
 		return m.updateRun(id, runMsg{id: done.Run.ID, run: *done.Run})
 	}
-	hasText := done.Err == nil && (len(done.Lines) > 0 || done.Value != "")
-	if hasText || len(done.Facts) > 0 {
+	if done.FillsWindow() {
 		m.results, m.top = append(slices.Clip(m.results), done.Result), 0
 	}
 	m = m.setStatus(done.Text, done.Err)

@@ -60,3 +60,25 @@ func TestPreviewTakesNoKeys(t *testing.T) {
 	testkit.Equal(t, "cursors", strings.Count(s.view(), "▸"), 1)
 	s.press("j").sees("2000 items").lacks("envelope")
 }
+
+// countedHosts counts the reads of a single host.
+type countedHosts struct {
+	unfilteredLists
+	reads *int
+}
+
+func (c countedHosts) Enrolment(ctx context.Context, key wire.PublicKey) (admin.Enrolment, error) {
+	*c.reads++
+	return c.fakeService.Enrolment(ctx, key)
+}
+
+func TestPreviewIsLoadedOnceForAllPagesOfARefresh(t *testing.T) {
+	t.Parallel()
+	relay := countedHosts{unfilteredLists{newFleetService(300)}, new(int)}
+	s := newDriver(t, relay)
+	s.resize(140, 40)
+	s.press("3", "s").sees("Hosts (340)") // a sorted list reads every page on each refresh
+	*relay.reads = 0
+	s.advance(2 * time.Second)
+	testkit.Equal(t, "loads of the preview", *relay.reads, 1)
+}

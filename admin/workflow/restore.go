@@ -45,7 +45,7 @@ func Restore(ctx context.Context, svc admin.API, a admin.RestoreAction, confirm 
 
 // PlannedRestore is a restore that the relay has checked, and that waits for Confirm or Cancel.
 type PlannedRestore struct {
-	Receipt backup.RestoreReceipt // what the restore would do
+	Receipt backup.RestoreReceipt // the result of a dry run
 
 	run  restoreRun
 	took time.Duration

@@ -53,19 +53,16 @@ func Join(separator string, texts ...string) string {
 	return strings.Join(NonEmpty(texts...), separator)
 }
 
-// ToneOf returns the tone for the severity of a describe.Fact or a condition.
-func ToneOf(severity string) widget.Tone {
+// Paint styles sanitised text by the severity of a describe.Fact.
+func (e Env) Paint(severity, text string) string {
 	switch severity {
 	case admin.SeverityCritical:
-		return widget.Alarm
+		return e.Theme.Alarm(text)
 	case admin.SeverityWarning:
-		return widget.Warn
+		return e.Theme.Warn(text)
 	}
-	return widget.Plain
+	return text
 }
-
-// Paint styles sanitised text by the severity of a describe.Fact.
-func (e Env) Paint(severity, text string) string { return e.Theme.Paint(ToneOf(severity), text) }
 
 const (
 	maxLabelWidth = 24 // in cells

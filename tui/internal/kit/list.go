@@ -191,9 +191,12 @@ func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 
 func (m List[T]) applyLoad(msg listMsg[T]) (_ List[T], effect Effect) {
 	if msg.err == nil && msg.generation == m.list.generation {
-		m.summary, m.below, m.version, m.preview.stale = msg.summary, msg.below, msg.version, true
+		m.summary, m.below, m.version = msg.summary, msg.below, msg.version
 	}
 	m.list, effect = m.list.applyPage(msg.pageMsg)
+	if msg.err == nil && m.list.isComplete() { // not after each page of a long list
+		m.preview.stale = true
+	}
 	return m, effect
 }
 

@@ -128,6 +128,14 @@ type DoneMsg struct {
 	Err error
 }
 
+// FillsWindow reports whether the result needs more than the status line.
+func (m DoneMsg) FillsWindow() bool {
+	if m.Err != nil {
+		return len(m.Facts) > 0
+	}
+	return len(m.Facts) > 0 || len(m.Lines) > 0 || m.Value != ""
+}
+
 // Response is a message that may hold an error, which the app displays in the frame, so that
 // the screen can keep showing its old data. If a load fails because the relay is unreachable,
 // the screen does not receive the response.

@@ -58,8 +58,10 @@ func groupBackups(list []backup.Entry, drills []drillRow) (rows []backupRow) {
 }
 
 func (r backupRow) wasDrilledIn(d drillRow) bool {
-	sameContent := d.SHA256 != "" && d.SHA256 == r.manifest().SHA256
-	return sameContent || slices.ContainsFunc(r.copies, func(e backup.Entry) bool { return e.Path == d.File && !d.At.Before(e.Receipt.At) })
+	if d.SHA256 != "" && d.SHA256 == r.manifest().SHA256 {
+		return true
+	}
+	return slices.ContainsFunc(r.copies, func(e backup.Entry) bool { return e.Path == d.File && !d.At.Before(e.Receipt.At) })
 }
 
 func (r backupRow) id() string                { return r.copies[0].Path }

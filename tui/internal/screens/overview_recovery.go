@@ -122,7 +122,8 @@ func (m overview) drillState() (string, widget.Tone) {
 	}
 	// A run that could not start has no report, and must not hide behind an earlier one that passed.
 	failed := job != nil && job.Last != nil && job.Last.Outcome != store.OutcomeOK
-	if failed && (d == nil || !job.Last.StartedAt.Before(d.At)) {
+	hasLaterReport := failed && d != nil && d.At.After(job.Last.StartedAt)
+	if failed && !hasLaterReport {
 		return "✗ " + job.Last.Outcome + " " + m.Ago(job.Last.StartedAt), widget.Alarm
 	}
 	switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -64,9 +65,6 @@ var queueOrders = map[store.QueueOrder]string{
 	store.ByOldest: "by oldest item",
 }
 
-// nearlyFullPercent is the share of its quota from which the relay reports a queue.
-const nearlyFullPercent = 80
-
 // thinGauge keeps the gauges of adjacent rows from merging into one block.
 var thinGauge = strings.NewReplacer("█", "━", "░", "─")
 
@@ -82,7 +80,9 @@ func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	if q.Percent > 0 {
 		gauge = thinGauge.Replace(widget.Gauge(float64(q.Percent)/100, 5))
 	}
-	return widget.Row{Alarm: !q.Live || q.Percent >= nearlyFullPercent, Cells: []string{hostName(q.Target), display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+	usage := relay.QuotaUsage{Kind: relay.QuotaOfHost, Percent: q.Percent}
+	usage.Host.Live = q.Live
+	return widget.Row{Alarm: !q.Live || usage.NearlyFull(), Cells: []string{hostName(q.Target), display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
 		percent, gauge, e.Age(q.Oldest), seen, q.Target.Fingerprint, q.Account}}
 }
 

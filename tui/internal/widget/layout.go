@@ -11,7 +11,7 @@ const (
 	minNarrowed = 10 // no column is narrowed below this
 )
 
-// UsualWidth is the width of a terminal that nobody has resized.
+// UsualWidth is the default width of a terminal.
 const UsualWidth = 80
 
 // placed is a column that is drawn.

@@ -7,8 +7,8 @@ import (
 	"github.com/charmbracelet/lipgloss"
 )
 
-// What a Panel takes from its size: a line of border above and below, and for text, a cell of
-// border and one of padding on each side.
+// A Panel's border takes PanelLines of its height. For text, its border and padding take
+// PanelCells of its width.
 const (
 	PanelLines = 2
 	PanelCells = 4
@@ -23,7 +23,7 @@ type Panel struct {
 	Title, Highlight, Caption string
 	Note, Position            string
 	Tone                      Tone // of the border and the title; Plain draws a faint border
-	Heavy                     bool // has a thick border, which stands out without colour
+	Heavy                     bool // has a thick border, which is distinct even without colour
 	Bare                      bool // has no border, so that each label takes a line of its own
 }
 

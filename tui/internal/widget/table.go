@@ -137,7 +137,8 @@ func (t Table) Lines(w, h int, empty string) []string {
 	}
 	if at := t.SelectedIndex(); at >= 0 && t.wrappedLines(h) > 0 {
 		text, last := t.Rows[at].Cells[len(t.Columns)-1], columns[len(columns)-1]
-		if text != "" && (last.index < len(t.Columns)-1 || Width(Sanitise(text)) > last.width) {
+		isCut := last.index < len(t.Columns)-1 || Width(Sanitise(text)) > last.width
+		if isCut && text != "" {
 			lines = append(lines, make([]string, h-t.wrappedLines(h)-len(lines))...)
 			for _, l := range Wrap(text, w-PanelCells, t.wrappedLines(h)) {
 				lines = append(lines, " "+t.Theme.Chart(l))

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -56,12 +57,25 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 		}
 		*changes = slices.DeleteFunc(*changes, func(row string) bool { return strings.HasPrefix(row[1:], "log ") || strings.HasPrefix(row[1:], "run ") })
 	}
-	changes := strings.Join(byKeyboard, "\n")
-	testkit.Equal(t, "what the TUI changed", changes, strings.Join(byCommand, "\n"))
+	changes := withoutLastSeen(byKeyboard)
+	testkit.Equal(t, "what the TUI changed", changes, withoutLastSeen(byCommand))
 	if !strings.Contains(changes, newer) || strings.Contains(changes, kept) {
 		t.Errorf("got the changes\n%s\nwant only the item after the backup, %s, removed", changes, newer)
 	}
 	w.tui.run(t, "admin hosts show revoked-later", "").want(t, 0, "revoked")
+}
+
+var lastSeen = regexp.MustCompile(`,"last_seen":"[^"]*"`)
+
+// withoutLastSeen joins changes, apart from those of only a last-seen time. A relay saves these
+// times periodically, so one twin's backup may have a time that the other's lacks.
+func withoutLastSeen(changes []string) string {
+	all := strings.Split(lastSeen.ReplaceAllString(strings.Join(changes, "\n"), ""), "\n")
+	kept := slices.DeleteFunc(slices.Clone(all), func(row string) bool {
+		return len(row) > 0 && slices.Contains(all, "+"+row[1:]) && slices.Contains(all, "-"+row[1:])
+	})
+	slices.Sort(kept)
+	return strings.Join(kept, "\n")
 }
 
 // restoreCounts returns the lines of a restore's report that are the same for both twins, with

@@ -200,7 +200,7 @@ func (r *twinRelay) storedRows(t *testing.T) []string {
 	}
 	ownKey := strings.NewReplacer(r.key.String(), "RELAY", r.key.Fingerprint(), "RELAY")
 	for i, row := range rows {
-		row = generatedValue.ReplaceAllString(ownKey.Replace(lastSeen.ReplaceAllString(row, "")), "_")
+		row = generatedValue.ReplaceAllString(ownKey.Replace(row), "_")
 		rows[i] = timestamp.ReplaceAllStringFunc(row, hoursFromNow)
 	}
 	return rows
@@ -216,9 +216,7 @@ func jsonRows[T any](kind string, list []T) (rows []string) {
 var (
 	// generatedValue matches an actor's front end, serial numbers, random IDs, hashes and run times.
 	generatedValue = regexp.MustCompile(`\b(cli|tui):|"(id|run|\w*seq|took_ns)":\d+|"[0-9a-f]{12,}"|invite [0-9a-f]{12}`)
-	// lastSeen is saved in the relay's own time, so one twin's backup may have it and the other's not.
-	lastSeen  = regexp.MustCompile(`"last_seen":"[^"]*",?`)
-	timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
+	timestamp      = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
 )
 
 // hoursFromNow keeps enough of a time to tell one duration from another.
