@@ -38,18 +38,36 @@ type NextQuery struct {
 	Thread string        // if not empty, the ID of a thread or of a message in it
 	Lease  time.Duration // zero means DefaultLease
 	Wait   *Wait         // if not nil, wait until there is a message
+
+	// Client also selects the replies that [Agent.ReserveReplies] keeps for this client.
+	Client string
+
+	// SkipAwaited leaves replies and notices alone while an older message is leased, because the
+	// work on that message may be waiting for them.
+	SkipAwaited bool
 }
 
 // Next leases the oldest message that is not acked, withheld or leased, marks it as read and returns it
-// with its body. It returns ErrNoMail if there is none.
+// with its body. It returns ErrNoMail if there is none. A wait in the thread of a message that the
+// agent sent ends with ErrUnanswerable once nobody can answer.
 func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 	if q.Thread != "" {
 		a.host.addIndexes(ctx)
 	}
 	var page Page[Message]
 	err := a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
-		page, err = a.claim(ctx, claimQuery{thread: q.Thread, limit: 1, lease: cmp.Or(q.Lease, DefaultLease), read: true})
-		return len(page.Messages) > 0, err
+		var ended error // checked first, because a peer can answer and then leave
+		if q.Wait != nil && q.Thread != "" {
+			ended = a.checkThreadAnswerable(ctx, q.Thread)
+		}
+		page, err = a.claim(ctx, claimQuery{
+			ClaimFilter: hostdb.ClaimFilter{Thread: q.Thread, Client: q.Client, SkipAwaited: q.SkipAwaited},
+			limit:       1, lease: cmp.Or(q.Lease, DefaultLease), read: true,
+		})
+		if len(page.Messages) > 0 {
+			return true, nil
+		}
+		return false, cmp.Or(err, ended)
 	})
 	switch {
 	case err != nil:
@@ -62,10 +80,12 @@ func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 }
 
 type claimQuery struct {
-	thread, after string
-	limit         int
-	lease         time.Duration
-	read          bool // mark the messages as read, and include their bodies
+	hostdb.ClaimFilter // its Thread may be a message's ID; findClaimable sets Mailbox and After
+
+	after string
+	limit int
+	lease time.Duration
+	read  bool // mark the messages as read, and include their bodies
 }
 
 // claim leases the messages that q selects. It takes no write lock if there are none.
@@ -109,8 +129,9 @@ func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.thread != "" {
-		q.thread, err = a.findThread(t, q.thread)
+	q.Mailbox, q.After = a.Mailbox(), after
+	if q.Thread != "" {
+		q.Thread, err = a.findThread(t, q.Thread)
 		if errors.Is(err, ErrNoMessage) { // its first message may be on its way
 			return nil, nil
 		}
@@ -118,7 +139,7 @@ func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
 			return nil, err
 		}
 	}
-	return hostdb.Claimable(t, a.Mailbox(), q.thread, after, limit)
+	return hostdb.Claimable(t, q.ClaimFilter, limit)
 }
 
 func (a Agent) claimMessage(t *tx, id string, q claimQuery) (Message, error) {

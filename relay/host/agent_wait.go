@@ -4,19 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Errors that end a wait.
 var (
-	ErrNoMail      = errors.New("no mail")
-	ErrUndelivered = errors.New("the message was not delivered")
+	ErrNoMail       = errors.New("no mail")
+	ErrUndelivered  = errors.New("the message was not delivered")
+	ErrUnanswerable = errors.New("no reply can arrive")
 )
 
 // Wait configures a wait for mail.
@@ -27,6 +25,9 @@ type Wait struct {
 	// Idle, if not nil, is called after each check that found nothing, which is at least once a
 	// second. An error ends the wait.
 	Idle func(DaemonStatus) error
+
+	// Sync sends and receives mail during the wait, whenever no daemon is running.
+	Sync bool
 }
 
 // repeatUntilMail calls find until it finds mail, or only once if w is nil. It fails if the
@@ -44,9 +45,15 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 		waitCtx, cancel = context.WithTimeout(ctx, w.Timeout)
 		defer cancel()
 	}
+	rounds := standIn{host: a.host}
 	check := func() (done bool, err error) {
 		if err := a.host.reloadFiles(ctx); err != nil { // after a rotation, receipts need the new key
 			return false, err
+		}
+		if w.Sync {
+			if err := rounds.runIfDue(waitCtx); err != nil && waitCtx.Err() == nil {
+				return false, err
+			}
 		}
 		if found, err := find(); found || err != nil {
 			return found, err
@@ -80,32 +87,42 @@ func (a Agent) ExplainNoMail(ctx context.Context, thread string) (string, error)
 		}
 		return open[0].ID + " is leased until " + wire.FormatTime(open[0].LeasedUntil), nil
 	}
-	m, err := a.SentMail(ctx, thread)
-	if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrAmbiguousID) {
-		_, err = hostdb.Load(ctx, a.host.db, a.findThread, thread)
-	}
-	switch {
-	case errors.Is(err, ErrNoMessage):
-		return "this mailbox has no message in that thread: check the ID", nil
-	case m.reachesNobody():
-		return m.ID + " was not delivered", err
-	case slices.ContainsFunc(m.Confirmations, func(c Confirmation) bool { return c.NewMailbox }):
-		return m.ID + " went to a " + newMailboxNote, err
-	}
-	return "", err
+	return hostdb.ReadValue(ctx, a.host.db, func(t *tx) (string, error) { return a.explainQuietThread(t, thread) })
 }
 
-// replyLease is how long a reply is kept for a waiting sender that no longer renews the lease.
-const replyLease = time.Minute
+func (a Agent) explainQuietThread(t *tx, thread string) (string, error) {
+	id, err := a.findID(t, hostdb.Sent, thread)
+	if isUnknownID(err) {
+		if _, err = a.findThread(t, thread); errors.Is(err, ErrNoMessage) {
+			return "this mailbox has no message in that thread: check the ID", nil
+		}
+		return "", err
+	}
+	if err != nil {
+		return "", err
+	}
+	if reply, err := hostdb.FirstReply(t, id, a.Mailbox()); err != nil || reply != "" {
+		return id + " was already answered by " + reply + ", which is in its thread", err
+	}
+	m := SentMessage{Message: Message{ID: id}}
+	if err := a.host.loadProgress(t, &m); err != nil {
+		return "", err
+	}
+	err = a.host.checkAnswerable(t, m)
+	if errors.Is(err, ErrUnanswerable) {
+		return err.Error(), nil
+	}
+	return m.explainSilence(), err
+}
 
-func (a Agent) leaseReplies(t *tx, id string) error {
-	return hostdb.LeaseOnReplies(id, a.Mailbox()).Save(t, a.host.newLease(replyLease, 0))
+func isUnknownID(err error) bool {
+	return errors.Is(err, ErrNoMessage) || errors.Is(err, ErrAmbiguousID)
 }
 
 // WaitForReply waits for the first reply to the message id, which the agent sent with
-// Draft.AwaitReply, and returns it as Next would. The error matches ErrUndelivered once the
-// message has failed for every recipient. Later replies go to the mailbox's workers, and so do
-// progress notes, which have the kind "status" and ask for no reply.
+// Draft.AwaitReply, and returns it as Next would. The error matches ErrUnanswerable once no
+// recipient can answer, and also ErrUndelivered if the message has failed for all of them. Later replies
+// go to the mailbox's workers, and so do progress notes, which have the kind "status" and ask for no reply.
 func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Message, err error) {
 	a.host.addIndexes(ctx)
 	var replyID string
@@ -117,12 +134,12 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 			if replyID, err = hostdb.FirstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
 				return false, err
 			}
-			if err := a.host.checkDeliverable(t, id); err != nil {
+			if err := a.host.checkAwaited(t, id); err != nil {
 				return false, err
 			}
 			lease, err := hostdb.LeaseOnReplies(id, a.Mailbox()).Load(t)
 			return !lease.Holds(t.Now + replyLease.Milliseconds()/2), err
-		}, func(t *tx) error { return a.leaseReplies(t, id) })
+		}, func(t *tx) error { return a.leaseReplies(t, id, "") })
 		return replyID != "", err
 	})
 	defer a.host.requestTick()
@@ -135,26 +152,4 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 		return err
 	})
 	return reply, cmp.Or(err, waitErr)
-}
-
-// checkDeliverable returns ErrUndelivered if a sent message can no longer reach anyone. It returns
-// ErrNoMessage if its destinations are no longer stored, because no reply can then be verified.
-func (h *Host) checkDeliverable(t *tx, id string) error {
-	m := SentMessage{Message: Message{ID: id}}
-	if err := h.loadProgress(t, &m); err != nil {
-		return err
-	}
-	if len(m.Local)+len(m.Routes) == 0 {
-		return fmt.Errorf("%s: %w: it was pruned, or its mailbox was removed", id, ErrNoMessage)
-	}
-	if !m.reachesNobody() {
-		return nil
-	}
-	r := m.Routes[0]
-	return fmt.Errorf("%w to %s: %s", ErrUndelivered, r.Host, cmp.Or(display.Line(r.Error), "see agentmbx sent"))
-}
-
-func (m *SentMessage) reachesNobody() bool {
-	mayArrive := func(r Route) bool { return r.State != "undelivered" }
-	return len(m.Local) == 0 && len(m.Routes) > 0 && !slices.ContainsFunc(m.Routes, mayArrive)
 }

@@ -92,7 +92,7 @@ func TestWorkerLearnsWhyAThreadIsQuiet(t *testing.T) {
 	unknown, mistyped := send("nobody"), send("reviwer@beta")
 	runRounds(alpha, beta)
 	testkit.HasPrefix(t, "mail in the thread", testkit.Must(builder.Next(ctx, NextQuery{Thread: unknown})).Subject, "Undelivered to nobody")
-	for thread, want := range map[string]string{unknown: "not delivered", mistyped: "new mailbox", "other": "check the ID", "": "leased until"} {
+	for thread, want := range map[string]string{unknown: "not delivered", mistyped: "beta had no mailbox named reviwer", "other": "check the ID", "": "leased until"} {
 		testkit.Contains(t, "thread "+thread, testkit.Must(builder.ExplainNoMail(ctx, thread)), want)
 	}
 }

@@ -37,7 +37,7 @@ type DaemonOptions struct {
 // fails, it returns an error at once; close the Host, and the next Open recovers the file.
 // It also returns an error if host.db is moved, deleted or replaced.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
-	lock, err := hostdir.LockDaemon(h.opts.Home)
+	lock, err := hostdir.LockDaemonAfterStandIn(ctx, h.opts.Home)
 	if err != nil {
 		return err
 	}

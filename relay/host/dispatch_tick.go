@@ -31,7 +31,7 @@ func (h *Host) Tick(ctx context.Context) (report Report, err error) {
 // Once sends everything that is due, receives until the relay's queue is empty, and
 // returns. It suits scripts and hosts that are not always running.
 func (h *Host) Once(ctx context.Context) (total Report, err error) {
-	lock, err := hostdir.LockDaemon(h.opts.Home)
+	lock, err := hostdir.LockDaemonAfterStandIn(ctx, h.opts.Home)
 	if err != nil {
 		return Report{}, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -121,7 +122,7 @@ func Init(ctx context.Context, o Options, name string) error {
 		return err
 	}
 	if err := owner.MkdirAll(o.Home, 0o700); err != nil {
-		return err
+		return sandbox.Explain(err)
 	}
 	if err := hostdir.Check(o.Home); err != nil {
 		return err

@@ -38,14 +38,15 @@ func (h *Host) planDeparture(t *tx) (d Departure, err error) {
 	peers, errPeers := hostdb.AllPeers(t)
 	g, errGroups := hostdb.LoadGroups(t)
 	queued, atRelay, errMail := hostdb.CountOnItsWay(t)
-	d = Departure{Peers: []string{}, NotNotified: []string{}, Members: len(g.Own.Members), Abandoned: Abandoned{int(queued), int(atRelay)}}
+	notAcked, errAcks := hostdb.CountNotAcked(t)
+	d = Departure{Peers: []string{}, NotNotified: []string{}, Members: len(g.Own.Members), Abandoned: Abandoned{int(queued), int(atRelay), notAcked}}
 	for _, p := range peers {
 		d.Peers = append(d.Peers, p.Name)
 	}
 	d.Unacked, err = hostdb.CountUnacked(t)
 	left, errLeft := hostdb.LoadLeft(t)
 	d.Relay = cmp.Or(h.relayURL(), left.Relay)
-	return d, errors.Join(errPeers, errGroups, errMail, errLeft, err)
+	return d, errors.Join(errPeers, errGroups, errMail, errAcks, errLeft, err)
 }
 
 // Leave notifies every peer, ends the enrolment, removes the peers, and stops using the relay. It first

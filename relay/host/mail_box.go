@@ -84,18 +84,23 @@ func (h *Host) listMail(ctx context.Context, mailbox, after string, filter hostd
 	if err := h.catchUpOnRemovals(ctx); err != nil {
 		return nil, err
 	}
-	msgs = []Message{}
-	err = h.db.Read(ctx, func(t *tx) error {
+	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Message, error) {
 		from, err := positionAfter(t, mailbox, after)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		return hostdb.EachDelivery(t, mailbox, from, filter, limit, func(d hostdb.Delivery) error {
-			m, err := messageIn(t, d)
-			m.fillSummary(d.Msg, d.Envelope)
-			msgs = append(msgs, m)
-			return err
-		})
+		return loadSummaries(t, mailbox, from, filter, limit)
+	})
+}
+
+// loadSummaries returns up to limit of a mailbox's messages after a position, without bodies.
+func loadSummaries(t *tx, mailbox string, after int64, filter hostdb.MailFilter, limit int) ([]Message, error) {
+	msgs := []Message{}
+	err := hostdb.EachDelivery(t, mailbox, after, filter, limit, func(d hostdb.Delivery) error {
+		m, err := messageIn(t, d)
+		m.fillSummary(d.Msg, d.Envelope)
+		msgs = append(msgs, m)
+		return err
 	})
 	return msgs, err
 }

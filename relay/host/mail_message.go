@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,12 +31,19 @@ type Message struct {
 	Tags       []string    `json:"tags,omitempty"`
 	Meta       MessageMeta `json:"meta,omitzero"`
 
+	// Failed means that its sender reports a task that failed.
+	Failed bool `json:"failed,omitempty"`
+
 	LeasedUntil time.Time `json:"leased_until,omitzero"` // zero unless a worker has it now
 	Claims      int       `json:"claims,omitempty"`      // how often workers have taken it, until it is acked
 
 	// SenderRemoved means that its host was removed while it was open, so it is withheld from workers.
 	SenderRemoved bool `json:"sender_removed,omitempty"`
 }
+
+// failedTag stores Message.Failed in a form that older hosts accept and show. The prefix keeps a
+// user's own tag "failed" from changing an exit code.
+const failedTag = "agentmbx:failed"
 
 // MessageMeta holds the fields that only AgentMBX 0.5.x senders set. They are the sender's own claims.
 type MessageMeta struct {
@@ -82,6 +90,7 @@ func (m *Message) fillFromEnvelope(env []byte) error {
 	m.ID, m.From, m.To, m.Thread, m.Kind, m.Subject, m.Body = e.ID, e.From, e.To, e.Thread, e.Kind, e.Subject, e.Body
 	m.NeedsReply, m.Refs, m.SentAt = e.NeedsReply, e.Refs, e.TS
 	m.Tags, m.Meta = nilIfEmpty(e.Meta.Tags), newMessageMeta(e.Meta)
+	m.Failed = slices.Contains(m.Tags, failedTag)
 	if e.ReplyTo != nil {
 		m.ReplyTo = *e.ReplyTo
 	}

@@ -23,7 +23,7 @@ func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, er
 
 // reply sends a reply and raises the message to state, in one transaction. For StateAcked, it
 // sends nothing if the mailbox has already both answered and acked the message, or if the sender
-// is no longer paired.
+// is no longer paired. A progress note does not count as the answer.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
 	if err := d.checkBodySize(); err != nil {
 		return Sent{}, err
@@ -40,7 +40,9 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		answer := hostdb.AnswerTo(id, mailbox)
 		if state == StateAcked && !changed {
 			earlier, err := answer.Load(t)
-			if err != nil || earlier.ID != "" {
+			followsNote := earlier.IsNote && d.Kind != "status"
+			isRepeat := earlier.ID != "" && !followsNote
+			if err != nil || isRepeat {
 				return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
 			}
 		}
@@ -56,7 +58,7 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		if err != nil || isProgressNote {
 			return s, err
 		}
-		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts})
+		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts, IsNote: d.Kind == "status"})
 	})
 }
 

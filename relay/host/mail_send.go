@@ -33,6 +33,16 @@ type Draft struct {
 
 	// AwaitReply asks for a reply, and keeps it from the mailbox's workers for [Agent.WaitForReply].
 	AwaitReply bool
+
+	// ReserveFor, if not empty, reserves the replies for this client, as [Agent.ReserveReplies] does.
+	ReserveFor string
+
+	// Failed marks a reply as the report of a task that failed.
+	Failed bool
+
+	// MustFit refuses a message that is too large for the relay with ErrBadMail, unless all
+	// its hosts have a LAN address. Otherwise it is queued with a warning.
+	MustFit bool
 }
 
 func (d Draft) checkBodySize() error {
@@ -95,8 +105,8 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		}
 	}
 	e.Thread = cmp.Or(e.Thread, e.ID)
-	if d.AwaitReply {
-		if err := h.Agent(d.From).leaseReplies(t, e.ID); err != nil {
+	if d.AwaitReply || d.ReserveFor != "" {
+		if err := h.Agent(d.From).leaseReplies(t, e.ID, d.ReserveFor); err != nil {
 			return Sent{}, err
 		}
 	}
@@ -147,10 +157,15 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	}
 	k := h.self.Keyring()
 	sealed, err := wire.Seal(e, k.Enc.Public(), k.Key, h.Name())
-	if int64(len(sealed)) > l.MaxItemBytes {
-		s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.MaxItemBytes))
+	if err != nil || int64(len(sealed)) <= l.MaxItemBytes {
+		return s, err
 	}
-	return s, err
+	needsRelay := slices.ContainsFunc(plan.hosts, func(p *hostdb.Peer) bool { return p.Addr == "" })
+	if d.MustFit && needsRelay {
+		return Sent{}, fmt.Errorf("%w: it is over the relay's limit of %s once it is encrypted", ErrBadMail, display.Size(l.MaxItemBytes))
+	}
+	s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.MaxItemBytes))
+	return s, nil
 }
 
 func explainShapeError(shape *wire.ShapeError) error {
@@ -172,6 +187,9 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	}
 	if d.Tags != nil {
 		e.Meta.Tags = d.Tags
+	}
+	if d.Failed {
+		e.Meta.Tags = append(slices.Clip(e.Meta.Tags), failedTag)
 	}
 	if d.ReplyTo != "" {
 		id := d.ReplyTo

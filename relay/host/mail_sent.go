@@ -101,7 +101,11 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 		return err
 	}
 	for i, r := range states {
-		m.Local = append(m.Local, Confirmation{Recipient: boxes[i] + "@" + h.Name(), State: r.State, At: r.At, Note: r.Note, Did: r.Did})
+		isNew, err := hostdb.IsNewMailbox(t, boxes[i])
+		if err != nil {
+			return err
+		}
+		m.Local = append(m.Local, Confirmation{Recipient: boxes[i] + "@" + h.Name(), State: r.State, At: r.At, Note: r.Note, Did: r.Did, NewMailbox: isNew})
 	}
 	routes, err := hostdb.RoutesOf(t, m.ID)
 	if err != nil {
@@ -110,6 +114,16 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 	m.Routes = make([]Route, len(routes))
 	for i, r := range routes {
 		m.Routes[i] = Route(r)
+		if r.State != "queued" || r.Error == "" {
+			continue
+		}
+		p, err := hostdb.PeerOrGone(t, wire.FoldName(r.Host))
+		if err != nil {
+			return err
+		}
+		if p.Revoked { // the stored error is only a symptom, such as a missing encryption key
+			m.Routes[i].Error = "the relay has revoked the host; " + r.Error
+		}
 	}
 	receipts, err := hostdb.Confirmations(t, m.ID)
 	m.Confirmations = make([]Confirmation, len(receipts))

@@ -122,7 +122,7 @@ func TestRemovedHostsReplyEndsNoWait(t *testing.T) {
 	testkit.Must(beta.Reply(t.Context(), "reviewer", task, Draft{}))
 	runRounds(beta, alpha)
 	testkit.Equal(t, "withheld", alpha.remove(beta).Withheld, 1)
-	testkit.ErrorIs(t, "wait", errorOf(alpha.Agent("builder").WaitForReply(t.Context(), task, Wait{Timeout: time.Nanosecond})), ErrNoMail)
+	testkit.ErrorIs(t, "wait", errorOf(alpha.Agent("builder").WaitForReply(t.Context(), task, Wait{Timeout: time.Nanosecond})), ErrUnanswerable)
 }
 
 func TestOlderVersionsRemovalWithholdsMail(t *testing.T) {

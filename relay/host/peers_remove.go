@@ -14,8 +14,9 @@ import (
 
 // Abandoned counts the sent mail that a host gives up on, once for each destination host.
 type Abandoned struct {
-	Undelivered int `json:"undelivered"`        // it was queued here
-	AtRelay     int `json:"at_relay,omitempty"` // the relay had accepted it, so it may still arrive
+	Undelivered int `json:"undelivered"`         // it was queued here
+	AtRelay     int `json:"at_relay,omitempty"`  // the relay had accepted it, so it may still arrive
+	NotAcked    int `json:"not_acked,omitempty"` // it had arrived, but a recipient had not acked it
 }
 
 // Removal is the result of [Host.Remove].
@@ -213,6 +214,10 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 	if err != nil {
 		return mail, err
 	}
+	notAcked, err := countByMailbox(hostdb.NotAckedBySender(t, p.HostID))
+	if err != nil {
+		return mail, err
+	}
 	err = hostdb.DeletePeer(t, p.HostID)
 	if err != nil {
 		return mail, err
@@ -238,6 +243,14 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 		mail.AtRelay += n
 		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.Name, display.Plural(n, "message")),
 			"The host is no longer paired. A relay had already accepted this mail, so it may still arrive, but delivery can no longer be confirmed.\n"+advice)
+		if err != nil {
+			return mail, err
+		}
+	}
+	for box, n := range notAcked {
+		mail.NotAcked += n
+		err := h.storeAlert(t, box, fmt.Sprintf("Not acked by %s: %s", p.Name, display.Plural(n, "message")),
+			"The host is no longer paired. It had received this mail, but the work may not have been done: see agentmbx sent.\n"+advice)
 		if err != nil {
 			return mail, err
 		}

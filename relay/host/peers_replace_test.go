@@ -41,7 +41,7 @@ func TestMembersFollowAReplacement(t *testing.T) {
 	testkit.Equal(t, "items that the new machine got unasked", next.inbox()+next.count("quarantine"), 0)
 
 	testkit.Equal(t, "resent by another mailbox", ann.resendAll(ann.Agent("reviewer").View), 0)
-	testkit.Equal(t, "resent", ann.resendAll(ann.Agent("builder").View), 2)
+	testkit.Equal(t, "resent, with the first message that bob had not acked", ann.resendAll(ann.Agent("builder").View), 3)
 	testkit.Equal(t, "resent a second time", ann.resendAll(ann.View()), 0)
 	runRounds(ann, next)
 	wantConfirmedOnce(ann, next, atRelay, queued)

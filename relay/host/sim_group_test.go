@@ -63,6 +63,8 @@ type simMachine struct {
 	left     bool
 	atRisk   bool // the introducer was restored from before it joined
 	undo     func()
+
+	questions []string // IDs of the introducer's messages to it
 }
 
 // simMemory is what a host has shown that it knows. A restore sets it back.
@@ -194,6 +196,7 @@ func (g *groupSim) save(m *simMachine) {
 func (g *groupSim) event(m *simMachine) {
 	until := g.steps + 1 + g.rand.IntN(4)
 	g.runOneOf(m.String(), []simEvent{
+		{4, "gets a question from the introducer", func() { g.ask(m) }},
 		{5, "sees a new machine", g.addMember},
 		{5, "repeats its join", func() { g.join(m) }},
 		{4, "is removed", func() { g.remove(m) }},
@@ -305,6 +308,7 @@ func (g *groupSim) members() []*simMachine {
 }
 
 func (g *groupSim) checkAgreement() {
+	g.checkWaits()
 	hosts := append(g.members(), g.home)
 	for _, m := range hosts {
 		var want []*testHost
@@ -317,6 +321,31 @@ func (g *groupSim) checkAgreement() {
 		d := Doctor(g.t.Context(), m.opts)
 		if len(checksOf(d, LevelFail, "group"))+len(checksOf(d, LevelWarn, "group")) > 0 {
 			g.t.Errorf("%s reports a problem with the group on a healed network:\n%s", m, d)
+		}
+	}
+}
+
+// ask sends m a question that it never answers.
+func (g *groupSim) ask(m *simMachine) {
+	if m == g.home || !g.home.peers[m] {
+		return
+	}
+	d := Draft{To: []string{"reviewer@" + m.Name()}, Subject: "question", NeedsReply: true}
+	m.questions = append(m.questions, testkit.Must(g.home.Agent("builder").Send(g.t.Context(), d)).ID)
+}
+
+// checkWaits fails unless a wait for a reply ends exactly if the machine that was asked is gone.
+func (g *groupSim) checkWaits() {
+	for _, m := range g.machines {
+		for _, id := range m.questions {
+			err := g.home.db.Read(g.t.Context(), func(t *tx) error { return g.home.checkAwaited(t, id) })
+			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrUndelivered) { // a restore has lost it, or it has expired
+				continue
+			}
+			pairedAgain := g.home.peers[m] && m.ended != ""
+			if ends := errors.Is(err, ErrUnanswerable); ends == g.home.peers[m] && !pairedAgain {
+				g.t.Errorf("the wait for %s's answer to %s: got %v, and it is a peer: %t", m, id, err, g.home.peers[m])
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
@@ -75,7 +76,7 @@ func Create(path string, data []byte) error { return write(path, data, false) }
 func write(path string, data []byte, replace bool) error {
 	tmp, err := owner.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return err
+		return sandbox.Explain(err)
 	}
 	if err := shareWithOwner(tmp); err != nil {
 		return errors.Join(err, tmp.Close(), os.Remove(tmp.Name()))
@@ -87,7 +88,7 @@ func write(path string, data []byte, replace bool) error {
 func Touch(path string) error {
 	f, err := owner.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
-		return owner.Explain(err)
+		return sandbox.Explain(owner.Explain(err))
 	}
 	return errors.Join(shareWithOwner(f), f.Close())
 }

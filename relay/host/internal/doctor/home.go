@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -33,7 +34,7 @@ func (c *checker) checkHome() bool {
 		c.fail("home", dir+" does not exist", "run agentmbx join LINK or agentmbx init, or set MBX_HOME to the folder of an existing host")
 		return false
 	case err != nil && isPathError(err):
-		c.fail("home", oneLine(err), "run agentmbx as the user who owns the host's folder")
+		c.fail("home", oneLine(err), sandbox.Advice+"; otherwise run agentmbx as the user who owns the host's folder")
 		return false
 	case err != nil:
 		c.failWithError("home", err, "set MBX_HOME to the folder of a host")
@@ -67,10 +68,10 @@ func (c *checker) checkWritable(name, path string) bool {
 	case err == nil, errors.Is(err, os.ErrNotExist):
 		return true
 	case errors.Is(err, unix.EROFS):
-		c.fail(name, path+" is on a read-only file system", "remount it read-write")
+		c.fail(name, path+" is on a read-only file system", sandbox.Advice+"; otherwise remount it read-write")
 	default:
 		c.fail(name, fmt.Sprintf("%s is not writable by uid %d", path, os.Getuid()),
-			"run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+c.opts.Home)
+			sandbox.Advice+"; otherwise run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+c.opts.Home)
 	}
 	return false
 }
@@ -83,7 +84,7 @@ func isPathError(err error) bool {
 
 func (c *checker) failWithFileError(name string, err error) {
 	if isPathError(err) {
-		c.fail(name, oneLine(err), "check the owner and permissions of the files in the host's folder")
+		c.fail(name, oneLine(err), sandbox.Advice+"; otherwise check the owner and permissions of the files in the host's folder")
 		return
 	}
 	c.failWithError(name, err, "move the file away and restore it from a backup")

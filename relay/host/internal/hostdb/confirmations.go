@@ -52,3 +52,8 @@ func Confirmations(t *Tx, msg string) ([]wire.Receipt, error) {
 	return Collect(t, func(r *wire.Receipt) []any { return []any{&r.Recipient, &r.State, ScanMillis(&r.At), &r.Note, &r.Did} },
 		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", msg)
 }
+
+// StoredReceipt returns one of a host's signed receipts for a message, or nil.
+func StoredReceipt(t *Tx, msg, hostID string) ([]byte, error) {
+	return Value[[]byte](t, "SELECT receipt FROM confirmations WHERE msg = ? AND fold = ? ORDER BY seq DESC LIMIT 1", msg, hostID)
+}

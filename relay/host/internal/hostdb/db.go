@@ -21,6 +21,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
@@ -281,6 +282,9 @@ func translateError(err error) error {
 		return fmt.Errorf("%w: %w", ErrDamagedDB, err)
 	case sqlite3.SQLITE_NOTADB:
 		return fmt.Errorf("%w: %w", ErrForeignDB, err)
+	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM:
+		return fmt.Errorf("%s cannot be opened for writing by uid %d (%w): %s; otherwise check the owner of the file and its folder",
+			FileName, os.Getuid(), err, sandbox.Advice)
 	}
 	return sqlitefile.Explain(FileName, err)
 }

@@ -33,6 +33,11 @@ func PositionOf(t *Tx, mailbox, msg string) (n int64, found bool, err error) {
 	return n, found, err
 }
 
+// LastPosition returns the position of a mailbox's newest message, or 0.
+func LastPosition(t *Tx, mailbox string) (int64, error) {
+	return Value[int64](t, "SELECT coalesce(max(n), 0) FROM deliveries WHERE mailbox = ?", mailbox)
+}
+
 // MailFilter selects some of a mailbox's messages.
 type MailFilter string
 
@@ -41,6 +46,7 @@ const (
 	AllMail      MailFilter = "true"
 	OpenMail     MailFilter = openForWorkers
 	WithheldMail MailFilter = openButWithheld
+	NotWithheld  MailFilter = "NOT " + isWithheld
 )
 
 // EachDelivery calls fn for up to limit of a mailbox's messages after a position.

@@ -82,9 +82,9 @@ const (
 	withheldFact = " withheld"
 	// leaseFact is followed by a mailbox, and is its Lease on the message.
 	leaseFact = " lease "
-	// awaitedFact is followed by a mailbox, and is its Lease on the replies.
+	// awaitedFact is followed by a mailbox, and is its Lease on the replies. 0.10.0 added "client".
 	awaitedFact = " awaited "
-	// answerFact is followed by a mailbox, and is its newest Answer.
+	// answerFact is followed by a mailbox, and is its newest Answer. 0.10.0 added "is_note".
 	answerFact = " answer "
 )
 

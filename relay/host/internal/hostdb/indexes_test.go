@@ -31,7 +31,7 @@ func checkPlans(t *testing.T, pattern string, run func(*Tx)) {
 			if before[query] != nil {
 				continue
 			}
-			steps := testkit.Must(Collect(tx, func(step *string) []any { return []any{new(int), new(int), new(int), step} }, "EXPLAIN QUERY PLAN "+query, 1, 2, 3, 4, 5))
+			steps := testkit.Must(Collect(tx, func(step *string) []any { return []any{new(int), new(int), new(int), step} }, "EXPLAIN QUERY PLAN "+query, 1, 2, 3, 4, 5, 6, 7))
 			plan := strings.Join(steps, "; ")
 			if !regexp.MustCompile(pattern).MatchString(plan) || regexp.MustCompile("SCAN|TEMP|outbox_due").MatchString(plan) {
 				t.Errorf("%s: got the plan %s; want a search of %s", query, plan, pattern)
@@ -43,13 +43,13 @@ func checkPlans(t *testing.T, pattern string, run func(*Tx)) {
 
 func TestAgentQueriesUseTheirIndexes(t *testing.T) {
 	one, all := Scope{Mailbox: "reviewer", Host: "beta", Side: BothSides}, Scope{AnyMailbox: true, Side: BothSides}
-	checkPlans(t, "deliveries_open", func(tx *Tx) { testkit.Must(Claimable(tx, "reviewer", "", 0, 1)) })
+	checkPlans(t, "deliveries_open", func(tx *Tx) { testkit.Must(Claimable(tx, ClaimFilter{Mailbox: "reviewer", SkipAwaited: true}, 1)) })
 	checkPlans(t, "messages_by_parent", func(tx *Tx) { testkit.Must(FirstReply(tx, "A", "reviewer")) })
 	checkPlans(t, "messages_by_sender", func(tx *Tx) { testkit.Must(one.NewestSent(tx, "", 1)) })
 	checkPlans(t, "messages_sent", func(tx *Tx) { testkit.Must(all.NewestSent(tx, "", 1)) })
 	checkPlans(t, "PRIMARY KEY", func(tx *Tx) { testkit.NoError(t, tx.Exec(deleteMailFacts, "A")) })
 	checkPlans(t, "messages_by_thread", func(tx *Tx) {
-		testkit.Must(Claimable(tx, "reviewer", "A", 0, 1))
+		testkit.Must(Claimable(tx, ClaimFilter{Mailbox: "reviewer", Thread: "A"}, 1))
 		testkit.Must(one.Thread(tx, "A", "", 1))
 		testkit.Must(all.Thread(tx, "A", "", 1))
 	})

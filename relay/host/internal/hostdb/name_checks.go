@@ -18,6 +18,11 @@ func HasOnlyRecipients(t *Tx, msg, hostID string, n int) (bool, error) {
 	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", msg, hostID, n)
 }
 
+// ReachedNoMailbox reports whether a host has reported that it has none of a message's recipients.
+func ReachedNoMailbox(t *Tx, msg, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state = 'handed-over' AND unknown <> '' AND error <> ''", msg, hostID)
+}
+
 // NameChecksDue returns the message IDs of up to MaxDue checks that are due.
 func NameChecksDue(t *Tx, fetchedUntil int64) ([]string, error) {
 	return Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", fetchedUntil, MaxDue)

@@ -27,6 +27,11 @@ func InOutbox(t *Tx, msg, hostID string) (bool, error) {
 	return t.Exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
+// IsTooLargeToLeave reports whether a queued message is over the relay's limit, and its host has no LAN address.
+func IsTooLargeToLeave(t *Tx, msg, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM outbox JOIN peers USING (fold) WHERE msg = ? AND fold = ? AND fault = ? AND addr = ''", msg, hostID, string(FaultItemSize))
+}
+
 // RemoveFromOutbox deletes a message's outbox row for one host.
 func RemoveFromOutbox(t *Tx, msg, hostID string) error {
 	return t.Exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)

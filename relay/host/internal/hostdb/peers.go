@@ -162,6 +162,7 @@ func DeletePeer(t *Tx, hostID string) error {
 	return t.ExecAll([]string{
 		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
 		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
+		"UPDATE routes AS r SET error = 'the host is no longer paired, and had not acked it' WHERE fold = ?1 AND " + awaitsAck,
 		"UPDATE routes SET resend_at = 0, at = ?2 WHERE fold = ?1 AND state = 'handed-over' AND resend_at > 0", // another machine may get the name
 		"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'",
 		"UPDATE relay_sent SET state = 'unconfirmed', state_at = ?2 WHERE fold = ?1 AND state = 'relay-accepted'",

@@ -13,6 +13,7 @@ import (
 //     when a resend changes state, so it shows that the host may have the message.
 //   - unknown lists the recipients for which the host reported no mailbox.
 //   - error is the cause of a failure. Its first word marks a route that was [Stopped] on purpose.
+//     A confirmed route has one only if its host was removed before it had acked the message.
 //
 // These SQL conditions on the route r name the combinations.
 const (
@@ -20,6 +21,8 @@ const (
 	endedWithoutReceipt = "(r.state IN ('undelivered', 'unconfirmed') OR (r.state = 'handed-over' AND r.resend_at = 0))"
 	noUnknownRecipient  = "r.unknown = ''"
 	notStopped          = Stopped + " = ''"
+	awaitsAck           = "r.state = 'confirmed' AND r.error = '' AND EXISTS (SELECT 1 FROM confirmations c WHERE c.msg = r.msg AND c.fold = r.fold AND c.state <> 'acked')"
+	removedBeforeAck    = "r.state = 'confirmed' AND r.error <> ''"
 )
 
 // WaitingRoute is a route that can be cancelled or sent again.
@@ -51,15 +54,15 @@ func waitingRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 // AllFailed returns the routes that QueueAgain accepts, oldest first.
 func AllFailed(t *Tx) ([]WaitingRoute, error) { return failedRoutes(t, "true") }
 
-// failedRoutes returns the routes that match where and have ended without a receipt, unless they
-// were stopped on purpose. It leaves out those that reached the relay or the host during the
-// current pairing, because a second copy would be dropped as a duplicate.
+// failedRoutes returns the routes that match where, and that a former peer had not acked or that
+// have ended without a receipt. It leaves out those that were stopped on purpose, and those that reached
+// the relay or the host during the current pairing, because a second copy would be dropped as a duplicate.
 func failedRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 	return queryRoutes(t, `SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, iif(s.msg IS NOT NULL, 'relay-accepted', 'attempted')
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) JOIN messages m ON m.id = r.msg
-		WHERE `+endedWithoutReceipt+`
-		AND (r.at <= p.paired_at OR (s.msg IS NULL AND `+neverHandedOver+`))
-		AND `+noUnknownRecipient+" AND "+notStopped+" AND "+where+" ORDER BY m.n, r.fold", args...)
+		WHERE ((`+removedBeforeAck+") OR ("+endedWithoutReceipt+`
+			AND (r.at <= p.paired_at OR (s.msg IS NULL AND `+neverHandedOver+`))
+			AND `+noUnknownRecipient+" AND "+notStopped+")) AND "+where+" ORDER BY m.n, r.fold", args...)
 }
 
 // QueueAgain puts a failed route back in the outbox and returns it. If the route is not one of
@@ -69,7 +72,11 @@ func QueueAgain(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
-	err = t.ExecAll([]string{"DELETE FROM relay_sent WHERE msg = ? AND fold = ?", "DELETE FROM routes WHERE msg = ? AND fold = ?"}, msg, hostID)
+	err = t.ExecAll([]string{
+		"DELETE FROM relay_sent WHERE msg = ? AND fold = ?",
+		"DELETE FROM confirmations WHERE msg = ? AND fold = ?", // the new machine's receipts would count as stale
+		"DELETE FROM routes WHERE msg = ? AND fold = ?",
+	}, msg, hostID)
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +118,16 @@ func QueuedBySender(t *Tx, hostID string) ([]SenderCount, error) {
 func RelayedBySender(t *Tx, hostID string) ([]SenderCount, error) {
 	return Collect(t, (*SenderCount).columns, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
 		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, hostID)
+}
+
+// NotAckedBySender counts the mail that a peer has confirmed, and that one of its mailboxes has not acked.
+func NotAckedBySender(t *Tx, hostID string) ([]SenderCount, error) {
+	return Collect(t, (*SenderCount).columns, "SELECT m.sender, count(*) FROM routes r CROSS JOIN messages m ON m.id = r.msg WHERE r.fold = ? AND "+awaitsAck+" GROUP BY m.sender", hostID)
+}
+
+// CountNotAcked is the sum of NotAckedBySender for all peers.
+func CountNotAcked(t *Tx) (int, error) {
+	return Value[int](t, "SELECT count(*) FROM routes r JOIN peers USING (fold) WHERE "+awaitsAck)
 }
 
 // Recipients returns the JSON array of the addresses that resolved to a host.
@@ -159,4 +176,9 @@ func RoutesOf(t *Tx, id string) (routes []Route, err error) {
 func CountOnItsWay(t *Tx) (queued, atRelay int64, err error) {
 	_, err = t.Get("SELECT count(*) FILTER (WHERE state = 'queued'), count(*) FILTER (WHERE state <> 'queued') FROM routes WHERE "+onItsWay, nil, &queued, &atRelay)
 	return queued, atRelay, err
+}
+
+// HasEndedWithoutReceipt reports whether this host has stopped waiting for a route's receipt.
+func HasEndedWithoutReceipt(t *Tx, msg, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM routes r WHERE msg = ? AND fold = ? AND "+endedWithoutReceipt, msg, hostID)
 }

@@ -25,7 +25,8 @@ const (
 	LockFile     = "daemon.lock"
 	DaemonFile   = "daemon.json" // describes the daemon that holds a lock on it
 
-	SessionLockFile = "session.lock" // held while a process sets up its session with the relay
+	SessionLockFile = "session.lock"  // held while a process sets up its session with the relay
+	StandInLockFile = "stand-in.lock" // held with LockFile by a command that briefly does the daemon's work
 )
 
 // ErrNoHome is returned for a folder that does not contain a host.

@@ -1,0 +1,56 @@
+package host
+
+import (
+	"context"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// replyLease is how long a reply is kept for a waiting sender that no longer renews the lease.
+const replyLease = time.Minute
+
+// leaseReplies keeps the replies to a sent message for client, or for WaitForReply if client is empty.
+func (a Agent) leaseReplies(t *tx, id, client string) error {
+	lease := a.host.newLease(replyLease, 0)
+	lease.Client = client
+	return hostdb.LeaseOnReplies(id, a.Mailbox()).Save(t, lease)
+}
+
+// ReserveReplies keeps the replies to messages that the agent sent from the mailbox's other workers, for
+// a minute from now. [Agent.Next] still returns them to this client, and to any caller that names their
+// thread. It skips a message that is unknown, or whose replies are reserved for another.
+func (a Agent) ReserveReplies(ctx context.Context, client string, ids ...string) error {
+	return a.changeReservations(ctx, client, ids, func(t *tx, id string) error { return a.leaseReplies(t, id, client) })
+}
+
+// ReleaseReplies undoes [Agent.ReserveReplies].
+func (a Agent) ReleaseReplies(ctx context.Context, client string, ids ...string) error {
+	return a.changeReservations(ctx, client, ids, func(t *tx, id string) error {
+		t.Delivered = true
+		return hostdb.LeaseOnReplies(id, a.Mailbox()).Delete(t)
+	})
+}
+
+func (a Agent) changeReservations(ctx context.Context, client string, ids []string, change func(t *tx, id string) error) error {
+	return a.host.db.Write(ctx, func(t *tx) error {
+		for _, given := range ids {
+			id, err := a.findID(t, hostdb.Sent, given)
+			if isUnknownID(err) {
+				continue
+			}
+			if err != nil {
+				return err
+			}
+			lease, err := hostdb.LeaseOnReplies(id, a.Mailbox()).Load(t)
+			isAnothers := lease.Holds(t.Now) && lease.Client != client
+			if err == nil && !isAnothers {
+				err = change(t, id)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,60 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+)
+
+// The pause between a stand-in's rounds grows, because each makes several requests to the relay.
+const (
+	firstStandInPause = 500 * time.Millisecond
+	maxStandInPause   = 5 * time.Second
+)
+
+// standIn runs a daemon's rounds for a command that waits while no daemon is running. It holds
+// the daemon's lock only during a round, so that a daemon can start and take over.
+type standIn struct {
+	host   *Host
+	rounds int
+	next   time.Time
+}
+
+func (s *standIn) runIfDue(ctx context.Context) error {
+	if time.Now().Before(s.next) || ctx.Err() != nil {
+		return nil
+	}
+	h := s.host
+	unlock, err := hostdir.LockAsStandIn(h.opts.Home)
+	if errors.Is(err, hostdir.ErrDaemonRuns) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	withdraw := h.describeDaemon(nil)
+	err = s.runRound(ctx)
+	withdraw()
+	return errors.Join(err, unlock())
+}
+
+func (s *standIn) runRound(ctx context.Context) error {
+	h := s.host
+	if s.rounds == 0 { // new mail waits behind earlier mail, whose backoff may be from a run long ago
+		h.addIndexes(ctx)
+		h.relay.waitForToken.Store(true)
+		if err := h.db.Write(ctx, hostdb.RetryAllFaults); err != nil {
+			return err
+		}
+	}
+	report, err := h.Tick(ctx)
+	if !report.leavesWork() {
+		s.next = time.Now().Add(backoff.Double(firstStandInPause, maxStandInPause, s.rounds))
+	}
+	s.rounds++
+	return err
+}
