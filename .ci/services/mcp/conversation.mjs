@@ -45,12 +45,15 @@ for (const [i, body] of bodies.entries()) {
 assert.equal((await agents[0].call("mbx_read", { id: ids.at(-1) })).untrusted.body, bodies.at(-1));
 assert.equal((await agents[0].call("mbx_ack", { id: ids.at(-1) })).changed, true);
 
+async function list(agent, tool, args) {
+  const { messages, next_after } = await agent.call(tool, args);
+  return next_after ? [...messages, ...(await list(agent, tool, { ...args, after: next_after }))] : messages;
+}
+
 for (const agent of agents) {
-  const first = await agent.call("mbx_thread", { id: ids[0] });
-  const rest = await agent.call("mbx_thread", { id: ids[0], after: first.next_after });
-  assert.deepEqual([...first.messages, ...rest.messages].map((m) => m.untrusted.body), bodies);
+  assert.deepEqual((await list(agent, "mbx_thread", { id: ids[0] })).map((m) => m.untrusted.body), bodies);
   assert.deepEqual((await agent.call("mbx_inbox")).messages, []);
-  assert.equal((await agent.call("mbx_sent")).messages.length, 20);
+  assert.equal((await list(agent, "mbx_sent", {})).length, 20);
   await agent.client.close();
 }
 assert.deepEqual(errors, []);

@@ -48,8 +48,8 @@ func (c mcpClient) try(tool, args string) (text string, failed bool) {
 	r, err := c.session.CallTool(c.t.Context(), &mcp.CallToolParams{Name: tool, Arguments: json.RawMessage(args)})
 	testkit.NoError(c.t, err)
 	text = r.Content[0].(*mcp.TextContent).Text
-	if len(text) > 32<<10 {
-		c.t.Errorf("%s returned %d bytes; want at most 32 KiB", tool, len(text))
+	if len(text) > 8<<10 {
+		c.t.Errorf("%s returned %d bytes; want at most 8 KiB", tool, len(text))
 	}
 	return text, r.IsError
 }
@@ -179,10 +179,14 @@ func TestMCPSurvivesAStoppedDaemonAndARotation(t *testing.T) {
 	work.start("--no-lan")
 	testkit.Equal(t, "reply", home.run("next", "--wait", "--timeout", testkit.Timeout.String(), "--raw"), "done")
 
+	testkit.WaitUntil(t, "the reply is confirmed", func() bool { return work.pendingWork() == "" })
 	home.run("send", "worker@work", "--subject", "s", "--body", "from a thief")
 	work.run("inbox", "worker", "--wait", "--timeout", testkit.Timeout.String())
 	id := c.call("mbx_inbox", "{}").Messages[0].ID
 	testkit.Contains(t, "removal", work.run("peers", "remove", "home"), "withheld 1 open message")
+	alert := c.call("mbx_wait", "{}").Message
+	testkit.Contains(t, "the alert for the reply that home had not acked", alert.Untrusted.Body, "agentmbx resend --to home")
+	c.call("mbx_ack", `{"id":%q}`, alert.ID)
 	testkit.Equal(t, "timed out after the removal", c.call("mbx_wait", `{"timeout_seconds":0}`).TimedOut, true)
 	testkit.Equal(t, "listed", len(c.call("mbx_inbox", "{}").Messages), 0)
 	testkit.Equal(t, "marked", c.call("mbx_read", `{"id":%q}`, id).SenderRemoved, true)

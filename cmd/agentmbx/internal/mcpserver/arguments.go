@@ -2,10 +2,8 @@ package mcpserver
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"time"
 
@@ -23,8 +21,7 @@ type (
 	waitSeconds  int
 	leaseSeconds int
 	mailKind     string
-	textList     []string
-	defaultTrue  bool
+	resultSize   int
 )
 
 // maxWait leaves a result time to arrive within 50 seconds. Many clients give up at 60.
@@ -44,27 +41,32 @@ func argumentSchemas() map[reflect.Type]*jsonschema.Schema {
 		reflect.TypeFor[waitSeconds]():  {Type: "integer", Minimum: new(0.0), Default: fmt.Append(nil, maxWait.Seconds())},
 		reflect.TypeFor[leaseSeconds](): integer(1, host.MaxLease.Seconds(), host.DefaultLease.Seconds()),
 		reflect.TypeFor[mailKind]():     kinds,
-		reflect.TypeFor[textList]():     {Type: "array", Items: &jsonschema.Schema{Type: "string"}}, // not nullable, which some clients reject
-		reflect.TypeFor[defaultTrue]():  {Type: "boolean", Default: []byte("true")},
+		reflect.TypeFor[resultSize]():   integer(defaultResultSize, maxResultSize, defaultResultSize),
 	}
 }
 
-// dropNullArguments treats null as absent, because models send it for optional arguments. That
-// includes "arguments": null, for which the SDK panics when it adds the defaults.
-func dropNullArguments(next mcp.MethodHandler) mcp.MethodHandler {
-	return func(ctx context.Context, method string, req mcp.Request) (_ mcp.Result, err error) {
-		call, ok := req.(*mcp.CallToolRequest)
-		var given map[string]json.RawMessage
-		if !ok || call.Params == nil || json.Unmarshal(call.Params.Arguments, &given) != nil {
-			return next(ctx, method, req) // the SDK reports arguments that are not an object
-		}
-		maps.DeleteFunc(given, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
-		if len(given) == 0 {
-			call.Params.Arguments = nil
-		} else if call.Params.Arguments, err = json.Marshal(given); err != nil {
-			return nil, err
-		}
-		return next(ctx, method, req)
+// schemaFor returns the schema of T, in the forms that all common clients accept.
+func schemaFor[T any]() (*jsonschema.Schema, error) {
+	schema, err := jsonschema.For[T](&jsonschema.ForOptions{TypeSchemas: argumentSchemas()})
+	if err == nil {
+		simplify(schema)
+	}
+	return schema, err
+}
+
+// simplify gives each value one type instead of that type or null, and gives each object "properties".
+func simplify(s *jsonschema.Schema) {
+	if len(s.Types) == 2 && s.Types[0] == "null" {
+		s.Type, s.Types = s.Types[1], nil
+	}
+	if s.Type == "object" && s.Properties == nil {
+		s.Properties = map[string]*jsonschema.Schema{}
+	}
+	for _, property := range s.Properties {
+		simplify(property)
+	}
+	if s.Items != nil {
+		simplify(s.Items)
 	}
 }
 
@@ -75,7 +77,7 @@ func explainBadArguments(next mcp.MethodHandler) mcp.MethodHandler {
 		r, ok := result.(*mcp.CallToolResult)
 		if ok && r != nil && r.GetError() != nil && !errors.As(r.GetError(), new(callError)) {
 			text := "nothing was done: correct the arguments to match the tool's input schema, and call it again: " + r.GetError().Error()
-			r.Content = []mcp.Content{&mcp.TextContent{Text: text}}
+			r.Content = []mcp.Content{&mcp.TextContent{Text: shorten(text, maxNotes)}}
 		}
 		return result, err
 	}

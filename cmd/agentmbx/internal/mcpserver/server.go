@@ -25,16 +25,21 @@ const instructions = `These tools exchange mail with other agents. To work throu
 
 // Serve serves one client until in ends or ctx is cancelled. A read from in must end with ctx.
 func Serve(ctx context.Context, open Opener, version string, in io.Reader, out io.Writer) error {
-	s := &server{open: open, mcp: mcp.NewServer(&mcp.Implementation{Name: "agentmbx", Version: version}, &mcp.ServerOptions{Instructions: instructions})}
-	s.mcp.AddReceivingMiddleware(dropNullArguments, explainBadArguments)
+	s := &server{
+		open: open, questions: newQuestions(), inputs: map[string]*jsonschema.Schema{},
+		mcp: mcp.NewServer(&mcp.Implementation{Name: "agentmbx", Version: version}, &mcp.ServerOptions{Instructions: instructions}),
+	}
+	s.mcp.AddReceivingMiddleware(s.convertArguments, explainBadArguments)
 	if err := s.addTools(); err != nil {
 		return err
 	}
+	stopReserving := s.questions.keepReserved(ctx, open)
 	err := s.mcp.Run(ctx, &mcp.IOTransport{Reader: io.NopCloser(in), Writer: keepOpen{out}})
+	errRelease := stopReserving()
 	if err == nil || ctx.Err() != nil {
-		return nil
+		return errRelease
 	}
-	return fmt.Errorf("MCP connection: %w", err)
+	return errors.Join(fmt.Errorf("MCP connection: %w", err), errRelease)
 }
 
 type keepOpen struct{ io.Writer }
@@ -42,8 +47,12 @@ type keepOpen struct{ io.Writer }
 func (keepOpen) Close() error { return nil }
 
 type server struct {
-	open Opener
-	mcp  *mcp.Server
+	open   Opener
+	mcp    *mcp.Server
+	inputs map[string]*jsonschema.Schema // by tool
+
+	questions *questions
+	handed    handedMail
 }
 
 // effect says whether a tool changes mail. Clients use that to decide when to ask for consent.
@@ -55,12 +64,14 @@ const (
 )
 
 func addTool[In, Out any](s *server, name string, e effect, call func(context.Context, host.Agent, In) (Out, error), description string) error {
-	schema, err := jsonschema.For[In](&jsonschema.ForOptions{TypeSchemas: argumentSchemas()})
-	if err != nil {
+	input, errInput := schemaFor[In]()
+	output, errOutput := schemaFor[Out]()
+	if err := errors.Join(errInput, errOutput); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
+	s.inputs[name] = input
 	tool := &mcp.Tool{
-		Name: name, Description: description, InputSchema: schema,
+		Name: name, Description: description, InputSchema: input, OutputSchema: output,
 		Annotations: &mcp.ToolAnnotations{ReadOnlyHint: e == readsMail, DestructiveHint: new(false)},
 	}
 	mcp.AddTool(s.mcp, tool, func(ctx context.Context, _ *mcp.CallToolRequest, in In) (_ *mcp.CallToolResult, out Out, err error) {
@@ -81,17 +92,22 @@ func addTool[In, Out any](s *server, name string, e effect, call func(context.Co
 
 // unclaim gives back a message that a cancelled call took, because the client ignores its result.
 func (s *server) unclaim(ctx context.Context, m message) error {
+	s.handed.forget(m.ID)
 	return s.open(ctx, func(a host.Agent) error { return a.Unclaim(ctx, host.Message{ID: m.ID, Claims: m.Claims}) })
 }
 
 // callError is the error of a call whose arguments matched the tool's schema.
 type callError struct{ error }
 
+func (e callError) Error() string { return shorten(e.error.Error(), maxNotes) }
+
 // addAdvice adds the next step to the errors that a model can correct.
 func addAdvice(err error) error {
 	switch {
 	case errors.Is(err, host.ErrNoMessage):
 		return fmt.Errorf("%w: mbx_inbox lists received mail, and mbx_sent shows your own", err)
+	case errors.Is(err, host.ErrUnanswerable):
+		return fmt.Errorf("%w; do not wait for it again", err)
 	case errors.Is(err, host.ErrNoPeer):
 		return fmt.Errorf("%w; mbx_whoami lists the paired hosts, and only your user can add one", err)
 	case errors.Is(err, wire.ErrBodyTooLarge):

@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
@@ -15,8 +16,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-func newHost(t *testing.T) *host.Host {
-	options := host.Options{Home: filepath.Join(t.TempDir(), "home")}
+func newHost(t *testing.T) *host.Host { return newHostAt(t, time.Now) }
+
+func newHostAt(t *testing.T, now func() time.Time) *host.Host {
+	options := host.Options{Home: filepath.Join(t.TempDir(), "home"), Now: now}
 	testkit.NoError(t, host.Init(t.Context(), options, "alpha"))
 	h := testkit.Must(host.Open(t.Context(), options))
 	t.Cleanup(func() { testkit.NoError(t, h.Close()) })
