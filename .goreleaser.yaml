@@ -95,6 +95,9 @@ nfpms:
       - src: dist-files/units/agentmbx.service
         dst: /usr/lib/systemd/user/agentmbx.service
         file_info: *info
+      - src: dist-files/units/agentmbx-work@.service
+        dst: /usr/lib/systemd/user/agentmbx-work@.service
+        file_info: *info
       - src: dist-files/man1.gz/*
         dst: /usr/share/man/man1/
         file_info: *info

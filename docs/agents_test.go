@@ -26,24 +26,23 @@ func TestAgentAuthorsPath(t *testing.T) {
 [ "$(agentmbx send reviewer@laptop --home "$HOME/studio" --subject Shout --body far --wait-reply --timeout 5m --raw)" = FAR ]
 if grep -E 'enrol-failed|rejected' daemon.log; then exit 1; fi`
 	s.follow([]procedure{{page: name, scenes: []scene{
-		{"Say who you are", "the daemon has started", `
+		{"Run a worker", "the daemon has started", `
 until [ "$(agentmbx status --json | jq .daemon_runs)" = true ]; do kill -0 $!; sleep 0.1; done`},
-		{"Connect Claude Code or Codex", "two loops get a message to everyone, and come to rest after one reply", `
-[ "$(cat body.txt)" = "The branch is pushed." ]
-MBX_AGENT=lead bash worker.sh >lead.log 2>&1 &
+		{"Take a turn", "two workers get a message to everyone, and come to rest after one reply", `
+agentmbx work --mailbox lead -- cat >lead.log 2>&1 &
 id=$(agentmbx send '*' --from lead --subject Status --body '$(touch injected)' --json | jq -r .id)
 until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ]; do kill -0 $!; sleep 0.1; done
 [ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from]')" = '["lead@laptop","reviewer@laptop"]' ]
 [ ! -e injected ]
-agentmbx ack "$id" --mailbox owner
-# An answer that is too large to send still ends the sender's wait.
-[ "$(printf %262144s x | agentmbx send reviewer --from lead --subject Large --wait-reply --timeout 1m --raw)" = "The task failed." ]`},
+agentmbx ack "$id" --mailbox owner`},
+		{"Connect an MCP client", "the reader has taken the reply to owner", `
+[ "$(agentmbx next --mailbox owner --raw)" = Planned. ]`},
 	}}, {page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
-	text := testkit.Must(os.ReadFile(filepath.Join(root, name)))
+	text := testkit.Must(os.ReadFile(filepath.Join(root, "docs/hosts/mcp.md")))
 	documented := regexp.MustCompile(`mbx_\w+`).FindAllString(string(text), -1)
-	slices.Sort(documented)
-	for _, client := range []string{"claude", "codex"} {
+	documented = slices.Compact(slices.Sorted(slices.Values(documented)))
+	for _, client := range []string{"claude", "codex", "gemini"} {
 		served := testkit.Must(os.ReadFile(filepath.Join(s.dir, "state", client+".tools")))
-		testkit.EqualSlices(t, client+"'s tools", strings.Fields(string(served)), slices.Compact(documented))
+		testkit.EqualSlices(t, client+"'s tools", strings.Fields(string(served)), documented)
 	}
 }

@@ -21,6 +21,7 @@ var replaced = []struct{ what, by, why string }{
 	{"systemctl", "background processes: the relay with its unit's environment file, and Caddy", "a test has no service manager"},
 	{"claude", "a client that starts the MCP server and lists its tools", "make test needs only Go"},
 	{"codex", "the same client", "make test needs only Go"},
+	{"gemini", "the same client", "make test needs only Go"},
 }
 
 // run lists the pages whose every command is run.

@@ -96,7 +96,7 @@ func TestPointersLeadOn(t *testing.T) {
 }
 
 // docPath matches a path into the manual, but not the end of a URL or of another word.
-var docPath = regexp.MustCompile(`(?:^|[^\w/-]|\\n|\.\./|doc/agentmbx/)(docs/[\w./-]*\w(?:#[\w-]+)?)`)
+var docPath = regexp.MustCompile(`(?:^|[^\w/-]|\\n|\.\./|doc/agentmbx/)(docs/[\w./@-]*\w(?:#[\w-]+)?)`)
 
 // otherDocPaths lists the files whose paths are not meant for this version of the manual.
 var otherDocPaths = []string{

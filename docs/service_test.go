@@ -175,19 +175,22 @@ func TestHostServiceFiles(t *testing.T) {
 	}
 
 	requireProgram(t, "systemd-analyze")
-	if b, err = os.ReadFile(filepath.Join(root, "docs/install/agentmbx.service")); err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range []string{"Type=notify", "Restart=on-failure", "StartLimitIntervalSec=0"} {
-		if !strings.Contains(string(b), "\n"+line+"\n") {
-			t.Errorf("the user unit lacks %s", line)
+	for unit, own := range map[string]string{"agentmbx.service": "Type=notify", "agentmbx-work@.service": "KillMode=mixed"} {
+		if b, err = os.ReadFile(filepath.Join(root, "docs/install", unit)); err != nil {
+			t.Fatal(err)
 		}
-	}
-	path := filepath.Join(home, "agentmbx.service")
-	if err := os.WriteFile(path, []byte(strings.Replace(string(b), "ExecStart=/usr/local/bin/agentmbx daemon\n", "ExecStart=/bin/sh\n", 1)), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), "agentmbx.service") {
-		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
+		for _, line := range []string{own, "Restart=on-failure", "StartLimitIntervalSec=0"} {
+			if !strings.Contains(string(b), "\n"+line+"\n") {
+				t.Errorf("%s lacks %s", unit, line)
+			}
+		}
+		path := filepath.Join(home, unit)
+		if err := os.WriteFile(path, []byte(strings.Replace(string(b), "ExecStart=/usr/local/bin/agentmbx ", "ExecStart=/bin/sh ", 1)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		instance := strings.Replace(path, "@.", "@reviewer.", 1)
+		if out, err := exec.Command("systemd-analyze", "verify", "--man=no", instance).CombinedOutput(); err != nil || strings.Contains(string(out), home) {
+			t.Errorf("systemd-analyze verify %s: %v\n%s", unit, err, out)
+		}
 	}
 }

@@ -41,11 +41,12 @@ install: bin/agentmbx $$(other_version) ## install program, manual, man pages, c
 	umask 022 && bin/agentmbx completion fish > "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
 	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx-relay.service > "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
 	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx.service > "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
+	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx-work@.service > "$(DESTDIR)$(USERUNITDIR)/agentmbx-work@.service"
 
 uninstall: ## remove the installed files; keeps stores, keys and settings
 	rm -f "$(DESTDIR)$(BINDIR)/agentmbx" "$(DESTDIR)$(MANDIR)/man1/agentmbx.1" "$(DESTDIR)$(MANDIR)"/man1/agentmbx-*.1
 	rm -f "$(DESTDIR)$(BASHDIR)/agentmbx" "$(DESTDIR)$(ZSHDIR)/_agentmbx" "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
-	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
+	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx-work@.service"
 	.ci/package/manual uninstall "$(DESTDIR)$(DOCDIR)"
 
 install-check: ## test make install from a copy of the tree, and go install from a local module proxy

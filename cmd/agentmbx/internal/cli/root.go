@@ -45,7 +45,7 @@ and docs/reference/cli, also lists the tools for testing and integration.
   agentmbx next --wait`,
 	})
 	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:",
-		hostcmd.NewSend(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
+		hostcmd.NewSend(e), hostcmd.NewWork(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
 		hostcmd.NewThread(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewResend(e), hostcmd.NewMailbox(e), hostcmd.NewMCP(e))
 	cmdutil.AddGroup(root, "host", "Connect this machine, as its owner:",
 		hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewStatus(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLeave(e),

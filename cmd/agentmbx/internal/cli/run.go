@@ -60,7 +60,7 @@ func errorTimeout(cmd *cobra.Command, err error) time.Duration {
 		return 300 * time.Millisecond
 	case cmd == nil:
 		return 0
-	case cmd.Name() == "serve", cmd.Name() == "daemon":
+	case cmd.Name() == "serve", cmd.Name() == "daemon", cmd.Name() == "work":
 		return 5 * time.Second
 	}
 	return 0

@@ -56,3 +56,12 @@ func QuoteValue(v string) string { return describe.Input(v) }
 
 // NewTable returns a writer that aligns tab-separated columns when it is flushed.
 func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 2, ' ', 0) }
+
+// PrintJSONLine is like PrintJSON, but prints v on one line.
+func PrintJSONLine(out io.Writer, v any) error {
+	doc, err := json.Marshal(v)
+	if err == nil {
+		_, err = fmt.Fprintf(out, "%s\n", EscapeJSON(doc))
+	}
+	return err
+}

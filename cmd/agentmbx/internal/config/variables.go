@@ -13,10 +13,16 @@ var otherVariables = []variable{
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
 	{"MBX_CONTEXT", "relay admin", "name of the context that selects the relay; same as --context"},
 	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
-	{EnvAgent, "host", "the mailbox that mail commands and the MCP server act as; same as --mailbox, or --from for send"},
+	{EnvAgent, "host", "the mailbox that mail commands, workers and the MCP server act as; same as --mailbox, or --from for send"},
 	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
 	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},
 	{EnvTokenFile, "host", "file with an account token, read each time one is needed"},
+	{"MBX_TASK_ID", "set by work", "ID of the task's message"},
+	{"MBX_TASK_FROM", "set by work", "address of the task's sender"},
+	{"MBX_TASK_SUBJECT", "set by work", "the task's subject"},
+	{"MBX_TASK_THREAD", "set by work", "ID of the task's thread"},
+	{"MBX_TASK_KIND", "set by work", "the task's kind, such as request"},
+	{"MBX_TASK_ATTEMPT", "set by work", "1, or more if earlier workers died during the task"},
 	{"NO_COLOR", "TUI", "any non-empty value turns colour off"},
 }
 

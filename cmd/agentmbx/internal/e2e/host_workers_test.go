@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -69,7 +70,42 @@ func (w *mortalWorker) takeTurn() {
 	}
 }
 
+// runWork runs agentmbx work, and kills it at some time after it has started a task.
+func (w *mortalWorker) runWork(ctx context.Context) {
+	t := w.home.t
+	cmd := programIn(t, "", "work", "--home", w.home.dir, "--mailbox", "worker", "--lease", "2s", "--jobs", "2", "--", "cat")
+	stderr := testkit.Must(cmd.StderrPipe())
+	if err := cmd.Start(); err != nil {
+		t.Error(err)
+		return
+	}
+	kill := func() { _ = cmd.Process.Kill() } // it may have been killed already
+	defer context.AfterFunc(ctx, kill)()
+	lifetime := time.Duration(w.rand.Int64N(int64(time.Millisecond << w.rand.IntN(10))))
+	var log strings.Builder
+	for lines := bufio.NewScanner(stderr); lines.Scan(); {
+		fmt.Fprintln(&log, lines.Text())
+		if strings.Contains(lines.Text(), "task started") {
+			defer time.AfterFunc(lifetime, kill).Stop()
+		}
+	}
+	if err := cmd.Wait(); cmd.ProcessState.Exited() {
+		t.Errorf("work: %v: %s", err, &log)
+	}
+	if ctx.Err() == nil {
+		w.deaths++
+	}
+}
+
 func TestKilledWorkersAnswerEachTaskOnce(t *testing.T) {
+	t.Parallel()
+	t.Run("next and reply", func(t *testing.T) {
+		testKilledWorkers(t, func(w *mortalWorker, _ context.Context) { w.takeTurn() })
+	})
+	t.Run("work", func(t *testing.T) { testKilledWorkers(t, (*mortalWorker).runWork) })
+}
+
+func testKilledWorkers(t *testing.T, live func(*mortalWorker, context.Context)) {
 	t.Parallel()
 	seed, count := uint64(envInt(t, "MBX_TORTURE_SEED", 1)), 10*envInt(t, "MBX_TORTURE_ROUNDS", 2)
 	home, work := homesOnRelay(t, serve(t, t.TempDir()))
@@ -82,8 +118,8 @@ func TestKilledWorkersAnswerEachTaskOnce(t *testing.T) {
 	for i := range uint64(4) {
 		w := &mortalWorker{home: work, rand: rand.New(rand.NewPCG(seed, i))}
 		wg.Go(func() {
-			for ctx.Err() == nil {
-				w.takeTurn()
+			for ctx.Err() == nil && !t.Failed() {
+				live(w, ctx)
 			}
 			deaths.Add(int64(w.deaths))
 		})
@@ -102,8 +138,18 @@ func TestKilledWorkersAnswerEachTaskOnce(t *testing.T) {
 	got := column[string](home, `SELECT (e ->> 'reply_to') || ' ' || (e ->> 'body')
 		FROM (SELECT CAST(envelope AS TEXT) AS e FROM messages WHERE origin <> '') ORDER BY 1`)
 	slices.Sort(want)
+	gaveUp := 0
+	for i, reply := range got[:min(len(got), len(want))] {
+		if id, body, _ := strings.Cut(reply, " "); strings.HasPrefix(body, "Three workers") && strings.HasPrefix(want[i], id) {
+			got[i] = want[i]
+			gaveUp++
+		}
+	}
+	if gaveUp == count {
+		t.Error("every task was given up")
+	}
 	testkit.EqualSlices(t, "replies", got, want)
-	t.Logf("MBX_TORTURE_SEED=%d: %d tasks, %d deaths", seed, count, deaths.Load())
+	t.Logf("MBX_TORTURE_SEED=%d: %d tasks, %d deaths, %d tasks given up", seed, count, deaths.Load(), gaveUp)
 	if deaths.Load() == 0 {
 		t.Error("no worker died")
 	}

@@ -2,7 +2,6 @@ package connect
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -79,11 +78,7 @@ func printLogEntry(out io.Writer, l admin.LogEntry, asJSON bool) error {
 	if !asJSON {
 		return cmdutil.PrintLines(out, strings.Join(logCells(l), "  "))
 	}
-	doc, err := json.Marshal(l)
-	if err == nil {
-		_, err = fmt.Fprintf(out, "%s\n", cmdutil.EscapeJSON(doc))
-	}
-	return err
+	return cmdutil.PrintJSONLine(out, l)
 }
 
 // logTail reads each entry of a growing log once.

@@ -111,3 +111,25 @@ func (c *mailboxChoice) warnOfOthers(what string, boxes []string) {
 		fmt.Fprintf(c.streams.Err, "warning: using the mailbox owner, but %s %s: choose one with --mailbox or MBX_AGENT\n", what, strings.Join(others, ", "))
 	}
 }
+
+// serveMailbox creates the chosen mailbox for a command that keeps running, and calls ready with its
+// address and the host's folder. Each call of open then opens the home as a command does, and so
+// sees new keys and a restored host.db.
+func (f *homeFlag) serveMailbox(ctx context.Context, mailbox *mailboxChoice, ready func(address, dir string) error) (open func(context.Context, func(host.Agent) error) error, err error) {
+	name, err := mailbox.name()
+	if err != nil {
+		return nil, err
+	}
+	if name == "" {
+		return nil, errkind.Usage(errors.New("name the agent's mailbox with --mailbox or MBX_AGENT"))
+	}
+	open = func(ctx context.Context, fn func(host.Agent) error) error {
+		return f.withHost(ctx, nil, func(h *host.Host, _ string) error { return fn(h.Agent(name)) })
+	}
+	return open, f.withHost(ctx, nil, func(h *host.Host, dir string) error {
+		if err := h.AddMailbox(ctx, name, nil); err != nil {
+			return err
+		}
+		return ready(name+"@"+h.Name(), dir)
+	})
+}

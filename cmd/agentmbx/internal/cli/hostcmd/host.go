@@ -129,6 +129,8 @@ func hostError(err error) error {
 		err = fmt.Errorf("%w: see agentmbx relay quarantine", err)
 	case errors.Is(err, host.ErrPairRefused):
 		err = fmt.Errorf("%w: run agentmbx pair there again", err)
+	case errors.Is(err, host.ErrNoHome), errors.Is(err, host.ErrRelayUnusable):
+		err = noteSandbox(err)
 	}
 	return errkind.FromHost(err)
 }

@@ -3,6 +3,7 @@ package hostcmd
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +19,7 @@ type inboxPage struct {
 }
 
 func NewInbox(e cmdutil.Streams) *cobra.Command {
-	var all, withheld, notify, claim bool
+	var all, withheld, notify, claim, follow bool
 	cmd := &cobra.Command{
 		Use:   "inbox [MAILBOX]",
 		Short: "List a mailbox's messages that are not acked yet",
@@ -31,10 +32,15 @@ With --wait, if there is nothing to list, the command waits until a message arri
 wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
 must exist, and mail from other hosts arrives only while the daemon runs. The command
 warns if the daemon is stopped or cannot use its relay.
-The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
+The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.
+
+With --follow, the command prints one line for each open message, and then for each new
+one, until it is stopped. It changes nothing, so a hook or monitor can use it to wake an
+agent. With --json, each line is a JSON object.`,
 		Example: `  agentmbx inbox
   agentmbx inbox reviewer --notify --json
-  agentmbx inbox reviewer --wait --timeout 10m`,
+  agentmbx inbox reviewer --wait --timeout 10m
+  agentmbx inbox reviewer --follow`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
@@ -52,6 +58,10 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 	cmd.MarkFlagsMutuallyExclusive("claim", "withheld")
 	cmd.MarkFlagsMutuallyExclusive("all", "withheld")
 	wait := bindWait(cmd, "wait", "wait until there is a message to list")
+	f.BoolVar(&follow, "follow", false, "print a line for each open or new message, until stopped")
+	for _, other := range []string{"claim", "notify", "wait", "limit"} {
+		cmd.MarkFlagsMutuallyExclusive("follow", other)
+	}
 	asJSON := cmdutil.JSONFlag(cmd)
 	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) error {
 		a, err := chooseInbox(ctx, h, mailbox, args)
@@ -60,6 +70,9 @@ The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		}
 		describe := func() (string, error) { return describeWait(ctx, a, "") }
 		q := host.InboxQuery{After: *after, All: all, Withheld: withheld, Limit: *limit, Wait: wait.start(e, describe)}
+		if follow {
+			return followInbox(ctx, e, a, q, *asJSON)
+		}
 		if claim {
 			q.Lease = *lease
 		}
@@ -105,22 +118,45 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 	if len(page.Messages) == 0 {
 		return cmdutil.PrintLines(e.Err, "no messages for "+page.Mailbox)
 	}
-	err := cmdutil.PrintTable(e.Out, "ID\tSTATE\tKIND\tFROM\tSUBJECT", page.Messages, func(m host.Message) []string {
-		if m.NeedsReply {
-			m.Kind += " (reply)"
-		}
-		if !m.LeasedUntil.IsZero() {
-			m.State += " (leased)"
-		}
-		if m.SenderRemoved {
-			m.From += " (removed)"
-		}
-		return []string{m.ID, m.State, m.Kind, m.From, m.Subject}
-	})
+	err := cmdutil.PrintTable(e.Out, "ID\tSTATE\tKIND\tFROM\tSUBJECT", page.Messages, inboxRow)
 	if err != nil {
 		return err
 	}
 	return noteMore(e, page.Page)
+}
+
+func inboxRow(m host.Message) []string {
+	if m.NeedsReply {
+		m.Kind += " (reply)"
+	}
+	if m.Failed {
+		m.Kind += " (failed)"
+	}
+	if !m.LeasedUntil.IsZero() {
+		m.State += " (leased)"
+	}
+	if m.SenderRemoved {
+		m.From += " (removed)"
+	}
+	return []string{m.ID, m.State, m.Kind, m.From, m.Subject}
+}
+
+// followInbox prints a line for each message, until an interrupt.
+func followInbox(ctx context.Context, e cmdutil.Streams, a host.Agent, q host.InboxQuery, asJSON bool) error {
+	if err := a.CheckMailbox(ctx); err != nil {
+		return err
+	}
+	q.Wait = (&waitFlags{on: true}).start(e, func() (string, error) { return "mail for " + a.Mailbox(), nil })
+	err := a.Follow(ctx, q, func(m host.Message) error {
+		if !asJSON {
+			return cmdutil.PrintLines(e.Out, cmdutil.Printable(strings.Join(inboxRow(m), "  ")))
+		}
+		return cmdutil.PrintJSONLine(e.Out, m)
+	})
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 func bindAfter(cmd *cobra.Command) *string {

@@ -1,16 +1,12 @@
 package hostcmd
 
 import (
-	"context"
-	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/mcpserver"
-	"github.com/agentmbx/agentmbx/relay/host"
 )
 
 func NewMCP(e cmdutil.Streams) *cobra.Command {
@@ -22,32 +18,18 @@ client such as Claude Code or Codex starts this command. It creates the mailbox 
 necessary. Mail to and from other hosts requires "agentmbx daemon".
 
 The tools cannot read another mailbox, send as another, pair or change settings.
-See docs/start/agents.md.`,
+See docs/start/agents.md and docs/hosts/mcp.md.`,
 		Example: `  agentmbx mcp --mailbox reviewer`,
 	}
 	home := bindHome(cmd)
 	mailbox := bindMailbox(e, cmd, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
-		name, err := mailbox.name()
-		if err != nil {
-			return err
-		}
-		if name == "" {
-			return errkind.Usage(errors.New("name the agent's mailbox with --mailbox or MBX_AGENT"))
-		}
-		err = home.withHost(ctx, nil, func(h *host.Host, _ string) error {
-			if err := h.AddMailbox(ctx, name, nil); err != nil {
-				return err
-			}
-			return cmdutil.PrintLines(e.Err, "serving "+name+"@"+h.Name()+" over MCP on standard input and output")
+		open, err := home.serveMailbox(ctx, mailbox, func(address, _ string) error {
+			return cmdutil.PrintLines(e.Err, "serving "+address+" over MCP on standard input and output")
 		})
 		if err != nil {
 			return err
-		}
-		// Each call opens the home as a command does, and so sees new keys and a restored host.db.
-		open := func(ctx context.Context, fn func(host.Agent) error) error {
-			return home.withHost(ctx, nil, func(h *host.Host, _ string) error { return fn(h.Agent(name)) })
 		}
 		return mcpserver.Serve(ctx, open, cmdutil.Version, cmdutil.Interruptible(ctx, cmdutil.RawInput(e.In), io.Discard), e.Out)
 	}

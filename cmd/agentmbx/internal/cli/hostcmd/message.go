@@ -75,6 +75,9 @@ func printHeader(out io.Writer, m host.Message) error {
 	if m.NeedsReply {
 		line("reply", "requested")
 	}
+	if m.Failed {
+		line("result", "failed")
+	}
 	line("reply to", m.ReplyTo)
 	line("thread", m.Thread)
 	line("refs", m.Refs...)

@@ -27,7 +27,8 @@ The message is leased, so the mailbox's other workers skip it. If nobody acks it
 the lease ends, for example because its worker died, it is offered again. To extend or
 end a lease, use "agentmbx read ID --lease".
 
-The exit code is 6 if there is no message, or none arrives within --timeout.`,
+The exit code is 6 if there is no message, or none arrives within --timeout. With --wait
+and the --thread of a message that you sent, it is 1 once nobody can answer that message.`,
 		Example: `  MBX_AGENT=reviewer agentmbx next --wait
   agentmbx next --mailbox reviewer --lease 1h --json
   agentmbx next --thread 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --wait --timeout 10m`,

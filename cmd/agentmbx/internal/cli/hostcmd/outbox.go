@@ -62,11 +62,11 @@ func NewResend(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resend {ID... | --to ADDRESS | --all}",
 		Short: "Send failed mail again, as after a host was replaced",
-		Long: `Send mail again that a host had not confirmed when it was replaced or removed, or that
+		Long: `Send mail again that a host had not acked when it was replaced or removed, or that
 never reached the relay. It keeps its ID, and is sealed for the machine that has the host's
 name now. The former machine may have received it too.
 
-Mail that was confirmed, cancelled or discarded is not eligible. If an ID or the recipient
+Mail that was acked, cancelled or discarded is not eligible. If an ID or the recipient
 has no eligible mail, nothing changes and the exit code is 4.`,
 		Example: `  agentmbx resend --to laptop --dry-run
   agentmbx resend --to laptop --mailbox builder --yes

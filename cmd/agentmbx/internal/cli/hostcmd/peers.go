@@ -104,9 +104,11 @@ func newPeersRemove(e cmdutil.Streams) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a paired host",
 		Long: `Remove a paired host, and notify it if it is reachable. Mail queued for it is marked
-undelivered, and the sending mailboxes get an alert. Mail that the relay has accepted may
-still arrive. Workers are no longer offered the host's open mail. To withhold the mail of a
-host that has left by itself, remove it too.
+undelivered. Mail that the relay has accepted may still arrive. The sending mailboxes get
+an alert for all mail that the host had not acked.
+
+Workers are no longer offered the host's open mail. To withhold the mail of a host that
+has left by itself, remove it too.
 
 On a group's introducer, this removes the host on every member, and cancels the unused
 group links. On a member, it applies only there, and no list adds the host again. If you
@@ -162,6 +164,9 @@ func describeAbandoned(mail host.Abandoned) string {
 	text := fmt.Sprintf("undelivered mail: %d", mail.Undelivered)
 	if mail.AtRelay > 0 {
 		text += fmt.Sprintf("; unconfirmed mail at the relay: %d", mail.AtRelay)
+	}
+	if mail.NotAcked > 0 {
+		text += fmt.Sprintf("; mail that had arrived and was not acked: %d", mail.NotAcked)
 	}
 	return text
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -31,12 +30,19 @@ Exit code 0 means that the mail is stored. The daemon then delivers it over the
 LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
 has the name, the sending mailbox gets an alert.
 
+With --wait-sent, the command succeeds only once the relay or the recipient's host
+has the message. It needs no daemon, so it suits a CI job.
+
 With --wait-reply, the command prints the first reply that is not a progress note
 (--kind status). It then acks the reply, unless that asks for an answer itself. It
-exits with 1 if delivery fails, and with 6 after --timeout. The message is not
-withdrawn: "agentmbx next --thread" gets a late reply.`,
+exits with 1 if the reply is marked as failed, or if nobody can answer any more. With
+both flags, it needs no daemon either.
+
+Both exit with 6 after --timeout. The message is not withdrawn, and
+"agentmbx next --thread" gets a late reply.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
-  git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply`,
+  git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply
+  agentmbx send owner@laptop --subject "Build passed" --body-file report.txt --wait-sent --timeout 1m`,
 		Args: cmdutil.NArgs(1, -1, "a recipient"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
@@ -79,6 +85,7 @@ and stays in the inbox.`,
 	cmd.Flags().StringVar(&d.Subject, "subject", "", `subject, up to 200 characters (default "Re: " and the message's subject)`)
 	mailbox := bindMailbox(e, cmd, elseHolder)
 	ack := cmd.Flags().Bool("ack", false, "also mark the message as done")
+	cmd.Flags().BoolVar(&d.Failed, "failed", false, "report that the task failed, so that the sender's --wait-reply exits with 1")
 	return sendCommand(e, cmd, &d, "reply", func(ctx context.Context, h *host.Host, args []string) (host.Agent, host.Sent, error) {
 		a, err := mailbox.orHolder(ctx, h, args[0])
 		if err != nil {
@@ -103,7 +110,7 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
-	wait := bindWait(cmd, "wait-reply", "ask for a reply, wait for it and print it")
+	wait := bindSendWaits(cmd)
 	format := bindMessageFormat(cmd, "with --wait-reply, print only the reply's exact body")
 	requireWith(cmd, "raw", "wait-reply", &wait.on)
 	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) (err error) {
@@ -132,17 +139,23 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		if s.Repeated {
 			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
 		}
-		if s.NotSent && wait.on {
+		switch {
+		case s.NotSent && wait.on:
 			return fmt.Errorf("no reply can arrive: %w", host.ErrNoPeer)
-		}
-		if s.NotSent {
+		case s.NotSent && wait.untilSent:
+			return fmt.Errorf("the reply was not sent: %w", host.ErrNoPeer)
+		case s.NotSent:
 			return cmdutil.Lines(s).Write(e, *format.json)
+		case wait.on:
+			return sentWait{e, a, s.ID, wait}.printReply(ctx, format)
+		case wait.untilSent:
+			if err := (sentWait{e, a, s.ID, wait}).awaitDeparture(ctx); err != nil {
+				return err
+			}
+			return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "sent to")).Write(e, *format.json)
 		}
-		if !wait.on {
-			warnOfRefusal(ctx, e, a, s)
-			return cmdutil.Lines(s, s.ID+"  "+destinationText(s)).Write(e, *format.json)
-		}
-		return printReply(ctx, e, a, s.ID, wait, format)
+		warnOfRefusal(ctx, e, a, s)
+		return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "queued for")).Write(e, *format.json)
 	})
 }
 
@@ -162,40 +175,14 @@ func warnOfRefusal(ctx context.Context, e cmdutil.Streams, a host.Agent, s host.
 	}
 }
 
-// printReply waits for the reply to the message id. It acks the reply only after printing it, so
-// that a crash cannot lose it.
-func printReply(ctx context.Context, e cmdutil.Streams, a host.Agent, id string, wait *waitFlags, format messageFormat) error {
-	describe := func() (string, error) {
-		m, err := a.SentMail(ctx, id)
-		return "a reply to " + id + ": " + describeProgress(m) + describeCauses(m), err
-	}
-	reply, err := a.WaitForReply(ctx, id, *wait.start(e, describe))
-	if errors.Is(err, host.ErrUndelivered) {
-		return fmt.Errorf("%s: %w", id, err)
-	}
-	if err != nil {
-		return fmt.Errorf("%w: do not send it again; to get a late reply, run agentmbx next --wait --thread %s --mailbox %s",
-			wait.explain(err, "no reply arrived"), id, a.Mailbox())
-	}
-	if !reply.NeedsReply {
-		reply.LeasedUntil = time.Time{} // the ack below ends the lease
-	}
-	err = printClaimed(ctx, a, []host.Message{reply}, func() error { return format.print(e, reply) })
-	if err != nil || reply.NeedsReply {
-		return err
-	}
-	_, err = a.Ack(ctx, reply.ID, "", "")
-	return err
-}
-
 // destinationText lists the hosts and local mailboxes that a message was sent to.
-func destinationText(s host.Sent) string {
+func destinationText(s host.Sent, stage string) string {
 	if s.Repeated {
 		return "was sent earlier"
 	}
 	var parts []string
 	if len(s.Hosts) > 0 {
-		parts = append(parts, "queued for "+strings.Join(s.Hosts, ", "))
+		parts = append(parts, stage+" "+strings.Join(s.Hosts, ", "))
 	}
 	if len(s.Local) > 0 {
 		parts = append(parts, "delivered here to "+strings.Join(s.Local, ", "))

@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,9 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// waitFlags are a flag that makes a command wait for mail, and --timeout.
+// waitFlags are the flags that make a command wait, and --timeout.
 type waitFlags struct {
-	on          bool
+	on          bool // wait for mail
+	untilSent   bool // do the daemon's work if necessary, until the command's mail has left
 	timeoutText string
 	timeout     time.Duration
 }
@@ -24,16 +26,34 @@ type waitFlags struct {
 func bindWait(cmd *cobra.Command, name, usage string) *waitFlags {
 	w := &waitFlags{}
 	cmd.Flags().BoolVar(&w.on, name, false, usage)
-	cmdutil.Word.FlagVar(cmd, &w.timeoutText, "timeout", "", "with --"+name+", give up after this `duration`, such as 30s (default no limit)")
-	requireWith(cmd, "timeout", name, &w.on)
-	cmdutil.Check(cmd, func([]string) (err error) {
-		if cmd.Flags().Changed("timeout") {
-			w.timeout, err = cmdutil.Duration("--timeout", w.timeoutText, false)
-		}
-		return err
-	})
+	w.bindTimeout(cmd, "--"+name)
 	return w
 }
+
+// bindSendWaits is bindWait for a command that sends mail.
+func bindSendWaits(cmd *cobra.Command) *waitFlags {
+	w := &waitFlags{}
+	cmd.Flags().BoolVar(&w.on, "wait-reply", false, "ask for a reply, wait for it and print it")
+	cmd.Flags().BoolVar(&w.untilSent, "wait-sent", false, "wait until the relay or the recipient's host has the message; needs no daemon")
+	w.bindTimeout(cmd, "--wait-reply or --wait-sent")
+	return w
+}
+
+func (w *waitFlags) bindTimeout(cmd *cobra.Command, flags string) {
+	cmdutil.Word.FlagVar(cmd, &w.timeoutText, "timeout", "", "with "+flags+", give up after this `duration`, such as 30s (default no limit)")
+	cmdutil.Check(cmd, func([]string) (err error) {
+		if !cmd.Flags().Changed("timeout") {
+			return nil
+		}
+		if !w.waits() {
+			return errkind.Usage(fmt.Errorf("--timeout requires %s: see %s -h", flags, cmd.CommandPath()))
+		}
+		w.timeout, err = cmdutil.Duration("--timeout", w.timeoutText, false)
+		return err
+	})
+}
+
+func (w *waitFlags) waits() bool { return w.on || w.untilSent }
 
 // requireWith refuses flag unless the flag other, whose value is isOn, is set.
 func requireWith(cmd *cobra.Command, flag, other string, isOn *bool) {
@@ -48,12 +68,15 @@ func requireWith(cmd *cobra.Command, flag, other string, isOn *bool) {
 // start returns nil if the command does not wait. The wait warns when a problem begins that delays
 // mail. After a moment it also prints what it waits for, and again whenever that description changes.
 func (w *waitFlags) start(e cmdutil.Streams, describe func() (string, error)) *host.Wait {
-	if !w.on {
+	if !w.waits() {
 		return nil
 	}
 	began := time.Now()
 	var shown []string
-	return &host.Wait{Timeout: w.timeout, Idle: func(s host.DaemonStatus) error {
+	return &host.Wait{Timeout: w.timeout, Sync: w.untilSent, Idle: func(s host.DaemonStatus) error {
+		if w.untilSent && !s.Runs { // this command stands in for the daemon
+			s = host.DaemonStatus{Runs: true, Relay: cmp.Or(s.Cloudflare, s.Account)}
+		}
 		var lines []string
 		for _, problem := range s.MailProblems() {
 			lines = append(lines, "warning: "+problem)
@@ -78,7 +101,7 @@ func (w *waitFlags) start(e cmdutil.Streams, describe func() (string, error)) *h
 // explain replaces the error of an interrupted wait, or of one in which no mail arrived.
 func (w *waitFlags) explain(err error, nothingArrived string) error {
 	switch {
-	case !w.on:
+	case !w.waits():
 		return err
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted while waiting for mail")

@@ -1,0 +1,96 @@
+package hostcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+// sentWait is a command's wait for a message that it has just sent.
+type sentWait struct {
+	streams cmdutil.Streams
+	agent   host.Agent
+	id      string
+	flags   *waitFlags
+}
+
+// progress describes how far the message has got, and what holds it up.
+func (w sentWait) progress(ctx context.Context) (string, error) {
+	m, err := w.agent.SentMail(ctx, w.id)
+	return describeProgress(m) + describeCauses(m), err
+}
+
+// awaitDeparture waits until the message has left this host.
+func (w sentWait) awaitDeparture(ctx context.Context) error {
+	describe := func() (string, error) {
+		progress, err := w.progress(ctx)
+		return w.id + " to leave this host: " + progress, err
+	}
+	waitErr := w.agent.WaitUntilSent(ctx, w.id, *w.flags.start(w.streams, describe))
+	switch {
+	case waitErr == nil:
+		return nil
+	case errors.Is(waitErr, host.ErrUndelivered):
+		return fmt.Errorf("%s: %w", w.id, waitErr)
+	case errors.Is(waitErr, context.Canceled):
+		waitErr = errors.New("interrupted before " + w.id + " had left this host")
+	}
+	progress, err := w.progress(context.WithoutCancel(ctx))
+	waitErr = fmt.Errorf("%w: %s; it stays queued here for a daemon to send", w.flags.explain(waitErr, w.id+" did not leave this host"), progress)
+	return errors.Join(noteSandbox(waitErr), err)
+}
+
+// printReply waits for the reply. It acks the reply only after printing it, so that a crash cannot lose it.
+func (w sentWait) printReply(ctx context.Context, format messageFormat) error {
+	a := w.agent
+	describe := func() (string, error) {
+		progress, errProgress := w.progress(ctx)
+		reason, err := a.ExplainNoMail(ctx, w.id)
+		if reason != "" {
+			progress += "; " + reason
+		}
+		return "a reply to " + w.id + ": " + progress, cmp.Or(errProgress, err)
+	}
+	reply, err := a.WaitForReply(ctx, w.id, *w.flags.start(w.streams, describe))
+	if errors.Is(err, host.ErrUnanswerable) {
+		return fmt.Errorf("%s: %w", w.id, err)
+	}
+	if err != nil {
+		advice, errAdvice := w.adviseOnSilence(context.WithoutCancel(ctx))
+		return errors.Join(fmt.Errorf("%w: %s", w.flags.explain(err, "no reply arrived"), advice), errAdvice)
+	}
+	if !reply.NeedsReply {
+		reply.LeasedUntil = time.Time{} // the ack below ends the lease
+	}
+	err = printClaimed(ctx, a, []host.Message{reply}, func() error { return format.print(w.streams, reply) })
+	if err == nil && !reply.NeedsReply {
+		_, err = a.Ack(ctx, reply.ID, "", "")
+	}
+	if err == nil && reply.Failed {
+		return fmt.Errorf("the task failed at %s: see the reply %s", reply.From, reply.ID)
+	}
+	return err
+}
+
+// adviseOnSilence returns the next step after a wait that ended while a reply could still arrive.
+func (w sentWait) adviseOnSilence(ctx context.Context) (string, error) {
+	lateReply := fmt.Sprintf("to get a late reply, run agentmbx next --wait --thread %s --mailbox %s", w.id, w.agent.Mailbox())
+	if w.flags.untilSent {
+		lateReply = "keep a daemon running, and " + lateReply
+	}
+	m, err := w.agent.SentMail(ctx, w.id)
+	if errors.Is(err, host.ErrNoMessage) {
+		return lateReply, nil
+	}
+	if slices.ContainsFunc(m.Routes, func(r host.Route) bool { return r.State == "queued" }) {
+		return "it is still queued here" + describeCauses(m) + ", so do not send it again; " + lateReply, err
+	}
+	reason, errReason := w.agent.ExplainNoMail(ctx, w.id)
+	return cmp.Or(reason, "do not send it again") + "; " + lateReply, cmp.Or(err, errReason)
+}

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// startWork runs a worker for the mailbox "worker". Its script finds the program in $0.
+func (h *homeDir) startWork(script string, flags ...string) *testkit.Process {
+	args := append([]string{"work", "--home", h.dir, "--mailbox", "worker"}, flags...)
+	p := testkit.Start(h.t, programIn(h.t, "", append(args, "--", "sh", "-c", script, testkit.Program(h.t))...))
+	p.WaitForText("ready", 1)
+	return p
+}
+
+func (h *homeDir) ask(to, body string, flags ...string) commandResult {
+	args := []string{"send", to, "--subject", "s", "--body", body, "--wait-reply", "--timeout", testkit.Timeout.String(), "--raw"}
+	return runToEnd(h.t, h.command(append(args, flags...)...))
+}
+
+func TestWorkerServesAnotherHost(t *testing.T) {
+	t.Parallel()
+	home, work := homesOnRelay(t, serve(t, t.TempDir()))
+	worker := work.startWork(`case $(cat) in
+		fail) echo why; exit 3 ;;
+		rotate) "$0" rotate-key >&2; echo rotated ;;
+		hang) echo hanging >&2; sleep 1000 ;;
+		*) echo done ;;
+	esac`, "--lease", "1s")
+	failed := home.ask("worker@work", "fail")
+	failed.want(t, cmdutil.CodeFailed, "the task failed at worker@work")
+	testkit.Equal(t, "the failed reply", failed.out, "The command failed: exit status 3.\nwhy\n")
+	home.ask("worker@work", "rotate").want(t, 0, "rotated")
+
+	home.daemon.Stop()
+	home.ask("worker@work", "without a daemon", "--wait-sent").want(t, 0, "done")
+	testkit.Contains(t, "sent", home.run("send", "worker@work", "--subject", "s", "--body", "hang", "--wait-sent"), "sent to work")
+	worker.WaitForText("hanging", 1)
+	work.run("peers", "remove", "home")
+	worker.WaitForText("its sender's host was removed", 1)
+	worker.Stop()
+}
+
+func TestWorkerLeavesTheReplyThatItsCommandAwaits(t *testing.T) {
+	t.Parallel()
+	h := newHome(t, "home")
+	h.run("mailbox", "add", "expert")
+	// The second job is idle while the reply is in the mailbox, and the command is slow to take it.
+	worker := h.startWork(`id=$("$0" send expert --subject question --body b | cut -d' ' -f1)
+		"$0" reply "$id" --mailbox expert --ack --body advice >/dev/null
+		[ "$(cat)" = nested ] || "$0" send worker --from lead --subject s --body nested --wait-reply >/dev/null
+		"$0" next --thread "$id" --raw`, "--jobs", "3")
+	h.ask("worker", "outer").want(t, 0, "advice")
+	worker.Stop()
+}
+
+func TestWaitSentFailsWhileTheMailIsStillHere(t *testing.T) {
+	t.Parallel()
+	relay := serve(t, t.TempDir())
+	home, _ := homesOnRelay(t, relay)
+	home.daemon.Stop()
+	relay.Stop()
+	got := runToEnd(t, home.command("send", "owner@work", "--subject", "s", "--body", "b", "--wait-sent", "--timeout", "1s"))
+	got.want(t, cmdutil.CodeTimeout, "did not leave this host within 1s")
+	testkit.Equal(t, "output", got.out, "")
+	testkit.Equal(t, "queued", column[int](home, "SELECT count(*) FROM outbox")[0], 1)
+}
+
+func TestInboxFollowPrintsALineForEachMessage(t *testing.T) {
+	t.Parallel()
+	h := newHome(t, "home")
+	want := []string{testkit.Must(h.send(h, "before"))}
+	cmd := h.command("inbox", "--follow", "--json")
+	var out testkit.Buffer
+	cmd.Stdout = &out
+	follower := testkit.Start(t, cmd)
+	want = append(want, testkit.Must(h.send(h, "after")))
+	follower.WaitUntil("two lines", func() bool { return strings.Count(out.String(), "\n") == 2 })
+	follower.Stop()
+	var got []string
+	for line := range strings.Lines(out.String()) {
+		var m host.Message
+		testkit.NoError(t, json.Unmarshal([]byte(line), &m))
+		got = append(got, m.ID+m.Body)
+	}
+	testkit.EqualSlices(t, "messages", got, want)
+	testkit.EqualSlices(t, "states", column[string](h, "SELECT DISTINCT state FROM deliveries"), []string{"delivered"})
+}
+
+func TestErrorsNameTheSandbox(t *testing.T) {
+	t.Parallel()
+	hidden := plainProgram(t, []string{"SANDBOX_RUNTIME=1"}, "next", "--home", filepath.Join(t.TempDir(), "hidden"))
+	runToEnd(t, hidden).want(t, cmdutil.CodeNotFound, "the sandbox of Claude Code")
+	runProgram(t, nil, "init", "--name", "home", "--home", filepath.Join(testkit.ReadOnlyVolume(t), "home")).want(t, cmdutil.CodeFailed, "sandbox")
+}
