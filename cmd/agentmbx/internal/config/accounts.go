@@ -29,6 +29,9 @@ const (
 	authorityJWKS     = "jwks"
 )
 
+// AnswersFile keeps what the operator typed for a "relay init" that failed, in the store's folder.
+const AnswersFile = ".init-answers"
+
 // Hosted reports whether hosts need an account token to enrol.
 func (a AccountSettings) Hosted() bool { return a.Authority == authorityJWKS }
 

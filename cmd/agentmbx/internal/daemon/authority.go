@@ -3,7 +3,10 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -25,7 +28,20 @@ func readSettings(reader *config.Reader) (config.Settings, error) {
 			s.Accounts.Authority = relay.AuthorityJWKS
 		}
 	}
-	return s, reader.AddSources(Check(s))
+	return s, cmp.Or(reader.AddSources(Check(s)), CheckInitFinished(reader, s))
+}
+
+// CheckInitFinished refuses to create a relay that would be open only because "relay init" failed,
+// and so saved no settings.
+func CheckInitFinished(reader *config.Reader, s config.Settings) error {
+	if reader.AuthorityIsSet() || s.RestoresAtStart() || storage.Locate(s).MayExist() {
+		return nil
+	}
+	if _, err := os.Lstat(filepath.Join(s.StoreDir, config.AnswersFile)); err != nil {
+		return nil // opening the store reports an inaccessible folder
+	}
+	return errkind.Usage(errors.New("agentmbx relay init did not finish, so this relay would let any host enrol: " +
+		"run it again, or set MBX_RELAY_AUTHORITY=host-key for an open relay"))
 }
 
 // readAuthority returns the configured and the stored authority. Without a setting, it

@@ -89,6 +89,9 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	if info, err := os.Stat(kept); code != 5 || err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("got exit code %d, %v; want 5 and the answers in a private file:\n%s", code, err, output)
 	}
+	o.run(nil, "serve", "--port", "0").want(t, 2, "relay init did not finish")
+	o.run(nil, "config", "check").want(t, 2, "relay init did not finish")
+	o.run([]string{"MBX_RELAY_AUTHORITY=host-key"}, "config", "check").want(t, 0, "valid")
 	code, output = o.answerInit(t, [][2]string{
 		{"[" + o.url + "]: ", "\n"}, {"[" + bucketURL + "]: ", "\n"}, {"[" + bucket.URL + "]: ", "\n"}, {"default): ", "\n"},
 		{"ID (not shown) [as before]: ", s3test.AccessKeyID + "\n"}, {"key (not shown) [as before]: ", "\n"}, {"[webhook]: ", "-\n"},
@@ -101,6 +104,17 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 		t.Errorf("got\n%s\nwant the bucket, no alert channel and no default", got.out)
 	}
 	o.run(nil, "config", "show", "--only-set").want(t, 0, "metrics.serve")
+}
+
+func TestExistingRelayStartsDespiteAFailedInit(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	serve(t, dir).Stop()
+	if err := os.WriteFile(filepath.Join(dir, ".init-answers"), []byte("{}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	runProgram(t, nil, "relay", "config", "check", "--store-dir", dir).want(t, 0, "valid")
+	serve(t, dir).Stop()
 }
 
 func TestRelayInitAsksAll(t *testing.T) {

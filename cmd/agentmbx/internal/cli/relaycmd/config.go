@@ -149,7 +149,8 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 		s, err := r.Read()
 		known := applyRemembered(cmd.Context(), r, &s)
 		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
-		if err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s))); err != nil {
+		err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s)), daemon.CheckInitFinished(r, s))
+		if err != nil {
 			text = err.Error()
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))

@@ -8,20 +8,18 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
-
-// answersFile keeps what the operator typed for a "relay init" that failed, in the store's folder.
-const answersFile = ".init-answers"
 
 // answers are the operator's answers by question. They may be secret.
 type answers map[string]string
 
 // readAnswers returns the answers of an earlier run, if there was one.
 func readAnswers(storeDir string) (a answers, err error) {
-	path := filepath.Join(storeDir, answersFile)
+	path := filepath.Join(storeDir, config.AnswersFile)
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, nil // saving the settings reports an inaccessible folder
@@ -44,7 +42,7 @@ func (a answers) keep(storeDir string, failure error) error {
 	if err == nil {
 		tmp, err = owner.CreateTemp(storeDir, ".init-*.partial")
 	}
-	path := filepath.Join(storeDir, answersFile)
+	path := filepath.Join(storeDir, config.AnswersFile)
 	if err == nil {
 		err = safefile.WriteVia(tmp, path, file, true)
 	}
@@ -55,7 +53,7 @@ func (a answers) keep(storeDir string, failure error) error {
 }
 
 func removeAnswers(storeDir string) error {
-	if err := os.Remove(filepath.Join(storeDir, answersFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(storeDir, config.AnswersFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the relay is set up, but the earlier answers remain: %w", err)
 	}
 	return nil
