@@ -117,12 +117,8 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 		if r.State != "queued" || r.Error == "" {
 			continue
 		}
-		p, err := hostdb.PeerOrGone(t, wire.FoldName(r.Host))
-		if err != nil {
+		if m.Routes[i].Error, err = explainQueued(t, m.Routes[i]); err != nil {
 			return err
-		}
-		if p.Revoked { // the stored error is only a symptom, such as a missing encryption key
-			m.Routes[i].Error = "the relay has revoked the host; " + r.Error
 		}
 	}
 	receipts, err := hostdb.Confirmations(t, m.ID)
@@ -134,6 +130,23 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 		}
 	}
 	return err
+}
+
+// explainQueued returns the error of a queued route. It adds the cause if the stored error is only
+// a symptom, such as a missing encryption key.
+func explainQueued(t *tx, r Route) (string, error) {
+	p, err := hostdb.PeerOrGone(t, wire.FoldName(r.Host))
+	if err != nil {
+		return "", err
+	}
+	if p.Revoked {
+		return "the relay has revoked the host; " + r.Error, nil
+	}
+	pairings, err := hostdb.LoadPairings(t)
+	if err != nil || !pairings.IsPending(p) {
+		return r.Error, err
+	}
+	return "the host's daemon has not confirmed the pairing yet; " + r.Error, nil
 }
 
 // anyHasHost reports whether any address in the JSON array recipients has the form

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
@@ -100,7 +99,7 @@ func listPeers(t *tx) ([]Peer, error) {
 			Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
 			PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused, Revoked: p.Revoked,
 			EncAd:   !p.AdKey.IsZero() && p.AdRefused == "",
-			Pending: slices.ContainsFunc(pairings.Joins, func(j hostdb.PairJoin) bool { return j.PairedAt == p.PairedAt && wire.FoldName(j.Host) == p.HostID }),
+			Pending: pairings.IsPending(p),
 		}
 		out.IntroducedBy, out.Introducer = origin.Introducer, groups.JoinedVia(p.Name) != nil
 		_, out.Member = groups.Own.Named(p.HostID)

@@ -53,3 +53,16 @@ func TestPeersShowsPeersOnTheRelay(t *testing.T) {
 	testkit.Equal(t, "seen when it sent the mail", peerOf(beta).SeenAt.Sub(t0), 0)
 	testkit.Equal(t, "seen when it made the receipt", peerOf(alpha).SeenAt.Sub(t0), time.Minute)
 }
+
+func TestQueuedMailNamesAnUnconfirmedPairing(t *testing.T) {
+	w := newWorld(t)
+	alpha, _ := relayOnlyPair(w) // its sender list makes the relay refuse other hosts
+	job := w.host("job")
+	job.useLink(alpha.link())
+	id := job.send(alpha, "result")
+	job.tick()
+	testkit.HasPrefix(t, "cause", job.firstRoute(id).Error, "the host's daemon has not confirmed the pairing yet")
+	runRounds(alpha, job)
+	runRounds(job, alpha)
+	wantConfirmedOnce(job, alpha, id)
+}

@@ -82,6 +82,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "pair|--ttl|2h", want: "a pairing token's lifetime must be between 1s and 1h"},
 		{args: "pair|--ttl|soon", want: "--ttl"},
 		{args: "join", want: "the address of the other host is missing"},
+		{args: "join|", want: "the link or address is empty"},
 		{args: "join|not an address|" + token, want: `ADDR is "not an address": not an address: use HOST or HOST:PORT`},
 		{args: "join|127.0.0.1:1|" + token + "|--addr|a:b:c", want: `--addr is "a:b:c"`},
 		{args: "join|https://relay.example.org", want: "a URL is not a link"},

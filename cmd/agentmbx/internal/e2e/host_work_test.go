@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -58,6 +59,15 @@ func TestWorkerLeavesTheReplyThatItsCommandAwaits(t *testing.T) {
 		"$0" next --thread "$id" --raw`, "--jobs", "3")
 	h.ask("worker", "outer").want(t, 0, "advice")
 	worker.Stop()
+}
+
+func TestWorkExplainsACommandThatCannotRun(t *testing.T) {
+	t.Parallel()
+	h, script := newHome(t, "home"), filepath.Join(t.TempDir(), "agent.py")
+	testkit.NoError(t, os.WriteFile(script, nil, 0o600))
+	for command, advice := range map[string]string{script: "chmod +x", "agent.py": "use ./", "cat | wc": "sh -c"} {
+		runProgram(t, nil, "work", "--home", h.dir, "--mailbox", "worker", "--", command).want(t, cmdutil.CodeUsage, advice)
+	}
 }
 
 func TestWaitSentFailsWhileTheMailIsStillHere(t *testing.T) {

@@ -117,6 +117,11 @@ func (p *Pairings) JoinWith(host string) (PairJoin, bool) {
 	return p.Joins[i], true
 }
 
+// IsPending reports whether this host has used a peer's link, and the peer has not confirmed the pairing yet.
+func (p *Pairings) IsPending(peer *Peer) bool {
+	return slices.ContainsFunc(p.Joins, func(j PairJoin) bool { return j.PairedAt == peer.PairedAt && wire.FoldName(j.Host) == peer.HostID })
+}
+
 // RemoveJoin removes and returns the unanswered request to a host, or the zero value.
 func (p *Pairings) RemoveJoin(host string) PairJoin {
 	removed, _ := p.JoinWith(host)

@@ -139,6 +139,9 @@ func readSecret(e cmdutil.Streams, what string) (text string, err error) {
 }
 
 func checkLANArgs(cmd *cobra.Command, args []string, own string) error {
+	if len(args) == 1 && args[0] == "" {
+		return errkind.Usage(errors.New("the link or address is empty: if it comes from a variable, check that it is set"))
+	}
 	mayBeEndOfLink := len(args[0]) > 100 && !strings.Contains(args[0], ".")
 	if len(args) > 2 || mayBeEndOfLink { // a link is secret, so the error does not quote it
 		return errkind.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))

@@ -103,7 +103,7 @@ func newPeersRemove(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a paired host",
-		Long: `Remove a paired host, and notify it if it is reachable. Mail queued for it is marked
+		Long: `Remove a paired host, and notify it if it is on the LAN. Mail queued for it is marked
 undelivered. Mail that the relay has accepted may still arrive. The sending mailboxes get
 an alert for all mail that the host had not acked.
 

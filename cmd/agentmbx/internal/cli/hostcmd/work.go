@@ -3,6 +3,7 @@ package hostcmd
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os/exec"
 	"strconv"
 	"time"
@@ -37,7 +38,7 @@ Stopping the worker stops its commands and gives their tasks back. Replies and n
 are logged and acked, and never answered. See docs/hosts/workers.md.`,
 		Example: `  agentmbx work --mailbox reviewer -- python3 agent.py
   agentmbx work --mailbox builder --jobs 4 --timeout 20m -- ./build.sh`,
-		Args: cmdutil.NArgs(1, -1, "the command to run, after --"),
+		Args: cmdutil.NArgs(1, -1, "the command to run"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Text)
 	cmd.Flags().SetInterspersed(false) // later flags belong to the command
@@ -76,8 +77,12 @@ func checkWorker(w *worker.Worker, program string) error {
 	case w.Timeout < 0:
 		return cmdutil.BadValue("--timeout", w.Timeout.String(), errors.New("must not be negative"))
 	}
-	if _, err := exec.LookPath(program); err != nil {
-		return errkind.Usage(fmt.Errorf("%w: put a program and its arguments after --, or sh -c for a shell command", err))
+	_, err := exec.LookPath(program)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fs.ErrPermission):
+		return errkind.Usage(fmt.Errorf("%w: make it executable with chmod +x, or put its interpreter before it", err))
 	}
-	return nil
+	return errkind.Usage(fmt.Errorf("%w: put a program and its arguments after --; use ./ for a file in this folder, and sh -c for a shell command", err))
 }
