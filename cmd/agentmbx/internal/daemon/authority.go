@@ -40,8 +40,8 @@ func CheckInitFinished(reader *config.Reader, s config.Settings) error {
 	if _, err := os.Lstat(filepath.Join(s.StoreDir, config.AnswersFile)); err != nil {
 		return nil // opening the store reports an inaccessible folder
 	}
-	return errkind.Usage(errors.New("agentmbx relay init did not finish, so this relay would let any host enrol: " +
-		"run it again, or set MBX_RELAY_AUTHORITY=host-key for an open relay"))
+	return errkind.Usage(errors.New("relay init did not finish, so this relay would let any host enrol: " +
+		"run agentmbx relay init, or set MBX_RELAY_AUTHORITY=host-key for an open relay"))
 }
 
 // readAuthority returns the configured and the stored authority. Without a setting, it
