@@ -35,8 +35,8 @@ until [ "$(agentmbx status --json | jq -c '[.mailboxes[].open]')" = "[0,1,0]" ];
 [ "$(agentmbx thread "$id" --json | jq -c '[.messages[].from]')" = '["lead@laptop","reviewer@laptop"]' ]
 [ ! -e injected ]
 agentmbx ack "$id" --mailbox owner`},
-		{"Connect an MCP client", "the reader has taken the reply to owner", `
-[ "$(agentmbx next --mailbox owner --raw)" = Planned. ]`},
+		{"Connect an MCP client", "the thread has the reply", `
+[ "$(agentmbx thread "$id" --json | jq -r '.messages[1].body')" = Planned. ]`},
 	}}, {page: connectHosts.page, sections: []string{"On one machine"}}, connectHosts})
 	text := testkit.Must(os.ReadFile(filepath.Join(root, "docs/hosts/mcp.md")))
 	documented := regexp.MustCompile(`mbx_\w+`).FindAllString(string(text), -1)

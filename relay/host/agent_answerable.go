@@ -14,7 +14,7 @@ import (
 )
 
 // checkAnswerable returns ErrUnanswerable, with the reason, if no recipient of a sent message can
-// answer it any more. Every wait for a reply ends by this rule.
+// reply to it any more. Every wait for a reply ends by this rule.
 func (h *Host) checkAnswerable(t *tx, m SentMessage) error {
 	if len(m.Local) > 0 || len(m.Routes) == 0 {
 		return nil
@@ -123,7 +123,7 @@ func (h *Host) loadDestinations(t *tx, id string) (SentMessage, error) {
 const maxFollowUps = 100
 
 // checkThreadAnswerable returns ErrUnanswerable if given is a message that the agent sent, and
-// nobody can answer it or any of the agent's later messages in its thread.
+// no recipient can reply to it or to any of the agent's later messages in its thread.
 func (a Agent) checkThreadAnswerable(ctx context.Context, given string) error {
 	return a.host.db.Read(ctx, func(t *tx) error {
 		id, err := a.findID(t, hostdb.Sent, given)

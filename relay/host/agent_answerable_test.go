@@ -108,6 +108,10 @@ func TestReplyOfAPeerThatThenLeavesEndsTheWait(t *testing.T) {
 func TestMailThatAFormerPeerHadNotAckedCanBeSentAgain(t *testing.T) {
 	for name, comeBack := range map[string]func(alpha, beta *testHost) *testHost{
 		"replaced": (*testHost).replace,
+		"replaced a year later": func(alpha, beta *testHost) *testHost {
+			alpha.w.clock.Advance(365 * 24 * time.Hour)
+			return alpha.replace(beta)
+		},
 		"paired again": func(alpha, beta *testHost) *testHost {
 			pair(alpha, beta, false)
 			return beta

@@ -49,14 +49,14 @@ type NextQuery struct {
 
 // Next leases the oldest message that is not acked, withheld or leased, marks it as read and returns it
 // with its body. It returns ErrNoMail if there is none. A wait in the thread of a message that the
-// agent sent ends with ErrUnanswerable once nobody can answer.
+// agent sent ends with ErrUnanswerable once no recipient can reply.
 func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 	if q.Thread != "" {
 		a.host.addIndexes(ctx)
 	}
 	var page Page[Message]
 	err := a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
-		var ended error // checked first, because a peer can answer and then leave
+		var ended error // checked first, because a peer can reply and then leave
 		if q.Wait != nil && q.Thread != "" {
 			ended = a.checkThreadAnswerable(ctx, q.Thread)
 		}

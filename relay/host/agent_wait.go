@@ -121,7 +121,7 @@ func isUnknownID(err error) bool {
 
 // WaitForReply waits for the first reply to the message id, which the agent sent with
 // Draft.AwaitReply, and returns it as Next would. The error matches ErrUnanswerable once no
-// recipient can answer, and also ErrUndelivered if the message has failed for all of them. Later replies
+// recipient can reply, and also ErrUndelivered if the message has failed for all of them. Later replies
 // go to the mailbox's workers, and so do progress notes, which have the kind "status" and ask for no reply.
 func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Message, err error) {
 	a.host.addIndexes(ctx)

@@ -23,7 +23,7 @@ func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, er
 
 // reply sends a reply and raises the message to state, in one transaction. For StateAcked, it
 // sends nothing if the mailbox has already both answered and acked the message, or if the sender
-// is no longer paired. A progress note does not count as the answer.
+// is no longer paired. A progress note does not count as the final reply.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
 	if err := d.checkBodySize(); err != nil {
 		return Sent{}, err

@@ -325,7 +325,7 @@ func (g *groupSim) checkAgreement() {
 	}
 }
 
-// ask sends m a question that it never answers.
+// ask sends m a question to which it never replies.
 func (g *groupSim) ask(m *simMachine) {
 	if m == g.home || !g.home.peers[m] {
 		return

@@ -156,6 +156,21 @@ func TestMCPPagesLongMail(t *testing.T) {
 	}
 }
 
+func TestMCPWaitEndsWhenThePeerIsRemoved(t *testing.T) {
+	t.Parallel()
+	_, work := homesOnRelay(t, serve(t, t.TempDir()))
+	c := connectMCP(work, "worker")
+	id := c.call("mbx_send", `{"to":["owner@home"],"subject":"s","body":"b","needs_reply":true}`).ID
+	testkit.WaitUntil(t, "the question is confirmed", func() bool {
+		return column[string](work, "SELECT state FROM routes")[0] == "confirmed"
+	})
+	testkit.Equal(t, "timed out while paired", c.call("mbx_wait", `{"thread":%q,"timeout_seconds":0}`, id).TimedOut, true)
+	work.run("peers", "remove", "home")
+	text, failed := c.try("mbx_wait", fmt.Sprintf(`{"thread":%q}`, id))
+	testkit.Equal(t, "failed", failed, true)
+	testkit.Contains(t, "error", text, "no reply can arrive: home is no longer paired")
+}
+
 func TestMCPSurvivesAStoppedDaemonAndARotation(t *testing.T) {
 	t.Parallel()
 	home, work := homesOnRelay(t, serve(t, t.TempDir()))

@@ -137,7 +137,7 @@ func (t *task) fail(ctx context.Context, reason string) error {
 	return err
 }
 
-// reply answers and acks the task. failure is logged, and marks the reply as failed unless it is "".
+// reply sends a reply and acks the task. failure is logged, and marks the reply as failed unless it is "".
 func (t *task) reply(ctx context.Context, body, failure string) error {
 	var sent host.Sent
 	d := host.Draft{Body: body, Failed: failure != "", MustFit: true}

@@ -35,7 +35,7 @@ to a task that three workers took and did not finish. Output that is too long or
 is kept in a file in the host's folder, and a failed reply names that file.
 
 Stopping the worker stops its commands and gives their tasks back. Replies and notices
-are logged and acked, and never answered. See docs/hosts/workers.md.`,
+are only logged and acked, unless they ask for a reply. See docs/hosts/workers.md.`,
 		Example: `  agentmbx work --mailbox reviewer -- python3 agent.py
   agentmbx work --mailbox builder --jobs 4 --timeout 20m -- ./build.sh`,
 		Args: cmdutil.NArgs(1, -1, "the command to run"),
