@@ -32,7 +32,7 @@ func newDeployment(t *testing.T, b build) *deployment {
 	d.bucket = d.uploadBucket()
 	d.servers.Store("bucket.invalid", strings.TrimPrefix(d.bucket.URL, "http://"))
 	d.startProxy()
-	d.redirectAlerts()
+	d.redirectAlerts("ops")
 	return d
 }
 

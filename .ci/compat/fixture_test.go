@@ -42,7 +42,9 @@ func unpack(t *testing.T, b build, dir string) *fixture {
 // newFixture unpacks the data of 0.6.0, which every build can open.
 func newFixture(t *testing.T, b build) *fixture {
 	f := unpack(t, b, fixture060)
-	f.redirectAlerts()
+	// The data has an unresolved alert delivery to the channel "ops". Since 0.9.0, a relay with that
+	// channel becomes healthy after 35 seconds, so its status would depend on how long a test takes.
+	f.redirectAlerts("other")
 	return f
 }
 
@@ -53,10 +55,10 @@ func (f *fixture) turnSchedulesOff() {
 }
 
 // redirectAlerts overrides the stored settings, which send alerts to a port that the test does not own.
-func (f *fixture) redirectAlerts() {
+func (f *fixture) redirectAlerts(channel string) {
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	f.t.Cleanup(webhook.Close)
-	f.env = append(f.env, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL))
+	f.env = append(f.env, fmt.Sprintf(`MBX_ALERTS={"channels":{%q:{"type":"webhook","url":%q}}}`, channel, webhook.URL))
 }
 
 func (f *fixture) expect(path string, got any) {

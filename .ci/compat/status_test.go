@@ -9,7 +9,7 @@ import (
 )
 
 // passingFields are present only while a job, an alert delivery or an evidence export is in progress.
-var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_waiting`)
+var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)`)
 
 // nullProblems is how releases before 0.8.0 showed no problems. Since then it is an empty list.
 const nullProblems = ".problems (<nil>)"
