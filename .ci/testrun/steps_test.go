@@ -8,13 +8,20 @@ import (
 	"testing"
 )
 
+// failTest is a script that fails like a test whose cleanup prints a server's log.
+const failTest = `echo '    a_test.go:1: wrong value'
+yes '        server log' | head -n 100
+echo '--- FAIL: TestA'
+exit 1
+`
+
 // runSteps runs a copy of .ci/run. Its commands only log their arguments, and fail if those
 // match the pattern failing.
 func runSteps(t *testing.T, failing string, wantCode int, steps ...string) (commands, summary string) {
 	t.Helper()
 	script, err := os.ReadFile("../run")
 	check(t, err)
-	command := "#!/bin/sh\necho \"$*\" >>commands\n! echo \"$*\" | grep -qE '" + failing + "'\n"
+	command := "#!/bin/sh\necho \"$*\" >>commands\necho \"$*\" | grep -qE '" + failing + "' || exit 0\n" + failTest
 	root := newTree(t, map[string]string{
 		".ci/run": string(script), ".ci/services/minio/run": "", "commands": "",
 		".ci/integration": command, "path/make": command, "path/go": command,
@@ -39,6 +46,11 @@ func TestEveryStepRunsOnceDespiteFailures(t *testing.T) {
 	if got := strings.Count(commands, "\n"); got != steps {
 		t.Errorf("got %d commands; want %d:\n%s", got, steps, commands)
 	}
+}
+
+func TestSummaryHasTheMessagesOfFailedTests(t *testing.T) {
+	_, summary := runSteps(t, "^compat", 1, "compat")
+	wantText(t, summary, "a_test.go:1: wrong value --- FAIL: TestA")
 }
 
 func TestLintAndAPIFailuresEndTheRun(t *testing.T) {
