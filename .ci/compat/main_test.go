@@ -5,6 +5,7 @@ package compat
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,5 +127,36 @@ func eachRelease(t *testing.T, from []build, test func(t *testing.T, release bui
 			t.Parallel()
 			test(t, release)
 		})
+	}
+}
+
+type set map[string]bool
+
+// without returns the sorted members of s that are not in other.
+func (s set) without(other set) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool { return other[name] })
+}
+
+// requireKept reports everything that list finds in one of the releases but not in the
+// current build. Each must have at least minimum entries, so a broken list cannot pass.
+func requireKept(t *testing.T, minimum int, list func(build) set) {
+	t.Helper()
+	requireKeptFrom(t, releases, minimum, list)
+}
+
+// requireKeptFrom is like requireKept, for a list that only some releases support.
+func requireKeptFrom(t *testing.T, from []build, minimum int, list func(build) set) {
+	t.Helper()
+	released := set{}
+	for _, b := range from {
+		found := list(b)
+		t.Logf("release %s has %d entries", b.name, len(found))
+		if len(found) < minimum {
+			t.Fatalf("want at least %d", minimum)
+		}
+		maps.Copy(released, found)
+	}
+	for _, name := range released.without(list(current)) {
+		t.Errorf("removed or changed: %s", name)
 	}
 }
