@@ -91,6 +91,19 @@ func fakeServer(t *testing.T, respond func(net.Conn)) (dsn string) {
 	return fmt.Sprintf("postgres://marked:%s@%s/marked", secret, l.Addr())
 }
 
+// serve starts a server that only presents the certificate.
+func (c certificate) serve(t *testing.T) (dsn string) {
+	t.Helper()
+	pair, err := tls.X509KeyPair([]byte(c.cert), []byte(c.key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fakeServer(t, func(conn net.Conn) {
+		_, _ = io.WriteString(conn, "S")
+		_ = tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{pair}}).Handshake()
+	})
+}
+
 // These cases need no PostgreSQL.
 func TestTLSHandshakeErrors(t *testing.T) {
 	t.Parallel()
@@ -100,15 +113,19 @@ func TestTLSHandshakeErrors(t *testing.T) {
 	wantConnectError(t, refusing+"?sslmode=verify-full&sslrootcert="+filepath.Join(t.TempDir(), "marked"), "check sslrootcert")
 
 	expired := newCertificate(t, "127.0.0.1", time.Now().Add(-time.Hour))
-	pair, err := tls.X509KeyPair([]byte(expired.cert), []byte(expired.key))
-	if err != nil {
-		t.Fatal(err)
+	wantConnectError(t, expired.serve(t)+"?sslmode=verify-full&sslrootcert="+expired.file, "certificate is expired")
+}
+
+// Anyone can get a certificate from a public CA, so only its name identifies the server. Go checks
+// the name before the chain, so the test need not change the system's roots.
+func TestVerifyCAChecksTheNameWithoutRootCertificate(t *testing.T) {
+	t.Setenv("HOME", t.TempDir()) // without .postgresql/root.crt
+	t.Setenv("PGSSLROOTCERT", "")
+	dsn := newCertificate(t, "127.0.0.2", time.Now().AddDate(0, 0, 1)).serve(t)
+	const advice = "for another host name: use that name in the database URL; if a private CA signed it, you can instead set sslrootcert"
+	for _, query := range []string{"sslmode=verify-ca", "sslmode=verify-ca&sslrootcert=system", "sslmode=verify-full"} {
+		wantConnectError(t, dsn+"?"+query, advice)
 	}
-	dsn := fakeServer(t, func(conn net.Conn) {
-		_, _ = io.WriteString(conn, "S")
-		_ = tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{pair}}).Handshake()
-	})
-	wantConnectError(t, dsn+"?sslmode=verify-full&sslrootcert="+expired.file, "certificate is expired")
 }
 
 //test:slow

@@ -112,7 +112,8 @@ func networkError(err error) error {
 	case errors.As(err, &authority):
 		what = "the server's certificate is not trusted: set sslrootcert in the database URL to the file of the CA that signed it"
 	case errors.As(err, &name):
-		what = "the server's certificate is for another host name: use that name in the database URL, or set sslmode=verify-ca"
+		what = "the server's certificate is for another host name: use that name in the database URL; " +
+			"if a private CA signed it, you can instead set sslrootcert to that CA's file, with sslmode=verify-ca"
 	case errors.As(err, &invalid):
 		what = "the server's certificate is expired or invalid: renew it, and check this machine's clock"
 	case errors.As(err, &dns):
