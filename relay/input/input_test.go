@@ -54,10 +54,11 @@ func TestBytes(t *testing.T) {
 func TestDuration(t *testing.T) {
 	check(t, func(s string) (time.Duration, error) { return Duration(s, 0) }, map[time.Duration][]string{
 		336 * time.Hour:  {"14d", "14D", "14 days", "2w", "13d 24h", "336h"},
+		2160 * time.Hour: {"3 months", "3mo", "3 Months", "1 month 60d"},
 		8760 * time.Hour: {"1y"},
 		90 * time.Minute: {"90m", "1.5h", "1H30M", "90 min"},
 		0:                {"0", "0s"},
-	}, "", "14", "1h30", "1M", "6M 2days", "1 month", "1,5h", "d", "999999d")
+	}, "", "14", "1h30", "1M", "6M 2days", "month", "1,5h", "d", "999999d")
 	check(t, func(s string) (time.Duration, error) { return Duration(s, time.Hour) }, map[time.Duration][]string{2 * time.Hour: {"2", "120m"}}, "1h30", "1 1h")
 }
 

@@ -89,8 +89,8 @@ func Bytes(s string, bare int64) (int64, error) {
 }
 
 // Duration parses what [time.ParseDuration] does, and also days, weeks and words:
-// "14d", "2 weeks", "1d 12h". A number without a unit is multiplied by bare; if bare
-// is 0, only "0" may omit the unit.
+// "14d", "2 weeks", "1d 12h". A month is 30 days, and a year 365. A number without a
+// unit is multiplied by bare; if bare is 0, only "0" may omit the unit.
 func Duration(s string, bare time.Duration) (time.Duration, error) {
 	_, err := time.ParseDuration(strings.ToLower(Trim(s)))
 	isClockForm := err == nil && strings.ContainsAny(s, "hHsS")
@@ -121,6 +121,8 @@ func timeUnit(name string) time.Duration {
 		return 24 * time.Hour
 	case "w", "week", "weeks":
 		return 7 * 24 * time.Hour
+	case "mo", "month", "months":
+		return 30 * 24 * time.Hour
 	case "y", "year", "years":
 		return 365 * 24 * time.Hour
 	}

@@ -72,12 +72,13 @@ func LimitFlag(cmd *cobra.Command, def int, usage string) *int {
 	return n
 }
 
-// AgeFlag adds the required flag --older-than to a command.
+// AgeFlag adds the required flag --older-than to a command that deletes by age.
 func AgeFlag(cmd *cobra.Command, usage string) *time.Duration {
 	text, age := Word.Flag(cmd, "older-than", "", usage), new(time.Duration)
 	Require(cmd, "older-than")
 	Check(cmd, func([]string) (err error) {
 		*age, err = Duration("--older-than", *text, true)
+		WarnOfShortAge(cmd, "--older-than", *age)
 		return err
 	})
 	return age

@@ -8,7 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
@@ -31,6 +34,22 @@ func Duration(flag, value string, allowZero bool) (time.Duration, error) {
 		return 0, BadValue(flag, value, err)
 	}
 	return d, nil
+}
+
+// ShortAgeWarning returns a warning if a setting or flag that deletes by age is under an hour,
+// or else "". Such a value was probably meant as months. Zero is never a mistake of that kind.
+func ShortAgeWarning(name string, age time.Duration) string {
+	if age <= 0 || age >= time.Hour {
+		return ""
+	}
+	return fmt.Sprintf("%s is only %s, and what is older is deleted: m means minutes, so write 3 months as 3mo or 90d", name, display.Duration(age))
+}
+
+// WarnOfShortAge prints the [ShortAgeWarning] of a flag.
+func WarnOfShortAge(cmd *cobra.Command, flag string, age time.Duration) {
+	if warning := ShortAgeWarning(flag, age); warning != "" {
+		cmd.PrintErrln("agentmbx: warning:", warning)
+	}
 }
 
 // PastTime parses the value of a flag with [input.Past]. An empty value is the zero time.

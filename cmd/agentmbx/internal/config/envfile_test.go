@@ -96,7 +96,7 @@ bind in agentmbx.yaml:2 is ignored, because MBX_RELAY_BIND in agentmbx.env:1 ove
 MBX_BACKUP_KEEP in agentmbx.env:4 is ignored, because MBX_BACKUP_KEEP in agentmbx.env:5 overrides it
 AWS_ENDPOINT_URL in agentmbx.env:3 is ignored, because AWS_ENDPOINT_URL_S3 in agentmbx.env:2 overrides it
 heartbeat_url in agentmbx.yaml:4 is ignored, because MBX_HEARTBEAT_URL overrides it`
-	if got := strings.ReplaceAll(strings.Join(r.Overrides(), "\n"), dir+"/", ""); got != want {
+	if got := strings.ReplaceAll(strings.Join(r.overrideWarnings(), "\n"), dir+"/", ""); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

@@ -45,6 +45,8 @@ func TestOrdinaryForms(t *testing.T) {
 		{"limits.retention_days", "3w", "21"},
 		{"limits.max_wait_s", "1m", "60"},
 		{"evidence_keep", "2 days", "48h0m0s"},
+		{"forget_after", "3 months", "2160h0m0s"},
+		{"limits.retention_days", "3 months", "90"},
 		{"backup.schedule", "@daily", "@daily"},
 		{"backup.schedule", "CRON_TZ=Europe/Paris 0  3 * * 7", "CRON_TZ=Europe/Paris 0 3 * * 7"},
 		{"drill.schedule", "weekly", "@weekly"},

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
@@ -24,12 +26,32 @@ func (r *Reader) Given(keys ...string) (names []string) {
 // Effective is a setting as "relay config show" prints it.
 type Effective = workflow.Setting
 
-// Overrides returns a warning for each value that was given, but that the last read did not use.
+// overrideWarnings returns a warning for each value that was given, but that the last read did not use.
 // The warnings name no value, which may be a secret.
-func (r *Reader) Overrides() (warnings []string) {
+func (r *Reader) overrideWarnings() (warnings []string) {
 	for _, st := range declaredSettings() {
 		for _, unused := range r.unused[st.name()] {
 			warnings = append(warnings, fmt.Sprintf("%s is ignored, because %s overrides it", unused, r.sources[st.name()]))
+		}
+	}
+	return warnings
+}
+
+// Warnings returns a warning for each overridden value, and for each setting in s that deletes
+// after a suspiciously short time.
+func (r *Reader) Warnings(s Settings) []string {
+	warnings := r.overrideWarnings()
+	for _, st := range s.Table() {
+		age, isDuration := st.value.(field[time.Duration])
+		if !isDuration || !age.form.deletes {
+			continue
+		}
+		name := st.Key
+		if from := r.sources[st.Key]; from.kind == "env" {
+			name = from.name
+		}
+		if warning := cmdutil.ShortAgeWarning(name, *age.to); warning != "" {
+			warnings = append(warnings, warning)
 		}
 	}
 	return warnings

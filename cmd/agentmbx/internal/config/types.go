@@ -42,6 +42,7 @@ type form struct {
 	list       bool     // may be a YAML sequence
 	section    bool     // a YAML mapping, or JSON in a variable
 	folder     bool     // a path that names a folder
+	deletes    bool     // a duration after which something is deleted
 	words      []string // the usual values, for completion
 }
 
@@ -229,7 +230,7 @@ func duration(to *time.Duration, low, high time.Duration) value {
 
 // retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
 func retention(to *time.Duration, alsoOff ...string) value {
-	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off"}, func(s string) (time.Duration, error) {
+	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off", deletes: true}, func(s string) (time.Duration, error) {
 		if _, err := input.Choice(s, append([]string{"off", "false", "forever"}, alsoOff...)...); err == nil {
 			return 0, nil
 		}

@@ -35,7 +35,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	if err := lr.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
-	for _, warning := range reader.Overrides() {
+	for _, warning := range reader.Warnings(next) {
 		lr.log.Warn(warning)
 	}
 	lr.admin.SetConfigFile([]byte(s.File))

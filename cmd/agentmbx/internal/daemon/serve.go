@@ -97,7 +97,7 @@ func (p *process) run(ctx context.Context, e cmdutil.Streams, reader *config.Rea
 	log := output.Logger
 	spare := newSpareFiles(log)
 	defer spare.close()
-	for _, warning := range slices.Concat(config.VariableWarnings(), reader.Overrides()) {
+	for _, warning := range slices.Concat(config.VariableWarnings(), reader.Warnings(s)) {
 		log.Warn(warning)
 	}
 	alerts, err := alertSettings(s)

@@ -155,7 +155,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
-		result.Warnings = slices.Concat(config.VariableWarnings(), r.Overrides())
+		result.Warnings = slices.Concat(config.VariableWarnings(), r.Warnings(s))
 		isPrivate := s.Accounts.Approval() || s.Accounts.Hosted()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
 			if !known {
