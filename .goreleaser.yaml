@@ -9,6 +9,7 @@ env:
 
 before:
   hooks:
+    - "{{ if .IsSnapshot }}true{{ else }}make release-tested{{ end }}"
     - go mod verify
     - make vulncheck
     - .ci/package/prepare {{ .Version }} {{ .CommitDate }}

@@ -13,6 +13,7 @@ CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 # KINDS selects tests by what they declare, as in KINDS='crash && !slow'. See docs/develop/testing.md.
 KINDS           ?=
 SIZE            ?= short
+RELEASES        ?= all
 TEST_TIMEOUT    ?= $(if $(SHORT),10m,45m)
 TEST_SKIP       ?=
 TEST_FLAGS      ?=
@@ -80,8 +81,8 @@ test-minio: ## run the bucket tests against MinIO (minio on PATH, or MBX_TEST_MI
 integration: ## install outside services and test against them (SUITES=NAME)
 	@GO=$(GO) .ci/integration $(SUITES)
 
-compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
-	$(TEST) --in-memory -C .ci/compat -kinds '$(KINDS)' -timeout 30m ./...
+compat: ## check that the API, commands, protocol and stored data of the releases still work (needs git history; RELEASES=latest runs only that release's binary)
+	MBX_COMPAT_RELEASES=$(RELEASES) $(TEST) --in-memory -C .ci/compat -kinds '$(KINDS)' -timeout 30m ./...
 
 # The race detector instruments every package except these, which took most of the time:
 # SQLite's translated C code, its C library and allocator, scrypt, and Curve25519
@@ -108,7 +109,7 @@ race: race-program race-tests ## run the tests and the program under the race de
 race-tests: ## run every package's tests under the race detector, with -short unless SIZE=full
 	$(RACE_TEST) $(call kinds,$(RACE_KINDS)) $(PACKAGES)
 
-race-concurrent: race-program ## like race, but only the tests of concurrent code, as in CI
+race-concurrent: race-program ## like race, but only the tests of concurrent code, as in .ci/run full
 	$(RACE_TEST) $(call kinds,race && $(RACE_KINDS)) $(PACKAGES)
 
 race-program: ## run end-to-end tests against a build of the program with the race detector
@@ -121,7 +122,7 @@ test-build:
 
 race-build:
 	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' \
-		$$($(GO) -C .ci/testrun run . list race | awk '!/^\.ci|^relay\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
+		$$($(GO) -C .ci/testrun run . list 'race$(if $(KINDS), && ($(KINDS)))' | awk '!/^\.ci|^relay\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
@@ -140,7 +141,7 @@ torture: powercut ## run the long crash tests, power cuts and simulations (hours
 
 powercut: export MBX_TORTURE_ROUNDS ?= 20
 powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE
-	$(TOOL_TEST) -C .ci/powercut $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
+	$(TOOL_TEST) -C .ci/powercut -kinds '$(KINDS)' $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v ./...
 
 docs: docs-tui ## regenerate the references and the README's picture
 	rm -f docs/reference/cli/*.md
@@ -181,7 +182,7 @@ rules: ## check the direction of imports, wording, the kinds of tests, and the n
 
 lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
 
-check: ## run the steps of CI that need only Go and a C compiler (.ci/run runs all)
+check: ## run the steps of CI that need only Go and a C compiler (.ci/run full runs all)
 	$(if $(RELEASE_BINARY),,@echo "git history does not have the releases, so compatibility is not checked" >&2)
 	GO=$(GO) .ci/run lint macos realclock-test realclock-race test race race-program $(if $(RELEASE_BINARY),api upgrade compat)
 

@@ -1,6 +1,6 @@
 package relay_test
 
-//test:package race
+//test:package race core
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 # Installation, packages and releases. The Makefile includes this file.
 
-.PHONY: package install uninstall install-check release-check vulncheck
+.PHONY: package install uninstall install-check release-check release-tested vulncheck
 
 # GOARCH selects the package's processor, but the tool that builds it runs on this machine.
 package: ## build the Debian package in dist (GOARCH=amd64 or arm64 selects the processor)
@@ -54,6 +54,10 @@ install-check: ## test make install from a copy of the tree, and go install from
 
 release-check: ## check .goreleaser.yaml (needs goreleaser; make integration SUITES=goreleaser installs and runs it)
 	goreleaser check
+
+release-tested: ## fail unless .ci/run full has passed on this commit
+	@commit=$$(git rev-parse HEAD) && grep -qsx "$$commit" bin/ci-full-passed || \
+		{ echo "a release requires the full run: commit every change, then run .ci/run full" >&2; exit 1; }
 
 vulncheck: ## run govulncheck with the Go version of releases (VULNDB=URL selects a database)
 	@GO=$(GO) .ci/vulncheck

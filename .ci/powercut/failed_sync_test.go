@@ -109,6 +109,7 @@ func TestFailedSyncAtShutdown(t *testing.T) {
 	}, false)
 }
 
+//test:gate
 func TestFailedWALSync(t *testing.T) {
 	repeatBothOrders(t, func(r *relay, l *ledger) {
 		f := r.m.inject(&fault{pattern: walSync, skip: r.m.random.IntN(5), errno: r.m.diskError()})

@@ -211,6 +211,7 @@ func TestHostSend(t *testing.T) {
 	})
 }
 
+//test:gate
 func TestHostSyncOnce(t *testing.T) {
 	t.Parallel()
 	repeat(t, "sender", func(m *machine) {

@@ -45,6 +45,7 @@ func (c restoreCase) check(reportedEpoch string) *relay {
 	return r
 }
 
+//test:gate
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	repeat(t, "sweep", func(m *machine) {

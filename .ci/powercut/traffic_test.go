@@ -72,6 +72,7 @@ func cutsInTraffic(m *machine) {
 	l.audit(r)
 }
 
+//test:gate
 func TestCutsInTraffic(t *testing.T) {
 	t.Parallel()
 	repeat(t, "small disk with evidence", func(m *machine) {

@@ -9,7 +9,7 @@ import (
 
 // knownKinds are explained in docs/develop/testing.md.
 var knownKinds = []string{
-	"api", "bucket", "child", "crash", "norace", "race", "raceprogram", "realclock", "sized", "slow", "smoke",
+	"api", "bucket", "child", "core", "crash", "gate", "norace", "race", "raceprogram", "realclock", "sized", "slow", "smoke",
 }
 
 // A test is a top-level test, fuzz target or example, or one script of TestScripts.

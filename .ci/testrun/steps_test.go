@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,17 +17,27 @@ echo '--- FAIL: TestA'
 exit 1
 `
 
-// runSteps runs a copy of .ci/run. Its commands only log their arguments, and fail if those
-// match the pattern failing.
-func runSteps(t *testing.T, failing string, wantCode int, steps ...string) (commands, summary string) {
+// newCheckout returns a tree with a copy of .ci/run. Its commands only log their arguments, and
+// fail if those match the pattern failing. Its git reports the contents of the file changes.
+func newCheckout(t *testing.T, failing string) (root string) {
 	t.Helper()
 	script, err := os.ReadFile("../run")
 	check(t, err)
 	command := "#!/bin/sh\necho \"$*\" >>commands\necho \"$*\" | grep -qE '" + failing + "' || exit 0\n" + failTest
-	root := newTree(t, map[string]string{
-		".ci/run": string(script), ".ci/services/minio/run": "", "commands": "",
+	return newTree(t, map[string]string{
+		".ci/run": string(script), ".ci/services/minio/run": "", "commands": "", "changes": "",
 		".ci/integration": command, "path/make": command, "path/go": command,
+		"path/git": "#!/bin/sh\nif [ $1 = status ]; then cat changes; else echo c0ffee; fi\n",
 	})
+}
+
+func runSteps(t *testing.T, failing string, wantCode int, steps ...string) (commands, summary string) {
+	t.Helper()
+	return runStepsIn(t, newCheckout(t, failing), wantCode, steps...)
+}
+
+func runStepsIn(t *testing.T, root string, wantCode int, steps ...string) (commands, summary string) {
+	t.Helper()
 	cmd := exec.Command("bash", append([]string{filepath.Join(root, ".ci/run")}, steps...)...)
 	cmd.Env = []string{"PATH=" + filepath.Join(root, "path") + ":" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()
@@ -39,12 +51,63 @@ func runSteps(t *testing.T, failing string, wantCode int, steps ...string) (comm
 }
 
 func TestEveryStepRunsOnceDespiteFailures(t *testing.T) {
-	_, summary := runSteps(t, "nothing", 0)
-	steps := strings.Count(summary, " ok ")
-	commands, summary := runSteps(t, "SUITES=replicas|^fuzz|^powercut", 1)
-	wantText(t, summary, "replicas FAILED", "fuzz FAILED", "powercut FAILED", "test ok", "audit ok")
-	if got := strings.Count(commands, "\n"); got != steps {
-		t.Errorf("got %d commands; want %d:\n%s", got, steps, commands)
+	for _, tt := range []struct {
+		args    []string
+		failing string
+		want    []string
+	}{
+		{nil, "^race-tests|^powercut", []string{"gate-race FAILED", "gate-powercut FAILED", "gate-test ok", "gate-compat ok"}},
+		{[]string{"full"}, "SUITES=replicas|^fuzz|^powercut", []string{"replicas FAILED", "fuzz FAILED", " powercut FAILED", " test ok", "audit ok"}},
+	} {
+		_, summary := runSteps(t, "nothing", 0, tt.args...)
+		steps := strings.Count(summary, " ok ")
+		commands, summary := runSteps(t, tt.failing, 1, tt.args...)
+		wantText(t, summary, tt.want...)
+		if got := strings.Count(commands, "\n"); got != steps {
+			t.Errorf("%q: got %d commands; want %d:\n%s", tt.args, got, steps, commands)
+		}
+	}
+}
+
+// The audit finds a missing test, but not a missing check of another sort.
+func TestFullRunHasEveryCheck(t *testing.T) {
+	commands, summary := runSteps(t, "nothing", 0, "full")
+	const steps = "services gofmt rules vet staticcheck build api compile realclock-test upgrade replicas realclock-race " +
+		"macos package dockerfile fuzz install alerts race integration test race-program compat powercut bench audit"
+	for step := range strings.FieldsSeq(steps) {
+		wantText(t, summary, "==> "+step+" ok ")
+	}
+	if strings.Contains(commands, "gate") || strings.Contains(commands, "RELEASES=") {
+		t.Errorf("got a selection of the gate in the full run:\n%s", commands)
+	}
+	if commands, _ = runSteps(t, "nothing", 0, "full", "alerts"); commands != "alerts\n" {
+		t.Errorf("got %q for one step of the full run; want only that step", commands)
+	}
+}
+
+func TestOnlyAWholeFullRunAllowsARelease(t *testing.T) {
+	for _, tt := range []struct {
+		name, failing, changes string
+		args                   []string
+		code                   int
+		want                   string
+	}{
+		{"passed", "nothing", "", []string{"full"}, 0, "c0ffee\n"},
+		{"failed", "^fuzz", "", []string{"full"}, 1, ""},
+		{"changed tree", "nothing", " M go.mod", []string{"full"}, 0, ""},
+		{"chosen steps", "nothing", "", []string{"full", "audit"}, 0, ""},
+		{"gate", "nothing", "", nil, 0, ""},
+	} {
+		root := newCheckout(t, tt.failing)
+		check(t, os.WriteFile(filepath.Join(root, "changes"), []byte(tt.changes), 0o600))
+		runStepsIn(t, root, tt.code, tt.args...)
+		record, err := os.ReadFile(filepath.Join(root, "bin/ci-full-passed"))
+		if !errors.Is(err, fs.ErrNotExist) {
+			check(t, err)
+		}
+		if string(record) != tt.want {
+			t.Errorf("%s: got the record %q; want %q", tt.name, record, tt.want)
+		}
 	}
 }
 

@@ -1,6 +1,6 @@
 package host
 
-//test:package race
+//test:package race core
 
 import (
 	"context"

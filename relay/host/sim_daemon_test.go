@@ -20,7 +20,7 @@ import (
 // daemons move mail. Their timers use the clock of testing/synctest, so no real deadline applies.
 // A seed repeats the events, but not the order of a daemon's goroutines between two requests.
 //
-//test:slow
+//test:slow gate
 func TestSimulationOfDaemons(t *testing.T) {
 	steps := simSteps
 	if testing.Short() {

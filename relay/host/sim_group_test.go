@@ -18,7 +18,7 @@ import (
 // TestSimulation and with its seeds. Removed machines keep running, and keep trying their links.
 // No host may take one back, and in the end all members must agree and reach each other.
 //
-//test:slow
+//test:slow gate
 func TestSimulationOfGroups(t *testing.T) {
 	var mu sync.Mutex
 	outcomes := map[string]int{}

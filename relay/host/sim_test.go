@@ -26,7 +26,7 @@ import (
 // faults, then heals the network. Every message must have arrived exactly once,
 // in order, and be confirmed, apart from the exceptions in sim_check_test.go.
 //
-//test:slow
+//test:slow gate
 func TestSimulation(t *testing.T) { forEachSeed(t, mailSimulation(t, simSteps)) }
 
 // mailSimulation returns the function that runs one seed. When t ends, it checks the seeds' totals.

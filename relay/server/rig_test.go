@@ -1,6 +1,6 @@
 package server_test
 
-//test:package race
+//test:package race core
 
 import (
 	"bytes"

@@ -98,7 +98,7 @@ func (p *pair) Close() error {
 	return p.other.Close()
 }
 
-//test:slow
+//test:slow gate
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, func(t *testing.T, c storetest.Config) func() (store.Store, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
+//test:gate
 func TestContract(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, func(t *testing.T, c storetest.Config) func() (store.Store, error) {

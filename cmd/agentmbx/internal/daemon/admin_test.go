@@ -1,6 +1,6 @@
 package daemon
 
-//test:package race
+//test:package race core
 
 import (
 	"testing"

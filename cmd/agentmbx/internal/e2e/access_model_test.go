@@ -58,6 +58,8 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //
 // Every fourth seed also uses PostgreSQL, which takes much longer. MBX_MODEL_SEEDS sets the number
 // of seeds, and MBX_MODEL_SEED lists seeds to run, separated by commas.
+//
+//test:gate
 func TestAccessModel(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("MBX_MODEL_SEED") == "" {

@@ -306,7 +306,7 @@ func blockLog(r *watchedRelay) (repair func()) {
 
 // TestHealthMeansWorking runs on the real clock. Its cases mostly wait, so they all run at once.
 //
-//test:realclock
+//test:realclock gate
 func TestHealthMeansWorking(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes three minutes")

@@ -28,7 +28,7 @@ import (
 //
 // MBX_ROUTINE_SEEDS sets the number of seeds. Every third seed uses PostgreSQL.
 //
-//test:realclock
+//test:realclock gate
 func TestRoutineWorkRaisesNoProblem(t *testing.T) {
 	t.Parallel()
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("MBX_ROUTINE_SEEDS"), "1"))

@@ -16,7 +16,7 @@ import (
 // every message that send accepted must be in the other mailbox exactly once, with no work
 // pending.
 //
-//test:crash
+//test:crash gate
 func TestCrashOfHostsAndRelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")

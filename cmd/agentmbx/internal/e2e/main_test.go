@@ -39,6 +39,8 @@ func (s suite) Run() int {
 // TestScripts runs the scripts in testdata/script against the real Main, in separate
 // processes. Scripts can use `exits CODE COMMAND...`, the commands defined in
 // *_script_test.go, and the condition [race], which is true under the race detector.
+//
+//test:gate
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
