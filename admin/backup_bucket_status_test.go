@@ -90,14 +90,26 @@ func TestUnreadableManifestIsNotDamage(t *testing.T) {
 		}
 	})
 	r.restart(s3.Use)
-	for _, want := range []string{"bucket-backup-unreadable", ""} {
-		r.Clock.Advance(5 * time.Second)
-		// A listing gives up after five real seconds. It then asks for an audit, which this rig does not run.
+	// A listing gives up after five real seconds. It then asks for an audit, which this rig does not run.
+	listConditions := func() (conditions []admin.Condition) {
+		r.Clock.Advance(5 * time.Second) // the last listing is no longer recent
+		testkit.NoError(t, r.Relay.WriteHeartbeat(t.Context()))
 		testkit.WaitUntil(t, "the bucket is listed", func() bool {
 			testkit.Must(r.Backups(t.Context()))
-			return testkit.Must(r.Status(t.Context())).Offsite.CheckedAt.Equal(r.Now())
+			status := testkit.Must(r.Status(t.Context()))
+			conditions = status.Conditions
+			return status.Offsite.CheckedAt.Equal(r.Now())
 		})
-		r.wantConditions(strings.Fields(want)...)
-		s3.SetFault(nil)
+		return conditions
 	}
+	listConditions()
+	r.wantConditions("bucket-backup-unreadable")
+
+	// If the failed read was slow, the client repeats its error for three times as long, in real time.
+	s3.SetFault(nil)
+	testkit.WaitUntil(t, "the manifest is read again", func() bool {
+		conditions := listConditions()
+		return len(conditions) != 1 || conditions[0].ID != "bucket-backup-unreadable"
+	})
+	r.wantConditions()
 }
