@@ -127,7 +127,6 @@ var ordinaryEvents = []ordinaryEvent{
 		r.alertGate.open()
 	}},
 	{name: "an alert channel that returns 503 once", alerts: []string{"epoch-rotated", "summary"}, happen: func(r *watchedRelay) {
-		avoidDailySummary()
 		r.serveHosts()
 		r.alerts.setStatus(http.StatusServiceUnavailable)
 		r.run("rotate-epoch").want(r.t, 0, "")
@@ -171,14 +170,6 @@ func (r *watchedRelay) serveReplicas() (peer *watchedRelay) {
 	peer = r.peer()
 	peer.serve()
 	return peer
-}
-
-// avoidDailySummary waits until 08:00 UTC if a scenario could otherwise still run then. At that
-// time, which is not a setting, an unresolved delivery alerts once more.
-func avoidDailySummary() {
-	if left := time.Until(time.Now().Truncate(24 * time.Hour).Add(8 * time.Hour)); left < noticeWithin+aftermath {
-		time.Sleep(left)
-	}
 }
 
 // outlastStoreOutage waits for shortOutage, and longer if a slow machine has not alerted by then.

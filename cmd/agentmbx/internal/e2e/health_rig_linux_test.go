@@ -31,6 +31,7 @@ const noticeWithin = 90 * time.Second
 type watchedRelay struct {
 	*process
 	t          *testing.T
+	began      time.Time
 	dir, port  string
 	env        []string
 	key        wire.PublicKey
@@ -45,7 +46,7 @@ type watchedRelay struct {
 func newWatchedRelay(t *testing.T) *watchedRelay {
 	key, err := wire.GenerateKey()
 	testkit.NoError(t, err)
-	r := &watchedRelay{t: t, dir: filepath.Join(t.TempDir(), "store"), port: quietPort(t), key: key.Public(),
+	r := &watchedRelay{t: t, began: time.Now(), dir: filepath.Join(t.TempDir(), "store"), port: quietPort(t), key: key.Public(),
 		alerts: &webhook{status: http.StatusOK}, heartbeats: &heartbeatService{last: time.Now()}, alpha: newClient("alpha"), beta: newClient("beta")}
 	r.alertGate, r.heartbeatGate = serveBehindGate(t, r.alerts), serveBehindGate(t, r.heartbeats)
 	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"http://%s/alerts"}`, r.alertGate.address)
@@ -114,12 +115,23 @@ func (r *watchedRelay) serveBackedUp() {
 	testkit.WaitUntil(r.t, "a backup succeeds", func() bool { return r.run("backup").code == 0 }) // the relay may be taking its first
 }
 
-// listAlerts returns the kind and subject of each alert that has arrived, in order.
+// listAlerts returns the kind and subject of each alert that has arrived, in order. It omits the
+// daily summary of unresolved deliveries if that fell due during the test, because no setting
+// moves it from 08:00 UTC. An early or a second one is listed.
 func (r *watchedRelay) listAlerts() (list []string) {
+	const day, summaryAt = 24 * time.Hour, 8 * time.Hour
+	summaryDue := r.began.Add(-summaryAt).Truncate(day).Add(day + summaryAt)
 	for line := range strings.Lines(r.alerts.received()) {
-		var a struct{ Kind, Subject string }
+		var a struct {
+			Kind, Subject, Text string
+			At                  time.Time
+		}
 		testkit.NoError(r.t, json.Unmarshal([]byte(line), &a))
-		if !strings.Contains(line, "disk-low") { // the test's own disk may be low
+		switch {
+		case strings.Contains(line, "disk-low"): // the test's own disk may be low
+		case a.Kind == "summary" && strings.HasPrefix(a.Text, "unresolved alert deliveries:") && !a.At.Before(summaryDue):
+			summaryDue = summaryDue.Add(day)
+		default:
 			list = append(list, strings.TrimSpace(a.Kind+" "+a.Subject))
 		}
 	}
