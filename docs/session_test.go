@@ -4,15 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -137,23 +134,11 @@ __ready() {
 trap '__code=$?; [ $__code -eq 0 ] || echo "at $__where: exit code $__code" >&2' EXIT
 `
 
-var portsTried atomic.Int32
-
-// freePorts returns ports that no other test of this process gets. They are below
-// the ephemeral range, so no connection takes one before a server binds it.
+// freePorts returns ports that are reserved until the test ends.
 func freePorts(t *testing.T, n int) (ports []string) {
 	t.Helper()
-	const first, count = 10000, 10000
-	for len(ports) < n {
-		tried := int(portsTried.Add(1))
-		if tried > count {
-			t.Fatal("no free port")
-		}
-		port := strconv.Itoa(first + (os.Getpid()*101+tried)%count)
-		if l, err := net.Listen("tcp", "127.0.0.1:"+port); err == nil {
-			l.Close()
-			ports = append(ports, port)
-		}
+	for range n {
+		ports = append(ports, testkit.ReservePort(t).String())
 	}
 	return ports
 }

@@ -20,6 +20,8 @@ type Port struct {
 
 // NewPort reserves a port until Release is called.
 func NewPort() (Port, error) {
+	syscall.ForkLock.RLock() // or a process that starts meanwhile inherits the socket
+	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return Port{}, fmt.Errorf("reserve a port: %w", err)

@@ -342,10 +342,9 @@ func TestClickHouseDSN(t *testing.T) {
 		}
 	}
 	// Network errors leave out the address.
-	untrusted, closed := httptest.NewTLSServer(nil), httptest.NewServer(nil)
+	untrusted, closed := httptest.NewTLSServer(nil), testkit.ReservePort(t).Addr()
 	defer untrusted.Close()
-	closed.Close()
-	for _, dsn := range []string{"http://secret:secret@" + closed.Listener.Addr().String() + "/secret", "https://secret@" + untrusted.Listener.Addr().String()} {
+	for _, dsn := range []string{"http://secret:secret@" + closed + "/secret", "https://secret@" + untrusted.Listener.Addr().String()} {
 		err := clickHouse(t, dsn).Ready(t.Context())
 		if err == nil || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "127.0.0.1") {
 			t.Errorf("%s: got %v; want an error without the address", dsn, err)
@@ -353,7 +352,7 @@ func TestClickHouseDSN(t *testing.T) {
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := clickHouse(t, closed.URL).Ready(over); !errors.Is(err, context.Canceled) {
+	if err := clickHouse(t, "http://"+closed).Ready(over); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v; want the context's end", err)
 	}
 }

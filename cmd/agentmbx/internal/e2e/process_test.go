@@ -1,13 +1,10 @@
 package e2e
 
 import (
-	"math/rand/v2"
 	"net"
 	"os/exec"
 	"regexp"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -110,24 +107,9 @@ func (p *process) hangUp(text string) {
 	p.WaitForText(text, n+1)
 }
 
-// quietPorts holds the ports given to tests, which may not be listening on them yet.
-var quietPorts sync.Map
-
-// quietPort returns a free port below the ephemeral range, so that no outgoing connection
-// takes it while a process restarts.
+// quietPort returns a port that is reserved until the test ends, so that no connection and no
+// other test takes it before a process starts or while it restarts.
 func quietPort(t testing.TB) string {
 	t.Helper()
-	for range 100 {
-		port := strconv.Itoa(20000 + rand.IntN(10000))
-		if _, taken := quietPorts.LoadOrStore(port, true); taken {
-			continue
-		}
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
-		if err == nil {
-			l.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return ""
+	return testkit.ReservePort(t).String()
 }
