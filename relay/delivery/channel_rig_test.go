@@ -73,9 +73,9 @@ type mockService struct {
 	bodies   []string
 }
 
-// strayRequest matches what tests of other packages send to a port that their relay has
+// strayRequest matches what tests of other packages send to a port that their relay or host has
 // given up, and that a mockService may get next.
-var strayRequest = regexp.MustCompile(`^/(v[12]/relay/|readyz|healthz|metrics)`)
+var strayRequest = regexp.MustCompile(`^/(v[12]/|readyz|healthz|metrics)`)
 
 func newMockService(t testing.TB, secure bool, reply http.HandlerFunc) *mockService {
 	t.Helper()
