@@ -9,13 +9,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
-	policyAccount = "account" // its value is an AccountState
 	// accountPrefix starts the subject of an account's policy. Without it, the policy of an
 	// account that is named like a host key would move when that key is rotated.
 	accountPrefix = "account:"
@@ -54,22 +54,22 @@ func CheckAccount(account string) error {
 // blocked or purged.
 func ReadAccountState(v store.Reader, account string) (s AccountState, err error) {
 	if account != "" {
-		s, _, err = readPolicy[AccountState](v, policyAccount, accountPrefix+account)
+		s, _, err = readPolicy[AccountState](v, staterow.PolicyAccount, accountPrefix+account)
 	}
 	return s, err
 }
 
 // HasAccountStates reports whether any account is blocked or was purged.
 func HasAccountStates(v store.Reader) (found bool, err error) {
-	err = listPolicies(v, policyAccount, "", func(string, AccountState) bool { found = true; return false })
+	err = listPolicies(v, staterow.PolicyAccount, "", func(string, AccountState) bool { found = true; return false })
 	return found, err
 }
 
 func (tx *txn) setAccountState(account string, s AccountState) error {
 	if s == (AccountState{}) {
-		return tx.removePolicy(policyAccount, accountPrefix+account)
+		return tx.removePolicy(staterow.PolicyAccount, accountPrefix+account)
 	}
-	return tx.setPolicy(policyAccount, accountPrefix+account, s)
+	return tx.setPolicy(staterow.PolicyAccount, accountPrefix+account, s)
 }
 
 // NextAccount returns the first account greater than after that has an enrolment or
@@ -79,7 +79,7 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 	if ignoreNotFound(err) != nil {
 		return "", err
 	}
-	err = listPolicies(v, policyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
+	err = listPolicies(v, staterow.PolicyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
 		if account := strings.TrimPrefix(subject, accountPrefix); next == "" || account < next {
 			next = account
 		}

@@ -8,13 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// policyDenialHistory is the kind of the policy that holds a host key's denialHistory.
-const policyDenialHistory = "denial-history"
 
 // denialHistory is what issuerDenied cannot read from the deny table. Its JSON is a stored format.
 type denialHistory struct {
@@ -38,7 +36,7 @@ func findIssuerDenial(v store.Reader, e store.Enrolment, now time.Time) (*denial
 	if !e.Live() || e.Account == "" {
 		return nil, nil
 	}
-	history, _, errHistory := readPolicy[denialHistory](v, policyDenialHistory, e.Key.String())
+	history, _, errHistory := readPolicy[denialHistory](v, staterow.PolicyDenialHistory, e.Key.String())
 	current, errCurrent := issuerDenialsOf(v, e)
 	former, errFormer := denialsBeforeRotation(v, e, now)
 	if err := cmp.Or(errHistory, errCurrent, errFormer); err != nil {
@@ -148,7 +146,7 @@ func (tx *txn) recordReadmission(was, e store.Enrolment) error {
 	if readmitted, err := isReadmission(tx, was, e.ClientID, now); err != nil || !readmitted {
 		return err
 	}
-	return tx.setPolicyIfSupported(policyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
+	return tx.setPolicyIfSupported(staterow.PolicyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
 }
 
 // readmittedAfter reports whether a host that an entry names was readmitted after the entry's end.
@@ -162,7 +160,7 @@ func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		history, _, err := readPolicy[denialHistory](v, policyDenialHistory, key.String())
+		history, _, err := readPolicy[denialHistory](v, staterow.PolicyDenialHistory, key.String())
 		if err != nil {
 			return false, err
 		}
@@ -251,10 +249,10 @@ func (tx *txn) saveExpiredDenial(key wire.PublicKey) error {
 	if d.Until.IsZero() || d.Until.After(now) { // a later denial, which the operator can still lift
 		return nil
 	}
-	history, _, err := readPolicy[denialHistory](tx, policyDenialHistory, key.String())
+	history, _, err := readPolicy[denialHistory](tx, staterow.PolicyDenialHistory, key.String())
 	if err != nil {
 		return err
 	}
 	history.Expired = d
-	return tx.setPolicyIfSupported(policyDenialHistory, key.String(), history)
+	return tx.setPolicyIfSupported(staterow.PolicyDenialHistory, key.String(), history)
 }

@@ -6,13 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// policyDenialLift is the kind of the policy that holds a denialLift. See liftSubject.
-const policyDenialLift = "denial-lift"
 
 // denialLift records when the operator last lifted an issuer's denial of a host or credential.
 // Its JSON is a stored format.
@@ -41,7 +39,7 @@ func liftSubject(hostFP, clientID string) string {
 
 // readLift returns the zero value if no such denial was lifted.
 func readLift(v store.Reader, hostFP, clientID string, now time.Time) (denialLift, error) {
-	lift, _, err := readPolicy[denialLift](v, policyDenialLift, liftSubject(hostFP, clientID))
+	lift, _, err := readPolicy[denialLift](v, staterow.PolicyDenialLift, liftSubject(hostFP, clientID))
 	lift.At = unlessFuture(lift.At, now)
 	return lift, err
 }
@@ -61,7 +59,7 @@ func (tx *txn) recordLift(d store.Denial, at time.Time) error {
 			lift.NewestList = newest.IAT
 		}
 	}
-	return tx.setPolicyIfSupported(policyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
+	return tx.setPolicyIfSupported(staterow.PolicyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
 }
 
 // readLoggedLifts returns the subjects of the lifts in the relay log that follow a list. Releases

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -109,7 +110,7 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time, bySweep bool)
 		}
 	}
 	admission, errAdmission := readAdmission(tx, key)
-	errRecords := tx.removeHostRecords(key)
+	errRecords := tx.removeHostRecords(key, func(k staterow.PolicyKind) bool { return k.Forget == staterow.Remove })
 	if err := cmp.Or(errAdmission, errRecords); err != nil {
 		return o, err
 	}
@@ -152,9 +153,9 @@ func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.
 	return "", nil
 }
 
-// removeHostRecords removes the policies, former names and legacy state of a key.
-func (tx *txn) removeHostRecords(key wire.PublicKey) error {
-	errPolicies := tx.removePolicies(key)
+// removeHostRecords removes the selected policies, the former names and the legacy state of a key.
+func (tx *txn) removeHostRecords(key wire.PublicKey, selects func(staterow.PolicyKind) bool) error {
+	errPolicies := tx.removePolicies(key, selects)
 	errNames := tx.removeFormerNames(key)
 	errLegacy := tx.removeLegacyState(key)
 	return cmp.Or(errPolicies, errNames, errLegacy)

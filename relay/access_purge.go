@@ -20,12 +20,8 @@ import (
 // store.AuthorizedPurging, and then removes the data of the marked keys. A restore
 // marks the keys again, so the same steps also clean a restored store.
 
-const (
-	// policyPurging exists from the start of a purge to its end.
-	policyPurging = "purging"
-	// purgeBatchesPerCall is how many transactions one call of ContinuePurge runs.
-	purgeBatchesPerCall = 20
-)
+// purgeBatchesPerCall is how many transactions one call of ContinuePurge runs.
+const purgeBatchesPerCall = 20
 
 // Purge describes the purge of an account.
 type Purge struct {
@@ -97,7 +93,7 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 // purgePending reports whether an account has data to purge, and whether its purge has
 // never finished. A purge may revoke further keys only while it is unfinished.
 func purgePending(v store.Reader, account string) (pending, unfinished bool, err error) {
-	if _, unfinished, err = readPolicy[struct{}](v, policyPurging, accountPrefix+account); unfinished || err != nil {
+	if _, unfinished, err = readPolicy[struct{}](v, staterow.PolicyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
 	}
 	keys, err := capability.ReaderOf(v).PurgingKeys(account, wire.PublicKey{}, 1)
@@ -117,7 +113,7 @@ func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
 // NextPurge returns an account for which [Relay.ContinuePurge] has work. The account
 // may be empty even if ok is true; see [store.AccountReader].
 func NextPurge(v store.Reader) (account string, ok bool, err error) {
-	err = listPolicies(v, policyPurging, "", func(subject string, _ struct{}) bool {
+	err = listPolicies(v, staterow.PolicyPurging, "", func(subject string, _ struct{}) bool {
 		account, ok = strings.TrimPrefix(subject, accountPrefix), true
 		return false
 	})
@@ -191,7 +187,7 @@ func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (sta
 		if err := tx.SetState(staterow.PurgeCursor+account, nil); err != nil {
 			return false, err
 		}
-		if err := tx.setPolicy(policyPurging, accountPrefix+account, struct{}{}); err != nil {
+		if err := tx.setPolicy(staterow.PolicyPurging, accountPrefix+account, struct{}{}); err != nil {
 			return false, err
 		}
 		return true, tx.reportBlocked(account)
@@ -264,13 +260,18 @@ func (p *purger) recordResult() error {
 	s.Purge.FinishedAt = now
 	entry := newActionEntry("account-purged", s.Purge.Actor, s.Purge.Reason, now)
 	entry.Change = accountEntry{p.account, p.Counts}
-	var errMark, errQuota error
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
-		errMark = p.removePolicy(policyPurging, accountPrefix+p.account)
-		errQuota = p.removePolicy(policyAccountQuota, accountPrefix+p.account)
+		for _, kind := range staterow.PolicyKinds {
+			if kind.Subject != staterow.OfAccount || kind.Purge != staterow.Remove {
+				continue
+			}
+			if err := p.removePolicy(kind.Name, accountPrefix+p.account); err != nil {
+				return err
+			}
+		}
 	}
 	errState := p.setAccountState(p.account, s)
 	errLog := p.logAction(entry)
-	return errors.Join(errMark, errQuota, errState, errLog)
+	return errors.Join(errState, errLog)
 }

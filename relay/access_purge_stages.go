@@ -312,10 +312,10 @@ func (p *purger) removeMetadata() (bool, error) {
 		return false, err
 	}
 	for _, key := range keys {
-		errRecords := p.removeHostRecords(key)
-		errSignIns := p.setSignIns(key, nil)
+		errSignIns := p.setSignIns(key, nil) // first, because it reads the policy to update the index
+		errRecords := p.removeHostRecords(key, func(k staterow.PolicyKind) bool { return k.Purge == staterow.Remove })
 		errSlots := p.saveSlots(staterow.Pairing+key.String(), nil)
-		if err := cmp.Or(errRecords, errSignIns, errSlots); err != nil {
+		if err := cmp.Or(errSignIns, errRecords, errSlots); err != nil {
 			return false, err
 		}
 		if err := p.FinishPurge(key); err != nil {

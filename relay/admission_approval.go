@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -23,9 +24,6 @@ const (
 	// StateUnreviewed is a host that enrolled while approval was not required. It is served.
 	StateUnreviewed = "unreviewed"
 )
-
-// policyReview marks a host as unreviewed. Its value is an admission.
-const policyReview = "review"
 
 // admission is the value of a store.PolicyAdmission.
 type admission struct {
@@ -235,7 +233,7 @@ func scanDecisions(v store.Reader, after wire.PublicKey, match, each func(JoinRe
 // required, until the operator approves, revokes or forgets them.
 func (r *Relay) Unreviewed(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
 	const batchSize = 20 // health checks need only the first host
-	return listAdmissions(v, policyReview, after, batchSize, nil, func(j JoinRequest, e store.Enrolment) bool {
+	return listAdmissions(v, staterow.PolicyReview, after, batchSize, nil, func(j JoinRequest, e store.Enrolment) bool {
 		j.Name, j.Since = e.Name, e.EnrolledAt
 		return e.Key.IsZero() || !e.Live() || each(j)
 	})
@@ -243,10 +241,10 @@ func (r *Relay) Unreviewed(v store.Reader, after wire.PublicKey, each func(JoinR
 
 // endReview reports whether a host was unreviewed.
 func (tx *txn) endReview(key wire.PublicKey) (bool, error) {
-	if _, found, err := readPolicy[admission](tx, policyReview, key.String()); !found {
+	if _, found, err := readPolicy[admission](tx, staterow.PolicyReview, key.String()); !found {
 		return false, err
 	}
-	return true, tx.removePolicy(policyReview, key.String())
+	return true, tx.removePolicy(staterow.PolicyReview, key.String())
 }
 
 // keyCursor returns the text of a key, or "" for the zero key.

@@ -157,9 +157,7 @@ func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 // to it. A thief therefore cannot push out a key that peers still trust.
 func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	policies, err := capability.ReaderOf(v).PoliciesOf(key.String())
-	isDecision := func(p store.Policy) bool {
-		return p.Kind != store.PolicyLeft && p.Kind != store.PolicyForgotten && p.Kind != staterow.PolicySignIns
-	}
+	isDecision := func(p store.Policy) bool { return staterow.PolicyKindOf(p.Kind).Prune != staterow.WithDeparture }
 	if err != nil || slices.ContainsFunc(policies, isDecision) {
 		return false, err
 	}

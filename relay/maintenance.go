@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-const policyMaintenance = "maintenance"
 
 // Maintenance describes a period in which the relay refuses pushes. Pulls, acks
 // and enrolments continue.
@@ -34,7 +33,7 @@ var errMaintenance = &Error{
 
 // ReadMaintenance returns the current maintenance period, or nil if the mode is off.
 func ReadMaintenance(v store.Reader) (*Maintenance, error) {
-	m, on, err := readPolicy[Maintenance](v, policyMaintenance, "")
+	m, on, err := readPolicy[Maintenance](v, staterow.PolicyMaintenance, "")
 	if !on {
 		return nil, err
 	}
@@ -65,10 +64,10 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, act Action) (m *Mai
 		}{on}
 		if !on {
 			m = nil
-			return true, tx.removePolicy(policyMaintenance, "")
+			return true, tx.removePolicy(staterow.PolicyMaintenance, "")
 		}
 		m = &Maintenance{Since: entry.at, Actor: act.Actor, Reason: act.Reason}
-		return true, tx.setPolicy(policyMaintenance, "", m)
+		return true, tx.setPolicy(staterow.PolicyMaintenance, "", m)
 	})
 	r.accepting.Store(false)
 	return m, changed, err

@@ -51,16 +51,15 @@ func (tx *txn) setPolicy(kind, subject string, value any) error {
 
 func (tx *txn) removePolicy(kind, subject string) error { return tx.putPolicy(kind, subject, nil) }
 
-// removePolicies removes every policy about a host key except its sign-ins, to which a denial or
-// revocation of the key must still apply.
-func (tx *txn) removePolicies(key wire.PublicKey) error {
+// removePolicies removes the policies about a host key whose kinds it selects.
+func (tx *txn) removePolicies(key wire.PublicKey, selects func(staterow.PolicyKind) bool) error {
 	list, errList := tx.PoliciesOf(key.String())
 	errIndex := tx.setIndexed(key, false)
 	if err := cmp.Or(errList, errIndex); err != nil {
 		return err
 	}
 	for _, p := range list {
-		if p.Kind == staterow.PolicySignIns {
+		if !selects(staterow.PolicyKindOf(p.Kind)) {
 			continue
 		}
 		if err := tx.removePolicy(p.Kind, p.Subject); err != nil {

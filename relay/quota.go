@@ -5,13 +5,9 @@ import (
 	"fmt"
 	"math/big"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
-)
-
-const (
-	policyHostQuota    = "host-quota"    // the subject is the host's key
-	policyAccountQuota = "account-quota" // the subject is accountPrefix and the account
 )
 
 // Quota limits the number and total size of queued and held items.
@@ -94,9 +90,9 @@ func (s QuotaSubject) Check() error {
 
 func (s QuotaSubject) policyKey() (kind, subject string) {
 	if s.Account != "" {
-		return policyAccountQuota, accountPrefix + s.Account
+		return staterow.PolicyAccountQuota, accountPrefix + s.Account
 	}
-	return policyHostQuota, s.Host.String()
+	return staterow.PolicyHostQuota, s.Host.String()
 }
 
 // effectiveLimit returns the effective limit of s, and the quota that the operator set, whose

@@ -7,14 +7,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// policyDisplaced marks a denied host whose slot another host has taken. Its return or replacement
-// needs a free slot, or an account could outgrow its limit by denying and replacing hosts.
-const policyDisplaced = "displaced"
 
 // HostLimit is an account's limit of hosts and its usage. It is zero if there is no limit.
 type HostLimit struct {
@@ -40,7 +37,7 @@ func (r *Relay) hostLimit(v store.Reader, account string) (HostLimit, error) {
 
 // readHostLimit is hostLimit without the usage.
 func (r *Relay) readHostLimit(v store.Reader, account string) (HostLimit, error) {
-	custom, _, err := readPolicy[customQuota](v, policyAccountQuota, accountPrefix+account)
+	custom, _, err := readPolicy[customQuota](v, staterow.PolicyAccountQuota, accountPrefix+account)
 	return HostLimit{Limit: cmp.Or(custom.Hosts, r.limits.Load().AccountHosts), Custom: custom.Hosts}, err
 }
 
@@ -58,7 +55,7 @@ func deniedKeys(v store.Reader, hosts []store.Enrolment, now time.Time) (keys []
 }
 
 func isDisplaced(v store.Reader, key wire.PublicKey) (bool, error) {
-	_, displaced, err := readPolicy[struct{}](v, policyDisplaced, key.String())
+	_, displaced, err := readPolicy[struct{}](v, staterow.PolicyDisplaced, key.String())
 	return displaced, err
 }
 
@@ -130,7 +127,7 @@ func (tx *txn) takeSlot(was, e store.Enrolment) error {
 		return err
 	}
 	for _, key := range displace {
-		if err := tx.setPolicy(policyDisplaced, key.String(), struct{}{}); err != nil {
+		if err := tx.setPolicy(staterow.PolicyDisplaced, key.String(), struct{}{}); err != nil {
 			return err
 		}
 	}
@@ -140,5 +137,5 @@ func (tx *txn) takeSlot(was, e store.Enrolment) error {
 	if displaced, err := isDisplaced(tx, e.Key); err != nil || !displaced {
 		return err
 	}
-	return tx.removePolicy(policyDisplaced, e.Key.String())
+	return tx.removePolicy(staterow.PolicyDisplaced, e.Key.String())
 }

@@ -5,13 +5,12 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-const policyMove = "move"
 
 // Move is the operator's announcement of the relay's new URL.
 type Move struct {
@@ -23,7 +22,7 @@ var errNoMove = newError(NotFound, "NO_MOVE", "this relay has announced no new U
 
 // ReadMove returns the current announcement, or nil if there is none.
 func ReadMove(v store.Reader) (*Move, error) {
-	p, err := capability.ReaderOf(v).Policy(policyMove, "")
+	p, err := capability.ReaderOf(v).Policy(staterow.PolicyMove, "")
 	if err != nil {
 		return nil, ignoreNotFound(err)
 	}
@@ -48,9 +47,9 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 		tx.WakeAll() // see PullQuery.WatchInfo
 		if url == "" {
 			m = nil
-			return true, tx.removePolicy(policyMove, "")
+			return true, tx.removePolicy(staterow.PolicyMove, "")
 		}
-		if err = tx.setPolicy(policyMove, "", entry.Change); err == nil {
+		if err = tx.setPolicy(staterow.PolicyMove, "", entry.Change); err == nil {
 			m, err = ReadMove(tx)
 		}
 		return true, err

@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	stateKinds = "relay/internal/staterow/kinds.go"
-	factKinds  = "relay/host/internal/hostdb/facts.go"
+	stateKinds  = "relay/internal/staterow/kinds.go"
+	policyKinds = "relay/internal/staterow/policy_kinds.go"
+	factKinds   = "relay/host/internal/hostdb/facts.go"
 )
 
 func TestEveryRowNameHasRules(t *testing.T) {
 	t.Parallel()
 	constant := regexp.MustCompile(`(?m)^\t(\w+) += (".*")$`)
-	for _, f := range []file{read(t, stateKinds), read(t, factKinds)} {
+	for _, f := range []file{read(t, stateKinds), read(t, policyKinds), read(t, factKinds)} {
 		seen := map[string]bool{}
 		for _, m := range constant.FindAllStringSubmatch(f.text, -1) {
 			name, value := m[1], m[2]
@@ -49,7 +50,7 @@ func TestSQLSpellsNoRowName(t *testing.T) {
 }
 
 // Stores accept any name, for the sake of other programs, so only the source can show an undeclared one.
-func TestStateRowsAreDeclared(t *testing.T) {
+func TestStateRowsAndPoliciesAreDeclared(t *testing.T) {
 	t.Parallel()
 	functions := map[string][]*ast.FuncDecl{} // by package
 	var aliases []string
@@ -78,7 +79,45 @@ func TestStateRowsAreDeclared(t *testing.T) {
 				t.Errorf("%s writes the state row %s: declare it in %s", dir, name, stateKinds)
 			}
 		}
+		for _, name := range tracer.tracePolicies() {
+			t.Errorf("%s writes a policy of the kind %s: declare it in %s", dir, name, policyKinds)
+		}
 	}
+}
+
+// The relay reads the other columns of the list when it runs. These two describe code that has a case for each kind.
+func TestPolicyRulesMatchTheCode(t *testing.T) {
+	t.Parallel()
+	list := read(t, policyKinds).text
+	var merge string
+	for _, f := range readAll(t, isProgram) {
+		if strings.HasPrefix(f.name, "relay/store/internal/revrecord/merge") {
+			merge += f.text
+		}
+	}
+	refusals, restrictions := read(t, "backup/offsite/record_refusals.go").text, read(t, "backup/offsite/record_restrictions.go").text
+	for rule, code := range map[string]string{"OwnStep": merge, "Refusal": refusals, "(?:Refusal|Restriction)": refusals + restrictions} {
+		listed := policyNames(`(?m)^\t\{Policy(\w+),.* `+rule+`\b`, list)
+		handled := policyNames(`\b(?:store\.P|staterow\.P|case p)olicy([A-Z]\w*)`, code)
+		if len(listed) == 0 || !slices.Equal(listed, handled) {
+			t.Errorf("%s gives the rule %s to %v, but the code has cases for %v", policyKinds, rule, listed, handled)
+		}
+	}
+	copies := regexp.MustCompile(`const policy(\w+) = (".*")`)
+	for _, m := range copies.FindAllStringSubmatch(refusals+restrictions, -1) {
+		if !strings.Contains(list, "Policy"+m[1]+" = "+m[2]) {
+			t.Errorf("backup/offsite: %s differs from %s", m[0], policyKinds)
+		}
+	}
+}
+
+// policyNames returns the distinct first submatches of a pattern, in order.
+func policyNames(pattern, text string) (names []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		names = append(names, m[1])
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // stateWriters maps the functions that write a state row to the position of its name.
@@ -102,10 +141,29 @@ func (n nameTracer) traceCalls(callee string, argument int) (undeclared []string
 	return undeclared
 }
 
+// tracePolicies traces the kind of every store.Policy literal.
+func (n nameTracer) tracePolicies() (undeclared []string) {
+	for _, fn := range n.functions {
+		for node := range ast.Preorder(fn) {
+			literal, ok := node.(*ast.CompositeLit)
+			if !ok || literal.Type == nil || types.ExprString(literal.Type) != "store.Policy" {
+				continue
+			}
+			for _, element := range literal.Elts {
+				if field, ok := element.(*ast.KeyValueExpr); ok && lastName(field.Key) == "Kind" {
+					undeclared = append(undeclared, n.trace(fn, field.Value)...)
+				}
+			}
+		}
+	}
+	return undeclared
+}
+
 func (n nameTracer) trace(fn *ast.FuncDecl, name ast.Expr) []string {
 	text := types.ExprString(name)
-	isStored := text == "r.Text(0)" // a restore copies rows of any name
-	if strings.HasPrefix(text, "staterow.") || slices.Contains(n.aliases, lastName(name)) || isStored || text == `""` {
+	isStored := text == "r.Text(0)" || text == "p.Kind" // a restore copies rows of any name, and a rotation moves any policy
+	isListed := strings.HasPrefix(text, "staterow.") || text == "kind.Name"
+	if isListed || slices.Contains(n.aliases, lastName(name)) || isStored || text == `""` {
 		return nil
 	}
 	switch name := name.(type) {

@@ -10,7 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// policyAccount is the stored kind of the policy that blocks or purges an account.
+// policyAccount is the stored kind of the policy that blocks or purges an account. This package cannot
+// import the list of kinds in relay/internal/staterow, so "make lint" compares restricts and refuses with it.
 const policyAccount = "account"
 
 // divergence has the combined records of two lineages.

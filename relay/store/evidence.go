@@ -1,6 +1,10 @@
 package store
 
-import "time"
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+)
 
 // The states of an event in the evidence outbox. Package relay/evidence defines them.
 const (
@@ -89,7 +93,7 @@ type EvidenceTx interface {
 
 // PolicyEvidence is the kind of the policy, with the subject "", that holds the relay's
 // evidence setting. The boolean "on" in its JSON says whether events are recorded.
-const PolicyEvidence = "evidence"
+const PolicyEvidence = staterow.PolicyEvidence
 
 // EvidenceHistory is an optional part of a Reader.
 type EvidenceHistory interface {

@@ -1,5 +1,6 @@
 // Package staterow declares every kind of row in a store's state table. Each kind has a constant,
 // whose comment describes its JSON value, and a line in [Kinds], which says what happens to it.
+// [PolicyKinds] does the same for the policies table.
 // Package store exports the names that the other trees use.
 //
 // Names and values are stored formats, which older releases must still read.

@@ -29,10 +29,10 @@ const (
 	Extract                           // removed from the backup before the merge
 )
 
-// RemovalRule says whether a purge or redaction removes a row.
+// RemovalRule says whether an action, such as a purge, removes a row.
 type RemovalRule int
 
-// Values of Kind.Purge and Kind.Redact.
+// Values of Kind.Purge, Kind.Redact, PolicyKind.Forget and PolicyKind.Purge.
 const (
 	Keep RemovalRule = iota
 	Remove

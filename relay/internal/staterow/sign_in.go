@@ -1,9 +1,5 @@
 package staterow
 
-// PolicySignIns is the kind of the policy that lists a host key's SignIn values, newest first. The
-// SignInHosts rows are derived from it.
-const PolicySignIns = "sign-ins"
-
 // SignIn is a credential with which a host has enrolled.
 type SignIn struct {
 	CloudKey string `json:"jkt"`

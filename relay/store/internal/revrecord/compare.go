@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -75,7 +76,7 @@ func (rec Record) policiesByName() map[policyName]Policy {
 func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
 	have := rec.policiesByName()
 	for _, p := range old.withoutDepartures(old.departedBefore(rec.departureCutoff().Add(time.Millisecond))) {
-		pruned := p.Kind == store.PolicyWithheld && at.Sub(p.ChangedAt) > store.WithheldFor
+		pruned := staterow.PolicyKindOf(p.Kind).Prune == staterow.ByAge && at.Sub(p.ChangedAt) > store.WithheldFor
 		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
 			n++
 		}

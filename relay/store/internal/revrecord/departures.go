@@ -71,7 +71,6 @@ func (rec Record) departedBefore(before time.Time) map[string]bool {
 // withoutDepartures returns the policies without those that pruning these keys deletes.
 func (rec Record) withoutDepartures(keys map[string]bool) []Policy {
 	return slices.DeleteFunc(slices.Clone(rec.Policies), func(p Policy) bool {
-		pruned := p.Kind == store.PolicyLeft || p.Kind == store.PolicyForgotten || p.Kind == staterow.PolicySignIns
-		return pruned && keys[p.Subject]
+		return keys[p.Subject] && staterow.PolicyKindOf(p.Kind).Prune == staterow.WithDeparture
 	})
 }

@@ -64,9 +64,13 @@ func (t *Tx) PruneDeparted(key wire.PublicKey) error {
 	if err := t.deleteQueue(key); err != nil {
 		return err
 	}
-	if err := t.Conn.Run("DELETE FROM policies WHERE subject = ? AND kind IN (?, ?, ?)",
-		key.String(), store.PolicyLeft, store.PolicyForgotten, staterow.PolicySignIns); err != nil {
-		return err
+	for _, kind := range staterow.PolicyKinds {
+		if kind.Prune != staterow.WithDeparture {
+			continue
+		}
+		if err := t.Conn.Send("DELETE FROM policies WHERE subject = ? AND kind = ?", key.String(), kind.Name); err != nil {
+			return err
+		}
 	}
 	return t.deletePublished(key)
 }
