@@ -23,6 +23,39 @@
 //	relay_      the relay's own key, URL and public description
 //	replica     sharing a store
 //
+// # A host's states
+//
+// A key is in one state, which follows from its enrolment and its policies. The kinds of policy
+// are listed in relay/internal/staterow.
+//
+//	state      stored as                   next state, and the cause
+//	unknown    nothing                     enrolled: the authority or an invite admits it
+//	                                       pending: it asks, and needs approval
+//	                                       approved, rejected: the operator decides in advance
+//	pending    the pending list            approved, rejected: the operator; enrolled: an invite
+//	                                       unknown: it stops asking
+//	approved   "admission"                 enrolled: it asks; rejected, revoked: the operator
+//	rejected   "admission"                 approved: the operator
+//	enrolled   a live enrolment            left: [Relay.Leave]
+//	                                       forgotten: [Relay.ForgetHosts], or the sweep
+//	                                       revoked: the operator, a purge, a replacement, or a
+//	                                       rotation, which passes the state to the new key
+//	left       "left" and "forgotten";     enrolled: it returns; rejected: the operator
+//	           keeps approval and quota    forgotten, revoked: as if enrolled, but never replaced
+//	                                       unknown: pruned, unless something still refers to it
+//	forgotten  "forgotten"                 as if unknown; revoked: the operator, a purge
+//	                                       unknown: pruned, if its removal was routine
+//	revoked    an ended enrolment          none
+//
+// These terms apply in addition to the state:
+//
+//	blocked    the operator's denial, or account block, refuses it until that ends or is lifted
+//	denied     the issuer's denial refuses it; until it enrols again, a new host with its name
+//	           and account replaces it
+//	displaced  denied, and another host has taken its slot in the account's limit of hosts
+//	routine    it left, or had no approval when the sweep forgot it; only such a host is pruned
+//	heir       it uses a sign-in that a left or forgotten host had, and is revoked or denied with that host
+//
 // # Signed requests
 //
 // The transport calls [Relay.Candidates] with a request's headers, reads the body, and
