@@ -3,8 +3,10 @@ package relay
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
@@ -101,41 +103,73 @@ func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time, bySweep bool)
 	if err != nil {
 		return o, err
 	}
-	if o.Problem, err = tx.r.forgetProblem(tx, e.Enrolment, idleSince); err != nil || o.Problem != "" {
+	if o.Problem, err = tx.r.forgetProblem(tx, e, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
-	if e.hasLeft() {
-		if err := tx.reinstate(e); err != nil {
-			return o, err
-		}
-	}
-	admission, errAdmission := readAdmission(tx, key)
-	errRecords := tx.removeHostRecords(key, func(k staterow.PolicyKind) bool { return k.Forget == staterow.Remove })
-	if err := cmp.Or(errAdmission, errRecords); err != nil {
+	admission, err := readAdmission(tx, key)
+	if err != nil {
 		return o, err
 	}
 	h := forgottenHost{Account: e.Account, Routine: bySweep && admission.State != StateApproved}
-	if h.Routine { // a revocation record counts its departures by these rows, including removed ones
-		if err := tx.removePolicy(store.PolicyLeft, key.String()); err != nil {
-			return o, err
+	o.Done = true
+	return o, tx.removeHost(e, h, bySweep)
+}
+
+// removeHost replaces a live enrolment or a departure, and the host's records, with h.
+func (tx *txn) removeHost(e Departure, h forgottenHost, bySweep bool) error {
+	// Departures are pruned in the order of these times. If the sweep renewed those of the hosts that
+	// left long ago, they would push out the ones that left recently.
+	leftAt, forgottenAt := tx.r.now(), tx.r.now()
+	if bySweep && e.hasLeft() {
+		leftAt = e.LeftAt
+	}
+	if h.Routine {
+		forgottenAt = leftAt
+	}
+	if h.Routine || e.hasLeft() { // a revocation record counts its departures by these rows, including removed ones
+		if err := tx.SetPolicy(store.Policy{Kind: store.PolicyLeft, Subject: e.Key.String(), ChangedAt: leftAt}); err != nil {
+			return err
 		}
 	}
-	o.Done = true
-	return o, tx.endEnrolment(key, h)
+	if err := tx.removeHostRecords(e.Key, func(k staterow.PolicyKind) bool { return k.Forget == staterow.Remove }); err != nil {
+		return err
+	}
+	if e.hasLeft() {
+		// Only the end of an enrolment deletes its published rotations. They stay if peers may need
+		// them to verify the mail that it sent.
+		if sent, err := hasSentMail(tx, e.Key); err != nil {
+			return err
+		} else if sent {
+			return tx.markForgotten(e.Key, h, forgottenAt)
+		}
+		e.Account = "" // in which another host may have the name by now
+		if err := tx.PutEnrolment(e.Enrolment); err != nil {
+			return err
+		}
+	}
+	return tx.endEnrolment(e.Key, h, forgottenAt)
 }
 
 // endEnrolment removes a live enrolment, so that no restore brings it back.
-func (tx *txn) endEnrolment(key wire.PublicKey, h forgottenHost) error {
+func (tx *txn) endEnrolment(key wire.PublicKey, h forgottenHost, at time.Time) error {
 	if err := tx.RemoveEnrolment(key); err != nil {
 		return err
 	}
-	if err := tx.setPolicy(store.PolicyForgotten, key.String(), h); err != nil {
+	return tx.markForgotten(key, h, at)
+}
+
+func (tx *txn) markForgotten(key wire.PublicKey, h forgottenHost, at time.Time) error {
+	value, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	if err := tx.SetPolicy(store.Policy{Kind: store.PolicyForgotten, Subject: key.String(), Value: value, ChangedAt: at}); err != nil {
 		return err
 	}
 	return tx.emitEffect(Effect{Kind: Forgotten, Host: key})
 }
 
-func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.Time) (problem string, err error) {
+func (r *Relay) forgetProblem(v store.Reader, e Departure, idleSince time.Time) (problem string, err error) {
 	if !e.Live() {
 		return ProblemRevoked, nil
 	}
@@ -143,7 +177,7 @@ func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.
 		return problemUnobserved, nil
 	}
 	if !idleSince.IsZero() {
-		if idle, err := r.IdleSince(v, e, idleSince); err != nil || !idle {
+		if idle, err := r.absentSince(v, e, idleSince); err != nil || !idle {
 			return ProblemSeen, err
 		}
 	}
@@ -151,6 +185,17 @@ func (r *Relay) forgetProblem(v store.Reader, e store.Enrolment, idleSince time.
 		return ProblemHasMail, err
 	}
 	return "", nil
+}
+
+// absentSince is [Relay.IdleSince] that also accepts a host that has left, which has no last-seen time.
+// Its policies show when it left, rotated its key or was approved again.
+func (r *Relay) absentSince(v store.Reader, e Departure, since time.Time) (bool, error) {
+	if !e.hasLeft() {
+		return r.IdleSince(v, e.Enrolment, since)
+	}
+	policies, err := capability.ReaderOf(v).PoliciesOf(e.Key.String())
+	changed := slices.ContainsFunc(policies, func(p store.Policy) bool { return !p.ChangedAt.Before(since) })
+	return !changed, err
 }
 
 // removeHostRecords removes the selected policies, the former names and the legacy state of a key.

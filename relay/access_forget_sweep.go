@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -24,8 +25,8 @@ const (
 // replicaLag covers another replica's longest poll, its next heartbeat and the skew of its clock.
 const replicaLag = 10 * time.Minute
 
-// SetForgetAfter makes sweeps forget the hosts that have been absent for d, unless they are
-// blocked or have mail. Zero, the default, turns that off.
+// SetForgetAfter makes sweeps forget the hosts that have been absent for d, including those that
+// have left, unless they are blocked or have mail. Zero, the default, turns that off.
 func (r *Relay) SetForgetAfter(d time.Duration) { r.forgetAfter.Store(int64(d)) }
 
 // PlanForget counts the hosts that [Relay.Sweep], or [Relay.SweepConfirmed] if confirmed is set,
@@ -49,7 +50,7 @@ func (r *Relay) PlanForget(ctx context.Context, confirmed bool) (int, error) {
 }
 
 // needsAnotherRound reports whether findAbsentHosts stopped because it had found enough hosts.
-func needsAnotherRound(keys []wire.PublicKey, next *store.Enrolment) bool {
+func needsAnotherRound(keys []wire.PublicKey, next *forgetCursor) bool {
 	return len(keys) == sweepForgetHosts && next != nil
 }
 
@@ -82,22 +83,23 @@ func (s *sweep) forgetAbsentHosts(ctx context.Context) error {
 
 // findAbsentHosts returns the hosts for one round, and the cursor for the next. It searches in
 // read transactions, which do not block writes.
-func (r *Relay) findAbsentHosts(ctx context.Context, after *store.Enrolment) (keys []wire.PublicKey, next *store.Enrolment, err error) {
+func (r *Relay) findAbsentHosts(ctx context.Context, after *forgetCursor) (keys []wire.PublicKey, next *forgetCursor, err error) {
 	if r.forgetAfter.Load() <= 0 {
 		return nil, nil, nil
 	}
 	next = after
 	for examined := 0; examined < sweepExamineHosts && len(keys) < sweepForgetHosts; {
 		limit := min(MaxForget, sweepForgetHosts-len(keys))
-		var page []store.Enrolment
+		from := *cmp.Or(next, &forgetCursor{})
 		var absent []wire.PublicKey
 		if err := r.view(ctx, func(v store.Reader) error {
-			page, absent = nil, nil
+			absent, next = nil, nil
 			cutoff, err := r.sweepCutoff(v)
 			if err != nil || cutoff.Equal(beforeAnyHost) {
 				return err
 			}
-			if err := v.Enrolments(next, func(e store.Enrolment) bool { page = append(page, e); return len(page) < limit }); err != nil {
+			var page []Departure
+			if page, next, err = from.readPage(v, limit, cutoff); err != nil {
 				return err
 			}
 			absent, err = r.absentAmong(v, page, cutoff)
@@ -106,13 +108,64 @@ func (r *Relay) findAbsentHosts(ctx context.Context, after *store.Enrolment) (ke
 			return nil, nil, err
 		}
 		keys = append(keys, absent...)
-		if len(page) < limit {
-			return keys, nil, nil
+		if next == nil {
+			break
 		}
 		examined += limit
-		next = &page[limit-1]
 	}
 	return keys, next, nil
+}
+
+// forgetCursor is a position in the search, which reads the enrolments and then the departures.
+type forgetCursor struct {
+	enrolment    *store.Enrolment // the last one that was read
+	inDepartures bool
+	departure    string // the subject of the last one that was read
+}
+
+// readPage examines up to limit hosts after c, and returns those that may have been absent since
+// the cutoff. next is nil at the end.
+func (c forgetCursor) readPage(v store.Reader, limit int, cutoff time.Time) (page []Departure, next *forgetCursor, err error) {
+	if !c.inDepartures {
+		err := v.Enrolments(c.enrolment, func(e store.Enrolment) bool {
+			page = append(page, Departure{Enrolment: e})
+			return len(page) < limit
+		})
+		if len(page) < limit {
+			return page, &forgetCursor{inDepartures: true}, err
+		}
+		return page, &forgetCursor{enrolment: &page[limit-1].Enrolment}, err
+	}
+	var keys []wire.PublicKey
+	if err := capability.ReaderOf(v).Policies(store.PolicyLeft, c.departure, func(p store.Policy) bool {
+		key, errKey := wire.ParsePublicKey(p.Subject)
+		_, errValue := decodePolicy[departedHost](p)
+		if errKey == nil && errValue == nil && p.ChangedAt.Before(cutoff) { // a malformed one is kept
+			keys = append(keys, key)
+		}
+		limit--
+		if limit == 0 {
+			next = &forgetCursor{inDepartures: true, departure: p.Subject}
+		}
+		return limit > 0
+	}); err != nil {
+		return nil, nil, err
+	}
+	page, err = lastEnrolments(v, keys)
+	return slices.DeleteFunc(page, func(d Departure) bool { return !d.hasLeft() }), next, err
+}
+
+// lastEnrolments is lastEnrolment for each key. It omits the keys that have none.
+func lastEnrolments(v store.Reader, keys []wire.PublicKey) (hosts []Departure, err error) {
+	prefetchEach(v, keys, func(key wire.PublicKey) { prefetchLastEnrolment(v, key) })
+	for _, key := range keys {
+		if e, err := lastEnrolment(v, key); err == nil {
+			hosts = append(hosts, e)
+		} else if ignoreNotFound(err) != nil {
+			return nil, err
+		}
+	}
+	return hosts, nil
 }
 
 // stillAbsent repeats the search's checks in the transaction that forgets the hosts.
@@ -120,21 +173,17 @@ func (tx *txn) stillAbsent(keys []wire.PublicKey) (absent []wire.PublicKey, cuto
 	if cutoff, err = tx.r.sweepCutoff(tx); err != nil || !tx.Room() {
 		return nil, cutoff, err
 	}
-	var hosts []store.Enrolment
-	for _, key := range keys {
-		if e, err := tx.Enrolment(key); err == nil {
-			hosts = append(hosts, e)
-		} else if ignoreNotFound(err) != nil {
-			return nil, cutoff, err
-		}
+	hosts, err := lastEnrolments(tx, keys)
+	if err != nil {
+		return nil, cutoff, err
 	}
 	absent, err = tx.r.absentAmong(tx, hosts, cutoff)
 	return absent, cutoff, err
 }
 
 // absentAmong returns the hosts that the operator could forget, except those that were blocked
-// at any time since the cutoff, which were not absent by choice.
-func (r *Relay) absentAmong(v store.Reader, hosts []store.Enrolment, cutoff time.Time) (keys []wire.PublicKey, err error) {
+// at any time since the cutoff, which were not absent by choice, and the departures that still matter.
+func (r *Relay) absentAmong(v store.Reader, hosts []Departure, cutoff time.Time) (keys []wire.PublicKey, err error) {
 	var absent []store.Enrolment
 	for _, e := range hosts {
 		problem, err := r.forgetProblem(v, e, cutoff)
@@ -144,8 +193,15 @@ func (r *Relay) absentAmong(v store.Reader, hosts []store.Enrolment, cutoff time
 		if problem != "" {
 			continue
 		}
-		if err := checkHostNotBlocked(v, e, r.now()); err == nil {
-			absent = append(absent, e)
+		if e.hasLeft() {
+			if matters, err := departureMatters(v, e.Key); err != nil {
+				return nil, err
+			} else if matters {
+				continue
+			}
+		}
+		if err := checkHostNotBlocked(v, e.Enrolment, r.now()); err == nil {
+			absent = append(absent, e.Enrolment)
 		} else if _, blocked := errors.AsType[*Error](err); !blocked {
 			return nil, err
 		}

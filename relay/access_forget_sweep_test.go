@@ -127,16 +127,18 @@ func TestOutageIsNotAbsence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onClockedStores(t, hostedWithBucket, func(t *testing.T, r, other *rig) {
 				idle, active := r.enrolForYears("idle"), r.enrolForYears("active")
+				left := r.enrolForYears("left")
+				r.leave(left)
 				outage(r)
 				r.sweepForgets("after the outage", 0)
 				// A replica also awaits a merge after a long pause.
 				testkit.NoError(t, r.Relay.MergeAccess(t.Context(), func(store.Tx) (int, []string, error) { return 0, nil, nil }))
 				r.serveFor(20*time.Minute, active)
 				other.sweepForgets("too early", 0)
-				testkit.Equal(t, "the operator may forget it too early", other.mayForget(idle), false)
+				testkit.Equal(t, "the operator may forget it too early", other.mayForget(idle) || other.mayForget(left), false)
 				r.serveFor(25*time.Minute, active)
-				testkit.Equal(t, "the operator may forget it when due", other.mayForget(idle), true)
-				r.sweepForgets("when due", 1)
+				testkit.Equal(t, "the operator may forget it when due", other.mayForget(idle) && other.mayForget(left), true)
+				r.sweepForgets("when due", 2)
 			})
 		})
 	}
@@ -172,6 +174,7 @@ func TestRestoreIsNotAbsence(t *testing.T) {
 	for _, source := range []string{withOldStore, withRecord, withNothing} {
 		r := newRig(t)
 		working := r.Enrol("working")
+		r.leave(r.Enrol("left"))
 		r.serveFor(45 * time.Minute)
 		backup := r.snapshot()
 		r.serveFor(time.Minute, working)
@@ -180,7 +183,7 @@ func TestRestoreIsNotAbsence(t *testing.T) {
 		testkit.Equal(t, "the operator may forget it", r.mayForget(working), false)
 		r.sweepForgets("after the restore", 0)
 		r.serveFor(11 * time.Minute)
-		r.sweepForgets("when due", 1)
+		r.sweepForgets("when due", 2)
 	}
 }
 

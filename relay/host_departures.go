@@ -38,7 +38,7 @@ func (tx *txn) recordDeparture(d Departure) error {
 	if err := tx.setPolicy(store.PolicyLeft, d.Key.String(), value); err != nil {
 		return err
 	}
-	if err := tx.endEnrolment(d.Key, forgottenHost{Account: d.Account, Routine: true}); err != nil {
+	if err := tx.endEnrolment(d.Key, forgottenHost{Account: d.Account, Routine: true}, tx.r.now()); err != nil {
 		return err
 	}
 	return tx.setIndexed(d.Key, true)
@@ -112,6 +112,22 @@ func (tx *txn) rotateDeparted(d Departure, rot wire.Rotation) (moved int64, err 
 	return moved, tx.recordDeparture(d)
 }
 
+// departureMatters reports whether the sweep must not forget a host that has left. That would lift its
+// rejection, or lose the name and fingerprint by which the operator can revoke it together with its heir.
+func departureMatters(v store.Reader, key wire.PublicKey) (bool, error) {
+	admission, errAdmission := readAdmission(v, key)
+	keys, errKeys := HostKeys(v, key)
+	heirs, errHeirs := heirsOf(v, fingerprintsOf(keys))
+	return admission.State == StateRejected || len(heirs) > 0, cmp.Or(errAdmission, errKeys, errHeirs)
+}
+
+// hasSentMail reports whether any queue has an item from the host that has or had key.
+func hasSentMail(v store.Reader, key wire.PublicKey) (bool, error) {
+	keys, errKeys := HostKeys(v, key)
+	sent, errSent := nextQueue(v, keys, wire.PublicKey{})
+	return !sent.Target.IsZero(), cmp.Or(errKeys, errSent)
+}
+
 // pruneDepartures deletes the routine removals before the latest store.KeepDepartures, unless they
 // still matter. It finds them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDepartures(ctx context.Context) error {
@@ -168,11 +184,10 @@ func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	account, errAccount := ReadAccountState(v, h.Account)
 	queue, errQueue := v.QueueUsage(key)
 	peers, errPeers := capability.ReaderOf(v).ListedBy(key)
-	keys, errKeys := HostKeys(v, key)
-	sent, errSent := nextQueue(v, keys, wire.PublicKey{})
-	hasMail := queue.Items > 0 || !sent.Target.IsZero()
+	sent, errSent := hasSentMail(v, key)
+	hasMail := queue.Items > 0 || sent
 	prunable := h.Routine && !hasMail && len(peers) == 0 && account.Block == nil
-	return prunable, cmp.Or(errHost, errAccount, errQueue, errPeers, errKeys, errSent)
+	return prunable, cmp.Or(errHost, errAccount, errQueue, errPeers, errSent)
 }
 
 func (tx *txn) deleteDepartures(keys []wire.PublicKey) error {

@@ -88,10 +88,10 @@ type Relay struct {
 	lastSeen   telemetry.LastSeen
 	history    *telemetry.History
 
-	uptime       atomic.Pointer[uptimeCursor]    // nil before the first heartbeat
-	lastServed   atomic.Int64                    // when a host's request was last admitted, in Unix milliseconds
-	forgetAfter  atomic.Int64                    // a time.Duration
-	forgetCursor atomic.Pointer[store.Enrolment] // see findAbsentHosts
+	uptime       atomic.Pointer[uptimeCursor] // nil before the first heartbeat
+	lastServed   atomic.Int64                 // when a host's request was last admitted, in Unix milliseconds
+	forgetAfter  atomic.Int64                 // a time.Duration
+	forgetCursor atomic.Pointer[forgetCursor] // see findAbsentHosts
 
 	started     time.Time
 	heartbeat   atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
