@@ -47,7 +47,7 @@ func jsonFields(typ types.Type) set {
 
 // TestExportedJSONFields compares struct tags, which apidiff ignores.
 func TestExportedJSONFields(t *testing.T) {
-	requireKept(t, 1000, func(b build) set {
+	requireKeptInSource(t, 1000, func(b build) set {
 		found := set{}
 		for _, p := range load(t, b) {
 			for _, name := range p.Types.Scope().Names() {

@@ -39,7 +39,10 @@ func awaitPeers(h host, sync func(), want string) {
 
 // TestStoredGroup upgrades a part of the group, so that each version reads the other's lists.
 func TestStoredGroup(t *testing.T) {
-	t.Parallel()
+	eachRelease(t, releases[v090:], checkStoredGroup)
+}
+
+func checkStoredGroup(t *testing.T, release build) {
 	for _, old := range []string{"home", "ann"} {
 		t.Run(old+" is not upgraded", func(t *testing.T) {
 			t.Parallel()
@@ -48,7 +51,7 @@ func TestStoredGroup(t *testing.T) {
 			for _, h := range []host{home, ann, bob, offline} {
 				d.expectObserved("peers."+h.name, at(h.json("peers"), "peers"))
 				if h.name == old {
-					h.binary = releases[v090].binary
+					h.binary = release.binary
 				}
 			}
 			d.start()

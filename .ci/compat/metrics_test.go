@@ -20,9 +20,7 @@ var (
 // TestMetrics compares the metric and label names that a relay with mail, a hosted relay,
 // an evidence relay and a replica with a bucket serve.
 func TestMetrics(t *testing.T) {
-	requireKept(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
-	t.Parallel() // only now, because constants uses load
-
+	t.Parallel()
 	released := set{}
 	requireKept(t, 100, func(b build) set {
 		want := released
@@ -45,6 +43,11 @@ func TestMetrics(t *testing.T) {
 		maps.Copy(released, found)
 		return found
 	})
+}
+
+//test:api
+func TestTransientMetrics(t *testing.T) {
+	requireKeptInSource(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
 }
 
 func documentedMetrics(t *testing.T, b build) set {

@@ -99,10 +99,10 @@ func TestOldestReleaseOpensTheCopyOfAHost(t *testing.T) {
 	f.expectRows("studio_inbox_reviewer", f.inbox("studio", "reviewer"))
 }
 
-// The reverse does not work, because no release can read a backup of schema 9.
+// The reverse does not work, because no release before 0.10.0 can read a backup of schema 9.
 func TestBackupOfAReleasedRelayToAFile(t *testing.T) {
 	t.Parallel()
-	for _, release := range releases[v070:] {
+	for _, release := range selected(releases[v070:]) {
 		s := newSandbox(t, release)
 		s.startRelay()
 		s.binary = current.binary

@@ -32,6 +32,7 @@ func newSandbox(t *testing.T, b build) *sandbox {
 
 // command splits line at spaces and appends args unchanged.
 func (s *sandbox) command(line string, args ...string) *exec.Cmd {
+	requireBinary(s.t, s.binary)
 	cmd := exec.CommandContext(s.t.Context(), s.binary, append(strings.Fields(line), args...)...)
 	cmd.Dir, cmd.Env = s.dir, s.env
 	return cmd

@@ -38,7 +38,7 @@ func TestSettings(t *testing.T) {
 //
 //test:api
 func TestVariables(t *testing.T) {
-	requireKept(t, 50, func(b build) set { return constants(t, b, `^(MBX|IBEX|RAILWAY)(_[A-Z0-9]+)+$`) })
+	requireKeptInSource(t, 50, func(b build) set { return constants(t, b, `^(MBX|IBEX|RAILWAY)(_[A-Z0-9]+)+$`) })
 }
 
 // A changedDefault is a default that a release has already changed. Changing it back would
@@ -68,6 +68,9 @@ func requireDefaults(t *testing.T, first, minimum int, list func(build) map[stri
 	t.Helper()
 	got := list(current)
 	for i := first; i < len(releases); i++ {
+		if slices.Contains(leftOut, releases[i]) {
+			continue
+		}
 		want := list(releases[i])
 		if len(want) < minimum {
 			t.Fatalf("release %s has %d defaults; want at least %d", releases[i].name, len(want), minimum)

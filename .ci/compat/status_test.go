@@ -92,7 +92,7 @@ func TestRowsThatScriptsRead(t *testing.T) {
 	s, row := newSandbox(t, current), regexp.MustCompile(`(?m)^(store|epoch) +(.*)`)
 	s.startRelay()
 	for line, release := range map[string]int{"relay status": v080, "relay admin overview": v080, "relay status --details": v090} {
-		requireKeptFrom(t, releases[release:release+1], 1, func(b build) set {
+		requireKeptFrom(t, []build{releases[release], latest}, 1, func(b build) set {
 			s.binary = b.binary
 			var rows []string
 			for _, m := range row.FindAllStringSubmatch(s.run(line), -1) {

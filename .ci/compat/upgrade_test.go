@@ -64,7 +64,7 @@ func TestAdminURLSelectsTheRemoteRelay(t *testing.T) {
 	s.startRelay()
 	shell := s.with("MBX_ADMIN_URL="+remote.adminURL(), "MBX_ADMIN_TOKEN_FILE=full.token")
 	want := at(remote.get("/v2/relay/info"), "relay_pubkey")
-	for _, b := range append([]build{current}, releases[v080:]...) {
+	for _, b := range append(selected(releases[v080:]), current) {
 		shell.binary = b.binary
 		for line, path := range map[string]string{"relay status": "relay.relay_pubkey", "relay backup": "relay_pubkey"} {
 			if got := at(shell.json(line), path); got != want {
