@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
-// A deployment is the 0.8.0 fixture: a relay that relay init set up, with its bucket, its
+// A deployment is a fixture with hosts, such as that of 0.8.0: a relay that relay init set up, with its bucket, its
 // hosts and its operator's contexts. The relay gets its settings only from the fixture's files.
 //
 // Those files and the links name servers such as relay.invalid. A proxy passes their
@@ -28,7 +28,12 @@ type deployment struct {
 }
 
 func newDeployment(t *testing.T, b build) *deployment {
-	d := &deployment{fixture: unpack(t, b, fixture080)}
+	return serveDeployment(unpack(t, b, fixture080))
+}
+
+// serveDeployment starts the bucket and the proxy for an unpacked fixture.
+func serveDeployment(f *fixture) *deployment {
+	d := &deployment{fixture: f}
 	d.bucket = d.uploadBucket()
 	d.servers.Store("bucket.invalid", strings.TrimPrefix(d.bucket.URL, "http://"))
 	d.startProxy()

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 )
 
 const (
@@ -19,6 +20,14 @@ const (
 	fixture080 = "testdata/release-72a9489"
 	fixture090 = "testdata/release-fc46857"
 )
+
+// writtenAt says when each fixture was complete.
+var writtenAt = map[string]time.Time{
+	fixture060: time.Date(2026, 12, 25, 1, 0, 0, 0, time.UTC),
+	fixture070: time.Date(2026, 12, 26, 18, 0, 0, 0, time.UTC),
+	fixture080: time.Date(2026, 12, 30, 7, 0, 0, 0, time.UTC),
+	fixture090: time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC),
+}
 
 // A fixture is a sandbox with a copy of the data that a release wrote.
 type fixture struct {
@@ -30,7 +39,14 @@ type fixture struct {
 
 func digest(data string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(data))) }
 
+// unpack returns a copy of a fixture in which every expiry is as far away as when it was written.
 func unpack(t *testing.T, b build, dir string) *fixture {
+	f := unpackAsWritten(t, b, dir)
+	f.postponeExpiry(time.Since(writtenAt[dir]))
+	return f
+}
+
+func unpackAsWritten(t *testing.T, b build, dir string) *fixture {
 	f := &fixture{sandbox: newSandbox(t, b), expected: decode(t, readFile(t, dir, "expected.json"))}
 	f.env = append(f.env, "MBX_BACKUP_SCHEDULE=", "MBX_DRILL_SCHEDULE=") // its settings file turns them off
 	f.expect("archive_sha256", digest(readFile(t, dir, "data.tar.gz")))
@@ -170,7 +186,7 @@ func TestStoredRelay(t *testing.T) {
 
 func TestStoredBackups(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, current)
+	f := unpackAsWritten(t, current, fixture060)
 	var manifests []any
 	for _, backup := range f.json("relay backups").([]any) {
 		manifests = append(manifests, at(backup, "receipt"))
