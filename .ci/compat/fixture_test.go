@@ -15,18 +15,20 @@ import (
 )
 
 const (
-	fixture060 = "testdata/release-74d8a63"
-	fixture070 = "testdata/release-5955e4d"
-	fixture080 = "testdata/release-72a9489"
-	fixture090 = "testdata/release-fc46857"
+	fixture060  = "testdata/release-74d8a63"
+	fixture070  = "testdata/release-5955e4d"
+	fixture080  = "testdata/release-72a9489"
+	fixture090  = "testdata/release-fc46857"
+	fixture0100 = "testdata/release-0b70b54"
 )
 
 // writtenAt says when each fixture was complete.
 var writtenAt = map[string]time.Time{
-	fixture060: time.Date(2026, 12, 25, 1, 0, 0, 0, time.UTC),
-	fixture070: time.Date(2026, 12, 26, 18, 0, 0, 0, time.UTC),
-	fixture080: time.Date(2026, 12, 30, 7, 0, 0, 0, time.UTC),
-	fixture090: time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC),
+	fixture060:  time.Date(2026, 12, 25, 1, 0, 0, 0, time.UTC),
+	fixture070:  time.Date(2026, 12, 26, 18, 0, 0, 0, time.UTC),
+	fixture080:  time.Date(2026, 12, 30, 7, 0, 0, 0, time.UTC),
+	fixture090:  time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC),
+	fixture0100: time.Date(2027, 1, 2, 18, 48, 0, 0, time.UTC),
 }
 
 // A fixture is a sandbox with a copy of the data that a release wrote.

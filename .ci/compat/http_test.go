@@ -76,11 +76,21 @@ func (s server) get(target string) any {
 
 // enrol returns the status of an enrolment, with the code and reason of a refusal.
 func (s server) enrol(key clientKey, invite string) string {
-	proof := ""
-	if invite != "" {
-		proof = fmt.Sprintf(`,"proof":{"invite":%q}`, invite)
-	}
+	return s.enrolWithProof(key, func(string) string {
+		if invite == "" {
+			return ""
+		}
+		return fmt.Sprintf(`{"invite":%q}`, invite)
+	})
+}
+
+// enrolWithProof is like enrol. prove returns the proof as JSON, or "" for none.
+func (s server) enrolWithProof(key clientKey, prove func(challenge string) string) string {
 	_, body := s.call("POST /v1/relay/challenge", fmt.Sprintf(`{"host":%q,"pubkey":%q}`, key.Name, key.Pubkey))
+	proof := prove(textAt(decode(s.t, body), "challenge"))
+	if proof != "" {
+		proof = `,"proof":` + proof
+	}
 	signed := fmt.Appendf(nil, `{"challenge":%q,"host":%q,"owner_fp":"","pubkey":%q,"v":1}`, at(decode(s.t, body), "challenge"), key.Name, key.Pubkey)
 	sig := base64.StdEncoding.EncodeToString(ed25519.Sign(ed25519.NewKeyFromSeed(key.Seed), signed))
 	status, body := s.call("POST /v1/relay/enrol", fmt.Sprintf(`{"host":%q,"pubkey":%q,"sig":%q%s}`, key.Name, key.Pubkey, sig, proof))
