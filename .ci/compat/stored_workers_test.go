@@ -1,6 +1,8 @@
 package compat
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,23 +29,31 @@ func (h host) wantSubjects(line string, want ...string) {
 	}
 }
 
-// The relay was last started with MBX_RELAY_RESTORE_FROM, and accepted all its mail after that restore.
+// The relay has already restored the value "latest". A restore shows as a new rollback folder.
 func TestStoredRestoreIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	for name, edit := range map[string]string{
-		"as written":             "SELECT 1",
-		"only restore-from.json": "DELETE FROM state WHERE name = 'restored_paths'",
+	for _, tt := range []struct {
+		name, value       string
+		forget, wantAgain bool
+	}{
+		{name: "as written", value: "latest"},
+		{name: "only restore-from.json", value: "latest", forget: true},
+		{name: "another value", value: "latest@2", wantAgain: true},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			d := newTeam(t)
-			db := openDatabase(t, d.dir, "relay/relay.db")
-			_, err := db.Exec(edit)
-			check(t, err)
-			check(t, db.Close())
-			d.env = append(d.env, "MBX_RELAY_RESTORE_FROM=latest", "MBX_RELAY_RESTORE_FORCE=1")
+			if tt.forget {
+				db := openDatabase(t, d.dir, "relay/relay.db")
+				_, err := db.Exec("DELETE FROM state WHERE name = 'restored_paths'")
+				check(t, errors.Join(err, db.Close()))
+			}
+			d.env = append(d.env, "MBX_RELAY_RESTORE_FROM="+tt.value, "MBX_RELAY_RESTORE_FORCE=1")
 			d.expectObserved("relay", d.start().get("/v2/relay/info"))
 			d.expectObserved("items", at(d.json("relay admin items list"), "items"))
+			if _, err := os.Stat(filepath.Join(d.dir, "relay/rollback")); (err == nil) != tt.wantAgain {
+				t.Errorf("the rollback folder: got the error %v; want a restore: %t", err, tt.wantAgain)
+			}
 		})
 	}
 }
@@ -118,7 +128,12 @@ func TestStoredDepartures(t *testing.T) {
 
 	// ann has stored the serial number by which the introducer now expels gone.
 	home.run("peers remove gone")
-	syncHosts(home, ann)
+	eventually(t, func() error { // an old store gets a new epoch, which takes more rounds
+		if syncHosts(home, ann); len(listAt(ann.json("inbox worker"), "messages")) > 0 {
+			return errors.New("ann still offers the mail from gone")
+		}
+		return nil
+	})
 	ann.wantSubjects("inbox worker --withheld", "from gone", "from stolen")
 }
 
