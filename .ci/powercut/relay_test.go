@@ -4,7 +4,9 @@ package powercut
 
 import (
 	"crypto/sha256"
+	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -12,6 +14,9 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+	"time"
+
+	_ "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -242,12 +247,23 @@ func (m *machine) readJSON(path string, v any) {
 	m.check(json.Unmarshal(data, v))
 }
 
+// postponeExpiry makes the mail and the block in a fixture's store last at least another year.
+func (m *machine) postponeExpiry(path string) {
+	db, err := sql.Open("sqlite", path)
+	m.check(err)
+	until := time.Now().AddDate(1, 0, 0).UnixMilli()
+	_, errItems := db.Exec("UPDATE items SET expires_at = max(expires_at, ?)", until)
+	_, errDeny := db.Exec("UPDATE deny SET until = max(until, ?)", until)
+	m.check(errors.Join(errItems, errDeny, db.Close()))
+}
+
 func TestMigration(t *testing.T) {
 	t.Parallel()
 	repeat(t, "sweep", func(m *machine) {
 		const fixture = "../compat/testdata/release-74d8a63"
 		// The fixture's settings name ports that the test does not own.
 		m.startProgram("tar", "--no-same-owner", "--exclude=agentmbx.yaml", "-xzf", fixture+"/data.tar.gz", "-C", m.dir).succeed()
+		m.postponeExpiry(filepath.Join(m.dir, "relay/relay.db"))
 		m.startProgram("mkdir", "-p", filepath.Dir(m.path(storeDir))).succeed()
 		m.startProgram("cp", "-r", filepath.Join(m.dir, "relay"), m.path(storeDir)).succeed()
 		identity := filepath.Join(m.dir, "age-identity.txt")
