@@ -16,6 +16,8 @@ import (
 
 // The README runs from top to bottom without a scene, and leaves nothing behind that would stop
 // its reader from setting up a real relay.
+//
+//test:gate
 func TestREADMECommands(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "bash", "curl", "make", "awk")

@@ -1,5 +1,7 @@
 package relay
 
+//test:file core
+
 import (
 	"strconv"
 	"testing"

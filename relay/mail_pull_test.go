@@ -1,5 +1,7 @@
 package relay_test
 
+//test:file core
+
 import (
 	"errors"
 	"fmt"

@@ -1,6 +1,6 @@
 package relay_test
 
-//test:package race core
+//test:package race
 
 import (
 	"context"

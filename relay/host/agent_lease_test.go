@@ -1,5 +1,7 @@
 package host
 
+//test:file core
+
 import (
 	"cmp"
 	"errors"

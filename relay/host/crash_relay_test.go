@@ -132,7 +132,7 @@ func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.Start()
 }
 
-//test:slow crash
+//test:slow crash gate
 func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)

@@ -144,7 +144,7 @@ func (r *testRelay) ackedBy(h *testHost) (through int64) {
 // A single message is delivered in the same transaction that stores the queue position, so
 // the crash between those two is left to the next test.
 //
-//test:slow crash
+//test:slow crash gate
 func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()

@@ -1,6 +1,6 @@
 package host
 
-//test:file slow
+//test:file slow core
 
 import (
 	"bytes"

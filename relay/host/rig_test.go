@@ -1,6 +1,6 @@
 package host
 
-//test:package race core
+//test:package race
 
 import (
 	"context"

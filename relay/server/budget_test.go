@@ -1,5 +1,7 @@
 package server
 
+//test:file core
+
 import (
 	"testing"
 

@@ -1,5 +1,7 @@
 package server_test
 
+//test:file core
+
 import (
 	"context"
 	"encoding/json"

@@ -1,6 +1,6 @@
 package server_test
 
-//test:package race core
+//test:package race
 
 import (
 	"bytes"

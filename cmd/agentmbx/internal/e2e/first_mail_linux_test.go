@@ -85,6 +85,8 @@ func onEachPrivateRelay(t *testing.T, test func(t *testing.T, n *networks, serve
 
 // TestFromNothingToMail runs the five commands that set up a private relay and pair two hosts
 // which reach only that relay. All three machines have the same hostname.
+//
+//test:gate
 func TestFromNothingToMail(t *testing.T) {
 	t.Parallel()
 	onEachPrivateRelay(t, func(t *testing.T, n *networks, server machine) {

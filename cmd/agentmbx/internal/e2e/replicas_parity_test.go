@@ -32,6 +32,7 @@ import (
 // varyingFields depend on the time of the call or describe the replica that responds.
 var varyingFields = []string{"age_ns", "self", "replica", "backup.dir", "listen", "last_seen", "next", "started_at", "progress", "until"}
 
+//test:gate
 func TestPostgresAdminResultsAgree(t *testing.T) {
 	t.Parallel()
 	hook := httptest.NewServer(&webhook{status: http.StatusOK})

@@ -48,7 +48,7 @@ func runUndo(t *testing.T, r backup.RestoreReceipt) backup.RestoreReceipt {
 	return decode[backup.RestoreReceipt](t, runProgram(t, nil, strings.Fields(r.Undo + " --yes --json")[1:]...))
 }
 
-//test:raceprogram
+//test:raceprogram gate
 func TestRestoreWithRestart(t *testing.T) {
 	t.Parallel()
 	p, dir, file, beta := serveWithBackup(t)

@@ -98,6 +98,8 @@ func (m *tmux) await(what string, ok func(screen string) bool) {
 
 // TestScreensInATerminal drives the TUI against a real relay. It visits every screen,
 // resizes the window, kills and restarts the relay, and quits.
+//
+//test:gate
 func TestScreensInATerminal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
