@@ -41,6 +41,18 @@ type LinkOptions struct {
 	// Replace names a current or removed peer. The one host that uses the link takes over its name,
 	// and its membership of this host's group. GroupUses is then ignored.
 	Replace string
+
+	// RelayTimeout, if positive, limits the time to connect to the relay, and then the time to offer
+	// the link. Unlike a context's deadline, it does not count the slow derivation of the link's keys.
+	RelayTimeout time.Duration
+}
+
+// limitRelayWait returns the context for one exchange with the relay.
+func (o LinkOptions) limitRelayWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if o.RelayTimeout <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, o.RelayTimeout)
 }
 
 // NewPairLink creates a link with which a host can pair with this one through the relay.
@@ -60,7 +72,9 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 			return wire.Link{}, err
 		}
 	}
-	s, err := h.relay.connectNow(ctx)
+	connectCtx, cancelConnect := o.limitRelayWait(ctx)
+	defer cancelConnect()
+	s, err := h.relay.connectNow(connectCtx)
 	if err != nil {
 		return wire.Link{}, err
 	}
@@ -97,7 +111,9 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	}
 	// A slot whose link is never stored or printed is harmless, so the relay comes first.
 	offers := offersFor(first, self)
-	if _, err := s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offers)); statusOf(err) == http.StatusNotFound {
+	offerCtx, cancelOffer := o.limitRelayWait(ctx)
+	defer cancelOffer()
+	if _, err := s.client.OfferPairings(offerCtx, s.relayCaller(), slotsOf(offers)); statusOf(err) == http.StatusNotFound {
 		return wire.Link{}, errOldRelay
 	} else if err != nil {
 		return wire.Link{}, err

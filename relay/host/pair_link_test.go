@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -367,6 +369,66 @@ func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
 	runRounds(home)
 	testkit.Equal(t, "publications without an open link", proxy.count(callOffers), 1)
 	testkit.Equal(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
+}
+
+// lateRelay delays the response to one call.
+type lateRelay struct {
+	meteredLink
+	call string
+	by   time.Duration
+}
+
+func (l *lateRelay) RoundTrip(in *http.Request) (*http.Response, error) {
+	if in.Method+" "+in.URL.Path == l.call {
+		if err := backoff.Sleep(in.Context(), l.by); err != nil {
+			return nil, err
+		}
+	}
+	return l.meteredLink.RoundTrip(in)
+}
+
+func TestLinkTimeoutCountsOnlyTheWaitForTheRelay(t *testing.T) {
+	t.Parallel()
+	const timeout = 5 * time.Second
+	for _, c := range []struct {
+		name              string
+		timeout           time.Duration
+		derivation, delay time.Duration
+		lateCall          string
+		wantLink          bool
+		wantTime          time.Duration
+	}{
+		{name: "slow machine", timeout: timeout, derivation: time.Minute, wantLink: true, wantTime: 2 * time.Minute},
+		{name: "slow relay", timeout: timeout, lateCall: callOffers, delay: 4 * time.Second, wantLink: true, wantTime: 4 * time.Second},
+		{name: "no timeout", lateCall: callOffers, delay: 6 * time.Second, wantLink: true, wantTime: 6 * time.Second},
+		{name: "no response to info", timeout: timeout, lateCall: callInfo, delay: time.Hour, wantTime: timeout},
+		{name: "no response to the offer", timeout: timeout, lateCall: callOffers, delay: time.Hour, wantTime: timeout},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := &world{t: t, clock: testkit.NewClock(t0), noSockets: true}
+				w.relay = newTestRelay(w, openLimits())
+				w.relay.url = "http://relay.example"
+				home := w.host("home")
+				home.opts.Transport = &lateRelay{meteredLink{relay: w.relay, requests: map[string]int{}}, c.lateCall, c.delay}
+				home.reopen()
+				token := testkit.Must(home.NewPairToken(t.Context(), TokenLife))
+				home.pairingKey = func(token string) [32]byte {
+					time.Sleep(c.derivation)
+					return w.pairingKey(token)
+				}
+
+				start := time.Now()
+				_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Token: token, RelayTimeout: c.timeout})
+				testkit.Equal(t, "time", time.Since(start), c.wantTime)
+				testkit.Equal(t, fmt.Sprintf("a link was created (error: %v)", err), err == nil, c.wantLink)
+				links, tokens, err := home.CancelPairing(t.Context())
+				testkit.NoError(t, err)
+				testkit.Equal(t, "a link was stored", links == 1, c.wantLink)
+				testkit.Equal(t, "tokens", tokens, 1)
+			})
+		})
+	}
 }
 
 func TestHostileRelayCannotSubstituteAKey(t *testing.T) {

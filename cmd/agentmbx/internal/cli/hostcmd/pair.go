@@ -24,7 +24,7 @@ import (
 
 const (
 	expiryLayout = "2 Jan 15:04"
-	// optionalLinkTimeout limits how long a relay can delay a token for the LAN.
+	// optionalLinkTimeout limits each wait for a relay that would delay a token for the LAN.
 	optionalLinkTimeout = 5 * time.Second
 )
 
@@ -142,7 +142,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	wantLink := !c.lanOnly && h.RelayURL() != ""
 	outlivesToken := wantLink && c.ttl > host.MaxTokenLife
 	if c.relayOnly || outlivesToken {
-		if err := c.createLink(ctx, h); err != nil {
+		if err := c.createLink(ctx, h, 0); err != nil {
 			return nil, err
 		}
 		c.out.Token, c.out.Expires, c.out.Command = c.out.Link, c.out.LinkExpires, "agentmbx join "+c.out.Link
@@ -158,9 +158,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 		return nil, err
 	}
 	if wantLink {
-		ctx, cancel := context.WithTimeout(ctx, optionalLinkTimeout)
-		defer cancel()
-		if err := c.createLink(ctx, h); err != nil {
+		if err := c.createLink(ctx, h, optionalLinkTimeout); err != nil {
 			fmt.Fprintln(c.Err, "warning: no link for pairing through the relay: "+cmdutil.OneLine(err))
 		}
 	}
@@ -207,8 +205,8 @@ func (c *pairCommand) createToken(ctx context.Context, h *host.Host, served stri
 	return lines, nil
 }
 
-func (c *pairCommand) createLink(ctx context.Context, h *host.Host) error {
-	o := host.LinkOptions{Life: cmp.Or(c.ttl, host.LinkLife), Token: c.out.Token, Invite: c.invite, Replace: c.replace}
+func (c *pairCommand) createLink(ctx context.Context, h *host.Host, relayTimeout time.Duration) error {
+	o := host.LinkOptions{Life: cmp.Or(c.ttl, host.LinkLife), Token: c.out.Token, Invite: c.invite, Replace: c.replace, RelayTimeout: relayTimeout}
 	if c.group {
 		o.GroupUses = c.uses
 	}
