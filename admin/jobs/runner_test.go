@@ -396,8 +396,11 @@ func TestATask(t *testing.T) {
 	cancel() // the run outlives the request's context
 	testkit.Equal(t, "begun", fmt.Sprint(run.Outcome, run.ID > 0, run.StartedAt.Equal(t0)), "true true")
 	var seen []string
+	var last Progress
 	run, err = r.Wait(ctx, run.ID, func(run Run) {
-		if p := run.Progress; p != nil && run.Outcome == "" {
+		// Recording the end also counts as a change, so the last progress may be reported twice.
+		if p := run.Progress; p != nil && *p != last {
+			last = *p
 			seen = append(seen, fmt.Sprint(p.Stage, p.Done, p.Total))
 			steps <- struct{}{}
 		}
