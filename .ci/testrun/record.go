@@ -26,6 +26,11 @@ type event struct {
 
 func (e event) id() string { return e.Package + " " + e.Test }
 
+// isVerdict reports whether line is the one that gives the result of the test that e ends.
+func (e event) isVerdict(line string) bool {
+	return strings.HasPrefix(strings.TrimSpace(line), "--- "+strings.ToUpper(e.Action)+": "+e.Test+" (")
+}
+
 // eachEvent calls handle for the events in r, until the first error.
 func eachEvent(r io.Reader, handle func(event) error) error {
 	events := json.NewDecoder(r)
@@ -94,6 +99,12 @@ func (r recorder) end(e event) error {
 	lines := r.output[e.id()]
 	delete(r.output, e.id())
 	e.Parallel = r.parallel[e.id()]
+	// Go attributes a timeout or a crash to the test that ended last, even if that one passed.
+	if i := slices.IndexFunc(lines, e.isVerdict); i >= 0 && e.Action != "fail" {
+		pkg := event{Package: e.Package}.id()
+		r.output[pkg] = append(r.output[pkg], lines[i+1:]...)
+		lines = lines[:i+1]
+	}
 	switch {
 	case e.Action == "fail":
 		if e.Test == "" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -160,6 +161,25 @@ func TestPanic(t *testing.T) { go func() { panic("in a goroutine") }(); select {
 	wantText(t, got, "wrong value", "--- FAIL: TestBad/case", "panic: in a goroutine", "undefined: misspelt", "FAIL\tm/a", "FAIL\tm/b")
 	if strings.Contains(got, "chatter") {
 		t.Errorf("got the output of a test that passed:\n%s", got)
+	}
+}
+
+func TestCrashAfterAnotherTestHasEndedIsPrinted(t *testing.T) {
+	const source = `package a
+import ("testing"; "time")
+var began, ending = make(chan bool), make(chan bool)
+func TestLast(t *testing.T) { t.Parallel(); <-began; close(ending); %s }
+func TestCrash(t *testing.T) {
+	t.Parallel()
+	close(began)
+	<-ending
+	time.AfterFunc(200*time.Millisecond, func() { panic("after the verdict") })
+	time.Sleep(time.Hour)
+}`
+	for _, end := range []string{"", `t.Skip("no server")`} {
+		root := newTree(t, map[string]string{"a/a_test.go": fmt.Sprintf(source, end)})
+		newReport(t)
+		wantText(t, call(t, root, false, "test", "-parallel=2", "./..."), "panic: after the verdict", "goroutine ")
 	}
 }
 
