@@ -1,7 +1,8 @@
 package main
 
 import (
-	"fmt"
+	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -164,22 +165,25 @@ func TestPanic(t *testing.T) { go func() { panic("in a goroutine") }(); select {
 	}
 }
 
-func TestCrashAfterAnotherTestHasEndedIsPrinted(t *testing.T) {
-	const source = `package a
-import ("testing"; "time")
-var began, ending = make(chan bool), make(chan bool)
-func TestLast(t *testing.T) { t.Parallel(); <-began; close(ending); %s }
-func TestCrash(t *testing.T) {
-	t.Parallel()
-	close(began)
-	<-ending
-	time.AfterFunc(200*time.Millisecond, func() { panic("after the verdict") })
-	time.Sleep(time.Hour)
-}`
-	for _, end := range []string{"", `t.Skip("no server")`} {
-		root := newTree(t, map[string]string{"a/a_test.go": fmt.Sprintf(source, end)})
-		newReport(t)
-		wantText(t, call(t, root, false, "test", "-parallel=2", "./..."), "panic: after the verdict", "goroutine ")
+// The events are in the order in which go test -json reports the timeout of a parallel test.
+func TestTimeoutAfterAnotherTestHasEndedIsPrinted(t *testing.T) {
+	for _, action := range []string{"pass", "skip"} {
+		var out strings.Builder
+		r := recorder{report: json.NewEncoder(io.Discard), out: &out, output: map[string][]string{}, parallel: set{}}
+		for _, e := range []event{
+			{Action: "output", Test: "TestLast", Output: "    a_test.go:4: chatter\n"},
+			{Action: "output", Test: "TestLast", Output: "--- " + strings.ToUpper(action) + ": TestLast (0.00s)\n"},
+			{Action: "output", Test: "TestLast", Output: "panic: test timed out after 10m0s\n"},
+			{Action: action, Test: "TestLast"},
+			{Action: "output", Output: "FAIL\tm/a\t600.314s\n"},
+			{Action: "fail"},
+		} {
+			e.Package = "m/a"
+			check(t, r.handle(e))
+		}
+		if got, want := out.String(), "panic: test timed out after 10m0s\nFAIL\tm/a\t600.314s\n"; got != want {
+			t.Errorf("after a %s: got %q; want %q", action, got, want)
+		}
 	}
 }
 
