@@ -35,6 +35,8 @@ type Manifest struct {
 	// Unscheduled is set unless the backup was due by the schedule; see [Retention]. Manifests
 	// from before 0.10.0 lack it, and so count as scheduled.
 	Unscheduled bool `json:"unscheduled,omitempty"`
+	// AfterRestore is set for the backup that a relay takes by itself after a restore.
+	AfterRestore bool `json:"after_restore,omitempty"`
 
 	RelayKey    string        `json:"relay_pubkey"`
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires
