@@ -21,6 +21,9 @@ import (
 // have a manifest. Unreadable stores have none, and are never removed.
 const keepRollbacks = 3
 
+// rollbackTimeLayout formats the time in the name of a replaced store.
+const rollbackTimeLayout = "20060102T150405Z"
+
 // rollbackName matches the file names of replaced stores. nonAlphanumeric matches the
 // characters to drop from the epoch in such a name.
 var (
@@ -43,7 +46,7 @@ func (job *restoreJob) nameRollback() error {
 	if job.current.path != "" {
 		epoch = cmp.Or(nonAlphanumeric().ReplaceAllString(job.current.info.Epoch, ""), epoch)
 	}
-	base := fmt.Sprintf("relay-%s-%.8s", job.startedAt.Format("20060102T150405Z"), epoch)
+	base := fmt.Sprintf("relay-%s-%.8s", job.startedAt.Format(rollbackTimeLayout), epoch)
 	dir := filepath.Join(job.StoreDir, rollbackFolder)
 	for i := 1; ; i++ {
 		name := base
