@@ -81,6 +81,9 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 	if err != nil { // show the cause and the next step instead of an error
 		s.found = []health.Condition{health.StoreDamaged.When(relay.DamageText()), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
 	}
+	if s.Offsite != nil && s.Offsite.Lag > 0 { // the caller may be in AwaitBucket
+		l.backups.UploadSoon()
+	}
 	if l.o.BackupSettings != nil {
 		s.BackupSettings = l.o.BackupSettings()
 	}

@@ -163,7 +163,8 @@ type Local struct {
 	statusCall fault.Single[Status] // shared by concurrent calls of Conditions
 
 	backupWarning atomic.Value // a string
-	reachesURL    atomic.Bool  // see replicaReport
+	commandUpload commandUpload
+	reachesURL    atomic.Bool // see replicaReport
 }
 
 // NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do

@@ -85,7 +85,7 @@ func New(o Options) *Manager {
 	m := &Manager{env: e, folderWorker: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
 		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded, o.Monitors}, o.Key)
-		m.bucketWorker = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1)}
+		m.bucketWorker = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1), pollNow: make(chan struct{}, 1)}
 	}
 	return m
 }

@@ -49,6 +49,7 @@ type bucket struct {
 	*env
 	writing *semaphore.Weighted // held during an upload, a prune or a change of a manifest
 	wake    chan struct{}       // asks for an audit
+	pollNow chan struct{}       // ends the wait for the next poll
 
 	mu       sync.Mutex
 	list     []offsite.Backup
@@ -74,6 +75,18 @@ type bucket struct {
 func (b *bucket) requestAudit() {
 	select {
 	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// UploadSoon makes the relay upload pending changes before its next poll. It does not shorten the
+// pause after a failure.
+func (m *Manager) UploadSoon() {
+	if m.bucketWorker == nil {
+		return
+	}
+	select {
+	case m.bucketWorker.pollNow <- struct{}{}:
 	default:
 	}
 }
@@ -141,6 +154,7 @@ func (b *bucket) keepInSync(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
+		case <-b.pollNow:
 		case <-b.wake:
 			auditAt = time.Time{}
 		}
