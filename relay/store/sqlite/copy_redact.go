@@ -57,6 +57,9 @@ func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 			return err
 		}
 	}
+	if _, err := dbfile.DropStatistics(c); err != nil {
+		return err
+	}
 	t := tables.NewTx(c, nil, nil)
 	if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
 		"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+dbfile.KeptDeliveryStates); err != nil {

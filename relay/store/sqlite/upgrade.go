@@ -117,6 +117,9 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	if err := o.Verify(ctx, s.path); err != nil {
 		return "", err
 	}
+	if err := s.dropStatistics(ctx, o); err != nil {
+		return "", err
+	}
 	if err := MakeFolder(filepath.Dir(path)); err != nil {
 		return "", err
 	}
@@ -142,6 +145,23 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 		return "", err
 	}
 	return path, errors.Join(safefile.Sync(filepath.Dir(path)), safefile.Sync(s.dir))
+}
+
+// dropStatistics removes the results of ANALYZE from a closed store, so that the previous
+// release can restore its copy. The store must be verified, because a write could spread damage.
+func (s *Store) dropStatistics(ctx context.Context, o UpgradeOptions) error {
+	c, err := openWriter(s.path, s.space.walPages())
+	if err != nil {
+		return err
+	}
+	dropped, err := dbfile.DropStatistics(c)
+	if err := errors.Join(err, c.Close()); err != nil || !dropped {
+		return dbfile.TranslateError(err, s.path)
+	}
+	if err := Checkpoint(s.path); err != nil {
+		return err
+	}
+	return o.Verify(ctx, s.path)
 }
 
 // checkUpgradeSpace returns store.ErrFull unless the copy and the migration both fit

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
-	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -73,8 +71,11 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if cookie == 0 || id != ApplicationID || !meta {
+	if cookie == 0 || id != ApplicationID {
 		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
+	}
+	if !meta {
+		return nil, fmt.Errorf(`%w: missing table "meta": it is empty or another program's database`, ErrNotAStore)
 	}
 	if f.Info, err = (tables.Reader{Conn: c}).Info(); err != nil {
 		return nil, err
@@ -92,51 +93,6 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 		c.Schema = f.Info.Schema
 	}
 	return f, nil
-}
-
-// checkSchemaObjects compares a file's tables, indexes and views with those that the
-// migrations create. An unknown view or trigger could run its own SQL when the file is
-// used.
-func checkSchemaObjects(c *tables.Conn, version int) error {
-	want, err := expectedSchema(version)
-	if err != nil {
-		return err
-	}
-	have, err := readSchema(c)
-	if err != nil {
-		return err
-	}
-	if !maps.Equal(have, want) {
-		return fmt.Errorf("%w: its tables do not match schema %d: the file was damaged or modified", ErrNotAStore, version)
-	}
-	return nil
-}
-
-// schemaByVersion caches expectedSchema: running the migrations costs far more than
-// opening a file.
-var schemaByVersion sync.Map
-
-// expectedSchema returns the result of readSchema for a new database. Callers must not
-// change the map.
-func expectedSchema(version int) (map[string]string, error) {
-	if schema, ok := schemaByVersion.Load(version); ok {
-		return schema.(map[string]string), nil
-	}
-	var schema map[string]string
-	if err := InMemory(version, func(c *tables.Conn) (err error) { schema, err = readSchema(c); return err }); err != nil {
-		return nil, err
-	}
-	schemaByVersion.Store(version, schema)
-	return schema, nil
-}
-
-func readSchema(c *tables.Conn) (map[string]string, error) {
-	schema := map[string]string{}
-	err := c.Query(func(r tables.Row) error {
-		schema[r.Text(0)+" "+r.Text(1)] = r.Text(2)
-		return nil
-	}, "SELECT type, name, coalesce(sql, '') FROM sqlite_schema")
-	return schema, err
 }
 
 // ApplicationID, "MBXR", identifies a store in its SQLite header.
