@@ -173,6 +173,7 @@ func (job *createJob) writeVerified(ctx context.Context) error {
 	job.manifest.Epoch, job.manifest.Schema, job.manifest.Contents = report.Info.Epoch, report.Info.Schema, report.Contents
 	job.manifest.Items, job.manifest.ItemBytes, job.manifest.Enrolments = report.Totals.Items, report.Totals.Bytes, report.Totals.Enrolments
 	job.manifest.Bytes, job.manifest.SHA256 = report.Bytes, report.SHA256
+	job.manifest.StoreCreated = report.Info.CreatedAt.UTC()
 	job.manifest.File = job.path
 	job.manifest.Restore = RestoreCommand(job.path, job.StoreDir, job.manifest.Encrypted)
 	if job.manifest.Encrypted {

@@ -50,6 +50,9 @@ type Manifest struct {
 	Took        time.Duration `json:"took_ns"`
 	Verified    bool          `json:"verified"`                   // it passed Verify before it got its final name
 	Removed     []string      `json:"removed_for_room,omitempty"` // older backups that were removed to free space for it
+	// StoreCreated tells apart stores that were started with the same key. A restore or a
+	// migration preserves it. Older manifests lack it.
+	StoreCreated time.Time `json:"store_created,omitzero"`
 	// Restore is the command that restores the backup.
 	Restore string `json:"restore_command"`
 	// Warning reports a retention shortfall. It is set in the result of a backup job and

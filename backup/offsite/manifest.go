@@ -63,6 +63,7 @@ func (f *Folder) describeBackup(name string, signed readResult[signedObject], si
 		return b
 	}
 	b.Receipt, b.StoreCreated, b.Ours = m.Manifest, m.StoreCreated, true
+	b.Receipt.StoreCreated = m.StoreCreated // the two share a JSON name, so only the outer one is decoded
 	b.origin = origin{writer: m.Writer, number: numbers{Backup: m.N}}
 	switch size, ok := sizes[name]; {
 	case !ok:

@@ -2,6 +2,7 @@ package cmdutil
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"sync"
 
@@ -22,6 +23,15 @@ func BindQuiet(e Streams, cmd *cobra.Command) Streams {
 func IsQuiet(w io.Writer) bool {
 	q, ok := w.(quietWriter)
 	return ok && q.held.quiet
+}
+
+// WarnEvenIfQuiet prints a warning that --quiet does not hold back, so that cron mails it.
+func WarnEvenIfQuiet(e Streams, warning string) {
+	w := e.Err
+	if q, ok := w.(quietWriter); ok {
+		w = q.to
+	}
+	fmt.Fprintln(w, "agentmbx: warning:", Printable(warning))
 }
 
 // PrintHeldOutput prints what --quiet has held back, once cmd has failed.

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
@@ -32,9 +33,14 @@ Without FILE, the backup goes into the backup folder, where it counts as unsched
 MBX_BACKUP_KEEP applies to those and to scheduled backups separately. The command
 names the old backups that it removes.
 If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
-With FILE, it is written there and never pruned. If FILE is a folder, the backup
-goes into it and is named after the current time. If a running relay cannot write to
-FILE, as under systemd's PrivateTmp, the backup passes through the store's folder.
+With FILE, it is written there, and the relay never prunes it. If a running relay cannot
+write to FILE, as under systemd's PrivateTmp, the backup passes through the store's folder.
+
+If FILE is a folder, the backup goes into it and is named after the current time. Once
+it is verified, --keep N removes all but the newest N such copies of this store. Copies of
+other stores or relays, and files that you named, stay. The command warns, even with
+--quiet, if the folder's newest copy of this relay predates its store: the relay may
+have started empty.
 
 A remote relay takes its backup as without FILE, and the command then downloads it to
 FILE, which requires a token with full access. The copy is verified in full if it is
@@ -64,7 +70,7 @@ the identity: it decrypts every backup.`,
 		Example: `  agentmbx relay backup --store-dir ./data
   agentmbx relay backup /tmp/for-support.db --redact --plain
   agentmbx relay backup /mnt/usb/relay.db --json
-  agentmbx relay backup ~/relay-backups/ --context prod --quiet`,
+  agentmbx relay backup ~/relay-backups/ --context prod --keep 30 --quiet`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	cmdutil.Takes(cmd, cmdutil.NewBackup)
@@ -82,8 +88,10 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
 	var identity string
+	var folder copyFolder
 	if cmdutil.TakesOptionalPath(cmd) {
 		cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt and verify FILE with")
+		cmd.Flags().IntVar(&folder.keep, "keep", 0, "if FILE is a folder, keep only the newest `N` copies of this store in it")
 	}
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) == 0 && identity != "" {
@@ -96,9 +104,11 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return errkind.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
 		}
 		if len(args) == 1 {
-			a.File, err = resolveDestination(args[0])
+			if a.File, err = resolveDestination(args[0]); err != nil {
+				return err
+			}
 		}
-		return err
+		return folder.setDestination(cmd, a)
 	})
 	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if cmp.Or(args...) == admin.LatestBackup && !strings.HasSuffix(a.File, "/") {
@@ -122,31 +132,34 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				return nil, err
 			}
 		}
+		if *dryRun {
+			plan, err := planBackup(ctx, s, svc, a, fetch, newFolder)
+			if err != nil {
+				return nil, err
+			}
+			return folder.reportPlan(ctx, e, svc, plan)
+		}
 		var m backup.Manifest
 		var atRelay string
 		var uploadErr error
 		switch c, onSocket := connect.Socket(svc); {
-		case fetch && *dryRun:
-			return planFetch(ctx, svc, a)
 		case fetch:
 			if m, atRelay, err = fetchBackup(ctx, e, svc, a); m.File != "" {
 				uploadErr, err = err, nil
 			}
-		case onSocket && a.File != "" && *dryRun:
-			return planBackupToFile(ctx, s, c, a)
 		case onSocket && a.File != "":
 			m, err = backupToFile(ctx, e, s, c, a)
-		case *dryRun:
-			return connect.DryRun(ctx, svc, admin.API.PlanJob, backupRequest(a, newFolder))
 		default:
 			m, err = takeBackup(ctx, e, svc, a, newFolder)
 		}
 		if err != nil {
 			return nil, err
 		}
+		folder.review(ctx, e, svc, m)
 		advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), selectionFlags(cmd, target, s.StoreDir))
 		if !checkCopy {
-			return cmdutil.Render(m, advice.printManifest), nil
+			keepErr := folder.applyKeep(&m)
+			return cmdutil.Render(m, advice.printManifest).FailWith(keepErr), nil
 		}
 		if !fetch {
 			options.Scratch = scratchFolder(s, m.File)
@@ -155,8 +168,19 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return nil, errors.Join(err, uploadErr)
 		}
-		return cmdutil.Render(checked, advice.printCopy).FailWith(uploadErr), nil
+		keepErr := folder.applyKeep(&checked.Manifest)
+		return cmdutil.Render(checked, advice.printCopy).FailWith(errors.Join(uploadErr, keepErr)), nil
 	})
+}
+
+func planBackup(ctx context.Context, s config.Settings, svc admin.API, a admin.BackupArgs, fetch, newFolder bool) (admin.Plan, error) {
+	if fetch {
+		return planFetch(ctx, svc, a)
+	}
+	if c, onSocket := connect.Socket(svc); onSocket && a.File != "" {
+		return planBackupToFile(ctx, s, c, a)
+	}
+	return svc.PlanJob(ctx, backupRequest(a, newFolder))
 }
 
 // resolveDestination returns FILE as an absolute path, which ends in a slash for a directory.

@@ -59,13 +59,13 @@ func checkFetch(a admin.BackupArgs) error {
 }
 
 // planFetch is the dry run of fetchBackup.
-func planFetch(ctx context.Context, svc admin.API, a admin.BackupArgs) (*cmdutil.Result, error) {
+func planFetch(ctx context.Context, svc admin.API, a admin.BackupArgs) (admin.Plan, error) {
 	if err := checkFetch(a); err != nil {
-		return nil, err
+		return admin.Plan{}, err
 	}
 	plan, err := svc.PlanJob(ctx, backupRequest(admin.BackupArgs{Plain: a.Plain}, false))
 	plan.Effect += "; then download it to " + a.File + " and verify the copy"
-	return cmdutil.Lines(plan, "would "+plan.Effect), err
+	return plan, err
 }
 
 // backupOfRun returns the backup that a run has taken. One whose upload failed has no result,
@@ -94,7 +94,7 @@ func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.Dow
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
 		file = filepath.Join(file, filepath.Base(m.File))
 	}
-	return saveBackup(m, file, "DIR", func(w io.Writer) error {
+	return saveBackup(m, file, backup.DownloadStoreDir, func(w io.Writer) error {
 		show, finish := cmdutil.ProgressBar(e, "download")
 		defer finish()
 		out := &progressWriter{to: w, show: show, total: m.Bytes}

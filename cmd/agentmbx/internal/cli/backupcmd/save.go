@@ -14,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -67,21 +66,21 @@ func checkSharedDestination(ctx context.Context, s config.Settings, c *api.Clien
 }
 
 // planBackupToFile is the dry run of backupToFile.
-func planBackupToFile(ctx context.Context, s config.Settings, c *api.Client, a admin.BackupArgs) (*cmdutil.Result, error) {
+func planBackupToFile(ctx context.Context, s config.Settings, c *api.Client, a admin.BackupArgs) (admin.Plan, error) {
 	shared, err := checkSharedDestination(ctx, s, c, a.File)
 	if err != nil {
-		return nil, err
+		return admin.Plan{}, err
 	} else if shared {
-		return connect.DryRun(ctx, c, admin.API.PlanJob, backupRequest(a, false))
+		return c.PlanJob(ctx, backupRequest(a, false))
 	}
 	staged := a
 	if staged.File, err = c.RelayFolder(ctx); err != nil {
-		return nil, err
+		return admin.Plan{}, err
 	}
 	staged.File += "/"
 	plan, err := c.PlanJob(ctx, backupRequest(staged, false))
 	plan.Effect += ", and move it to " + a.File
-	return cmdutil.Lines(plan, "would "+plan.Effect), err
+	return plan, err
 }
 
 // stagingFolder creates a folder in the store's, and returns its path here and in the
