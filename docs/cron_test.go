@@ -31,13 +31,13 @@ fails() {
 	if mail=$(cron "$1"); then exit 1; fi
 	[[ $mail == *"agentmbx: "* ]] || exit 1
 }
-add_old_copy() { touch -t 200001010000 "$1"/relay-old.db.age{,.json}; }
 check_lines() { # FOLDER BACKUP DRILL
 	fails "$2"
 	mkdir "$1"
-	add_old_copy "$1"
 	silent "$2"
 	silent "$2"
+	[ "$(ls -A "$1" | wc -l)" -eq 4 ]
+	silent "${2/--keep 30/--keep 2}"
 	silent "$3"
 	[ "$(ls -A "$1" | wc -l)" -eq 4 ]
 	for copy in "$1"/*.db.age; do agentmbx relay verify "$copy"; done
@@ -61,7 +61,7 @@ func (s *session) cronCommands(b block) (commands []string) {
 //test:slow
 func TestCrontabLines(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "bash", "curl", "find")
+	requireProgram(t, "bash", "curl")
 	s := newSession(t)
 	var lines []string
 	for _, name := range run {
@@ -88,10 +88,9 @@ check_lines ~/relay-backups "${lines[2]}" "${lines[3]}"
 
 __at 'a relay that is down'
 systemctl stop agentmbx-relay
-add_old_copy ~/relay-backups
-fails "${lines[2]}"
+fails "${lines[2]/--keep 30/--keep 1}"
 fails "${lines[3]}"
-[ -e ~/relay-backups/relay-old.db.age ]
+[ "$(ls -A ~/relay-backups | wc -l)" -eq 4 ]
 `))
 	s.run()
 }
