@@ -37,6 +37,8 @@ type Manifest struct {
 	Unscheduled bool `json:"unscheduled,omitempty"`
 	// AfterRestore is set for the backup that a relay takes by itself after a restore.
 	AfterRestore bool `json:"after_restore,omitempty"`
+	// PreviousRestore is set for a replaced store, to the time of the one before it.
+	PreviousRestore time.Time `json:"previous_restore,omitzero"`
 
 	RelayKey    string        `json:"relay_pubkey"`
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires

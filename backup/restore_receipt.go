@@ -39,7 +39,7 @@ type RestoreReceipt struct {
 	// Degraded repeats the warnings which mean that the restore recovered less than it should
 	// have. The relay is unhealthy until the operator acknowledges them.
 	Degraded []string `json:"degraded,omitempty"`
-	// Removed lists the older rollback copies that were removed afterwards. The relay log lacks it.
+	// Removed lists the older rollback copies that were removed afterwards or, in a plan, would be.
 	Removed []string `json:"removed,omitempty"`
 }
 

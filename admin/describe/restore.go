@@ -13,7 +13,11 @@ import (
 
 // RestorePlan describes what a restore would do.
 func RestorePlan(r backup.RestoreReceipt) Facts {
-	return restoreFacts(r, "would restore (nothing was changed)", "a new one")
+	list := restoreFacts(r, "would restore (nothing was changed)", "a new one")
+	for _, path := range r.Removed {
+		list.addAs(admin.SeverityWarning, "would remove", "the replaced store "+path)
+	}
+	return list
 }
 
 // Restored describes a restore, and how to undo it.

@@ -54,7 +54,7 @@ as are newer sender lists, encryption keys and the relay log. Sequence numbers c
 above those of both stores. Enrolments are not merged: hosts that enrolled after the
 backup enrol again automatically.
 
-The restore is atomic. The last three replaced stores are kept in the rollback folder
+The restore is atomic. The store that it replaces is kept in the rollback folder
 inside the store's folder, and the command prints how to undo the restore. The backup
 must be this relay's own; one from before a rekey is bound to the current key. The
 relay takes a new backup as soon as it starts.

@@ -41,7 +41,7 @@ func fallbackVariable(cmd *cobra.Command) string {
 	if getenv(config.EnvAdminURL) == "" || getenv(config.EnvContext) != "" {
 		return ""
 	}
-	if slices.ContainsFunc([]string{"context", "url", "store-dir", "token-file", "ca-file"}, cmd.Flags().Changed) {
+	if slices.ContainsFunc([]string{"context", "url", "store-dir", "token-file", "ca-file", "replaced"}, cmd.Flags().Changed) {
 		return ""
 	}
 	if cmd.Flags().Changed("config") && namesStore(flagValue(cmd, "config")) {
