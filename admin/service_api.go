@@ -1,6 +1,11 @@
 package admin
 
-import "github.com/agentmbx/agentmbx/admin/internal/sealed"
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/admin/internal/sealed"
+	"github.com/agentmbx/agentmbx/backup"
+)
 
 // API has every admin call. [Local] and the client in package admin/api implement it, and
 // [AsAPI] adapts any other [Service].
@@ -28,6 +33,10 @@ type APIReader interface {
 	StatsReader
 	TokenLister
 	Tracer
+
+	// ReplacedStores lists the stores that restores and migrations have left on this process's
+	// disk, newest first.
+	ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error)
 }
 
 // APIWriter has the calls of [API] that require full access. That includes dry runs, and reads
@@ -51,6 +60,9 @@ type APIWriter interface {
 	SenderMailWriter
 	StolenRevoker
 	TokenWriter
+
+	// PruneReplaced removes replaced stores, except one that a pending restore needs.
+	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
 }
 
 // seal is embedded by the implementations of API. The alias keeps the field private.

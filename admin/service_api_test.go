@@ -45,6 +45,7 @@ type optionalService struct {
 	QuotaSetter
 	RejectionLister
 	Reloader
+	replacedLister
 	ReplicaLister
 	RestoreReader
 	RestoreWriter

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -127,6 +128,18 @@ func (f readFallback) RestoreState(ctx context.Context, id string) (RestoreState
 	return forwardRead(ctx, f, RestoreReader.RestoreState, id)
 }
 
+func (f readFallback) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
+	lister, err := asOptional[replacedLister](f.ServiceReader)
+	if err != nil {
+		return nil, err
+	}
+	return lister.ReplacedStores(ctx)
+}
+
+type replacedLister interface {
+	ReplacedStores(context.Context) ([]backup.ReplacedStore, error)
+}
+
 // writeFallback passes each write to the optional interface that declares it.
 type writeFallback struct{ ServiceWriter }
 
@@ -224,6 +237,10 @@ func (f writeFallback) CreateToken(ctx context.Context, a CreateTokenAction) (To
 
 func (f writeFallback) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error) {
 	return forwardWrite(ctx, f, TokenWriter.RevokeToken, a)
+}
+
+func (f writeFallback) PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error) {
+	return forwardWrite(ctx, f, APIWriter.PruneReplaced, a)
 }
 
 // The last two calls have their own error texts. A read-only Service refuses them itself.

@@ -17,10 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// keepRollbacks is the number of replaced stores to keep. A restore removes older ones that
-// have a manifest. Unreadable stores have none, and are never removed.
-const keepRollbacks = 3
-
 // rollbackTimeLayout formats the time in the name of a replaced store.
 const rollbackTimeLayout = "20060102T150405Z"
 
@@ -31,10 +27,11 @@ var (
 	nonAlphanumeric = lazyregexp.New(`[^0-9A-Za-z]`)
 )
 
-// nameRollback chooses the path of the replaced store and the command that undoes the
-// restore. It runs before the merge, which logs both.
+// nameRollback chooses the path of the replaced store, the command that undoes the restore,
+// and the older replaced stores to remove. It runs before the merge, which logs them.
 func (job *restoreJob) nameRollback() error {
 	job.receipt.Undo, job.receipt.RollbackBytes, job.receipt.RollbackSHA = "", 0, ""
+	job.receipt.Removed = nil
 	sidecars, err := sqlite.Sidecars(job.dbPath)
 	if err != nil {
 		return err
@@ -69,6 +66,9 @@ func (job *restoreJob) nameRollback() error {
 		return nil
 	}
 	job.receipt.Undo = RestoreCommand(job.receipt.Rollback, job.StoreDir, false)
+	if job.receipt.Removed, err = job.surplusRollbacks(); err != nil {
+		return err
+	}
 	if job.dryRun || job.current.sumErr != nil {
 		return job.current.sumErr
 	}
@@ -130,6 +130,7 @@ func (job *restoreJob) writeRollbackManifest(path string) error {
 	}
 	if len(list) > 0 {
 		r.N = min(list[0].N, maxBackupNumber-1) + 1
+		r.PreviousRestore = list[0].At
 	}
 	b, err := r.encode()
 	if err != nil {
@@ -198,32 +199,4 @@ func ListRollbacks(storeDir string) (list []Manifest, err error) {
 	}
 	slices.SortFunc(list, func(a, b Manifest) int { return cmp.Or(cmp.Compare(b.N, a.N), strings.Compare(b.File, a.File)) })
 	return list, nil
-}
-
-// pruneRollbacks removes the replaced stores beyond keepRollbacks. It spares the one that
-// was just restored, and any that is needed to undo an upgrade.
-func (job *restoreJob) pruneRollbacks() error {
-	list, err := ListRollbacks(job.StoreDir)
-	if err != nil || len(list) <= keepRollbacks {
-		return err
-	}
-	source, err := os.Stat(job.File)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, r := range list[keepRollbacks:] {
-		st, err := os.Stat(r.File)
-		if err != nil || needsMigration(r.Schema) {
-			continue
-		}
-		if source != nil && os.SameFile(st, source) {
-			continue
-		}
-		job.Log.Info("removing an old rollback copy", "file", r.File, "bytes", r.Bytes)
-		if err := errors.Join(os.Remove(r.File), os.Remove(r.File+manifestSuffix)); err != nil {
-			return err
-		}
-		job.receipt.Removed = append(job.receipt.Removed, r.File)
-	}
-	return safefile.Sync(filepath.Join(job.StoreDir, rollbackFolder))
 }

@@ -65,7 +65,7 @@ func TestRestoreAndRollback(t *testing.T) {
 	}
 }
 
-// Only the newest rollback copies are kept, and unknown files are never removed.
+// Only the first and the newest rollback copies are kept, and unknown files are never removed.
 func TestRollbacksAreBounded(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
@@ -80,7 +80,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		made = append(made, filepath.Base(r.Rollback))
-		if i := len(made) - keepRollbacks - 1; i >= 0 && !slices.Equal(r.Removed, []string{filepath.Join(dir, rollbackFolder, made[i])}) {
+		if i := len(made) - keepRollbacks; i > 0 && !slices.Equal(r.Removed, []string{filepath.Join(dir, rollbackFolder, made[i])}) {
 			t.Errorf("removed: got %q; want %s", r.Removed, made[i])
 		}
 	}
@@ -90,10 +90,10 @@ func TestRollbacksAreBounded(t *testing.T) {
 			kept = append(kept, name)
 		}
 	}
-	want := slices.Sorted(slices.Values(made[2:]))
+	want := slices.Sorted(slices.Values(slices.Concat(made[:1], made[3:])))
 	slices.Sort(kept)
 	if !slices.Equal(kept, want) {
-		t.Errorf("kept: got %q; want the newest: %q", kept, want)
+		t.Errorf("kept: got %q; want the first and the newest: %q", kept, want)
 	}
 	if n := len(namesIn(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {
 		t.Errorf("got %d files; want those of others too", n)
@@ -125,24 +125,24 @@ func TestRestoreWithoutLinks(t *testing.T) {
 func TestRollbackByAnotherPathIsKept(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	var oldest string
-	for range keepRollbacks {
+	var second string // the next to be removed
+	for i := range keepRollbacks {
 		r, err := restoreInto(t, dir, file, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if oldest == "" {
-			oldest = r.Rollback
+		if i == 1 {
+			second = r.Rollback
 		}
 	}
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := restoreInto(t, dir, filepath.Join(link, rollbackFolder, filepath.Base(oldest)), nil); err != nil {
+	if _, err := restoreInto(t, dir, filepath.Join(link, rollbackFolder, filepath.Base(second)), nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Lstat(oldest); err != nil {
+	if _, err := os.Lstat(second); err != nil {
 		t.Errorf("got %v; want it kept", err)
 	}
 }

@@ -309,6 +309,25 @@ func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) 
 	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
 }
 
+var errNoReplacedCalls = fmt.Errorf("%w: this relay's version cannot list or remove replaced stores: "+
+	"upgrade and restart it, or delete the files in the rollback folder inside its store's folder", admin.ErrRefused)
+
+func (c *Client) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
+	list, err := invoke(ctx, c, replacedStores, noArgs{})
+	if errors.As(err, new(unknownRouteError)) {
+		err = errNoReplacedCalls
+	}
+	return list, err
+}
+
+func (c *Client) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) ([]backup.Decision, error) {
+	done, err := invoke(ctx, c, pruneReplaced, a)
+	if errors.As(err, new(unknownRouteError)) {
+		err = errNoReplacedCalls
+	}
+	return done, err
+}
+
 var errCannotRestart = fmt.Errorf("%w: RELAY_RUNNING: a relay older than 0.10.0 cannot check or restore a backup while it runs: "+
 	"upgrade it, or restart it with MBX_RELAY_RESTORE_FROM set to the backup's full path or s3:// URL", admin.ErrRefused)
 

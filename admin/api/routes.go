@@ -185,6 +185,9 @@ var (
 	pruneBackups = writeRoute("PruneBackups", "/v1/backups/prune", func(s admin.APIWriter, ctx context.Context, q pruneRequest) ([]backup.Decision, error) {
 		return s.PruneBackups(ctx, q.DryRun, q.Action)
 	}).withoutTimeout()
+
+	replacedStores = readRoute("ReplacedStores", "/v1/backups/replaced", withoutArgs(admin.APIReader.ReplacedStores))
+	pruneReplaced  = writeRoute("PruneReplaced", "/v1/backups/replaced/prune", admin.APIWriter.PruneReplaced).withoutTimeout()
 )
 
 // Restores.

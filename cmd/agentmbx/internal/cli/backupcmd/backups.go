@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,8 +27,12 @@ func NewBackups(e cmdutil.Streams) *cobra.Command {
 		Long: `List the backups in the backup folder, then those in the bucket, each newest first.
 The order follows their numbers, not the clock. The folder and the bucket number their
 backups separately, so one backup may have two numbers. This also works when the store
-or the relay key is lost.`,
+or the relay key is lost.
+
+Stores that a restore has replaced, and copies from before a migration, are listed
+afterwards on standard error. --replaced lists only those, also as JSON.`,
 		Example: `  agentmbx relay backups --store-dir ./data
+  agentmbx relay backups --replaced --json
   agentmbx relay backups prune --dry-run`,
 	}
 	cmd.AddCommand(newPruneBackups(e))
@@ -37,23 +42,43 @@ or the relay key is lost.`,
 // BindList completes a command that lists backups.
 func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	target := connect.Bind(cmd, "backup-dir")
-	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		var list []backup.Entry
-		if !target.Remote() {
-			if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
-				key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
-				if list, err = storage.ListBackups(ctx, s, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
-					return backupListResult(list), errkind.FromAdmin(err)
-				}
+	onlyReplaced := cmd.Flags().Bool("replaced", false, "list replaced stores and copies from before a migration instead")
+	asJSON := cmdutil.JSONFlag(cmd)
+	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
+		if *onlyReplaced {
+			list, err := listReplaced(ctx, e, target, s)
+			if err != nil {
+				return err
+			}
+			return replacedListResult(list).Write(e, *asJSON)
+		}
+		list, err := listBackups(ctx, e, target, s)
+		if err != nil {
+			return err
+		}
+		err = backupListResult(list).Write(e, *asJSON)
+		if *asJSON {
+			return err
+		}
+		return cmp.Or(err, noteReplaced(ctx, e, target, s))
+	})
+}
+
+func listBackups(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) (list []backup.Entry, err error) {
+	if !target.Remote() {
+		if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
+			key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
+			if list, err = storage.ListBackups(ctx, s, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
+				return list, errkind.FromAdmin(err)
 			}
 		}
-		err := target.With(ctx, e, func(svc admin.API) (err error) {
-			noteIgnoredSettings(ctx, e, svc, target, "backup.dir")
-			list, err = svc.Backups(ctx)
-			return errkind.FromAdmin(err)
-		})
-		return backupListResult(list), err
+	}
+	err = target.With(ctx, e, func(svc admin.API) (err error) {
+		noteIgnoredSettings(ctx, e, svc, target, "backup.dir")
+		list, err = svc.Backups(ctx)
+		return errkind.FromAdmin(err)
 	})
+	return list, err
 }
 
 // backupListResult prints list, and then fails if the folder or the bucket could not be listed.
@@ -133,7 +158,7 @@ type pruneOutput struct {
 func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
-		Short: "Remove old backups",
+		Short: "Remove old backups or replaced stores",
 		Long: `Keep the newest MBX_BACKUP_KEEP scheduled backups and as many unscheduled ones, remove
 the rest, and show why each is kept or removed. An unscheduled backup is also removed
 once MBX_BACKUP_KEEP scheduled ones are newer. This also happens after every backup.
@@ -141,26 +166,37 @@ once MBX_BACKUP_KEEP scheduled ones are newer. This also happens after every bac
 More backups are removed, unscheduled ones first, if the newest could not be drilled
 or restored for lack of disk space. Only this relay's backups are removed, and never
 the newest verified one. On a stopped relay, the command keeps at least as many as the
-relay did, unless you set MBX_BACKUP_KEEP.`,
+relay did, unless you set MBX_BACKUP_KEEP.
+
+--replaced removes no backup. It asks for confirmation, and removes the stores that
+restores have replaced and the copies from before migrations. You can then no longer go
+back to them. A file that a pending restore needs is kept.`,
 		Example: `  agentmbx relay backups prune --dry-run
-  agentmbx relay backups prune --store-dir ./data --json`,
+  agentmbx relay backups prune --store-dir ./data --json
+  agentmbx relay backups prune --replaced`,
 	}
 	target := connect.Bind(cmd, "backup-dir")
-	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
-	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
-		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep")
-		list, err := svc.PruneBackups(ctx, *dryRun, *action)
-		p := pruneOutput{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
-		for _, d := range list {
-			if d.Remove {
-				p.Removed++
-			} else {
-				p.Kept++
-			}
+	replaced := cmd.Flags().Bool("replaced", false, "remove replaced stores and copies from before a migration instead")
+	flags := cmdutil.BindAction(cmd, false)
+	cmd.Flag("yes").Usage = "with --replaced, do not ask for confirmation"
+	return target.SettingsBuilder(e).Action(flags, func(ctx context.Context, s config.Settings, _ []string) (_ *cmdutil.Result, err error) {
+		var list []backup.Decision
+		if *replaced {
+			list, err = pruneReplaced(ctx, e, target, s, flags)
+		} else {
+			err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
+				noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep")
+				list, err = svc.PruneBackups(ctx, flags.DryRun, flags.Action())
+				return err
+			})
 		}
-		return cmdutil.Render(p, printPruneOutput), err
+		return cmdutil.Render(newPruneOutput(list, flags.DryRun), printPruneOutput), err
 	})
+}
+
+func newPruneOutput(list []backup.Decision, dryRun bool) pruneOutput {
+	removed := len(backup.RemovedPaths(list))
+	return pruneOutput{DryRun: dryRun, Kept: len(list) - removed, Removed: removed, Decisions: append([]backup.Decision{}, list...)}
 }
 
 func printPruneOutput(e cmdutil.Streams, p pruneOutput) error {

@@ -1,0 +1,113 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// keepRollbacks is the number of replaced stores that a restore keeps, unless more are protected.
+// Damaged stores are not counted, and only the operator removes them.
+const keepRollbacks = 3
+
+// incidentPauses are the pauses between two restores after which the second may be the first
+// attempt of a new incident. No single length tells a new incident from a break or a weekend,
+// so the latest first attempt by each of them is protected.
+var incidentPauses = []time.Duration{time.Hour, 24 * time.Hour, 7 * 24 * time.Hour}
+
+// firstAttempt returns the index of the newest store in list whose restore followed a pause, or
+// else of the oldest. list is newest first.
+func firstAttempt(list []Manifest, pause time.Duration) int {
+	for i, m := range list[:len(list)-1] {
+		previous := m.PreviousRestore
+		if previous.IsZero() { // an older version wrote the manifest
+			previous = list[i+1].At
+		}
+		if m.At.Sub(previous) >= pause {
+			return i
+		}
+	}
+	return len(list) - 1
+}
+
+// surplusRollbacks returns the replaced stores to remove once the current store has joined them.
+// It protects the store from before the first attempt, the one being restored, and any that can
+// undo an upgrade. It does not read the clock, so a plan still holds when it is confirmed.
+func (job *restoreJob) surplusRollbacks() (paths []string, err error) {
+	list, err := ListRollbacks(job.StoreDir)
+	if err != nil || len(list) < keepRollbacks {
+		return nil, err
+	}
+	kept := map[int]bool{}
+	for _, pause := range incidentPauses {
+		kept[firstAttempt(list, pause)] = true
+	}
+	for i, m := range list {
+		if len(kept) < keepRollbacks-1 {
+			kept[i] = true
+		}
+		isSource := ReplacedStore{Path: m.File}.IsAt(job.File)
+		if !kept[i] && !isSource && !needsMigration(m.Schema) {
+			paths = append(paths, m.File)
+		}
+	}
+	return paths, nil
+}
+
+// pruneRollbacks removes the replaced stores that the receipt names.
+func (job *restoreJob) pruneRollbacks() error {
+	for i, path := range job.receipt.Removed {
+		job.Log.Info("removing an old rollback copy", "file", path)
+		if err := (ReplacedStore{Path: path}).Remove(); err != nil {
+			job.receipt.Removed = job.receipt.Removed[:i]
+			return err
+		}
+	}
+	return nil
+}
+
+// IsAt reports whether path leads to s, perhaps through a link.
+func (s ReplacedStore) IsAt(path string) bool {
+	own, errOwn := os.Stat(s.Path)
+	other, errOther := os.Stat(path)
+	return errOwn == nil && errOther == nil && os.SameFile(own, other)
+}
+
+// Remove deletes s with its manifest, its side files and any age identity that was made for it.
+// The database goes first, so that an interruption never leaves it without a file that it needs.
+func (s ReplacedStore) Remove() error {
+	dir, name := filepath.Split(s.Path)
+	companions, err := sqlite.Sidecars(s.Path)
+	if err != nil {
+		return err
+	}
+	if id, ok := strings.CutPrefix(name, filepath.Base(sqlite.UpgradeCopyPrefix)); ok {
+		companions = append(companions, filepath.Join(dir, "identity-"+strings.TrimSuffix(id, ".db.age")+".txt"))
+	}
+	for _, path := range slices.Concat([]string{s.Path, s.Path + failedSuffix, s.Path + manifestSuffix}, companions) {
+		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return safefile.Sync(dir)
+}
+
+// CheckNoRestore returns [ErrRefused] if a restore of the SQLite store in storeDir is running or
+// was interrupted. Call it before the store is opened, which removes the traces.
+func CheckNoRestore(storeDir string) error {
+	_, err := os.Lstat(filepath.Join(storeDir, restoreWorkDir))
+	switch {
+	case isNotExist(err):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%w: a restore into %s is running or was interrupted, and may need a replaced store: finish the restore, or start the relay, and try again", ErrRefused, storeDir)
+}

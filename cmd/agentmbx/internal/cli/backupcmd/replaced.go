@@ -1,0 +1,120 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
+)
+
+// listReplaced reads a local folder itself, so it works without a usable store and migrates none.
+func listReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) (list []backup.ReplacedStore, err error) {
+	if !target.Remote() {
+		return backup.ListReplaced(s.StoreDir)
+	}
+	err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
+		list, err = svc.ReplacedStores(ctx)
+		return err
+	})
+	return list, err
+}
+
+func replacedListResult(list []backup.ReplacedStore) *cmdutil.Result {
+	if len(list) == 0 {
+		return cmdutil.Lines([]backup.ReplacedStore{}, "no replaced stores")
+	}
+	return cmdutil.Render(list, func(e cmdutil.Streams, list []backup.ReplacedStore) error { return printReplaced(e.Out, list) })
+}
+
+func printReplaced(w io.Writer, list []backup.ReplacedStore) error {
+	return cmdutil.PrintTable(w, "KIND\tREPLACED\tBYTES\tFILE", list, func(s backup.ReplacedStore) []string {
+		return []string{s.Kind, display.Time(s.At), display.Size(s.Bytes), s.Path}
+	})
+}
+
+// noteReplaced follows the list of backups. It uses standard error, because scripts take every
+// row of the output for a backup.
+func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) error {
+	list, err := listReplaced(ctx, e, target, s)
+	if err != nil && !errors.Is(err, admin.ErrRefused) { // an older relay refuses
+		return cmdutil.PrintLines(e.Err, "note: "+cmdutil.OneLine(err))
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	fmt.Fprintf(e.Err, "\nAlso on the store's disk: %s. To free that space: agentmbx relay backups prune --replaced\n", summariseReplaced(list))
+	return printReplaced(e.Err, list)
+}
+
+func summariseReplaced(list []backup.ReplacedStore) string {
+	var bytes int64
+	for _, s := range list {
+		bytes += s.Bytes
+	}
+	return fmt.Sprintf("%s (%s)", display.Plural(len(list), "replaced store"), display.Size(bytes))
+}
+
+// pruneReplaced removes the replaced stores that exist now. That excludes the copy which opening
+// a stopped store of an older schema is about to save.
+func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings, flags *cmdutil.ActionFlags) (done []backup.Decision, err error) {
+	if !target.Remote() && !storage.Locate(s).Shared() {
+		if err := backup.CheckNoRestore(s.StoreDir); err != nil {
+			return nil, errkind.FromRestore(err)
+		}
+	}
+	list, err := listReplaced(ctx, e, target, s)
+	if err != nil {
+		return nil, err
+	}
+	var names []string // a relay in a container has other paths for the same files
+	for _, replaced := range list {
+		if replaced.IsAt(s.RestoreSource()) {
+			fmt.Fprintf(e.Err, "note: keeping %s while MBX_RELAY_RESTORE_FROM names it\n", cmdutil.Printable(replaced.Path))
+			continue
+		}
+		names = append(names, filepath.Base(replaced.Path))
+	}
+	opened := false
+	err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
+		opened = true
+		done, err = confirmAndPrune(ctx, e, svc, names, flags)
+		return err
+	})
+	if err != nil && !opened && len(list) > 0 {
+		err = fmt.Errorf("%w; nothing was removed, because a replaced store may be the best copy left: if you need the space first, delete files that agentmbx relay backups --replaced lists", err)
+	}
+	return done, err
+}
+
+// confirmAndPrune removes those of the named stores that the relay can spare.
+func confirmAndPrune(ctx context.Context, e cmdutil.Streams, svc admin.API, names []string, flags *cmdutil.ActionFlags) ([]backup.Decision, error) {
+	a := admin.PruneReplacedAction{Action: flags.Action(), Names: names, DryRun: true}
+	plan, err := svc.PruneReplaced(ctx, a)
+	if err != nil || flags.DryRun || len(backup.RemovedPaths(plan)) == 0 {
+		return plan, err
+	}
+	if !flags.Yes {
+		if err := printPruneOutput(cmdutil.Streams{Out: e.Err}, newPruneOutput(plan, true)); err != nil {
+			return nil, err
+		}
+	}
+	a.Names, a.DryRun = nil, false
+	for _, path := range backup.RemovedPaths(plan) {
+		a.Names = append(a.Names, filepath.Base(path))
+	}
+	question := "remove " + display.Plural(len(a.Names), "replaced store") + " for good; a restore or an upgrade cannot be undone without its replaced store"
+	if err := flags.Confirm(e, question); err != nil {
+		return nil, err
+	}
+	return svc.PruneReplaced(ctx, a)
+}
