@@ -2,7 +2,10 @@ package admin
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -78,4 +81,67 @@ func followsCopy(list []backup.Entry, a, b backup.Entry) bool {
 		isCopy := e.Receipt.SHA256 == b.Receipt.SHA256 && e.Receipt.At.Equal(b.Receipt.At)
 		return isCopy && inOneSequence(e, a) && e.Receipt.N < a.Receipt.N
 	})
+}
+
+// SkippedBackups returns the damaged backups in list that are newer than latest, which
+// [FindBackup] returned for [LatestBackup]. It returns one copy of each.
+func SkippedBackups(list []backup.Entry, latest backup.Entry) (skipped []backup.Entry) {
+	seen := append(OtherCopies(list, latest), latest)
+	for _, e := range list {
+		isForeign := !e.Ours && e.Receipt.SHA256 != ""
+		isSeen := slices.ContainsFunc(seen, func(s backup.Entry) bool { return s.Path == e.Path })
+		if e.Verified || e.Receipt.Redacted || isForeign || isSeen {
+			continue
+		}
+		if wasTakenAfter(list, e, latest) {
+			skipped, seen = append(skipped, e), append(seen, OtherCopies(list, e)...)
+		}
+	}
+	return skipped
+}
+
+// wasTakenAfter is isNewer for an entry that may be in the sequence of b, or lack its manifest.
+func wasTakenAfter(list []backup.Entry, e, b backup.Entry) bool {
+	if e.Receipt.SHA256 == "" {
+		e.Ours, e.Receipt.At = true, timeInName(e)
+	}
+	for _, c := range append(OtherCopies(list, b), b) {
+		if inOneSequence(e, c) {
+			return e.Receipt.N > c.Receipt.N
+		}
+	}
+	return isNewer(list, e, b)
+}
+
+// OtherCopies returns the other entries in list that are the same backup as e, whether or not they
+// are intact. If a manifest is damaged, the time in the name identifies the backup, unless another
+// was taken in that second.
+func OtherCopies(list []backup.Entry, e backup.Entry) (copies []backup.Entry) {
+	var sameSecond []backup.Entry
+	at := timeInName(e)
+	for _, other := range list {
+		switch {
+		case other.Path == e.Path:
+		case e.Receipt.SHA256 != "" && other.Receipt.SHA256 == e.Receipt.SHA256:
+			copies = append(copies, other)
+		case !at.IsZero() && timeInName(other).Equal(at):
+			sameSecond = append(sameSecond, other)
+		}
+	}
+	if len(copies) > 0 || len(sameSecond) != 1 {
+		return copies
+	}
+	other := sameSecond[0]
+	lacksManifest := e.Receipt.SHA256 == "" || other.Receipt.SHA256 == ""
+	if lacksManifest && offsite.IsURL(other.Path) != offsite.IsURL(e.Path) {
+		return sameSecond
+	}
+	return nil
+}
+
+// timeInName returns the time in the name of a numbered backup, and otherwise zero.
+func timeInName(e backup.Entry) time.Time {
+	stamp, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(e.Path), "relay-"), "-")
+	at, _ := time.Parse("20060102T150405Z", stamp) // zero if it is no date
+	return at
 }

@@ -53,3 +53,41 @@ func TestLatestBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedBackups(t *testing.T) {
+	type list = []backup.Entry
+	// Entries of the same hour are copies of one backup.
+	good := func(place string, n int64, hour int) backup.Entry {
+		path := fmt.Sprintf("%s/relay-20260101T%02d0000Z-%06d.db", place, hour, n)
+		at := time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC)
+		return backup.Entry{Path: path, Ours: true, Verified: true, Receipt: backup.Manifest{File: path, N: n, At: at, SHA256: fmt.Sprint(hour)}}
+	}
+	bad := func(place string, n int64, hour int) backup.Entry {
+		e := good(place, n, hour)
+		e.Verified = false
+		return e
+	}
+	const local, bucket = "/b", "s3://b"
+	foreign := bad(local, 2, 2)
+	foreign.Ours = false
+	noManifest := backup.Entry{Path: foreign.Path, Receipt: backup.Manifest{File: foreign.Path, N: 2}}
+	for _, c := range []struct {
+		name string
+		list list
+		want int
+	}{
+		{"older", list{good(local, 2, 2), bad(local, 1, 1)}, 0},
+		{"one copy is good", list{bad(local, 2, 2), good(bucket, 7, 2)}, 0},
+		{"both copies", list{bad(local, 2, 2), good(local, 1, 1), bad(bucket, 7, 2)}, 1},
+		{"only in the bucket", list{good(local, 9, 1), bad(bucket, 2, 2)}, 1},
+		{"clock set back", list{bad(local, 2, 1), good(local, 1, 9)}, 1},
+		{"another relay's", list{foreign, good(local, 1, 1)}, 0},
+		{"damaged manifest", list{noManifest, good(bucket, 7, 1)}, 1},
+		{"damaged manifest, good copy", list{noManifest, good(bucket, 7, 2)}, 0},
+	} {
+		latest, err := admin.FindBackup(c.list, admin.LatestBackup)
+		if got := admin.SkippedBackups(c.list, latest); err != nil || len(got) != c.want {
+			t.Errorf("%s: got %v, %v; want %d", c.name, got, err, c.want)
+		}
+	}
+}

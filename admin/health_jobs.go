@@ -113,11 +113,10 @@ func (s *survey) checkLastBackup(j jobs.State) {
 	}
 }
 
-// wasInterruptedByRestore reports whether a job's last run only appears to have crashed,
-// because the store was restored from the backup that it was taking, and the next
-// run is pending.
+// wasInterruptedByRestore reports whether a job's last run may have been ended by a restore, and the
+// next run is pending. That run did not crash, and its local backup may have gone with the volume.
 func (l *Local) wasInterruptedByRestore(j jobs.State) bool {
-	return j.Wanted != "" && j.Last != nil && j.Last.Outcome == store.OutcomeCrashed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
+	return j.Wanted != "" && j.Last != nil && j.Last.Outcome != store.OutcomeFailed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
 }
 
 // A job is overdue once its next success is overdueAfter late and its last success is at

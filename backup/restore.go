@@ -34,6 +34,9 @@ type RestoreOptions struct {
 	// Verified is the result of [Verify] for File, if the caller has one. The checks are
 	// then not repeated; the restore fails unless File still has the report's hash.
 	Verified *Report
+	// Record is called with the result of verifying File, unless Verified is set; see
+	// [Folder.Record]. May be nil.
+	Record func(r Report, verifyErr error)
 	// Key is the relay's public key; a backup of another relay is refused. If Key is
 	// zero, the current store's key is used, and that store must be readable.
 	Key wire.PublicKey

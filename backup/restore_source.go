@@ -72,6 +72,12 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 	for i, c := range job.report.Checks {
 		job.report.Checks[i].Text = showSource.Replace(c.Text)
 	}
+	for i, c := range job.report.Inconclusive { // Report.Damage compares the two lists
+		job.report.Inconclusive[i].Text = showSource.Replace(c.Text)
+	}
+	if job.Record != nil {
+		job.Record(job.report, err)
+	}
 	return err
 }
 

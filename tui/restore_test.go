@@ -109,7 +109,7 @@ func TestRestoreThatFails(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
 	s.planErr = fmt.Errorf("%w: it is truncated", backup.ErrBad)
-	s.press("R").sees("✗ the backup failed a check; v verifies").reads("it is truncated").lacks("type relay")
+	s.press("R").sees("✗ the backup failed a check:").reads("it is truncated").lacks("type relay")
 
 	s.planErr, s.app.options.Unsent = nil, func(err error) bool { return admin.Kind(err) != "" }
 	s.press("R")

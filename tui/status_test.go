@@ -163,6 +163,13 @@ func TestInvalidBackupIsFlagged(t *testing.T) {
 	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 
+func TestBackupAfterARestoreIsMarked(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	f.backups[0].Receipt.AfterRestore = true
+	newDriver(t, f).showTab(atBackups).sees("after restore").press("t").sees("a copy of the restored store")
+}
+
 // Each empty list has its own message.
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()

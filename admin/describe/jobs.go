@@ -62,6 +62,9 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 		taken += ", verified"
 	}
 	list.add("taken", taken)
+	if m.AfterRestore {
+		list.add("note", "taken after a restore, so it is a copy of the restored store")
+	}
 	if m.Encrypted {
 		list.add("encrypted", "yes, with age")
 	}

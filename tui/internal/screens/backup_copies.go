@@ -100,6 +100,9 @@ func (r backupRow) status() string {
 	case r.isDamaged():
 		return "INVALID"
 	case r.isRestorable(), r.isOnAnotherReplica():
+		if r.manifest().AfterRestore {
+			return "after restore"
+		}
 		return "verified"
 	}
 	return "foreign"

@@ -115,8 +115,8 @@ func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
 		lines = []string{"WARNING: the store is damaged, so this restore is forced. Revocations that cannot be read from it or from a bucket are lost."}
 	}
 	r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report)
-	if errors.Is(err, admin.ErrUnhealthy) { // a restore never changes the list of backups
-		err = fmt.Errorf("the backup failed a check; v verifies and marks it: %w", err)
+	if errors.Is(err, admin.ErrUnhealthy) {
+		err = fmt.Errorf("the backup failed a check: %w", err)
 	}
 	if err != nil {
 		return nil, err

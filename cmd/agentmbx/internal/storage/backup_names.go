@@ -67,6 +67,12 @@ func ResolveBackup(ctx context.Context, s config.Settings, name string) (string,
 	})
 }
 
+// MeansLatest reports whether name, which resolved to source, asks for the newest good backup
+// rather than for a file that is called "latest".
+func MeansLatest(name, source string) bool {
+	return name == admin.LatestBackup && filepath.Base(source) != name
+}
+
 // checkFolderHasLast fails if the backup folder lacks the last backup that the store has a record
 // of. That is then with another replica, or in a bucket that the settings do not name.
 func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicKey, record []byte) error {

@@ -22,6 +22,7 @@ import (
 type RestoreOptions struct {
 	DryRun, Force bool
 	KeyLost       bool   // ignore the configured relay key; a rekey must follow
+	IsLatest      bool   // see MeansLatest
 	Identity      string // file of age identities; "" uses the configured one
 }
 
@@ -39,6 +40,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		return err
 	}
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
+	r.isLatest = o.IsLatest
 	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err

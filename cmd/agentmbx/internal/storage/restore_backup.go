@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +32,10 @@ type restorer struct {
 	target   lockedStore
 	ownStore bool // this process made the current store, so no other relay serves it
 
-	named    string // the path or URL that MBX_RELAY_RESTORE_FROM stands for, which may be a folder
+	isLatest  bool         // the source is what admin.LatestBackup resolved to
+	attempted string       // the path or URL of the copy that was tried last
+	object    bucketObject // the copy in a bucket that was tried last
+
 	hadStore bool
 	folders  []*offsite.Folder // bucket folders that may have revocation records
 	newest   *offsite.Record   // record of the backup's store; has the latest configuration
@@ -51,8 +53,9 @@ type restorer struct {
 
 	// These let a PlannedRestore restore exactly what it has previewed.
 	keepDownload bool
-	copyOf       string // the name to show for a file that is a temporary copy
-	foreign      bool   // folders[0] is read as another relay
+	copyOf       string // if set, the name to show for stagedPath, which is a temporary copy
+	stagedPath   string
+	foreign      bool // folders[0] is read as another relay
 	chosen       chosenBackup
 }
 
@@ -76,15 +79,26 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 		return backup.RestoreReceipt{}, err
 	}
 	r.readLineage(ctx)
+	if r.isLatest {
+		return r.restoreLatest(ctx, source)
+	}
+	return r.restoreNamed(ctx, source)
+}
+
+// restoreCopy restores the file or object at source, or the newest backup of a folder in a bucket.
+func (r *restorer) restoreCopy(ctx context.Context, source string) (backup.RestoreReceipt, error) {
+	if r.copyOf != "" && source == r.stagedPath {
+		return r.restoreFile(ctx, source, r.copyOf)
+	}
 	if !offsite.IsURL(source) {
-		return r.restoreFile(ctx, source, cmp.Or(r.copyOf, source))
+		return r.restoreFile(ctx, source, source)
 	}
 	folder, name, err := ResolveBackupURL(ctx, r.s, source, r.o.Key)
 	if err != nil {
 		return backup.RestoreReceipt{}, err
 	}
 	folder.ReadAs(r.lineage)
-	r.folders = append(r.folders, folder)
+	r.folders, r.foreign = []*offsite.Folder{folder}, false
 	if name == "" {
 		return r.restoreNewest(ctx, folder)
 	}
@@ -114,18 +128,13 @@ func (r *restorer) readLineage(ctx context.Context) {
 	}
 }
 
-// skipIfDamaged reports whether err says that a backup is damaged, and if so warns about it.
-func (r *restorer) skipIfDamaged(path string, err error) bool {
-	if !backup.Damaged(err) {
-		return false
-	}
-	r.o.Log.Error("skipping a damaged backup", "backup", path, "err", err)
-	r.warnings = append(r.warnings, fmt.Sprintf("the newer backup %s is damaged and was skipped", filepath.Base(path)))
-	return true
+// addAdvice adds a warning that does not make the recovery degraded.
+func (r *restorer) addAdvice(warning string) {
+	r.warnings, r.advice = append(r.warnings, warning), append(r.advice, warning)
 }
 
 // localBackups returns the relay's backups in the backup folder, newest first. It includes
-// those with a failure mark, which may be wrong: a restore checks the file itself.
+// those with a failure mark or the wrong size: a restore checks the file itself, and reports it.
 func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir, Key: r.o.Key}
 	list, err := safefile.Within(lostStoreTimeout, func() ([]backup.Entry, error) { return folder.List(ctx) })
@@ -133,7 +142,10 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 		r.o.Log.Warn("cannot list the backup folder; ignoring local backups", "err", err)
 	}
 	return slices.DeleteFunc(list, func(e backup.Entry) bool {
-		unusable := !e.Verified && e.FailedAt.IsZero()
+		if e.Verified || !e.FailedAt.IsZero() {
+			return false
+		}
+		unusable := !e.Ours || !e.Receipt.Verified || !isFileEntry(e.Path)
 		mayBeOurs := e.Ours || e.Receipt.Key().IsZero()
 		if unusable && mayBeOurs {
 			r.o.Log.Warn("ignoring a local backup", "backup", e.Path, "problem", e.Problem)
@@ -149,15 +161,14 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 			err = fmt.Errorf("%w; %s", err, keyLostHint(r.s, source, "FINGERPRINT"))
 		}
 	}()
+	r.attempted = source
 	r.chosen = chosenBackup{path, source, slices.Clone(r.warnings)}
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
 	o.Losses = func() []string {
 		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
 	}
-	if o.Consume {
-		o.Source = r.named
-	}
+	o.Record = func(report backup.Report, verifyErr error) { r.recordCheck(ctx, report, verifyErr) }
 	if err := r.target.prepareRestore(ctx, &o); err != nil {
 		return backup.RestoreReceipt{}, err
 	}

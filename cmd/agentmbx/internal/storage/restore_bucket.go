@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -143,7 +144,12 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
 	}
 	for _, b := range list {
-		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipIfDamaged(b.Path, err) {
+		receipt, err := r.restoreObject(ctx, folder, b)
+		if backup.Damaged(err) {
+			known := append(r.localBackups(ctx), offsite.Entries(list, time.Now())...)
+			receipt, err = r.restoreOtherCopy(ctx, admin.OtherCopies(known, b.Entry), err)
+		}
+		if !r.skipIfDamaged(b.Path, err) {
 			return receipt, err
 		}
 	}
@@ -159,8 +165,9 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
 		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}
+	r.attempted, r.object = b.Path, bucketObject{b, folder}
 	warned := len(r.warnings)
-	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return folder.Fetch(ctx, b, dir, r.o.Progress) })
+	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return r.fetchObject(ctx, dir) })
 	if !errors.Is(err, backup.ErrNoSpace) {
 		return receipt, err
 	}

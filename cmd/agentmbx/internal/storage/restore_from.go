@@ -141,8 +141,10 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt bac
 	if r.s.BackupURL == "" { // otherwise the old key's revocations in the bucket would be left out
 		r.o.FormerKey = r.s.RekeyFrom
 	}
-	if r.named, err = r.resolveSetting(ctx); err == nil {
-		receipt, err = r.restoreSource(ctx, r.named)
+	source, err := r.resolveSetting(ctx)
+	if err == nil {
+		r.isLatest = MeansLatest(r.s.RestoreSource(), source)
+		receipt, err = r.restoreSource(ctx, source)
 	}
 	if err != nil {
 		return receipt, false, r.withBackupNames(ctx, err)

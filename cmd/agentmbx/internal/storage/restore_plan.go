@@ -58,6 +58,7 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	}
 	r.target = servingFolder{lockedFolder{s: s}, o.Store, p.folder}
 	r.dryRun, r.keepDownload, r.copyOf = true, true, o.CopyOf
+	r.stagedPath, r.isLatest = o.File, MeansLatest(o.Name, o.File)
 	r.recordsTimeout = firstRecordsTimeout(s)
 	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
 	r.o.Accept = func(_ backup.RestoreReceipt, restored store.Reader) error { return o.CanServe(restored) }

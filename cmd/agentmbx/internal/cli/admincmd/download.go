@@ -55,6 +55,11 @@ Over TCP this requires the full token. The download is recorded in the relay log
 		if err != nil {
 			return nil, err
 		}
+		if args[0] == admin.LatestBackup {
+			for _, skipped := range admin.SkippedBackups(list, entry) {
+				fmt.Fprintf(e.Err, "agentmbx: warning: the newer backup %s is damaged and was skipped\n", cmdutil.Printable(skipped.Path))
+			}
+		}
 		entry.Receipt.File = entry.Path
 		m, err := backupcmd.Download(ctx, e, svc, admin.DownloadAction{Action: *action, Name: entry.Path}, entry.Receipt, file)
 		return cmdutil.Lines(m, fmt.Sprintf("downloaded %s: %s, SHA-256 checked, from %s", m.File, display.Size(m.Bytes), entry.Path)), err

@@ -39,6 +39,9 @@ func NewRestore(e cmdutil.Streams) *cobra.Command {
 URL as agentmbx relay backups lists it. A URL without a backup's name means the newest
 undamaged backup there.
 
+A damaged copy is marked, even with --dry-run, and the same backup's copy in the bucket or
+the backup folder is tried. If both are damaged, "latest" uses an older backup, and warns.
+
 A running relay requires --restart. It checks the backup, the key and the free space
 while it serves. The command shows the plan and asks; the relay then restarts itself and
 restores. If that fails, it serves the old store. A remote relay requires full access,
@@ -150,6 +153,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if err != nil {
 		return err
 	}
+	c.IsLatest = storage.MeansLatest(name, file)
 	if err := c.confirmStopped(ctx, s, file); err != nil {
 		return errkind.With(errkind.Of(err), err)
 	}

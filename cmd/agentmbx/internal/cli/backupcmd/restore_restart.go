@@ -34,6 +34,9 @@ func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay
 	if err != nil {
 		return err
 	}
+	if storage.MeansLatest(name, file) { // only the name lets the relay go on to an older backup
+		return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})
+	}
 	if offsite.IsURL(file) {
 		return c.viaRelay(ctx, relay, admin.RestoreAction{File: file})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // descendsFromBackup reports whether the replaced store is a continuation of the backup. It
@@ -102,6 +103,9 @@ func allRuns(r tables.Reader) ([]store.Run, error) {
 // mergeRuns keeps the replaced store's job history. If that store does not descend from the
 // backup, it combines both histories in time order.
 func (m *merger) mergeRuns() error {
+	if err := m.finishBackupRun(); err != nil {
+		return err
+	}
 	all, err := allRuns(m.replaced)
 	if err != nil {
 		return err
@@ -149,8 +153,23 @@ func (m *merger) markCrashed(r *store.Run) {
 	}
 }
 
-// endOpenRuns marks the runs that were in progress during the backup as crashed.
+// finishBackupRun records the success of the run that took the backup, which the backup itself
+// can only show as unfinished. Its duration is unknown.
+func (m *merger) finishBackupRun() error {
+	checksum, err := dbfile.ReadPragma(m.tx.Reader, "user_version")
+	if err != nil || checksum == 0 { // no run took a store that was only set aside
+		return err
+	}
+	return m.tx.Conn.Run(`UPDATE job_runs SET finished_at = started_at, outcome = ?, detail = ?
+		WHERE finished_at IS NULL AND id = (SELECT max(id) FROM job_runs WHERE job IN ('backup', 'backup-file'))`,
+		store.OutcomeOK, "the store was restored from this backup")
+}
+
+// endOpenRuns marks the other runs that were in progress during the backup as crashed.
 func (m *merger) endOpenRuns() error {
+	if err := m.finishBackupRun(); err != nil {
+		return err
+	}
 	return m.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
 		m.opts.At, store.OutcomeCrashed, crashedDetail)
 }
