@@ -119,8 +119,14 @@ func printBackups(e cmdutil.Streams, list []backup.Entry) error {
 		if !b.Receipt.At.IsZero() {
 			taken, age = display.Time(b.Receipt.At), display.Age(b.Age)
 		}
+		name := displayName(b.Path)
+		if b.Receipt.AfterRestore && cmdutil.IsTerminal(e.Out) {
+			name += " (after a restore)"
+		} else if b.Receipt.AfterRestore { // scripts read the columns
+			fmt.Fprintf(e.Err, "note: %s was taken after a restore\n", name)
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, display.Size(b.Receipt.Bytes), b.Receipt.Items,
-			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), displayName(b.Path), cmdutil.Printable(b.Problem))
+			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), name, cmdutil.Printable(b.Problem))
 	}
 	if numbersDiffer(list) {
 		fmt.Fprintln(w, "The folder and the bucket number their backups separately: compare them by TAKEN, not by N.")
