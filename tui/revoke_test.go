@@ -3,9 +3,13 @@ package tui
 import (
 	"encoding/json"
 	"errors"
+	"net/http"
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -80,4 +84,19 @@ func TestRevokeByATypedKey(t *testing.T) {
 			t.Errorf("%s enrolled after the revocation", h.Pub().Fingerprint())
 		}
 	}
+}
+
+func TestTakingAccessAwayWarnsOfAFailingBucket(t *testing.T) {
+	bucket := s3test.Start(t)
+	bucket.SetFault(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		s3test.Fail(w, http.StatusForbidden, "AccessDenied")
+	})
+	client := offsite.NewClient(offsite.Config{Endpoint: bucket.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
+	r := newRealRelay(t, func(o *admin.Options) {
+		o.AllowUnencrypted = true
+		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, o.Key.Public())}
+	})
+	r.enrol("laptop")
+	r.showTab(atHosts).press("x").types("lost").press("enter").types("laptop").press("enter")
+	r.sees("revoked", "not in the bucket")
 }

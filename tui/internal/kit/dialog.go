@@ -40,6 +40,8 @@ type Dialog struct {
 	// Task is set if Plan and Apply can take long. They then have no time limit, and the app
 	// shows the progress that they report.
 	Task *Task
+	// TakesAccess makes the write wait until it is in the relay's bucket, and otherwise warn.
+	TakesAccess bool
 
 	typedWord        string
 	focus            int // index of the focused prompt; the confirmation follows the last
@@ -243,5 +245,21 @@ func (d Dialog) Submit(e Env) DoneMsg {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("the request timed out and may have been applied; check before you retry")
 	}
+	if d.TakesAccess { // even a write that failed may have changed some rows
+		r.Facts = append(r.Facts, awaitBucket(e, err)...)
+	}
 	return DoneMsg{Result: r, Err: err}
+}
+
+// awaitBucket returns a warning if the changes to access do not reach the bucket soon.
+func awaitBucket(e Env, writeErr error) describe.Facts {
+	warning := admin.AwaitBucket(context.Background(), e.Service)
+	if warning == nil {
+		return nil
+	}
+	uploadExpected := writeErr == nil && e.Status.Offsite != nil
+	if errors.Is(warning, admin.ErrBucketUnknown) && !uploadExpected {
+		return nil
+	}
+	return describe.Facts{{Label: "warning", Value: warning.Error(), Severity: admin.SeverityWarning}}
 }

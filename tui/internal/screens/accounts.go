@@ -75,7 +75,7 @@ func accountResult(state string) func(admin.Account) kit.Result {
 }
 
 func blockAccountDialog(e kit.Env, rows []admin.Account) kit.Dialog {
-	d := kit.Dialog{Title: "Block this account?", Reason: blockReason,
+	d := kit.Dialog{Title: "Block this account?", TakesAccess: true, Reason: blockReason,
 		Lines: []string{"Its hosts are refused and new ones cannot enrol until you unblock it. Its mail stays queued."}}
 	return accountDialog(rows[0], d, e.Service.BlockAccount, accountResult("blocked"))
 }
@@ -86,7 +86,7 @@ func unblockAccountDialog(e kit.Env, rows []admin.Account) kit.Dialog {
 }
 
 func purgeAccountDialog(e kit.Env, rows []admin.Account) kit.Dialog {
-	d := kit.Dialog{Title: "Purge this account permanently?", Reason: kit.RequiredReason, ConfirmWord: typeable(rows[0].Name, "purge"),
+	d := kit.Dialog{Title: "Purge this account permanently?", TakesAccess: true, Reason: kit.RequiredReason, ConfirmWord: typeable(rows[0].Name, "purge"),
 		Lines: []string{"This revokes its keys and removes its mail and metadata."}}
 	return accountDialog(rows[0], d, e.Service.PurgeAccount, func(a admin.Account) kit.Result {
 		if a.Progress != nil || a.Purge == nil {

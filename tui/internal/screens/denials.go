@@ -84,10 +84,11 @@ const clientIDLabel = "client ID"
 // denyDialog adds an entry to the deny list. The host does not have to be enrolled.
 func denyDialog(e kit.Env, _ []admin.Denial) kit.Dialog {
 	return kit.Dialog{
-		Title:  "Add to the deny list?",
-		Lines:  []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
-		Fields: []kit.Field{{Label: "host", Hint: "name, fingerprint or key; optional"}, {Label: clientIDLabel, Hint: "exact match; optional"}, durationField},
-		Reason: blockReason,
+		Title:       "Add to the deny list?",
+		TakesAccess: true,
+		Lines:       []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
+		Fields:      []kit.Field{{Label: "host", Hint: "name, fingerprint or key; optional"}, {Label: clientIDLabel, Hint: "exact match; optional"}, durationField},
+		Reason:      blockReason,
 		Validate: func(f kit.Form) error {
 			switch client := f.Value(clientIDLabel); {
 			case client == "" && f.Value("host") == "":

@@ -79,11 +79,12 @@ var blockReason = kit.Reason{Label: "reason", Hint: "for the relay log and the h
 
 func blockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 	return kit.Dialog{
-		Title:    "Block " + display.Plural(len(hosts), "host") + "?",
-		Lines:    dialogText(hosts, hostLine, "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
-		Fields:   []kit.Field{durationField},
-		Reason:   blockReason,
-		Validate: validWith(parseBlockEnd),
+		Title:       "Block " + display.Plural(len(hosts), "host") + "?",
+		TakesAccess: true,
+		Lines:       dialogText(hosts, hostLine, "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
+		Fields:      []kit.Field{durationField},
+		Reason:      blockReason,
+		Validate:    validWith(parseBlockEnd),
 		Apply: func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
 			until, _ := parseBlockEnd(f) // already validated
 			return changeHosts(hosts, "block", "blocked", func(key wire.PublicKey) (admin.HostResult, error) {
@@ -165,9 +166,10 @@ func unblock(ctx context.Context, svc admin.API, a admin.Action, h admin.Host) (
 // forgetDialog skips the hosts that were seen since idleSince, unless that is zero.
 func forgetDialog(e kit.Env, hosts []admin.Enrolment, idleSince time.Time) kit.Dialog {
 	return kit.Dialog{
-		Title:  "Forget " + display.Plural(len(hosts), "host") + "?",
-		Lines:  dialogText(hosts, hostLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
-		Reason: kit.RequiredReason,
+		Title:       "Forget " + display.Plural(len(hosts), "host") + "?",
+		TakesAccess: true,
+		Lines:       dialogText(hosts, hostLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),
+		Reason:      kit.RequiredReason,
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			all, err := workflow.Forget(ctx, e.Service, admin.ForgetAction{Action: a, NotSeenSince: idleSince}, hostsOf(hosts), nil)
 			return hostsResult(all, "forgot"), stoppedAfter(err, all.Done, len(hosts))

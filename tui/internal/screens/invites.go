@@ -63,7 +63,7 @@ func createInviteDialog(e kit.Env, _ []relay.Invite) kit.Dialog {
 
 func revokeInviteDialog(e kit.Env, rows []relay.Invite) kit.Dialog {
 	id := rows[0].ID
-	return kit.Dialog{Title: "Revoke invite " + id + "?", Reason: kit.RequiredReason,
+	return kit.Dialog{Title: "Revoke invite " + id + "?", TakesAccess: true, Reason: kit.RequiredReason,
 		Lines: []string{"It stops working permanently. Hosts that enrolled with it stay enrolled."},
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			_, err := e.Service.RevokeInvite(ctx, admin.RevokeInviteAction{Action: a, ID: id})

@@ -23,10 +23,11 @@ func itemActions() []kit.Action[admin.Item] {
 
 func holdDialog(e kit.Env, list []admin.Item) kit.Dialog {
 	return kit.Dialog{
-		Title:  "Hold " + display.Plural(len(list), "item") + "?",
-		Lines:  dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
-		Reason: kit.RequiredReason,
-		Apply:  changeItems(e, relay.MailHold, list),
+		Title:       "Hold " + display.Plural(len(list), "item") + "?",
+		TakesAccess: true,
+		Lines:       dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
+		Reason:      kit.RequiredReason,
+		Apply:       changeItems(e, relay.MailHold, list),
 	}
 }
 
@@ -43,6 +44,7 @@ const releaseEffect = "A released item moves to the end of its queue, and can be
 func discardDialog(e kit.Env, list []admin.Item) kit.Dialog {
 	return kit.Dialog{
 		Title:       "Discard " + display.Plural(len(list), "item") + "?",
+		TakesAccess: true,
 		Lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed notice."),
 		ConfirmWord: "discard",
 		Reason:      kit.RequiredReason,

@@ -77,7 +77,7 @@ func approveDialog(e kit.Env, rows []relay.JoinRequest) kit.Dialog {
 }
 
 func rejectDialog(e kit.Env, rows []relay.JoinRequest) kit.Dialog {
-	return decisionDialog(e, rows, relay.StateRejected, kit.Dialog{Title: "Reject " + display.Plural(len(rows), "host") + "?", Reason: kit.RequiredReason,
+	return decisionDialog(e, rows, relay.StateRejected, kit.Dialog{Title: "Reject " + display.Plural(len(rows), "host") + "?", TakesAccess: true, Reason: kit.RequiredReason,
 		Lines: []string{"A rejected host cannot enrol until you approve it."}})
 }
 

@@ -42,6 +42,7 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 	}
 	return kit.Dialog{
 		Title:       title,
+		TakesAccess: true,
 		Lines:       text,
 		More:        func(ctx context.Context) ([]string, error) { return sentMailLines(ctx, e.Service, hosts, sentMail) },
 		ConfirmWord: oneOrMany(hosts, typeable(current.Name, current.Fingerprint), fmt.Sprintf("revoke %d", len(hosts))),

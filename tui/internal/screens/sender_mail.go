@@ -33,6 +33,7 @@ func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan
 	d := kit.Dialog{Title: texts.verb + " all " + texts.mail + " from " + count + "?", Lines: []string{"", texts.effect}, ConfirmWord: texts.confirmWord, Timeout: senderMailTimeout}
 	if plan.Op != relay.MailRelease {
 		d.Reason = kit.RequiredReason
+		d.TakesAccess = true
 	}
 	if plan.Block {
 		d.Title = fmt.Sprintf("Block %s and %s all %s mail?", count, strings.ToLower(texts.verb), oneOrMany(senders, "its", "their"))

@@ -69,7 +69,7 @@ func parseToken(f kit.Form) (a admin.CreateTokenAction, err error) {
 
 func revokeTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
 	name := rows[0].Name
-	return kit.Dialog{Title: "Revoke token " + name + "?", ConfirmWord: name, Reason: kit.OptionalReason,
+	return kit.Dialog{Title: "Revoke token " + name + "?", TakesAccess: true, ConfirmWord: name, Reason: kit.OptionalReason,
 		Lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access."},
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			r, err := e.Service.RevokeToken(ctx, admin.RevokeTokenAction{Action: a, Name: name})

@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -45,6 +46,43 @@ func (r *Result) FailWith(err error) *Result {
 func (r *Result) StoppedBy(err error) *Result {
 	r.stopped = err
 	return r
+}
+
+// Err returns the error with which the command will fail. r may be nil.
+func (r *Result) Err() error {
+	if r == nil {
+		return nil
+	}
+	return errors.Join(r.stopped, r.verdict)
+}
+
+// Warn prints a warning on stderr, and adds it to the result's JSON object as field. r may be nil.
+func (r *Result) Warn(e Streams, field, text string) {
+	fmt.Fprintln(e.Err, "warning: "+Printable(text))
+	if r != nil {
+		r.value = extendedObject{r.value, map[string]string{field: text}}
+	}
+}
+
+// extendedObject is a JSON object with further fields after its own. Any other value is unchanged.
+type extendedObject struct {
+	value  any
+	fields map[string]string
+}
+
+func (o extendedObject) MarshalJSON() ([]byte, error) {
+	var value, fields bytes.Buffer
+	if err := errors.Join(PrintJSON(&value, o.value), PrintJSON(&fields, o.fields)); err != nil {
+		return nil, err
+	}
+	start, isObject := bytes.CutSuffix(value.Bytes(), []byte("}\n"))
+	if !isObject {
+		return value.Bytes(), nil
+	}
+	if string(start) == "{" {
+		return fields.Bytes(), nil
+	}
+	return fmt.Appendf(start, ",%s", bytes.TrimPrefix(fields.Bytes(), []byte("{"))), nil
 }
 
 // Write prints the result and returns the command's error. A nil result prints nothing.

@@ -102,6 +102,9 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 		if warning := local.BackupWarning(); warning != "" {
 			fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(warning))
 		}
+		if local.MissedBucket() {
+			return errors.Join(err, st.Close())
+		}
 		if err := flushRevocations(local); err != nil {
 			fmt.Fprintf(e.Err, "agentmbx: warning: cannot upload revocations to the bucket; the relay will retry at its next start: %s\n", cmdutil.Printable(err.Error()))
 		}

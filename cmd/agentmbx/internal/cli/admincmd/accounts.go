@@ -77,17 +77,21 @@ func printAccount(e cmdutil.Streams, a admin.Account) error {
 	return cmdutil.PrintLines(e.Out, a.Remains.Lines()...)
 }
 
-// accountCommand completes a command that changes an account. run returns the result
-// and its text.
-func accountCommand(e cmdutil.Streams, cmd *cobra.Command, needsReason bool,
-	run func(context.Context, admin.API, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
+// accountCommand completes a command that changes an account. change returns the result
+// and its text. A command that takes access away requires a reason.
+func accountCommand(e cmdutil.Streams, cmd *cobra.Command, takesAccess bool,
+	change func(context.Context, admin.API, *cmdutil.ActionFlags, admin.AccountAction) (admin.AccountResult, []string, error),
 ) *cobra.Command {
 	cmd.Args = accountArg
-	f := cmdutil.BindAction(cmd, needsReason)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		r, text, err := run(ctx, svc, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
+	f := cmdutil.BindAction(cmd, takesAccess)
+	run := func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		r, text, err := change(ctx, svc, f, admin.AccountAction{Action: f.Action(), Account: args[0], DryRun: f.DryRun})
 		return cmdutil.Lines(r, text...), err
-	})
+	}
+	if takesAccess {
+		run = awaitingBucket(e, f, run)
+	}
+	return onRelay(e, cmd).Action(f, run)
 }
 
 func newAccountBlock(e cmdutil.Streams) *cobra.Command {

@@ -110,7 +110,7 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string) *co
 	cmd.Args = cmdutil.NArgs(1, -1, "the fingerprint, name or key of a host")
 	f := cmdutil.BindAction(cmd, state == relay.StateRejected)
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	run := func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		warnUnlessApproval(ctx, e, svc)
 		names := map[wire.PublicKey]string{}
 		if piped.hosts != nil {
@@ -143,7 +143,11 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string) *co
 			lines = append(lines, text)
 		}
 		return cmdutil.Lines(r, lines...), err
-	})
+	}
+	if state == relay.StateRejected {
+		run = awaitingBucket(e, f, run)
+	}
+	return onRelay(e, cmd).Action(f, run)
 }
 
 func applicantLabel(h relay.Decision) string {

@@ -190,7 +190,7 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 	var since time.Time
 	age := bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d; outages and the time before a restore do not count")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, awaitingBucket(e, f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		cmdutil.WarnOfShortAge(cmd, "--not-seen", *age)
 		if piped.hosts != nil {
 			args = piped.hosts
@@ -200,5 +200,5 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 				return workflow.Forget(ctx, svc, admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}, hosts, progress)
 			},
 		}.run(ctx, e, svc, f, args)
-	})
+	}))
 }

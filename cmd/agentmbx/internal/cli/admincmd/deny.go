@@ -92,7 +92,7 @@ host, prefer "agentmbx relay admin hosts block".`,
 		}
 		return nil
 	})
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (_ *cmdutil.Result, err error) {
+	return onRelay(e, cmd).Action(f, awaitingBucket(e, f, func(ctx context.Context, svc admin.API, _ []string) (_ *cmdutil.Result, err error) {
 		var h admin.Host
 		if host != "" {
 			if h, err = finder(e, svc).FindToDeny(ctx, host); err != nil {
@@ -109,7 +109,7 @@ host, prefer "agentmbx relay admin hosts block".`,
 			text = subject + " is already denied"
 		}
 		return cmdutil.Lines(r, text+", "+describe.Denial(r.Denial)), err
-	})
+	}))
 }
 
 func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {

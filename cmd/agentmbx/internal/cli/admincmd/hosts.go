@@ -118,7 +118,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 	discard := cmd.Flags().Bool("discard", false, "also delete all queued and held mail that the host has sent")
 	cmd.MarkFlagsMutuallyExclusive("hold", "discard")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, awaitingBucket(e, f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		changesMail := *hold || *discard
 		switch {
 		case changesMail && piped.hosts != nil:
@@ -143,7 +143,7 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 		}
 		r, err := block(h.Key)
 		return cmdutil.Lines(r, describe.HostChange(r, "block")), err
-	})
+	}))
 }
 
 // bindEndTime adds --for and --until, which set when a block or denial ends. Without them

@@ -109,7 +109,7 @@ enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of an invite"),
 	}
 	f := cmdutil.BindAction(cmd, true)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(f, awaitingBucket(e, f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		warnUnlessApproval(ctx, e, svc)
 		a := admin.RevokeInviteAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
 		if invite, err := wire.ParseInvite(a.ID); err == nil {
@@ -130,5 +130,5 @@ enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 			text = fmt.Sprintf("invite %s is already revoked", r.Invite.ID)
 		}
 		return cmdutil.Lines(r, text), err
-	})
+	}))
 }

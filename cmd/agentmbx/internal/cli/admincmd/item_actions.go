@@ -115,29 +115,31 @@ result in a real run.
 		refs, err = readRefs(e.In)
 		return err
 	})
-	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, args []string) (err error) {
+	run := func(ctx context.Context, svc admin.API, args []string) (_ *cmdutil.Result, err error) {
 		if len(args) == 0 {
-			r, err := changeSenderMail(ctx, e, svc, f, action, *sender, admin.SenderMailPlan{Op: action.op})
-			writeErr := r.Write(e, f.JSON) // a partial result is printed too
-			return cmp.Or(err, writeErr)
+			return changeSenderMail(ctx, e, svc, f, action, *sender, admin.SenderMailPlan{Op: action.op})
 		}
 		var gone []relay.Outcome
 		if args[0] != "-" {
 			if refs, gone, err = resolveRefs(ctx, e, svc, args); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		return runItemAction(ctx, e, svc, action, f, refs, gone)
-	})
+	}
+	if action.op != relay.MailRelease {
+		run = awaitingBucket(e, f, run)
+	}
+	return onRelay(e, cmd).Action(f, run)
 }
 
 // runItemAction changes refs. gone has the outcomes of the items that could not be found.
-func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
+func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) (*cmdutil.Result, error) {
 	if len(refs) > 0 {
 		slices.SortFunc(refs, relay.ItemRef.Compare)
 		printItemPlan(e, action, f, refs)
 		if err := f.Ask(e, strings.Fields(action.confirmWord)...); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	show, finish := cmdutil.CountingBar(e, action.verb, "items", len(refs))
@@ -149,9 +151,9 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action
 			result.Batches, relay.MaxItems, relay.MaxActionBytes>>20)
 	}
 	if failed != nil && len(result.Outcomes) == 0 {
-		return errkind.FromAdmin(failed)
+		return nil, errkind.FromAdmin(failed)
 	}
-	return cmdutil.Render(result, printItemResult).FailWith(errkind.FromAdmin(cmp.Or(failed, result.Err()))).Write(e, f.JSON)
+	return cmdutil.Render(result, printItemResult).FailWith(errkind.FromAdmin(cmp.Or(failed, result.Err()))), nil
 }
 
 // printItemPlan prints the number of affected items and lists the first few.

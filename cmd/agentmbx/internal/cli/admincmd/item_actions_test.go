@@ -167,7 +167,7 @@ func TestItemActionInBatches(t *testing.T) {
 	run := func() (string, error) {
 		var out, errw bytes.Buffer
 		sizes = nil
-		err := runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Yes: true, Reason: "x"}, refs, nil)
+		err := runAndPrint(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Yes: true, Reason: "x"}, refs)
 		return out.String(), err
 	}
 	out, err := run()
@@ -188,7 +188,7 @@ func runHold(t *testing.T, f cmdutil.ActionFlags, refs []relay.ItemRef, do func(
 	calls := 0
 	svc := serviceStub{hold: func(a admin.ItemAction) (admin.ItemResult, error) { calls++; return do(calls, a) }}
 	f.Reason = "x"
-	err = runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &o, Err: &w}, svc, holdAction, &f, refs, nil)
+	err = runAndPrint(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &o, Err: &w}, svc, holdAction, &f, refs)
 	return o.String(), w.String(), err
 }
 
@@ -275,8 +275,16 @@ func TestItemActionFailsMidway(t *testing.T) {
 func TestItemActionNotConfirmed(t *testing.T) {
 	var out, errw bytes.Buffer
 	svc := serviceStub{hold: func(admin.ItemAction) (r admin.ItemResult, err error) { return r, errors.New("it was done") }}
-	err := runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12), nil)
+	err := runAndPrint(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12))
 	if cmdutil.ExitCode(err) != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "hold 12 items in 2 queues, because: x\n") || !strings.HasSuffix(errw.String(), "  and 2 more\n") {
 		t.Errorf("got %v, %q, %q; want code 2 and what would be done", err, out.String(), errw.String())
 	}
+}
+
+func runAndPrint(ctx context.Context, e cmdutil.Streams, svc admin.API, action itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef) error {
+	r, err := runItemAction(ctx, e, svc, action, f, refs, nil)
+	if err != nil {
+		return err
+	}
+	return r.Write(e, f.JSON)
 }

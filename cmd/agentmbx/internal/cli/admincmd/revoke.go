@@ -32,12 +32,12 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
 	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers and open invites, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	return onRelay(e, cmd).Action(r.flags, awaitingBucket(e, r.flags, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {
 			return r.revokeList(ctx, svc, piped.hosts)
 		}
 		return r.revokeOne(ctx, svc, args[0])
-	})
+	}))
 }
 
 // revocation is one run of "hosts revoke".

@@ -115,7 +115,7 @@ what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a token"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+	run := func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
 		r, err := svc.RevokeToken(ctx, a)
 		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
@@ -135,5 +135,11 @@ what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
 			lines = append(lines, "These tokens were created with it, and work until you revoke them: "+strings.Join(r.Created, ", "))
 		}
 		return cmdutil.Lines(r, lines...), err
+	}
+	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
+		if runsWithoutBucket(ctx, svc) { // a caller that revokes its own token cannot ask afterwards
+			return run(ctx, svc, args)
+		}
+		return awaitingBucket(e, f, run)(ctx, svc, args)
 	})
 }
