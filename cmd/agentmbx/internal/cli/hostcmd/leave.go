@@ -29,9 +29,10 @@ func NewLeave(e cmdutil.Streams) *cobra.Command {
 its enrolment, which frees its name. The peers remove this host when their daemons next run.
 If a peer does not support that, its owner gets a message that asks for the removal.
 
-The plan counts the mail that is abandoned. No file is deleted, and you can still read the
-mail that is here. The command lists what is left for you to stop and delete. If the
-enrolment could not be ended, it says why, and you can run it again.`,
+The plan counts the mail that is abandoned, and the sent mail that only the relay has.
+No file is deleted, and you can still read the mail that is here. The command lists what
+is left for you to stop and delete. If the enrolment could not be ended, it says why,
+and you can run it again.`,
 		Example: `  agentmbx leave --dry-run
   agentmbx leave --yes`,
 	}
@@ -81,6 +82,10 @@ func describeDeparture(verb string, d host.Departure) []string {
 		strings.TrimSuffix(verb+" "+display.Plural(len(d.Peers), "peer")+": "+strings.Join(d.Peers, ", "), ": "),
 		"  " + describeAbandoned(d.Abandoned),
 		fmt.Sprintf("  received mail that is not acked: %d", d.Unacked),
+	}
+	if d.AtRelay > 0 {
+		lines = append(lines, "  only the relay has "+display.Plural(d.AtRelay, "sent message")+", as far as this host knows",
+			"  such mail is still delivered, but nobody resends it if the relay loses its volume before the next backup")
 	}
 	if d.Members > 0 {
 		lines = append(lines, "  this host's group loses its introducer; the members stay paired with each other")
