@@ -3,7 +3,6 @@ package admin_test
 import (
 	"encoding/json"
 	"net/http"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -12,18 +11,19 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// backupKinds returns an S or a u for each backup, newest first.
+// backupKinds returns an S, a u or an r for each backup, newest first.
 func (r *rig) backupKinds(inBucket bool) (kinds string) {
 	for _, e := range testkit.Must(r.Backups(r.T.Context())) {
 		switch {
 		case offsite.IsURL(e.Path) != inBucket:
+		case e.Receipt.AfterRestore:
+			kinds += "r"
 		case e.Receipt.Unscheduled:
 			kinds += "u"
 		default:
@@ -41,7 +41,7 @@ func TestOnlyADueBackupIsScheduled(t *testing.T) {
 	}{"before the scheduled time": {time.Hour, "u"}, "after it": {24 * time.Hour, "S"}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.Update(func(tx store.Tx) error { return jobs.MarkDue(tx, admin.JobBackup, "a restore") })
+			r.Update(func(tx store.Tx) error { return jobs.MarkDue(tx, admin.JobBackup, "a rekey") })
 			r.Clock.Advance(c.after)
 			r.RunScheduler()
 			testkit.WaitUntil(t, "the scheduler takes a backup", func() bool { return r.backupKinds(false) != "" })
@@ -84,23 +84,4 @@ func TestEachDayHasOneScheduledBackup(t *testing.T) {
 	backUpAfter(time.Hour)
 	testkit.Equal(t, "folder after the outage", r.backupKinds(false), "uuSS")
 	testkit.Equal(t, "bucket after the outage", r.backupKinds(true), "SuuS")
-}
-
-func TestDrillNamesWhatItRemoved(t *testing.T) {
-	t.Parallel()
-	var oldest backup.Manifest
-	r := newRig(t, func(o *admin.Options) {
-		o.Backups.Free = func(string) (int64, error) {
-			if _, err := os.Stat(oldest.File); err == nil {
-				return 50 << 20, nil
-			}
-			return 1 << 30, nil
-		}
-	})
-	first := r.MustRunJob(admin.JobBackup, nil)
-	r.MustRunJob(admin.JobBackup, nil)
-	testkit.NoError(t, json.Unmarshal(first.Result, &oldest))
-	var receipt drill.Receipt
-	testkit.NoError(t, json.Unmarshal(r.MustRunJob(admin.JobDrill, nil).Result, &receipt))
-	testkit.EqualSlices(t, "removed", receipt.Removed, []string{oldest.File})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -131,9 +132,11 @@ func (s *survey) checkDisk() {
 	size.Free += size.Reusable
 	if s.l.monitor.Has(health.DiskLow) || s.ledger.IsOpen(health.DiskLow.If(true)) {
 		size.Free -= size.Free / 5
+	} else if s.l.o.Backups.ScratchClaimed() { // a check frees its space when mail needs it
+		return
 	}
 	if isDiskLow(size) {
-		s.add(health.DiskLow.When("free disk space is low: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store)))
+		s.add(health.DiskLow.When("free disk space is low: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store) + s.replacedNote()))
 	}
 }
 
@@ -142,6 +145,8 @@ func (s *survey) checkDisk() {
 func isDiskLow(size store.Size) bool {
 	return size.Free < max(size.Disk/10, 2*store.LeastFree(size.Disk))
 }
+
+func (s *survey) replacedNote() string { return backup.ReplacedNote(s.l.o.Backups.StoreDir) }
 
 func describeFreeSpace(size store.Size) string {
 	return fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)

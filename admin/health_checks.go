@@ -114,6 +114,9 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 			}
 		case health.StoreFull:
 			c.AlertText = "the disk is full: new mail and new hosts are refused until you free disk space; " + describeFreeSpace(s.Store)
+			if !s.l.store.IsShared() {
+				c = c.WithNote(s.replacedNote())
+			}
 		case health.Maintenance: // it may have been left on by mistake
 			c.AlertAt = s.Maintenance.Since.Add(time.Hour)
 			c.AlertText = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"

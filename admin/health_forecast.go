@@ -36,6 +36,9 @@ func (s *survey) checkForecast(ctx context.Context) error {
 		// The margin and the notice apply only to the start, so that the condition does not flap.
 		begins := growing && soon.Minimum > soon.Available+soon.Available/20
 		if begins || s.l.monitor.Has(c.Kind) || s.ledger.IsOpen(c) {
+			if soon.Name == VolumeStore || s.folder.Space.Folder.HasStore {
+				c = c.WithNote(s.replacedNote())
+			}
 			s.add(c)
 		}
 	}

@@ -55,6 +55,9 @@ func (s *survey) checkLastRun(j checkedJob) {
 	c := j.failed.When(fmt.Sprintf("the last %s failed: %s", j.Name, run.Detail))
 	c.Since = run.FinishedAt
 	c.AlertText = fmt.Sprintf("the %s failed%s; %s; for details, see run %d: agentmbx relay admin jobs runs %s", j.Name, describeFailure(*run), j.risk, run.ID, j.Name)
+	if errors.Is(run.Err, backup.ErrNoSpace) {
+		c.AlertText += s.replacedNote()
+	}
 	if mayPassOnRetry(*run) {
 		c.AlertAt = cmp.Or(run.FinishedAt, s.l.started).Add(retryWait) // a crashed run may have no end yet
 		if j.Running != nil {

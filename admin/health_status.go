@@ -84,6 +84,7 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 	if s.Offsite != nil && s.Offsite.Lag > 0 { // the caller may be in AwaitBucket
 		l.backups.UploadSoon()
 	}
+	s.add(l.backups.CheckNeverPruned(s.CreatedAt))
 	if l.o.BackupSettings != nil {
 		s.BackupSettings = l.o.BackupSettings()
 	}

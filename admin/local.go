@@ -185,7 +185,7 @@ func NewLocal(o Options) (l *Local, err error) {
 		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
 		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
-			states, err := l.jobs.States(ctx)
+			states, err := l.jobs.StatesOf(ctx, JobBackup)
 			return Status{Jobs: states}.Job(JobBackup), err
 		},
 	})

@@ -122,7 +122,7 @@ func (l *Local) PlanRestore(_ context.Context, a RestoreAction) (RestoreState, e
 				return nil, err
 			}
 		}
-		return l.o.PlanRestore(ctx, id, a, progress)
+		return l.planWithClaim(ctx, id, a, progress)
 	})
 }
 

@@ -36,10 +36,13 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	began := f.now()
 	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
 	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
-		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled}
+		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled, AfterRestore: f.AfterRestore}
 	defer func() {
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)
+			if sameDevice(job.writeDir, f.StoreDir) {
+				err = ExplainSpace(err, f.StoreDir)
+			}
 			err = fmt.Errorf("%w%s", err, RemovalNote(job.manifest.Removed))
 		}
 	}()
@@ -88,7 +91,12 @@ func (job *createJob) prepareNumbered(ctx context.Context) error {
 	if job.manifest.N, err = job.nextNumber(list); err != nil {
 		return err
 	}
-	if job.manifest.Removed, err = job.freeForBackup(ctx, job.src); err != nil {
+	if job.AfterRestore {
+		err = job.checkSpaceAfterRestore(ctx, job.src, list)
+	} else {
+		job.manifest.Removed, err = job.freeForBackup(ctx, job.src)
+	}
+	if err != nil {
 		return err
 	}
 	// The name may be taken within this second: by another relay in the same folder, or by a

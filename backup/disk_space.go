@@ -7,6 +7,7 @@ import (
 	"math"
 	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -44,19 +45,33 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 	if len(f.Recipients) > 0 { // the unencrypted copy is written to the backup folder
 		if sameDevice(dir, f.Dir) {
 			copies = 2
-		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1); err != nil {
+		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1, reservedSpace); err != nil {
 			return fmt.Errorf("%w; an unencrypted copy is written there first: free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", err)
 		}
 	}
-	if _, err := f.missingSpace(ctx, src, dir, copies); err != nil {
+	if _, err := f.missingSpace(ctx, src, dir, copies, reservedSpace); err != nil {
 		return fmt.Errorf("%w; choose a file on a larger disk", err)
 	}
 	return nil
 }
 
-// missingSpace returns the bytes that dir lacks for the given number of copies of src,
-// together with an [ErrNoSpace]. It returns 0 and nil if they fit.
-func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64) (int64, error) {
+// checkSpaceAfterRestore checks that the backup after a restore fits, and leaves so much space
+// that none of the backups in list has to make way for mail.
+func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []Entry) error {
+	reserve := reservedSpace
+	if len(countedBackups(list)) > 0 && f.storeBytes() > 0 && sameDevice(f.Dir, f.StoreDir) {
+		reserve = MailSpace
+	}
+	missing, err := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.Dir, 1, reserve) })
+	if missing > 0 {
+		return fmt.Errorf("%w; the backup after a restore removes no older one: free up space there, or run agentmbx relay backup, which does", err)
+	}
+	return err
+}
+
+// missingSpace returns the bytes that dir lacks for the given number of copies of src and the
+// reserve, together with an [ErrNoSpace]. It returns 0 and nil if they fit.
+func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copies int64, reserve func(disk int64) int64) (int64, error) {
 	usage, err := src.Size(ctx)
 	if err != nil {
 		return 0, err
@@ -65,7 +80,7 @@ func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copie
 	if err != nil {
 		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	need := copies*(usage.Data+usage.Log-usage.Reusable) + reservedSpace(size) // every page in the WAL may be new
+	need := copies*(usage.Data+usage.Log-usage.Reusable) + reserve(size) // every page in the WAL may be new
 	if free >= need {
 		return 0, nil
 	}
@@ -80,6 +95,44 @@ func explainDiskFull(err error, dir string) error {
 	}
 	return err
 }
+
+// ReplacedNote returns a clause about the stores that [ListReplaced] lists, to append to a message
+// about disk space. It is "" if there are none, and has no paths.
+func ReplacedNote(storeDir string) string {
+	list, err := ListReplaced(storeDir)
+	if err != nil {
+		return "; the rollback folder cannot be read, and may hold replaced stores"
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	var size int64
+	for _, s := range list {
+		size += s.Bytes
+	}
+	return "; replaced stores from before restores or upgrades use " + display.Size(size) + ": remove them with agentmbx relay backups prune --replaced"
+}
+
+// ExplainSpace appends the [ReplacedNote] to an error about disk space that lacks it. It returns
+// any other error unchanged.
+func ExplainSpace(err error, storeDir string) error {
+	aboutSpace := errors.Is(err, ErrNoSpace) || isDiskFull(err)
+	if !aboutSpace || errors.As(err, new(*spaceError)) {
+		return err
+	}
+	if note := ReplacedNote(storeDir); note != "" {
+		return &spaceError{err, note}
+	}
+	return err
+}
+
+type spaceError struct {
+	err  error
+	note string
+}
+
+func (e *spaceError) Error() string { return e.err.Error() + e.note }
+func (e *spaceError) Unwrap() error { return e.err }
 
 // journalAllowance is for the journal of a restore and the write-ahead log of a drill.
 const journalAllowance = 4 << 20

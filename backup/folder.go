@@ -35,6 +35,10 @@ type Folder struct {
 	KeepAll bool
 	// Unscheduled sets Manifest.Unscheduled in new backups.
 	Unscheduled bool
+	// AfterRestore sets Manifest.AfterRestore in new backups, and removes no backup to make space for them.
+	AfterRestore bool
+	// DrillsCopy makes pruning leave space for [Folder.CopyForDrill] if the newest backup is encrypted.
+	DrillsCopy bool
 	// Redact omits all mail, alerts and alert deliveries from new backups, so that they
 	// can be shared. Restoring such a backup brings none of them back.
 	Redact bool

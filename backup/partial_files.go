@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -45,23 +45,34 @@ func (f *Folder) SweepPartials() error {
 		}
 	}
 	errs = append(errs, f.sweepMarkedBackup())
-	decrypted := regexp.MustCompile(`^` + regexp.QuoteMeta(decryptedPrefix(f.Key)) + `\d+\.partial$`)
 	for _, e := range entries {
-		path := filepath.Join(f.Dir, e.Name())
-		scratch := decrypted.MatchString(e.Name())
-		switch {
-		case scratch && isLocked(path):
-			continue
-		case scratch || f.isPartial(e.Name()):
-			errs = append(errs, f.removeOwnFile(path))
-		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
-			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ownsFile(path, st) {
-				f.logger().Info("removing the scratch folder of an interrupted drill", "folder", path)
-				errs = append(errs, os.RemoveAll(path)) // RemoveAll does not follow links
-			}
-		}
+		errs = append(errs, f.sweepEntry(filepath.Join(f.Dir, e.Name())))
 	}
 	return errors.Join(append(errs, safefile.Sync(f.Dir))...)
+}
+
+// sweepEntry removes path if it is one of this relay's temporary files or folders.
+func (f *Folder) sweepEntry(path string) error {
+	name := filepath.Base(path)
+	switch scratch := f.isDecryptedCopy(name); {
+	case scratch && isLocked(path):
+		return nil
+	case scratch || f.isPartial(name):
+		return f.removeOwnFile(path)
+	case strings.HasPrefix(name, DrillPrefix(f.Key)):
+		if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ownsFile(path, st) {
+			f.logger().Info("removing the scratch folder of an interrupted drill", "folder", path)
+			return os.RemoveAll(path) // RemoveAll does not follow links
+		}
+	}
+	return nil
+}
+
+var decryptedSuffix = lazyregexp.New(`^\d+\.partial$`)
+
+func (f *Folder) isDecryptedCopy(name string) bool {
+	suffix, ok := strings.CutPrefix(name, decryptedPrefix(f.Key))
+	return ok && decryptedSuffix().MatchString(suffix)
 }
 
 // sweepBackup cleans up after a crashed backup to path. If the backup already has its final

@@ -117,7 +117,7 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if ours > 0 && rank == 0 {
 		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
-	if rank > 0 {
+	if rank > 0 && !f.ScratchClaimed() { // scratch files would count as used space
 		f.planEvictions(plan)
 	}
 	return plan, nil
@@ -139,6 +139,12 @@ func (f *Folder) planEvictions(plan []Decision) {
 	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
 	if err != nil {
 		return
+	}
+	if f.DrillsCopy && newest.Receipt.Encrypted {
+		withCopy, err := f.drillDeficit(2*newest.size, newest.Receipt.SortBytes)
+		if err == nil && len(pickForEviction(kept, spaceDeficit{withCopy.need - freed, withCopy.goal - freed})) > 0 {
+			d = withCopy
+		}
 	}
 	for _, e := range pickForEviction(kept, spaceDeficit{d.need - freed, d.goal - freed}) {
 		i := slices.IndexFunc(plan, func(d Decision) bool { return d.Path == e.Path })

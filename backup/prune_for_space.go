@@ -2,8 +2,9 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"path/filepath"
+	"slices"
 )
 
 // Free disk space goes first to the newest good backup, then to mail, then to drilling
@@ -36,6 +37,8 @@ func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 // FreeForDrill removes old backups if that frees enough space to drill the newest good
 // one. If that backup is encrypted and haveIdentity is false, it also allows for the
 // copy from [Folder.CopyForDrill].
+//
+// Deprecated: A drill should remove no backup. [Folder.Prune] leaves space for one.
 func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
 	list, err := f.List(ctx)
 	good := countedBackups(list)
@@ -54,10 +57,14 @@ func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decisio
 }
 
 // FreeForMail removes old backups from the store's device until MailSpace is free, if
-// that lets mail be accepted. reusable is the free space inside the store.
+// that lets mail be accepted. reusable is the free space inside the store. It first removes the
+// scratch files of checks that were killed.
 func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, error) {
 	if !sameDevice(f.Dir, f.StoreDir) {
 		return nil, nil
+	}
+	if err := errors.Join(f.removeAbandonedScratch(f.Dir), f.removeAbandonedScratch(f.StoreDir)); err != nil {
+		f.logger().Warn("cannot remove the scratch files of an interrupted check; they still use disk space", "err", err)
 	}
 	free, disk, err := f.freeSpace(f.Dir)
 	if err != nil {
@@ -88,23 +95,26 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 	return done, nil
 }
 
-// pickForEviction selects the backups to remove for d: failed ones, then unscheduled ones,
-// then scheduled ones, each oldest first. It never selects the newest good one, and selects
-// nothing if there is no good one.
+// pickForEviction selects the backups to remove for d: failed ones, those that followed a restore,
+// unscheduled ones, then scheduled ones, each oldest first. It never selects the newest good one,
+// and selects nothing if there is no good one.
 func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
 	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
 	}
-	var scheduled, unscheduled []Entry
+	var scheduled, unscheduled, afterRestore []Entry
 	for _, e := range good[1:] {
-		if e.Receipt.Unscheduled {
+		switch {
+		case e.Receipt.AfterRestore:
+			afterRestore = append(afterRestore, e)
+		case e.Receipt.Unscheduled:
 			unscheduled = append(unscheduled, e)
-		} else {
+		default:
 			scheduled = append(scheduled, e)
 		}
 	}
-	order := append(scheduled, unscheduled...) // taken from the end
+	order := slices.Concat(scheduled, unscheduled, afterRestore) // taken from the end
 	for _, e := range list {
 		if e.isFailed() {
 			order = append(order, e)
@@ -173,16 +183,13 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 // freeForBackup checks, before anything is written, that a backup of src fits into the
 // folder. It removes older backups if that is enough, but never the newest good one.
 func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []string, err error) {
-	missing, short := f.missingSpace(ctx, src, f.Dir, 1)
+	missing, short := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.Dir, 1, reservedSpace) })
 	if missing == 0 {
 		return nil, short
 	}
 	done, err := f.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed for the next backup")
 	if err == nil && len(done) == 0 {
 		err = fmt.Errorf("%w; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
-		if replaced := filepath.Join(f.StoreDir, rollbackFolder); sameDevice(replaced, f.Dir) {
-			err = fmt.Errorf("%w; the stores in %s can be removed once you no longer need to undo a restore", err, replaced)
-		}
 	}
 	return RemovedPaths(done), err
 }
@@ -191,14 +198,19 @@ func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []strin
 // size bytes to spare for verifying a new one.
 func (job *createJob) freeForSorting(ctx context.Context, size int64) error {
 	job.manifest.SortBytes = size
-	if size == 0 || job.manifest.N == 0 || job.storeDeviceFits(size) {
+	if size == 0 || job.manifest.N == 0 || job.AfterRestore || job.storeDeviceFits(size) {
 		return nil
 	}
-	free, disk, err := job.freeSpace(job.Dir)
+	missing, err := job.measureWithoutScratch(ctx, func() (int64, error) {
+		free, disk, err := job.freeSpace(job.Dir)
+		if err != nil {
+			return 0, fmt.Errorf("check the free space in %s: %w", job.Dir, err)
+		}
+		return size + reservedSpace(disk) - free, nil
+	})
 	if err != nil {
-		return fmt.Errorf("check the free space in %s: %w", job.Dir, err)
+		return err
 	}
-	missing := size + reservedSpace(disk) - free
 	done, err := job.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
 	job.manifest.Removed = append(job.manifest.Removed, RemovedPaths(done)...)
 	return err

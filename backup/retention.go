@@ -8,21 +8,25 @@ import (
 
 // Retention is the rule for how long backups stay, in a folder and in a bucket. It keeps
 // Keep scheduled backups and Keep unscheduled ones, but none that Keep scheduled ones have
-// followed. An unscheduled backup therefore never displaces a scheduled one.
+// followed. An unscheduled backup therefore never displaces a scheduled one. A backup that
+// followed a restore displaces only others that did.
 //
 // Go through a location's backups, newest first. Ask about each, and then Count it if it is good.
 type Retention struct {
 	Keep    int
 	KeepAll bool // see Folder.KeepAll
 
-	scheduled, unscheduled int // the good backups so far
+	scheduled, unscheduled, afterRestore int // the good backups so far
 }
 
 // Count records a good backup.
 func (r *Retention) Count(m Manifest) {
-	if m.Unscheduled {
+	switch {
+	case m.AfterRestore:
+		r.afterRestore++
+	case m.Unscheduled:
 		r.unscheduled++
-	} else {
+	default:
 		r.scheduled++
 	}
 }
@@ -34,10 +38,14 @@ func (r *Retention) Decide(m Manifest) (expired bool, why string) {
 		return false, "the relay's MBX_BACKUP_KEEP is unknown: set it, or start the relay"
 	case r.scheduled >= r.Keep:
 		return true, fmt.Sprintf("older than the last %d scheduled", r.Keep)
+	case m.AfterRestore && r.afterRestore >= r.Keep:
+		return true, fmt.Sprintf("older than the last %d that followed a restore", r.Keep)
 	case !m.Unscheduled:
 		return false, fmt.Sprintf("one of the last %d scheduled", r.Keep)
 	case r.unscheduled >= r.Keep:
 		return true, fmt.Sprintf("older than the last %d unscheduled", r.Keep)
+	case m.AfterRestore:
+		return false, fmt.Sprintf("one of the last %d that followed a restore", r.Keep)
 	}
 	return false, fmt.Sprintf("one of the last %d unscheduled", r.Keep)
 }

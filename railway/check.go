@@ -43,6 +43,8 @@ type Facts struct {
 	Ready    ReadyFacts
 	Backup   AgeFacts
 	Drill    AgeFacts // known only if the relay is running
+	// ReplacedNote is appended to advice about free space; see backup.ReplacedNote.
+	ReplacedNote string
 }
 
 // SettingsFacts are the relay's effective settings.

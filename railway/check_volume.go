@@ -36,7 +36,7 @@ func (c *checker) checkFreeSpace() {
 		return
 	}
 	text := fmt.Sprintf("%d MiB free on %s", c.Volume.Free>>20, c.Platform.Volume)
-	const fix = "enlarge the volume, or remove old backups; preview that with agentmbx relay backups prune --dry-run"
+	fix := "enlarge the volume, or remove old backups; preview that with agentmbx relay backups prune --dry-run" + c.ReplacedNote
 	switch least := store.LeastFree(c.Volume.Size); {
 	case c.Volume.Free < least:
 		c.fail("room", text+", so new mail is rejected", fix)

@@ -23,7 +23,7 @@ type Receipt struct {
 	Took    float64        `json:"took_seconds"`
 	Items   int64          `json:"items"` // queued and held items of real hosts
 	Checks  []backup.Check `json:"checks"`
-	Removed []string       `json:"removed_for_room,omitempty"` // backups that were removed to free space for the drill
+	Removed []string       `json:"removed_for_room,omitempty"` // backups that an earlier release removed to free space for the drill
 }
 
 // Values of [Options.Source], which describe the file that was drilled.

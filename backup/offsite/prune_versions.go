@@ -105,8 +105,8 @@ func (f *Folder) pruneVersions(ctx context.Context, s folderScan, r Retention) e
 					return f.removeIfOurs(ctx, s, r, recordContext, h)
 				}
 			case backupName().MatchString(base) && isManifest == hasManifest:
-				// Unscheduled backups expire first. removeIfOurs reads which kind this one was.
-				if !r.hasExpired(backup.Manifest{N: numberOf(base), Unscheduled: true}, good) {
+				// Unscheduled backups after a restore expire first. removeIfOurs reads which kind this one was.
+				if !r.hasExpired(backup.Manifest{N: numberOf(base), Unscheduled: true, AfterRestore: true}, good) {
 					return nil
 				}
 				if err := checkNewest(); err != nil {
@@ -166,6 +166,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 			StoreCreated time.Time `json:"store_created"`
 			N            int64
 			Unscheduled  bool
+			AfterRestore bool `json:"after_restore"`
 		}](f, signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
@@ -174,7 +175,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		if damage != nil || ofOtherStore {
 			return nil
 		}
-		if signedAs == manifestContext && !r.hasExpired(backup.Manifest{N: d.N, Unscheduled: d.Unscheduled}, s.goodBackups(r)) {
+		if signedAs == manifestContext && !r.hasExpired(backup.Manifest{N: d.N, Unscheduled: d.Unscheduled, AfterRestore: d.AfterRestore}, s.goodBackups(r)) {
 			return nil
 		}
 		if !gone && !s.mayChange(id) {

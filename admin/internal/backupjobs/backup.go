@@ -73,7 +73,8 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 }
 
 // backupToFolder takes a backup in the backup folder, which the caller holds, and then
-// prunes the older ones. A confirmed run accepts a folder that has replaced the known one.
+// prunes the older ones, unless it follows a restore.
+// A confirmed run accepts a folder that has replaced the known one.
 func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs, p period) (o Outcome, err error) {
 	if a.File != "" {
 		return o, fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
@@ -92,7 +93,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	if err != nil {
 		return o, err
 	}
-	target.Unscheduled = !due
+	target.Unscheduled, target.AfterRestore = !due, p.afterRestore
 	manifest, o, err := m.createBackup(ctx, t, a, target)
 	if err != nil {
 		return o, err
@@ -100,10 +101,12 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	m.folderWorker.markAsKnown()
 	o.detail = filepath.Base(manifest.File) + ": " + o.detail
 	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, manifest))
-	done, err := m.currentFolder().PruneAfter(ctx, manifest)
-	manifest.Pruned = backup.RemovedPaths(done)
-	o.removed = slices.Concat(o.removed, manifest.Pruned)
-	o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
+	if !p.afterRestore {
+		done, err := m.currentFolder().PruneAfter(ctx, manifest)
+		manifest.Pruned = backup.RemovedPaths(done)
+		o.removed = slices.Concat(o.removed, manifest.Pruned)
+		o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
+	}
 	if list, err := target.List(ctx); err == nil {
 		manifest.Warning = m.folderWorker.shortfallProblem(m.folderWorker.measureShortfall(list))
 	}

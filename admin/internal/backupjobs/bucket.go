@@ -236,6 +236,9 @@ func (b *bucket) requestFirstBackup(ctx context.Context) error {
 }
 
 func (b *bucket) requestBackup(ctx context.Context, why string) error {
+	if b.awaitsBackupAfterRestore(ctx) { // a retry must remove no backup either
+		why = whyRestored
+	}
 	return b.Store.Update(ctx, func(tx store.Tx) error { return jobs.MarkDue(tx, JobBackup, why) })
 }
 

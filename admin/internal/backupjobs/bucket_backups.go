@@ -132,7 +132,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 	var notes []string
 	if b.Bucket.Client().AppendOnly() {
 		o.detail += "; the bucket is append-only"
-	} else if err = t.Check(ctx); err == nil {
+	} else if err = t.Check(ctx); err == nil && !manifest.AfterRestore {
 		done, notes, err = b.applyRetention(ctx, offsite.Retention{StoreCreated: created, Checked: sent.Name})
 	}
 	pruned := backup.RemovedPaths(done)

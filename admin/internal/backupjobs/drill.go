@@ -28,23 +28,19 @@ func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome
 	if a.File != "" {
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
-	o, err := m.folderWorker.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
+	check := m.asCheck(func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
+	if m.bucketWorker != nil {
+		// Wait for a backup that is being written, which needs the same space. A drill from the
+		// bucket works even if the folder does not, and a slow bucket must not hold the folder.
+		_, _ = m.folderWorker.runExclusive(ctx, func(context.Context) (Outcome, error) { return Outcome{}, nil })
+		return m.folderWorker.runOnFile(ctx, check)
+	}
+	return m.folderWorker.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
 		if err := m.Folder.Check(); err != nil {
 			return Outcome{}, err
 		}
-		done, err := m.currentFolder().FreeForDrill(ctx, a.Identity != "" || m.IdentityFile != "" || len(m.Identities) > 0 || m.bucketWorker != nil)
-		m.folderWorker.logEviction(ctx, done, err, t.AskedBy, "before a drill")
-		removed := backup.RemovedPaths(done)
-		if m.bucketWorker != nil {
-			return Outcome{removed: removed}, nil
-		}
-		return m.runDrill(ctx, t, a, removed)
+		return check(ctx)
 	})
-	if m.bucketWorker == nil {
-		return o, err
-	}
-	// A drill from the bucket works without the folder, and a slow bucket must not hold it.
-	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, o.removed) })
 }
 
 // DrillFile rehearses a restore of a file that the operator has chosen.
@@ -52,7 +48,7 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 	if a.File == "" {
 		return Outcome{}, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
 	}
-	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a, nil) })
+	return m.folderWorker.runOnFile(ctx, m.asCheck(func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) }))
 }
 
 // checkDrill makes the checks that a drill starts with, and returns the identities that it uses.
@@ -68,10 +64,8 @@ func (m *Manager) checkDrill(t *jobs.Task, a DrillArgs) ([]age.Identity, error) 
 	return m.readIdentities(t, a.Identity)
 }
 
-// runDrill rehearses a restore and logs the result. removed lists the backups that were
-// removed to free space for it.
-func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs, removed []string) (o Outcome, err error) {
-	o.removed = removed
+// runDrill rehearses a restore and logs the result.
+func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Outcome, err error) {
 	ids, err := m.checkDrill(t, a)
 	if err != nil {
 		return o, err
@@ -93,7 +87,6 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs, remov
 	if err != nil {
 		return o, err
 	}
-	r.Removed = removed
 	o.result = r
 	if err := m.appendLog(ctx, "drill", drillLogEntry{r, t.AskedBy}); err != nil {
 		return o, err

@@ -35,7 +35,7 @@ func (m *Manager) PlanJob(ctx context.Context, q jobs.Request) (string, error) {
 }
 
 func (m *Manager) planDrill(ctx context.Context, q jobs.Request) (effect string, err error) {
-	const testRestore = "test a restore of the newest verified backup, and remove old backups if that needs their disk space"
+	const testRestore = "test a restore of the newest verified backup"
 	var a DrillArgs
 	_ = json.Unmarshal(q.Args, &a) // PlanJob has checked the arguments, which may be empty
 	t := &jobs.Task{AskedBy: q.By, Secret: q.Secret}

@@ -59,6 +59,8 @@ func (m *Manager) SetConfigFile(file []byte) {
 func (e *env) currentFolder() *backup.Folder {
 	f := *e.Folder
 	f.Keep = e.Policy().Keep
+	hasIdentity := e.IdentityFile != "" || len(e.Identities) > 0
+	f.DrillsCopy = e.Serving.Load() && e.Policy().Drill.Spec != "" && e.Bucket == nil && !hasIdentity
 	if file := e.config.Load(); file != nil {
 		f.Config = *file
 	}

@@ -36,6 +36,15 @@ func (f *folder) runOnFile(ctx context.Context, job func(context.Context) (Outco
 	return fault.Isolate(ctx, f.Log, job).Wait(ctx, f.FolderTimeout)
 }
 
+// asCheck makes a job claim the space of its scratch files; see backup.Folder.ClaimScratch.
+func (e *env) asCheck(job func(context.Context) (Outcome, error)) func(context.Context) (Outcome, error) {
+	return func(ctx context.Context) (_ Outcome, err error) {
+		ctx, release := e.Folder.ClaimScratch(ctx, e.Serving.Load() && !e.Store.IsShared())
+		defer func() { err = release(err) }()
+		return job(ctx)
+	}
+}
+
 // runInFolder is like runOnFile, but also cancels fn when the backup folder stops responding.
 func runInFolder[T any](ctx context.Context, f *folder, fn func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
-	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -19,15 +20,29 @@ import (
 func (f *folder) shortfallProblem(s backup.Shortfall) string {
 	switch {
 	case s.Missing > 0:
-		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20)
+		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20) +
+			backup.ReplacedNote(f.Folder.StoreDir)
 	case s.Fit < s.Keep && f.Bucket == nil: // a bucket keeps them all
-		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or set MBX_BACKUP_KEEP=%d", s.Fit, s.Keep, s.Fit)
+		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or set MBX_BACKUP_KEEP=%d", s.Fit, s.Keep, s.Fit) +
+			f.replacedNote()
 	}
 	return ""
 }
 
+// replacedNote is backup.ReplacedNote, unless the backup folder is on another device than the store.
+func (f *folder) replacedNote() string {
+	if space := f.lastView().space; space != nil && !space.Folder.HasStore {
+		return ""
+	}
+	return backup.ReplacedNote(f.Folder.StoreDir)
+}
+
 // measureShortfall computes the shortfall of the backups in list, and stores it for Status.
+// It keeps the earlier one while a check has scratch files.
 func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
+	if f.Folder.ScratchClaimed() {
+		return f.lastView().shortfall
+	}
 	s := f.currentFolder().Shortfall(list)
 	f.updateView(func(v *folderView) { v.shortfall = s })
 	return s
@@ -48,7 +63,7 @@ func (f *folder) measureSpace(list []backup.Entry) {
 	}
 	if err != nil { // the folder and the store have their own conditions
 		f.Log.Debug("cannot measure the disk space for the forecast", "err", err)
-	} else if !f.inUse.Load() {
+	} else if !f.inUse.Load() && !f.Folder.ScratchClaimed() {
 		f.updateView(func(v *folderView) { v.space = &space })
 	}
 }
@@ -69,50 +84,6 @@ func withRemoved(err error, removed []string) error {
 	return fmt.Errorf("%w%s", err, backup.RemovalNote(removed))
 }
 
-// maxMailRate is an upper estimate, in bytes a second, of how fast mail fills a disk.
-const maxMailRate = 100 << 20
-
-// guardSpace removes old backups from the store's device before mail would be refused.
-// It checks more often as free space shrinks, and returns when ctx ends.
-func (f *folder) guardSpace(ctx context.Context) {
-	for {
-		pause := 5 * time.Second
-		size, err := f.Source.Size(ctx)
-		if spare := size.Free + size.Reusable - backup.MailSpace(size.Disk); err == nil && spare >= 0 {
-			pause = min(pause, time.Second/10+time.Duration(spare/(maxMailRate/1000))*time.Millisecond)
-		} else if err == nil {
-			if f.freeForMail(ctx, size.Reusable) {
-				continue
-			}
-			pause = time.Second
-		}
-		if backoff.Sleep(ctx, pause) != nil {
-			return
-		}
-	}
-}
-
-// freeForMail reports whether it removed a backup. It leaves the space to a running
-// backup or drill, whose temporary files are about to go.
-func (f *folder) freeForMail(ctx context.Context, reusable int64) bool {
-	if v := f.scanNow(ctx, f.FolderTimeout); v.err != nil || len(v.list) < 2 {
-		return false
-	}
-	removed, _ := runInFolder(ctx, f, func(ctx context.Context) (bool, error) {
-		if !f.tryAcquire() {
-			return false, nil
-		}
-		defer f.release()
-		done, err := f.currentFolder().FreeForMail(ctx, reusable)
-		f.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
-		return len(done) > 0, nil
-	})
-	if removed {
-		f.scanNow(ctx, jobTimeouts*f.FolderTimeout) // so that status shows the change
-	}
-	return removed
-}
-
 func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
 	if err := f.checkReady(ctx); err != nil {
 		return nil, err
@@ -128,4 +99,47 @@ func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 		done, err := f.currentFolder().Prune(ctx)
 		return done, errors.Join(err, f.logPrune(ctx, done, actor, reason))
 	})
+}
+
+// CheckNeverPruned finds the scheduled backups that no newer ones will replace, because the relay
+// has no schedule. It uses the last listings of the folder and the bucket.
+func (m *Manager) CheckNeverPruned(storeCreated time.Time) health.Condition {
+	if m.Policy().Backup.Spec != "" || !m.Serving.Load() { // a command may not know the relay's schedule
+		return health.BackupsNeverPruned.If(false)
+	}
+	found := describeScheduled(m.folderWorker.lastView().list, m.Folder.Dir)
+	if b := m.bucketWorker; b != nil && !b.Bucket.Client().AppendOnly() {
+		found = append(found, describeScheduled(b.lastListedOf(storeCreated), b.Bucket.URL())...)
+	}
+	if len(found) == 0 {
+		return health.BackupsNeverPruned.If(false)
+	}
+	return health.BackupsNeverPruned.Because("", strings.Join(found, " and "))
+}
+
+// lastListedOf returns a store's backups in the last listing.
+func (b *bucket) lastListedOf(storeCreated time.Time) (list []backup.Entry) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, e := range b.list {
+		if !e.Foreign && e.StoreCreated.Equal(storeCreated) {
+			list = append(list, e.Entry)
+		}
+	}
+	return list
+}
+
+// describeScheduled returns a phrase about the scheduled backups in list, or nil if it has none.
+func describeScheduled(list []backup.Entry, location string) []string {
+	var count, size int64
+	for _, e := range list {
+		if e.Ours && e.Receipt.N > 0 && !e.Receipt.Unscheduled {
+			count++
+			size += e.Receipt.Bytes
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s (%s) in %s", display.Plural(count, "backup"), display.Size(size), location)}
 }

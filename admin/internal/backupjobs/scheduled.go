@@ -20,10 +20,32 @@ type period struct {
 	spec        string
 	lastSuccess time.Time // when that run ended
 	started     time.Time // when this run began
+
+	afterRestore bool // the scheduler started the run because of a restore, so it removes no backup
+}
+
+// whyRestored is the reason with which a restore requests a backup. It is a stored value.
+const whyRestored = "a restore"
+
+// awaitsBackupAfterRestore reports whether no backup has succeeded since a restore. If the store
+// cannot be read, which has its own condition, it assumes so, because that removes less.
+func (e *env) awaitsBackupAfterRestore(ctx context.Context) bool {
+	j, err := e.BackupState(ctx)
+	return err != nil || j.Wanted == whyRestored
+}
+
+// followsRestore reports whether t is the backup after a restore, or a retry of it. That ends with
+// the first scheduled time while the relay runs, or a full volume would stop backups for good.
+func (m *Manager) followsRestore(ctx context.Context, t *jobs.Task) bool {
+	schedule := m.Policy().Backup
+	if next := jobs.NextAfter(schedule.Spec, schedule.Since); !next.IsZero() && !next.After(t.Started) {
+		return false
+	}
+	return t.AskedBy == jobs.BySchedule && m.awaitsBackupAfterRestore(ctx)
 }
 
 func (m *Manager) periodOf(ctx context.Context, t *jobs.Task) period {
-	p := period{spec: m.Policy().Backup.Spec, started: t.Started}
+	p := period{spec: m.Policy().Backup.Spec, started: t.Started, afterRestore: m.followsRestore(ctx, t)}
 	if p.spec == "" || !m.Serving.Load() { // a command may not know the relay's schedule
 		return p
 	}

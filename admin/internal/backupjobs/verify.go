@@ -21,7 +21,7 @@ type VerifyArgs struct {
 
 // Verify checks a backup in full. A bad backup fails the job, with the report as its result.
 func (m *Manager) Verify(ctx context.Context, t *jobs.Task, a VerifyArgs) (Outcome, error) {
-	return m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) { return m.verifyBackup(ctx, t, a) })
+	return m.folderWorker.runOnFile(ctx, m.asCheck(func(ctx context.Context) (Outcome, error) { return m.verifyBackup(ctx, t, a) }))
 }
 
 func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o Outcome, err error) {

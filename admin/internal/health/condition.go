@@ -140,6 +140,18 @@ func (k *Kind) Because(subject, detail string) Condition {
 	return c
 }
 
+// WithNote returns the condition with a clause appended to its text and its alert, unless it is absent.
+func (c Condition) WithNote(note string) Condition {
+	if !c.Active() || note == "" {
+		return c
+	}
+	c.Cause, c.lacksNext = c.Text()+note, false
+	if c.AlertText != "" {
+		c.AlertText += note
+	}
+	return c
+}
+
 // Active reports whether the condition is present.
 func (c Condition) Active() bool { return c.Cause != "" }
 

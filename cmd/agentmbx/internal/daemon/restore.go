@@ -36,7 +36,7 @@ func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.Restore
 	restore, err := storage.PlanRestore(ctx, storage.PlanOptions{RestoreAction: a, Settings: lr.restartSettings(), Store: lr.store.(*sqlite.Store),
 		Key: lr.key, Epoch: id, CanServe: lr.canServe, Progress: progress, Log: lr.log})
 	if err != nil {
-		return nil, toAdminError(err)
+		return nil, toAdminError(backup.ExplainSpace(err, lr.settings.StoreDir))
 	}
 	return &restorePlan{relay: lr, restore: restore}, nil
 }
@@ -129,7 +129,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	receipt, err := p.restore.Run(ctx, p.actor, s.log)
 	if err != nil && !errors.Is(err, backup.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", cmdutil.OneLine(err))
-		p.done(receipt, toAdminError(err))
+		p.done(receipt, toAdminError(backup.ExplainSpace(err, s.settings.StoreDir)))
 		return ctx.Err()
 	}
 	if err != nil {

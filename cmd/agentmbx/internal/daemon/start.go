@@ -126,7 +126,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			s.log.Info("stopped during start-up")
 			return nil, nil
 		}
-		err = storage.ExplainStart(ctx, s.settings, err)
+		err = backup.ExplainSpace(storage.ExplainStart(ctx, s.settings, err), s.settings.StoreDir)
 		text := cmdutil.OneLine(err)
 		isNew := withoutDigits(text) != lastError
 		if isNew && errors.Is(err, sqlite.ErrOtherKey) {

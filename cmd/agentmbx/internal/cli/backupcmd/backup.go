@@ -161,11 +161,13 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			keepErr := folder.applyKeep(&m)
 			return cmdutil.Render(m, advice.printManifest).FailWith(keepErr), nil
 		}
+		release := func(err error) error { return err }
 		if !fetch {
 			options.Scratch = scratchFolder(s, m.File)
+			ctx, release = claimScratch(ctx, s)
 		}
 		checked, err := verifyCopy(ctx, e, m, options)
-		if err != nil {
+		if err := release(err); err != nil {
 			return nil, errors.Join(err, uploadErr)
 		}
 		keepErr := folder.applyKeep(&checked.Manifest)

@@ -156,6 +156,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	}
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
 	o := drill.Options{File: a.File, Key: key, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
+	ctx, release := claimScratch(ctx, s)
 	var receipt drill.Receipt
 	if offsite.IsURL(a.File) {
 		receipt, err = drillRemote(ctx, e, s, o)
@@ -163,6 +164,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 		o.Scratch, o.Record = scratchFolder(s, a.File), verificationRecorder(e, s)
 		receipt, err = drill.Run(ctx, o)
 	}
+	err = release(err)
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
 		return errkind.Usage(fmt.Errorf("%w with --identity", err))

@@ -90,7 +90,7 @@ backup and for a copy of the replaced store.`,
 	cmdutil.File.FlagVar(cmd, &c.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		c.DryRun = c.flags.DryRun
-		err := c.run(ctx, s, args[0])
+		err := backup.ExplainSpace(c.run(ctx, s, args[0]), s.StoreDir)
 		if errkind.IsSet(err) {
 			return err
 		}

@@ -53,13 +53,20 @@ func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay
 	if err != nil {
 		return err
 	}
+	claimed, release := claimScratch(ctx, s)
+	defer release(nil)
+	context.AfterFunc(claimed, func() { // the command may be waiting for a confirmation
+		if errors.Is(context.Cause(claimed), backup.ErrNoSpace) {
+			_ = release(os.RemoveAll(staging)) // the removal below reports a failure
+		}
+	})
 	defer func() {
 		if !errors.Is(err, workflow.ErrRestoreUnknown) { // otherwise the relay needs the copy, and removes it
 			err = errors.Join(err, os.RemoveAll(staging))
 		}
 	}()
 	if err := stageBackup(file, staging); err != nil {
-		return fmt.Errorf("the relay cannot read %s, so it must be copied into %s: %w", file, s.StoreDir, err)
+		return fmt.Errorf("the relay cannot read %s, so it must be copied into %s: %w", file, s.StoreDir, backup.ExplainSpace(err, s.StoreDir))
 	}
 	return c.viaRelay(ctx, relay, admin.RestoreAction{File: filepath.Join(relayPath, filepath.Base(file)), CopyOf: file})
 }

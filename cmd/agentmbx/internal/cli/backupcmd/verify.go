@@ -163,6 +163,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
 	options.Progress = show
+	ctx, release := claimScratch(ctx, s)
 	var report backup.Report
 	if offsite.IsURL(path) {
 		report, err = verifyRemote(ctx, e, s, path, options)
@@ -170,6 +171,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		report, err = backup.Verify(ctx, path, options)
 		report.MarkCleared = recordVerification(e, s, report, err)
 	}
+	err = release(err)
 	finish()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
@@ -187,6 +189,12 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		return errkind.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	return err
+}
+
+// claimScratch keeps a check in this process from costing a running relay its backups or its space for mail.
+func claimScratch(ctx context.Context, s config.Settings) (_ context.Context, release func(error) error) {
+	serving := !storage.Locate(s).Shared() && storage.IsListening(ctx, s.StoreDir)
+	return (&backup.Folder{StoreDir: s.StoreDir}).ClaimScratch(ctx, serving)
 }
 
 // scratchFolder returns the folder in which to decrypt or drill the backup at path.

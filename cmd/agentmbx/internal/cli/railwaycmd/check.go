@@ -123,6 +123,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	}
 	f.Volume = railway.InspectFolder(f.Platform.Volume)
 	f.Store = storeFacts(s, f.Platform.Volume)
+	f.ReplacedNote = backup.ReplacedNote(s.StoreDir)
 	f.Backup.Off, f.Drill.Off = s.BackupSchedule == "off", s.DrillSchedule == "off"
 	h, held, err := sqlite.ReadHolder(s.StoreDir)
 	if errors.Is(err, fs.ErrNotExist) { // no folder, so no lock

@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// claimedPlan is a plan that holds a claim from backup.Folder.ClaimScratch for its download.
+type claimedPlan struct {
+	RestorePlan
+	release func(error) error
+}
+
+// planWithClaim makes a plan whose files cost no backup. The plan is dropped if mail needs their
+// space, also while it awaits confirmation.
+func (l *Local) planWithClaim(ctx context.Context, id string, a RestoreAction, progress func(string, int64, int64)) (claimed RestorePlan, err error) {
+	ctx, release := l.o.Backups.ClaimScratch(ctx, true)
+	defer func() {
+		if claimed == nil {
+			err = release(err)
+		}
+	}()
+	plan, err := l.o.PlanRestore(ctx, id, a, progress)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() {
+		if errors.Is(context.Cause(ctx), backup.ErrNoSpace) {
+			l.o.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+backup.ReplacedNote(l.o.Backups.StoreDir))
+		}
+	})
+	return claimedPlan{plan, release}, nil
+}
+
+func (p claimedPlan) Discard() {
+	p.RestorePlan.Discard()
+	_ = p.release(nil) // it has no error of its own
+}
+
+func (p claimedPlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
+	p.RestorePlan.Restart(actor, func(receipt backup.RestoreReceipt, err error) {
+		_ = p.release(nil) // mail cannot stop the restore itself, so err stays
+		done(receipt, err)
+	})
+}
