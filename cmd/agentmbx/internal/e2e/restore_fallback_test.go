@@ -161,3 +161,17 @@ func TestBackupThatSavedTheRelayDidNotCrash(t *testing.T) {
 		t.Errorf("got a crashed run:\n%s", runs.out)
 	}
 }
+
+// The backup that follows the restore does not prune the copy that the restore has marked.
+//
+//test:bucket
+func TestListAfterRestoringTheOtherCopy(t *testing.T) {
+	r := newBucketRelay(t, "MBX_BACKUP_KEEP=1")
+	r.serveHosts()
+	m, _ := r.backup()
+	flipBitInFile(t, m.File)
+	r.restoreReceipt("latest", "--restart", "--yes")
+	r.awaitBackup()
+	r.wantMarked(m.File)
+	r.run("backups").want(t, 0, filepath.Base(r.status().Backup.Path)+" was taken after a restore")
+}
