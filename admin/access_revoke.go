@@ -72,11 +72,15 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
 	}
-	was, held, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
+	var was bool
+	err = l.backups.RetryWithSpace(ctx, a.DryRun, func() error {
+		changed, held, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
+		was, r.Held = was || changed, held
+		return err
+	})
 	if err != nil {
 		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
 	}
-	r.Held = held
 	if r.HostResult, err = l.revocationResult(ctx, a, was); err != nil {
 		return r, err
 	}

@@ -37,12 +37,12 @@ func OutcomeText(value string) string {
 
 // Hold implements [Service].
 func (l *Local) Hold(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Hold)
+	return a.applyToItems(ctx, reasonRequired, l.withSpace(l.o.Relay.Hold, a.DryRun))
 }
 
 // Release implements [Service].
 func (l *Local) Release(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.applyToItems(ctx, reasonOptional, l.o.Relay.Release)
+	return a.applyToItems(ctx, reasonOptional, l.withSpace(l.o.Relay.Release, a.DryRun))
 }
 
 // Discard implements [Service].
@@ -50,9 +50,22 @@ func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
 }
 
+type itemsFunc func(context.Context, []relay.ItemRef, relay.Action) ([]relay.Outcome, error)
+
+// withSpace lets old backups make way for the mail that move copies, except in a dry run.
+func (l *Local) withSpace(move itemsFunc, dryRun bool) itemsFunc {
+	return func(ctx context.Context, items []relay.ItemRef, a relay.Action) (list []relay.Outcome, err error) {
+		err = l.backups.RetryWithSpace(ctx, dryRun, func() (err error) {
+			list, err = move(ctx, items, a)
+			return err
+		})
+		return list, err
+	}
+}
+
 // applyToItems validates the action, calls apply on its items and counts the outcomes. The
 // relay validates the items themselves.
-func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply func(context.Context, []relay.ItemRef, relay.Action) ([]relay.Outcome, error)) (r ItemResult, err error) {
+func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply itemsFunc) (r ItemResult, err error) {
 	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}

@@ -24,7 +24,11 @@ func (l *Local) ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.M
 	if err := a.validateWithKey(a.Op != relay.MailRelease); err != nil {
 		return relay.MailBatch{}, err
 	}
-	b, err := l.o.Relay.ChangeSenderMail(ctx, a.Key, a.Op, a.After, a.toRelayAction(a.DryRun))
+	var b relay.MailBatch
+	err := l.backups.RetryWithSpace(ctx, a.DryRun, func() (err error) {
+		b, err = l.o.Relay.ChangeSenderMail(ctx, a.Key, a.Op, a.After, a.toRelayAction(a.DryRun))
+		return err
+	})
 	return b, translateError(err)
 }
 

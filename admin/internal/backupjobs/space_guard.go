@@ -2,10 +2,12 @@ package backupjobs
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -82,12 +84,42 @@ func (g *spaceGuard) freeForMail(ctx context.Context, reusable int64) bool {
 			return false, nil
 		}
 		defer g.release()
-		done, err := g.currentFolder().FreeForMail(ctx, reusable)
-		g.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
-		return len(done) > 0, nil
+		return g.evictForMail(ctx, reusable), nil
 	})
 	if removed {
 		g.scanNow(ctx, jobTimeouts*g.FolderTimeout) // so that status shows the change
 	}
 	return removed
+}
+
+// evictForMail reports whether it removed a backup. The caller holds f.lock.
+func (f *folder) evictForMail(ctx context.Context, reusable int64) bool {
+	done, err := f.currentFolder().FreeForMail(ctx, reusable)
+	f.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
+	return len(done) > 0
+}
+
+// RetryWithSpace calls move, which holds or releases mail. If the disk is too full for that, it
+// removes old backups and calls it again. Such an action may need more space at once than the
+// guard keeps after a restore, and no sender retries it.
+func (m *Manager) RetryWithSpace(ctx context.Context, dryRun bool, move func() error) error {
+	err := move()
+	refusal, ok := errors.AsType[*relay.Error](err)
+	full := ok && errors.Is(refusal.Fault(), store.ErrFull)
+	if !full || dryRun || m.Store.IsShared() || !m.Serving.Load() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, jobTimeouts*m.FolderTimeout)
+	defer cancel()
+	_, freeErr := m.folderWorker.runExclusive(ctx, func(ctx context.Context) (Outcome, error) {
+		size, err := m.Source.Size(ctx)
+		if err == nil && !m.Folder.ScratchClaimed() {
+			m.folderWorker.evictForMail(ctx, size.Reusable)
+		}
+		return Outcome{}, err
+	})
+	if freeErr != nil {
+		m.Log.Warn("cannot remove old backups to free disk space for mail", "err", freeErr)
+	}
+	return move()
 }

@@ -45,7 +45,7 @@ func (f lockedFolder) rollbackWarning(path string) string {
 	if f.backupFits() {
 		return ""
 	}
-	return "there is not enough disk space for the next backup: move " + path + " to another disk, or delete it"
+	return "there is not enough disk space for the next backup: move " + path + " to another disk, or free other space" + backup.ReplacedNote(f.s.StoreDir)
 }
 
 // backupFits reports whether the default backup folder has space for a copy of the store.

@@ -67,7 +67,7 @@ func (f *restoreFrom) run(ctx context.Context) (restored bool, err error) {
 		return false, errors.Join(err, checkErr)
 	}
 	f.history.Used.add(f.settings.RestoreFrom)
-	why := cmdutil.OneLine(err) + "; to try this backup again, set " + f.history.Used.nextSetting(f.settings.RestoreSource())
+	why := cmdutil.OneLine(backup.ExplainSpace(err, f.settings.StoreDir)) + "; to try this backup again, set " + f.history.Used.nextSetting(f.settings.RestoreSource())
 	f.history.Failures[f.settings.RestoreFrom] = why
 	if saveErr := f.history.markUsed(f.settings); saveErr != nil {
 		return false, errors.Join(err, saveErr)
