@@ -99,7 +99,7 @@ type RestoreOptions struct {
 }
 
 // Restore replaces the store in o.StoreDir with a backup, under a new epoch.
-// Revocations, denials and other access changes made since the backup are merged in.
+// Queued mail, revocations and other access changes since the backup are merged in.
 // The replacement is one atomic rename.
 //
 // [ErrBad], [ErrEncrypted] and [fs.ErrNotExist] report a problem with the backup.
@@ -146,6 +146,7 @@ type restoreJob struct {
 	copied          bool         // the backup has been copied to the work folder
 	waitForSync     func() error // waits until that copy is on disk
 	beganWriting    bool         // an error should now add that the store was not changed
+	withoutMail     bool         // the current store's queued mail does not fit
 	swapped         bool         // the new store is in place
 }
 
@@ -247,7 +248,7 @@ func (job *restoreJob) buildNewStore(ctx context.Context) (err error) {
 		job.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
 	if r := job.report.Receipt; r != nil && r.Redacted {
-		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits")
+		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits, unless the replaced store has it")
 	}
 	if err := job.checkSpace(); err != nil {
 		return err
@@ -317,46 +318,6 @@ func (job *restoreJob) loadAccess(ctx context.Context) (err error) {
 		job.callerWarnings = job.Warnings()
 		job.receipt.Warnings = append(job.receipt.Warnings, job.callerWarnings...)
 	}
-	return nil
-}
-
-// mergeIntoCopy gives the copy a new epoch and merges the current store's changes into it.
-// With Force, a current store that turns out to be damaged is salvaged. An error in the
-// new file is never blamed on the current store.
-func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
-	r := sqlite.RestoreOptions{Epoch: job.receipt.To, At: job.startedAt, Now: job.Now, Access: job.accessRecords, Salvage: job.current.salvage, Key: job.PrivateKey,
-		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true}
-	if job.Evidence != nil {
-		r.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
-			return job.Evidence(key, job.receipt)
-		}
-	}
-	if job.Consume {
-		r.Consume = cmp.Or(job.ConsumeAs, job.Source)
-	}
-	c, err := job.mergeCurrent(ctx, r)
-	if errors.Is(err, sqlite.ErrReplaced) && r.Salvage == nil {
-		if err = job.handleCurrentError(ctx, err, job.current.path); err != nil {
-			return err
-		}
-		job.current.path, r.Salvage = "", job.current.salvage
-		if err = job.nameRollback(); err != nil {
-			return err
-		}
-		// The failed merge may be committed, so start from a fresh copy.
-		if err = errors.Join(job.waitForSync(), os.Remove(job.newPath)); err != nil {
-			return err
-		}
-		job.copied = false
-		if err = job.prepareCopy(ctx); err != nil {
-			return err
-		}
-		c, err = sqlite.PrepareRestore(ctx, job.newPath, "", r)
-	}
-	if err != nil {
-		return fmt.Errorf("prepare the restored store: %w", err)
-	}
-	job.receipt.Carried, job.receipt.After = c, c.After
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -29,7 +30,7 @@ type RestoreReceipt struct {
 	To            string             `json:"to"`           // the new epoch
 	Before        *store.Totals      `json:"before"`       // the replaced store's totals; nil if it was missing or unreadable
 	After         store.Totals       `json:"after"`
-	NewerMail     int64              `json:"newer_mail"` // items in the replaced store that the backup lacks
+	NewerMail     int64              `json:"newer_mail"` // queued items that were not preserved, and must be resent
 	Carried       sqlite.MergeResult `json:"carried"`
 	Rollback      string             `json:"rollback,omitempty"` // where the replaced store is kept
 	RollbackBytes int64              `json:"rollback_bytes,omitempty"`
@@ -71,9 +72,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		job.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
 			job.current.info.Schema, job.receipt.Rollback)
 	}
-	if c.NewerMail > 0 {
-		job.addWarning("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
-	}
+	job.receipt.Warnings = append(job.receipt.Warnings, job.mailWarnings(c)...)
 	if c.HeldAgain > 0 {
 		job.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
 	}
@@ -94,6 +93,24 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		}
 	}
 	return json.Marshal(job.receipt)
+}
+
+// mailWarnings say why queued mail of the replaced store was not preserved.
+func (job *restoreJob) mailWarnings(c sqlite.MergeResult) (warnings []string) {
+	if c.DamagedMail > 0 {
+		warnings = append(warnings, fmt.Sprintf("the restore skips %s of the replaced store: senders must resend that mail",
+			display.Plural(c.DamagedMail, "damaged item")))
+	}
+	if n := c.NewerMail - c.DamagedMail; n > 0 {
+		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: senders must resend that mail", display.Plural(n, "queued item"))
+		if job.dryRun {
+			text += "; to keep it, free up space first"
+		} else if job.receipt.Undo != "" {
+			text += "; to get it back, free up space and undo the restore"
+		}
+		warnings = append(warnings, text)
+	}
+	return warnings
 }
 
 // alertRestored is the kind of alert that a restore causes.
@@ -118,5 +135,5 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	}
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
 		wire.FormatTime(job.receipt.TakenAt), max(time.Duration(job.receipt.AgeSeconds)*time.Second, 0), job.receipt.To, merged)
-	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(append([]string{text}, job.callerWarnings...), "; ")}
+	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(slices.Concat([]string{text}, job.callerWarnings, job.mailWarnings(c)), "; ")}
 }

@@ -21,15 +21,15 @@ func TestRestoreAndRollback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.SeqFloors != 1 || c.EncAds != 0 || c.EncAdRecords != 0 || c.Held != 1 || r.NewerMail != 1 {
+	if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.SeqFloors != 1 || c.EncAds != 0 || c.EncAdRecords != 0 || c.Held != 1 || c.Mail != 1 || r.NewerMail != 0 {
 		t.Errorf("carried: got %+v, %d newer; want one revocation, list, floor, held item and newer message", c, r.NewerMail)
 	}
-	if r.From != old.epoch || r.To == old.epoch || r.BackupEpoch != old.epoch || r.AgeSeconds != 48*3600 || r.Before == nil || r.Before.Items != 22 || r.After.Items != 21 {
+	if r.From != old.epoch || r.To == old.epoch || r.BackupEpoch != old.epoch || r.AgeSeconds != 48*3600 || r.Before == nil || r.Before.Items != 22 || r.After.Items != 22 {
 		t.Errorf("got %+v; want the epochs, the age and the counts of both", r)
 	}
 	now := readState(t, dir)
-	if now.epoch != r.To || now.restores != 1 || now.held != 2 || now.contents == old.contents {
-		t.Errorf("got %+v; want the receipt's epoch, the restore in the log, both held items", now)
+	if now.epoch != r.To || now.restores != 1 || now.held != 2 || now.contents != old.contents {
+		t.Errorf("got %+v; want the receipt's epoch, the restore in the log, and every change since the backup", now)
 	}
 	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve",
 		"rollback/" + filepath.Base(r.Rollback), "rollback/" + filepath.Base(r.Rollback) + ".json"}) {

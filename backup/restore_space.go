@@ -16,17 +16,43 @@ func (job *restoreJob) checkSpace() error {
 	if !job.copied {
 		need += job.report.Bytes
 	}
-	var old int64
-	for _, suffix := range []string{"", "-wal"} {
-		if st, err := os.Lstat(job.dbPath + suffix); err == nil {
-			old += st.Size()
-		}
-	}
-	if old > 0 && job.mustCopyCurrent() {
+	if old := job.currentSize(); old > 0 && job.mustCopyCurrent() {
 		need += old
 	}
 	return job.requireFree(need)
 }
+
+// currentSize returns the size of the current store with its WAL.
+func (job *restoreJob) currentSize() (size int64) {
+	for _, suffix := range []string{"", "-wal"} {
+		if st, err := os.Lstat(job.dbPath + suffix); err == nil {
+			size += st.Size()
+		}
+	}
+	return size
+}
+
+// spaceForMail returns the bytes that the current store's queued mail may add to the new store.
+// That mail must not make the relay remove backups or refuse new mail.
+func (job *restoreJob) spaceForMail() (int64, error) {
+	free, err := job.Free(job.StoreDir)
+	if err != nil {
+		return 0, fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
+	}
+	free -= sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
+	if !job.current.copied && !job.canLink() { // the rollback copy is written later
+		free -= job.currentSize()
+	}
+	_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
+	keepFree := MailSpace(disk)
+	if free < keepFree { // leaving the mail out would save no backup
+		keepFree = reservedSpace(disk)
+	}
+	return max(free-keepFree-journalEstimate, minSpaceForMail), nil
+}
+
+// minSpaceForMail lets a few hundred messages be preserved on any disk that can hold them.
+const minSpaceForMail = 1 << 20
 
 // mustCopyCurrent reports whether the restore needs a copy of the current store, to read it
 // or to keep it for a rollback.

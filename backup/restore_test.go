@@ -168,7 +168,7 @@ func TestRestoreRefuses(t *testing.T) {
 			}
 		})
 	}
-	if r, err := restoreInto(t, copyDir(t, dir), sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{id} }); err != nil || r.After.Items != 21 {
+	if r, err := restoreInto(t, copyDir(t, dir), sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{id} }); err != nil || r.After.Items != 22 {
 		t.Errorf("with its identity: got %+v, %v; want it restored", r.After, err)
 	}
 }

@@ -57,7 +57,7 @@ func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.Held != 1 || r.NewerMail != 1 || r.From != old.epoch {
+			if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.Held != 1 || c.Mail != 1 || r.From != old.epoch {
 				t.Errorf("got %+v; want all of it carried", c)
 			}
 			wantRollback(t, dir, r, old)

@@ -11,7 +11,7 @@ import (
 
 // RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
-// none of them is enrolled, approved, revoked or forgotten, or has a sign-in. It also revokes a host
+// none of them is enrolled, approved, revoked or forgotten, or has a sign-in or mail. It also revokes a host
 // that uses a sign-in which this one has left behind.
 func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) (was bool, err error) {
 	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
@@ -96,7 +96,7 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 }
 
 // hostName returns the name in the first enrolment or approval of one of a host's keys, or ""
-// for a host that is forgotten or has only a sign-in. It returns store.ErrNotFound for any other host.
+// for a host that is forgotten or has only a sign-in or mail. It returns store.ErrNotFound for any other host.
 func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 	for _, key := range keys {
 		if e, err := lastEnrolment(tx, key); !errors.Is(err, store.ErrNotFound) {
@@ -113,6 +113,20 @@ func (tx *txn) hostName(keys []wire.PublicKey) (string, error) {
 		if list, err := readSignIns(tx, key); len(list) > 0 || err != nil {
 			return "", err
 		}
+		if has, err := tx.r.hasMail(tx, key); has || err != nil {
+			return "", err
+		}
 	}
 	return "", store.ErrNotFound
+}
+
+// hasMail reports whether the store has an item from or to a host. A restore preserves mail without
+// the enrolments of its hosts.
+func (r *Relay) hasMail(v store.Reader, key wire.PublicKey) (bool, error) {
+	if key == r.pub { // the sender of notices is not a host
+		return false, nil
+	}
+	queue, errQueue := v.QueueUsage(key)
+	sent, errSent := hasSentMail(v, key)
+	return queue.Items > 0 || sent, errors.Join(errQueue, errSent)
 }

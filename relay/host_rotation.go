@@ -88,11 +88,14 @@ func (r *Relay) applyRotation(tx *txn, rot wire.Rotation, name string, current w
 }
 
 // planRotation returns the old key's last enrolment, or the reason to refuse the rotation. For a
-// key without one, it returns the result of unenrolledOldKey.
+// key without one, it returns the result of unenrolledOldKey or oldKeyWithMail.
 func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (Departure, error) {
 	old, err := lastEnrolment(v, rot.OldPub)
 	if errors.Is(err, store.ErrNotFound) {
 		old.Enrolment, err = r.unenrolledOldKey(v, rot)
+	}
+	if errors.Is(err, store.ErrNotFound) {
+		old, err = r.oldKeyWithMail(v, rot)
 	}
 	if ignoreNotFound(err) != nil {
 		return old, err
@@ -124,6 +127,27 @@ func (r *Relay) unenrolledOldKey(v store.Reader, rot wire.Rotation) (e store.Enr
 	e.Name = rot.Host
 	e.AuthorizedBy, err = r.approvalForRotation(v, rot)
 	return e, err
+}
+
+// oldKeyWithMail describes an old key of which a restore has preserved only the mail. It rotates like a host
+// that has left, so that its mail follows it and no key is enrolled. It returns store.ErrNotFound for any
+// other key, and on a private relay, which knows its hosts by their approvals or sign-ins.
+func (r *Relay) oldKeyWithMail(v store.Reader, rot wire.Rotation) (d Departure, err error) {
+	if has, err := r.hasMail(v, rot.OldPub); err != nil || !has {
+		return d, cmp.Or(err, store.ErrNotFound)
+	}
+	approval, errApproval := r.needsApproval(v)
+	_, forgotten, errForgotten := accountOfKey(v, rot.OldPub)
+	next, errNext := lastEnrolment(v, rot.NewPub)
+	if err := cmp.Or(errApproval, errForgotten, ignoreNotFound(errNext)); err != nil {
+		return d, err
+	}
+	if approval || r.Hosted() || forgotten || !next.Live() {
+		return d, store.ErrNotFound
+	}
+	d.Enrolment = store.Enrolment{Key: rot.OldPub, Name: cmp.Or(next.Name, rot.Host), AuthorizedBy: next.AuthorizedBy, EnrolledAt: r.now()}
+	d.LeftAt = r.now()
+	return d, nil
 }
 
 // refuseOldKey returns the refusal of a rotation whose old key is not live. Older hosts

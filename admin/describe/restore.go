@@ -63,12 +63,16 @@ func storeContents(t *store.Totals) string {
 }
 
 func newerMail(r backup.RestoreReceipt) string {
-	text := fmt.Sprintf("%d queued items are not in the backup and must be resent by their senders", r.NewerMail)
+	kept := display.Plural(r.Carried.Mail, "queued item") + " kept"
 	switch {
+	case r.Before != nil && r.NewerMail == 0:
+		return kept
 	case r.Before != nil:
-		return text
+		return fmt.Sprintf("%s; senders must resend %d", kept, r.NewerMail)
 	case r.NewerMail > 0: // counted in the readable rows of a damaged store
-		return "at least " + text
+		return fmt.Sprintf("%s; senders must resend at least %d", kept, r.NewerMail)
+	case r.Carried.Mail > 0:
+		return kept + "; senders must resend any that could not be read"
 	}
 	return "unknown: senders resend any mail that was queued after the backup"
 }

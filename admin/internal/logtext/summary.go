@@ -78,7 +78,7 @@ func knownSummary(kind string, raw json.RawMessage) []string {
 		var r backup.RestoreReceipt
 		if json.Unmarshal(raw, &r) == nil && r.Source != "" {
 			return append([]string{path.Base(r.Source), "taken " + display.Time(r.TakenAt), countItems(r.After.Items),
-				countItems(r.NewerMail) + " newer than the backup"}, r.Warnings...)
+				countItems(r.Carried.Mail+r.NewerMail) + " newer than the backup"}, r.Warnings...)
 		}
 	}
 	return nil

@@ -121,16 +121,17 @@ func TestRestoreAfterRedelivery(t *testing.T) {
 			return errors.Join(err, push(tx, it))
 		}
 	}
-	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "held"), pushItem("beta", "alpha", "lost"), ackedAll("beta")),
-		inSequence(redelivered("held"), redelivered("lost"), holdItem("beta", "held", late, "ops")))
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "held"), pushItem("beta", "alpha", "queued"), ackedAll("beta")),
+		inSequence(redelivered("held"), redelivered("queued"), holdItem("beta", "held", late, "ops")))
 	s, done := mustRenew(t, copied, current, RestoreOptions{})
-	if done.NewerMail != 1 {
-		t.Errorf("newer mail: got %d; want 1", done.NewerMail)
+	if done.Mail != 1 {
+		t.Errorf("newer mail: got %d; want 1", done.Mail)
 	}
 	mustView(t, s, func(r store.Reader) error {
 		wantHeld(t, r, "held beta ops")
 		wantAcked(t, r, "beta", "alpha", "held", false)
-		wantAcked(t, r, "beta", "alpha", "lost", true)
+		wantAcked(t, r, "beta", "alpha", "queued", false)
+		wantQueue(t, r, "beta", "queued")
 		return nil
 	})
 }

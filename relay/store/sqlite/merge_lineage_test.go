@@ -244,7 +244,7 @@ func TestRollbackMergesNothingTwice(t *testing.T) {
 	applyChanges(t, first, appendLog("backup", `{"after":"restore"}`, restoreTime))
 	checkedClose(t, first)
 	second, done := mustRenew(t, current, checkpointedFile(t, first.Dir()), RestoreOptions{Epoch: "third", At: restoreTime.Add(time.Hour)})
-	if done.Revocations != 0 || done.SenderLists != 0 || done.NewerMail != 0 {
+	if done.Revocations != 0 || done.SenderLists != 0 || done.Mail != 0 {
 		t.Errorf("rollback: got %+v; want only the log merged", done)
 	}
 	mustView(t, second, func(r store.Reader) error {

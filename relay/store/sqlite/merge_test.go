@@ -33,7 +33,7 @@ func TestMerge(t *testing.T) {
 			before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha"), putEncKeys("beta", "one", early)),
 			after: inSequence(pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"), revokeHost("gamma", late),
 				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again unchanged
-			want: MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1, NewerMail: 2},
+			want: MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1, Mail: 2},
 			check: func(t *testing.T, r store.Reader) {
 				e, err := r.Enrolment(key("gamma"))
 				if err != nil || !e.RevokedAt.Equal(late) {
@@ -42,7 +42,7 @@ func TestMerge(t *testing.T) {
 				if _, named, err := r.Accepts(key("beta"), key("delta")); err != nil || !named {
 					t.Errorf("delta: got %v, %v; want it in beta's list", named, err)
 				}
-				wantQueue(t, r, "beta", "m1")
+				wantQueue(t, r, "beta", "m1", "m4", "m5")
 				if head, err := r.Head(key("beta")); err != nil || head != 3 {
 					t.Errorf("head: got %d, %v; want 3, what the replaced store reached", head, err)
 				}
@@ -77,12 +77,12 @@ func TestMerge(t *testing.T) {
 		{name: "a rotation", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "gamma", "m2"), putSenderList("beta", early, "alpha", "gamma"),
 			putSenderList("alpha", early, "beta"), putEncKeys("beta", "one", early)),
 			after: inSequence(rotateKey("beta", "beta2", late), pushItem("beta2", "alpha", "m3")),
-			want:  MergeResult{Rotations: 1, SeqFloors: 1, NewerMail: 1},
+			want:  MergeResult{Rotations: 1, SeqFloors: 1, Mail: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
 				wantLive(t, r, "beta2", true)
 				wantQueue(t, r, "beta")
-				wantQueue(t, r, "beta2", "m1", "m2")
+				wantQueue(t, r, "beta2", "m1", "m2", "m3")
 				if _, named, err := r.Accepts(key("beta2"), key("gamma")); !named || err != nil {
 					t.Errorf("its list: got %v, %v; want it to follow", named, err)
 				}

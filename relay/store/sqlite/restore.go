@@ -40,6 +40,11 @@ type RestoreOptions struct {
 	// Disposable allows PrepareRestore to commit first and then check the result on two cores.
 	// The caller must discard the file after any error.
 	Disposable bool
+	// MaxMailBytes limits how much the current store's queued mail may enlarge the file. Beyond
+	// that, the merge fails with store.ErrFull. 0 means no limit.
+	MaxMailBytes int64
+	// WithoutMail only counts that mail, in MergeResult.NewerMail.
+	WithoutMail bool
 }
 
 // MergeResult counts what a restore merged from the replaced store. [merge.Result] describes
@@ -66,7 +71,8 @@ func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot 
 	if err := revrecord.ValidateAll(o.Access); err != nil {
 		return MergeResult{}, err
 	}
-	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable, Snapshot: snapshot, Report: o.recordRestore}
+	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable,
+		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, Snapshot: snapshot, Report: o.recordRestore}
 	if o.Salvage != nil {
 		opts.Salvage = o.Salvage.db
 	}
@@ -112,7 +118,8 @@ func (o RestoreOptions) recordRestore(t *tx, result MergeResult) error {
 }
 
 // Salvage holds the readable rows of a damaged store in a temporary database, so
-// that PrepareRestore can merge them as it would those of a sound store. Mail is not copied.
+// that PrepareRestore can merge them as it would those of a sound store. Queued mail is not copied,
+// so the damaged file must stay in place until then.
 type Salvage struct{ db *salvage.DB }
 
 // OpenSalvage reads what it can of the damaged store at path and of its WAL, and

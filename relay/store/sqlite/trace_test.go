@@ -83,7 +83,7 @@ func TestCopiesAfterARestore(t *testing.T) {
 		inSequence(discard("beta", "alpha", "m1"), ackedAll("beta"), pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"),
 			holdItem("beta", "m5", late, "ops"), rotateKey("beta", "beta1", late)))
 	s, _ := mustRenew(t, copied, current, RestoreOptions{})
-	wantCopies(t, s, "m1 held false", "m2 expired true", "m3 queued false", "m5 held false")
+	wantCopies(t, s, "m1 held false", "m2 expired true", "m3 queued false", "m4 queued false", "m5 held false")
 }
 
 // Other senders that use an ID thousands of times cannot hide a retry.

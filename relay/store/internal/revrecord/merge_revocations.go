@@ -122,6 +122,13 @@ func (m *Merger) mergeRotations() error {
 // applyRotation applies one rotation to the restored store. It enrols the new key only if
 // the old key is live there, because a restore does not merge enrolments.
 func (m *Merger) applyRotation(r store.Rotation) error {
+	current, err := m.Tx.CurrentKey(r.New) // the backup may have later links of the chain
+	if err != nil {
+		return err
+	}
+	if current == r.Old { // a cycle, from stores that disagree
+		current = r.New
+	}
 	was, err := m.Tx.Enrolment(r.Old)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
@@ -132,21 +139,12 @@ func (m *Merger) applyRotation(r store.Rotation) error {
 		if err := m.putRevoked(store.Enrolment(retired)); err != nil {
 			return err
 		}
-		if err := m.Tx.MoveLists(r.Old, r.New); err != nil { // other hosts' sender lists may name it
-			return err
-		}
-		return m.Tx.RecordRotation(r)
+		// An earlier restore may have preserved its queue, and other hosts' sender lists may name it.
+		return m.rotateWithoutEnrolling(current, r, store.Enrolment(retired))
 	case err != nil:
 		return err
 	case !was.Live(): // the old key was revoked, not rotated
 		return m.Tx.RecordRotation(r)
-	}
-	current, err := m.Tx.CurrentKey(r.New) // the backup may have later links of the chain
-	if err != nil {
-		return err
-	}
-	if current == r.Old { // a cycle, from stores that disagree
-		current = r.New
 	}
 	_, err = m.Tx.RotateInto(current, r)
 	if errors.Is(err, store.ErrNameTaken) { // RotateInto has only revoked the old key

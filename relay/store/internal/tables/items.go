@@ -75,12 +75,18 @@ func (t *Tx) Insert(it store.Item) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	return seq, t.InsertAt(seq, it)
+}
+
+// InsertAt is like Insert for a seq that is already allocated, and is above every item and ack of
+// the queue. It does not check the free space.
+func (t *Tx) InsertAt(seq int64, it store.Item) error {
 	it.Seq, it.Size, it.Held = seq, int64(len(it.Wire)), false
 	if err := t.Conn.insertItem(it); err != nil {
-		return 0, err
+		return err
 	}
 	t.Inserted += it.Size
-	return seq, t.Charge(it)
+	return t.Charge(it)
 }
 
 func (t *Tx) Drop(it store.Item) error {

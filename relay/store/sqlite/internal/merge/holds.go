@@ -215,11 +215,7 @@ func (m *merger) insertHeld(h store.HeldItem) error {
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
 		return err
 	}
-	// The held item may be a redelivery of one that the backup knows as acked.
-	if err := m.tx.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
-		return err
-	}
-	if err := m.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
+	if err := m.prepareInsert(h.Item); err != nil {
 		return err
 	}
 	// If the backup has a dedup row for an earlier copy of this item, point it at this one.

@@ -1,4 +1,4 @@
-// Package merge turns a backup file into the successor of a store. It preserves the held items,
+// Package merge turns a backup file into the successor of a store. It preserves the mail,
 // sender lists, history and other changes that were made after the backup, and has package
 // revrecord merge the revocation records.
 package merge
@@ -33,6 +33,10 @@ type Options struct {
 	Salvage    *salvage.DB
 	Key        wire.PrivateKey
 	Disposable bool
+
+	MaxMailBytes int64
+	WithoutMail  bool
+
 	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
 	Snapshot *dbfile.File
 	// Report records the restore in the merged store, after all tables are merged.
@@ -57,8 +61,11 @@ type Result struct {
 	Deliveries    int `json:"deliveries"` // alert deliveries in any state
 	Evidence      int `json:"evidence"`   // undelivered events
 
+	Mail        int64 `json:"mail"`         // queued items that the backup lacked
+	DamagedMail int64 `json:"damaged_mail"` // the part of NewerMail that was skipped as damaged
+
 	After     store.Totals `json:"-"` // totals of the restored store
-	NewerMail int64        `json:"-"` // queued in the replaced store but not in the backup
+	NewerMail int64        `json:"-"` // queued in the replaced store, but neither in the backup nor merged
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
 	Warnings  []string     `json:"-"`
 	Losses    []string     `json:"-"` // the warnings about rows of the replaced store that were not merged
@@ -113,7 +120,7 @@ func Run(ctx context.Context, path, current string, o Options) (result Result, e
 	// A bad salvaged row must not cause the revocations to be lost.
 	recordOnly := newMerger(c, o, backup.Schema)
 	recordOnly.replacedRecord = m.replacedRecord
-	recordOnly.addLoss("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
+	recordOnly.addLoss("only revocations, denials, rotations and queued mail were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
 	return recordOnly.run(ctx, path, from.Path)
 }
 
@@ -184,7 +191,7 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 
 // steps returns the steps of the merge. Their order matters: the seq floors must be raised
 // before any seq is assigned, and the record's rotations must precede the steps that look data
-// up by key.
+// up by key. Mail must be in its queues before holds, discards and purges apply.
 func (m *merger) steps() []revrecord.Step {
 	return slices.Concat(
 		m.stepSince(1, "sequence floors", m.raiseSeqFloors),
@@ -192,9 +199,9 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "sender lists", m.mergeSenderLists),
 		m.stepSince(1, "v1 encryption keys", m.mergeEncKeys),
 		m.stepSince(1, "v2 encryption keys", m.mergeEncAds),
+		m.mailSteps(),
 		m.holdSteps(),
 		m.record.HoldSteps(),
-		m.stepSince(1, "newer mail", m.countNewerMail),
 		m.record.RemovalSteps(),
 		m.stepSince(5, "alerts", m.mergeAlerts),
 		m.stepSince(5, "deliveries", m.mergeDeliveries),
@@ -322,7 +329,7 @@ func (m *merger) runSteps(ctx context.Context) error {
 // decoded or violates a constraint. Any other failed statement belongs to the store that
 // ran it, and run marks those of the replaced store.
 func (m *merger) attributeError(err error) error {
-	if m.replacedSchema == 0 || m.replaced.Conn.Failed != nil || errors.Is(err, errBackup) {
+	if m.replacedSchema == 0 || m.replaced.Conn.Failed != nil || errors.Is(err, errBackup) || errors.Is(err, store.ErrFull) {
 		return err
 	}
 	rejected := []int{sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH, sqlite3.SQLITE_TOOBIG}
@@ -349,34 +356,6 @@ func (m *merger) raiseSeqFloors() error {
 		}
 		return err
 	}, "SELECT target_pubkey, next_seq FROM seqs")
-}
-
-// countNewerMail counts the items queued in the replaced store that the backup lacks. Their
-// senders must send them again. The relay's own notices do not count.
-func (m *merger) countNewerMail() error {
-	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
-	ctx := m.tx.Conn.Context()
-	m.tx.Conn.Ctx = nil
-	defer func() { m.tx.Conn.Ctx = ctx }()
-	count := func(r tables.Row) error {
-		key, accepted := tables.DedupKeyOf(r), r.Time(3)
-		if d, err := m.tx.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
-			return nil // the usual case: the backup has this item
-		}
-		d, acked, err := m.tx.FindAcked(key, m.tx.RecentKeys)
-		if err != nil {
-			return err
-		}
-		redelivered := acked && accepted.After(d.AcceptedAt)
-		if d.Seq == 0 || redelivered {
-			m.result.NewerMail++
-		}
-		return nil
-	}
-	if m.opts.Salvage != nil {
-		return m.opts.Salvage.EachQueued(ctx, count)
-	}
-	return m.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
 func (m *merger) addWarning(format string, args ...any) {

@@ -152,6 +152,12 @@ func (p *File) Scan(each func(Row)) {
 	}
 }
 
+// Rows returns the readable rows of one page.
+func (p *File) Rows(page int64) (rows []Row) {
+	p.readCells(page, func(r Row) { rows = append(rows, r) })
+	return rows
+}
+
 // readCells calls each for the readable rows of one page and returns its child pages.
 func (p *File) readCells(n int64, each func(Row)) (children []int64, ok bool) {
 	page := p.readPage(n)

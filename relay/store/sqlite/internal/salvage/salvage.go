@@ -1,5 +1,5 @@
 // Package salvage copies the readable rows of a damaged store into a temporary database, so
-// that a restore can merge them as it would those of an intact store. Mail is not copied.
+// that a restore can merge them as it would those of an intact store. Queued mail is read in place.
 package salvage
 
 import (
@@ -15,7 +15,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
@@ -59,7 +58,7 @@ var salvagedTables = []struct {
 	{"enc_ad_records", 1, "the backup's encryption keys apply until hosts publish theirs again"},
 	{"seqs", 1, "sequence numbers may be used again, under the new epoch"},
 	{"quarantine", 2, "items held since the backup may be delivered"},
-	{"items", 1, "the count of newer mail may be too low"},
+	{"items", 1, "senders must resend any unreadable mail, which is not counted"},
 	{"alerts", 5, "pending alerts may be lost"},
 	{"deliveries", 5, "alert deliveries may be lost"},
 	{"totals", 1, "evidence numbers may be used again"},
@@ -257,19 +256,6 @@ func (s *DB) dropUnverified(ctx context.Context, verify func(dbfile.Signed) erro
 		}
 	}
 	return nil
-}
-
-// EachQueued calls each with the sender, id, target and time of the readable items,
-// except the relay's own notices.
-func (s *DB) EachQueued(ctx context.Context, each func(tables.Row) error) error {
-	return pagefile.Read(ctx, s.Path, func(p *pagefile.File) (err error) {
-		s.walkTable(p, "items", func(r pagefile.Row) {
-			if v := r.Values; err == nil && len(v) == 11 && v.Text(2) != store.KindExpired {
-				err = each(tables.Row{v[4], v[3], v[0], v[8]})
-			}
-		})
-		return err
-	})
 }
 
 // Lost reports whether rows of any of the tables are missing. A nil DB has lost nothing.
