@@ -69,7 +69,7 @@ func TestRestore(t *testing.T) {
 	s := newScriptedRestore(t)
 	plan := s.pressLate("R")
 	s.press("enter").types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u", "up").runCmd(plan)
-	s.inOrder("WARNING: the bucket was not reached", "would restore", "the-backup.db", "7 queued items", "type relay.example.org", "on relay relay.example.org").fits()
+	s.inOrder("WARNING: the bucket was not reached", "would restore", "the-backup.db", "resend at least 7", "type relay.example.org", "on relay relay.example.org").fits()
 	s.press("enter").types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u", "up")
 	if a := <-s.planned; a.Force || a.DryRun || len(s.restarted) > 0 {
 		t.Fatalf("got %+v and %d restarts; want a plain plan that still waits", a, len(s.restarted))

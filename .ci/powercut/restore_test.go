@@ -3,34 +3,38 @@
 package powercut
 
 import (
-	"maps"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// A restoreCase is a stopped relay that has mail and a revocation from after its backup.
+// A restoreCase is a stopped relay that has mail, a revocation and a host from after its backup.
 type restoreCase struct {
 	m             *machine
-	file          string // the backup
-	old, restored *ledger
+	file          string         // the backup
+	old, restored *ledger        // they differ only in the epoch
+	laterHost     *wiretest.Host // enrolled only in the old store
 }
 
 func newRestoreCase(m *machine) restoreCase {
 	r, old := m.fillStore()
 	file := m.run("relay backup --json").field("file")
-	restored := &ledger{idle: old.idle, reader: old.reader, items: maps.Clone(old.items)}
 	old.addHistory(r)
-	restored.revoked = old.revoked
+	laterHost := r.enrol()
+	restored := &ledger{idle: old.idle, reader: old.reader, items: old.items, revoked: old.revoked}
 	r.stopOrKill()
-	return restoreCase{m, file, old, restored}
+	return restoreCase{m, file, old, restored, laterHost}
 }
 
 // check starts the relay. It must have either the old store, or one that was restored once, with
-// the later revocations and a rollback copy.
+// a rollback copy. Both must have the later mail and revocations.
 func (c restoreCase) check(reportedEpoch string) *relay {
 	m := c.m
 	r := m.startRelay()
+	_, laterHostErr := r.queue(callerOf(c.laterHost))
 	if reportedEpoch == "" && r.info.Epoch == c.old.epoch {
 		c.old.audit(r)
+		m.check(laterHostErr)
 		return r
 	}
 	c.restored.epoch = r.info.Epoch
@@ -38,6 +42,9 @@ func (c restoreCase) check(reportedEpoch string) *relay {
 		m.Fatalf("the restore to epoch %s was undone or repeated: %s", reportedEpoch, r.process)
 	}
 	c.restored.audit(r)
+	if !unauthorised(laterHostErr) {
+		m.Fatalf("pull of a host that the backup lacks: got %v; want status 401", laterHostErr)
+	}
 	m.verifyRollbackCopy("*.db")
 	if copies := m.disk.glob(storeDir + "/rollback/*.db"); len(copies) > 1 {
 		m.Fatalf("the store was replaced more than once: %q", copies)

@@ -205,14 +205,14 @@ func TestRestoreDrill(t *testing.T) {
 	}
 	w.relay.Stop()
 
-	// The restore changes the epoch and preserves the revocation and the sender list.
+	// The restore changes the epoch and preserves m4, the revocation and the sender list.
 	r := w.relay.restoreFile(file)
 	if r.From != epoch || r.To == epoch || r.To == "" {
 		t.Errorf("got epochs %q to %q; want %q and a new one", r.From, r.To, epoch)
 	}
-	want := sqlite.MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1}
+	want := sqlite.MergeResult{Revocations: 1, SenderLists: 1, SeqFloors: 1, Mail: 1}
 	got := r.Carried
-	got.After, got.NewerMail, got.LogLines = want.After, want.NewerMail, 0
+	got.After, got.LogLines = want.After, 0
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("carried: got %+v; want %+v", got, want)
 	}
@@ -226,7 +226,7 @@ func TestRestoreDrill(t *testing.T) {
 	if _, named := w.relay.accepts(beta, delta); !named {
 		t.Error("delta is not in beta's list")
 	}
-	testkit.Equal(t, "queue of beta", w.relay.queued(beta), 1)
+	testkit.Equal(t, "queue of beta", w.relay.queued(beta), 2)
 
 	// Alpha pushes its unconfirmed mail again.
 	alpha.relayPassOnly() // notices the epoch
@@ -395,6 +395,38 @@ func TestRecoveryStory(t *testing.T) {
 	}
 	beta.once(t, "rolled back", append(all, "after the rollback")...)
 	wantState("at rest again")
+}
+
+// Mail that is newer than the backup needs its sender only if the store is lost.
+func TestNewerMailAfterARestore(t *testing.T) {
+	for name, tt := range map[string]struct {
+		loseStore     bool
+		withoutSender []string
+	}{
+		"readable store": {false, []string{"older", "newer"}},
+		"lost store":     {true, []string{"older"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := w.enrolledPair()
+			alpha.sendByRelay(beta, "older")
+			b := w.relay.backup("")
+			newer := alpha.sendByRelay(beta, "newer")
+
+			w.relay.Stop()
+			if tt.loseStore {
+				w.relay.Dir = t.TempDir()
+			}
+			w.relay.restoreFile(b.File)
+			w.relay.Start()
+			runRounds(beta)
+			beta.once(t, "while the sender is away", tt.withoutSender...)
+
+			runRounds(alpha, beta)
+			beta.once(t, "after the sender is back", "older", "newer")
+			testkit.Equal(t, "the newer message", alpha.sentState(newer), "settled")
+		})
+	}
 }
 
 // If a restored store lacks a rotation, the host sends it again. The old key's enrolment

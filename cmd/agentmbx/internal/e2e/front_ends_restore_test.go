@@ -20,11 +20,12 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 		testkit.Must(r.api.SetMaintenance(ctx, admin.MaintenanceAction{Action: byFixture}))
 	}
 	w.enrol(t, "restored", "revoked-later")
-	kept := w.send(t, "studio", "restored", 1)[0]
+	older := w.send(t, "studio", "restored", 1)[0]
 	for _, r := range w.both() {
 		r.run(t, "backup", "").want(t, 0, "verified")
 	}
 	newer := w.send(t, "studio", "restored", 1)[0]
+	w.enrol(t, "enrolled-later")
 	for _, r := range w.both() {
 		testkit.Must(r.api.Revoke(ctx, admin.HostAction{Action: byFixture, Key: w.hosts["revoked-later"].Pub()}))
 	}
@@ -33,12 +34,13 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 	var printed commandResult
 	byCommand := w.cli.changesOf(t, func() { printed = w.cli.run(t, "restore latest --restart --reason deploy --yes", "") })
 	printed.want(t, 0, "the relay is serving again")
+	printed.want(t, 0, "1 queued item kept")
 	byKeyboard := w.tui.changesOf(t, func() {
 		m := w.tui.typeInTUI(t, keystrokes{{"", "5"}, {"R restore", "R"}, {"would restore", ""}})
 		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw, ": ") })
 		m.keys("-l", "deploy\r"+w.tui.url+"\r")
 		awaitFacts(t, m, func() []string {
-			return append(restoreCounts(printed.out, " "), "restored, with 1 warning", "To go back", "--restart --store-dir "+w.tui.dir)
+			return append(restoreCounts(printed.out, " "), "✓ restored", "To go back", "--restart --store-dir "+w.tui.dir)
 		})
 		newEpoch := testkit.Must(w.tui.api.Status(ctx)).Epoch
 		testkit.Equal(t, "the epoch has changed", newEpoch != oldEpoch, true)
@@ -59,8 +61,9 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 	}
 	changes := withoutLastSeen(byKeyboard)
 	testkit.Equal(t, "what the TUI changed", changes, withoutLastSeen(byCommand))
-	if !strings.Contains(changes, newer) || strings.Contains(changes, kept) {
-		t.Errorf("got the changes\n%s\nwant only the item after the backup, %s, removed", changes, newer)
+	testkit.Contains(t, "the changes", changes, "enrolled-later") // the backup lacks this host
+	if strings.Contains(changes, older) || strings.Contains(changes, newer) {
+		t.Errorf("got the changes\n%s\nwant the items %s and %s unchanged", changes, older, newer)
 	}
 	w.tui.run(t, "admin hosts show revoked-later", "").want(t, 0, "revoked")
 }

@@ -44,7 +44,6 @@ func TestMigrateThroughPgBouncer(t *testing.T) {
 	d.run(dir, "relay", "migrate", "--to", "sqlite").want(t, 0, "identical")
 
 	p = serve(t, dir, "MBX_RELAY_KEY="+d.key)
-	if page, _, err := to.pull(p.url, 0, ""); err != nil || len(page.Items) != 2 {
-		t.Errorf("pull: got %+v, %v; want the backup's 2 items", page, err)
-	}
+	wantPull(t, to, p, 3)
+	wantRestored(t, dir, restoredMail{fromBackup: 2, kept: 1})
 }

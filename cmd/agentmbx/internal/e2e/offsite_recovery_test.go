@@ -234,13 +234,16 @@ func TestRestoreFromABucketHappensOnce(t *testing.T) {
 	r.push()
 	r.Stop()
 	r.serve("MBX_RELAY_RESTORE_FROM=" + bucketURL + "/")
-	wantPull(t, r.beta, r.process, 0)
+	wantPull(t, r.beta, r.process, 1)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 0, kept: 1})
+	epoch := r.epoch
 	r.awaitBackup()
 	r.push()
 	r.Stop()
 	r.bucket.SetFault(reject)
 	r.serve("MBX_RELAY_RESTORE_FROM=" + bucketURL)
-	wantPull(t, r.beta, r.process, 1)
+	wantPull(t, r.beta, r.process, 2)
+	testkit.Equal(t, "the epoch", r.epoch, epoch)
 }
 
 func TestLeftoverRestoreFromDoesNotHideNewerBackups(t *testing.T) {

@@ -75,10 +75,11 @@ func TestVariablesRekeyALostOrDamagedStore(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lose func(*bucketRelay)
 		env  []string
+		kept int64
 	}{
-		"lost volume":    {(*bucketRelay).loseVolume, nil},
-		"damaged header": {(*bucketRelay).zeroHeader, forced},
-		"damaged table":  {func(r *bucketRelay) { r.zeroTable("dedup") }, forced},
+		"lost volume":    {(*bucketRelay).loseVolume, nil, 0},
+		"damaged header": {(*bucketRelay).zeroHeader, forced, 1},
+		"damaged table":  {func(r *bucketRelay) { r.zeroTable("dedup") }, forced, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := serveWithoutShell(t)
@@ -89,10 +90,14 @@ func TestVariablesRekeyALostOrDamagedStore(t *testing.T) {
 			r.env = append(r.env, tt.env...)
 			r.wantHeld(nil, rekeyFrom)
 			r.serve(rekeyFrom)
-			r.wantRekeyed(1)
-			r.loseVolume() // with or without an upload under the new key
+			r.wantRekeyed(1 + int(tt.kept))
+			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: tt.kept})
+			if tt.kept > 0 {
+				r.awaitBackup() // until then, only the volume has the newer item
+			}
+			r.loseVolume() // otherwise with or without an upload under the new key
 			r.serve(rekeyFrom)
-			r.wantRekeyed(1)
+			r.wantRekeyed(1 + int(tt.kept))
 		})
 	}
 }

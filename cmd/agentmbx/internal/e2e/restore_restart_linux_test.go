@@ -12,9 +12,11 @@ func TestRestoreWithRestartAsksIfTheRelayIsStopped(t *testing.T) {
 	t.Parallel()
 	p, dir, file, beta := serveWithBackup(t)
 	for _, tt := range []struct {
-		answer      string
-		code, items int
-	}{{"n\n", cmdutil.CodeRefused, 2}, {"y\n", 0, 1}} {
+		answer   string
+		code     int
+		restored bool
+	}{{"n\n", cmdutil.CodeRefused, false}, {"y\n", 0, true}} {
+		epoch := p.epoch
 		p.Stop()
 		restore, terminal := onTerminal(t, &syscall.SysProcAttr{Setsid: true, Setctty: true}, "relay", "restore", file, "--restart", "--store-dir", dir)
 		restore.WaitForText("[y/N]", 1)
@@ -22,6 +24,7 @@ func TestRestoreWithRestartAsksIfTheRelayIsStopped(t *testing.T) {
 		testkit.NoError(t, err)
 		testkit.Equal(t, "the exit code", restore.Wait(), tt.code)
 		p = serve(t, dir)
-		wantPull(t, beta, p, tt.items)
+		testkit.Equal(t, "the epoch has changed", p.epoch != epoch, tt.restored)
+		wantPull(t, beta, p, 2)
 	}
 }

@@ -56,7 +56,7 @@ func TestRestoreWithRestart(t *testing.T) {
 	junk := filepath.Join(t.TempDir(), "junk.db")
 	writeFile(t, junk, strings.Repeat("junk", 4000))
 	run("restore", "latest", "--force", "--yes").want(t, cmdutil.CodeRefused, "run: agentmbx relay restore latest --restart --store-dir "+dir+" --force")
-	run("restore", file, "--dry-run").want(t, 0, "1 queued items are not in the backup")
+	run("restore", file, "--dry-run").want(t, 0, "1 queued item kept")
 	run("restore", file, "--restart").want(t, cmdutil.CodeUsage, "add --yes")
 	run("restore", file, "--restart", "--key-lost").want(t, cmdutil.CodeUsage, "a running relay has its key")
 	run("restore", junk, "--restart", "--yes").want(t, cmdutil.CodeUnhealthy, "not a good backup")
@@ -66,10 +66,12 @@ func TestRestoreWithRestart(t *testing.T) {
 
 	restored := decode[backup.RestoreReceipt](t, run("restore", file, "--restart", "--yes", "--json", "--reason", "bad deploy"))
 	wantServedEpoch(t, dir, restored.To)
-	wantPull(t, beta, p, 1) // on the port that the system chose for the first relay
+	wantPull(t, beta, p, 2) // on the port that the system chose for the first relay
+	wantRestored(t, dir, restoredMail{fromBackup: 1, kept: 1})
 	run("log", "--op", "restore-request").want(t, 0, "bad deploy")
 	undone := runUndo(t, restored)
 	wantPull(t, beta, p, 2)
+	wantRestored(t, dir, restoredMail{fromBackup: 2, kept: 0})
 	run("status").want(t, 0, undone.To)
 	if crashes := decode[[]admin.LogEntry](t, run("log", "--op", "crash", "--json")); len(crashes) > 0 {
 		t.Errorf("got %v; want no crash", crashes)
@@ -224,9 +226,11 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 	r.push()
 	restored := decode[backup.RestoreReceipt](t, restore(full, "latest", "--restart", "--yes", "--json", "--identity", identity))
 	testkit.Contains(t, "the actor", restored.Actor, "token:newer-than-the-backup")
-	wantPull(t, r.beta, r.process, 0)
+	wantPull(t, r.beta, r.process, 1)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 0, kept: 1})
 	runUndo(t, restored)
 	wantPull(t, r.beta, r.process, 1)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 0})
 
 	// The restore uses the plan's download, and the revocations up to the restart.
 	restored, err = restoreAfter(t, r.dir, admin.RestoreAction{Name: m.Offsite, Identity: r.identity.String()}, func() {

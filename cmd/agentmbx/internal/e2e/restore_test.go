@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -41,6 +43,36 @@ func wantPull(t *testing.T, c *client, p *process, want int) {
 	t.Helper()
 	if page, code, err := c.pull(p.url, 0, ""); err != nil || code != 200 || len(page.Items) != want {
 		t.Errorf("pull: got %d items, %d, %v; want %d", len(page.Items), code, err, want)
+	}
+}
+
+// restoredMail counts the items that a restore took from its backup, and from the replaced store.
+type restoredMail struct{ fromBackup, kept int64 }
+
+// restoresOf returns the receipts in a running relay's log, newest first.
+func restoresOf(t *testing.T, dir string) []backup.RestoreReceipt {
+	t.Helper()
+	entries, err := api.At(dir).Log(t.Context(), admin.LogFilter{Op: "restore", Limit: admin.MaxLog})
+	testkit.NoError(t, err)
+	receipts := make([]backup.RestoreReceipt, len(entries))
+	for i, e := range entries {
+		testkit.NoError(t, json.Unmarshal(e.Receipt, &receipts[i]))
+	}
+	return receipts
+}
+
+// wantRestored checks a running relay's last restore. A pull cannot tell which backup was restored,
+// if any, because a restore keeps the newer mail.
+func wantRestored(t *testing.T, dir string, want restoredMail) {
+	t.Helper()
+	receipts := restoresOf(t, dir)
+	if len(receipts) == 0 {
+		t.Fatal("the log has no restore")
+	}
+	last := receipts[0]
+	got := restoredMail{fromBackup: last.After.Items - last.Carried.Mail, kept: last.Carried.Mail}
+	if got != want {
+		t.Errorf("the restore of %s: got %+v; want %+v", last.Source, got, want)
 	}
 }
 
@@ -97,7 +129,7 @@ func TestRestoreCommand(t *testing.T) {
 		}
 	}
 	code, stdout, stderr := restore(nil, "--dry-run", file)
-	if code != 0 || !strings.Contains(stdout, "nothing was changed") || !strings.Contains(stdout, "1 queued items are not in the backup") || strings.Contains(stdout, "to go back") {
+	if code != 0 || !strings.Contains(stdout, "nothing was changed") || !strings.Contains(stdout, "1 queued item kept") || strings.Contains(stdout, "to go back") {
 		t.Errorf("dry run: got %d, %q, %q; want what would happen", code, stdout, stderr)
 	}
 	if now, err := os.ReadFile(db); err != nil || !bytes.Equal(now, was) {
@@ -108,14 +140,14 @@ func TestRestoreCommand(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &r); code != 0 || err != nil {
 		t.Fatalf("restore: got %d, %q, %q, %v", code, stdout, stderr, err)
 	}
-	if r.From != p.epoch || r.NewerMail != 1 || r.Carried.SeqFloors != 1 || r.Actor == "" || r.Undo == "" {
-		t.Errorf("got %+v; want the old epoch, one newer message, one floor", r)
+	if r.From != p.epoch || r.Carried.Mail != 1 || r.NewerMail != 0 || r.Carried.SeqFloors != 1 || r.Actor == "" || r.Undo == "" {
+		t.Errorf("got %+v; want the old epoch, one newer message kept, one floor", r)
 	}
 	p = serve(t, dir)
 	if p.epoch != r.To {
 		t.Errorf("epoch: got %s; want %s", p.epoch, r.To)
 	}
-	wantPull(t, beta, p, 1)
+	wantPull(t, beta, p, 2)
 	p.Stop()
 
 	// The printed undo command must be quoted correctly for a shell.
@@ -125,6 +157,7 @@ func TestRestoreCommand(t *testing.T) {
 	}
 	p = serve(t, dir)
 	wantPull(t, beta, p, 2)
+	wantRestored(t, dir, restoredMail{fromBackup: 2, kept: 0})
 }
 
 // The backup and the relay key are enough to restore on a new machine.
@@ -199,7 +232,8 @@ func TestRestoreFromIsConsumed(t *testing.T) {
 	if first.epoch == p.epoch {
 		t.Error("got the old epoch; want a new one")
 	}
-	wantPull(t, beta, first, 1)
+	wantPull(t, beta, first, 2)
+	wantRestored(t, dir, restoredMail{fromBackup: 1, kept: 1})
 	first.Kill()
 	if err := os.Remove(file); err != nil { // the next start must not need the file
 		t.Fatal(err)

@@ -78,28 +78,33 @@ func (r *bucketRelay) replaceVolume(snapshot string) {
 
 func TestVariablesReplaceADamagedStore(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]func(*bucketRelay){
-		"a table":         func(r *bucketRelay) { r.zeroTable("dedup") },
-		"the state table": func(r *bucketRelay) { r.zeroTable("state") },
-		"the header":      (*bucketRelay).zeroHeader,
-		"truncated":       func(r *bucketRelay) { r.editStore(func(b []byte) []byte { return b[:len(b)/2] }) },
-		"header and WAL": func(r *bucketRelay) {
+	for name, tt := range map[string]struct {
+		kept   int64 // 1 if the newer item is still readable
+		damage func(*bucketRelay)
+	}{
+		"a table":         {1, func(r *bucketRelay) { r.zeroTable("dedup") }},
+		"the state table": {1, func(r *bucketRelay) { r.zeroTable("state") }},
+		"the items":       {0, func(r *bucketRelay) { r.zeroTable("items") }},
+		"the header":      {1, (*bucketRelay).zeroHeader},
+		"truncated":       {1, func(r *bucketRelay) { r.editStore(func(b []byte) []byte { return b[:len(b)/2] }) }},
+		"header and WAL": {1, func(r *bucketRelay) {
 			r.zeroHeader()
 			writeFile(r.t, filepath.Join(r.dir, "relay.db-wal"), string(bytes.Repeat([]byte{7}, 9000)))
-		},
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := serveWithoutShell(t)
 			r.revoke("alpha")
 			r.Stop()
-			damage(r)
-			if name != "a table" { // the start does not read it
+			tt.damage(r)
+			if name != "a table" && name != "the items" { // the start does not read them
 				r.wantHeld(nil, restoreLatest+" and "+forceOnce)
 			}
 			r.wantHeld([]string{"MBX_RELAY_RESTORE_FROM=typo", forceOnce}, "the newest backups are relay-")
 			r.wantHeld([]string{restoreLatest}, "anyway, set "+forceOnce)
 			r.serve(restoreLatest, forceOnce)
-			wantPull(t, r.beta, r.process, 1)
+			wantPull(t, r.beta, r.process, 1+int(tt.kept))
+			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: tt.kept})
 			r.wantKeptOut(r.alpha)
 		})
 	}
@@ -120,7 +125,8 @@ func TestLeftoverVariablesSpareLaterDamage(t *testing.T) {
 	r.env = append(r.env, restoreLatest+"@2")
 	r.wantHeld(nil, "anyway, set MBX_RELAY_RESTORE_FORCE=2")
 	r.serve("MBX_RELAY_RESTORE_FORCE=2")
-	wantPull(t, r.beta, r.process, 2)
+	wantPull(t, r.beta, r.process, 3)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 3, kept: 0})
 	r.Stop()
 	r.editStore(func([]byte) []byte { return nil })
 	r.wantHeld([]string{"MBX_RELAY_INIT=1"}, "left over", restoreLatest+"@3")
@@ -135,12 +141,14 @@ func TestLeftoverNameOutlastsTheVolume(t *testing.T) {
 	snapshot := copyFolder(t, r.dir)
 	r.env = append(r.env, "MBX_RELAY_RESTORE_FROM="+filepath.Base(m.Offsite))
 	r.serve()
-	wantPull(t, r.beta, r.process, 2)
+	wantPull(t, r.beta, r.process, 3)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 2, kept: 1})
 	r.awaitBackup()
 
 	r.replaceVolume(snapshot)
 	r.serve()
 	wantPull(t, r.beta, r.process, 3)
+	testkit.Equal(t, "restores over the snapshot", len(restoresOf(t, r.dir)), 0)
 	r.awaitBackup()
 	r.push()
 	r.backup()
@@ -154,6 +162,7 @@ func TestWrongRestoreValueLeavesTheStoreServing(t *testing.T) {
 	r := serveWithoutShell(t)
 	m, _ := r.backup()
 	r.push()
+	epoch := r.epoch
 	other, _, otherBackup, _ := serveWithBackup(t)
 	other.Kill()
 	junk, late := filepath.Join(t.TempDir(), "junk.db"), filepath.Join(t.TempDir(), "late.db.age")
@@ -170,16 +179,19 @@ func TestWrongRestoreValueLeavesTheStoreServing(t *testing.T) {
 		r.Stop()
 		r.serve("MBX_RELAY_RESTORE_FROM=" + tt.value)
 		wantPull(t, r.beta, r.process, 3)
+		testkit.Equal(t, "the epoch", r.epoch, epoch)
 		r.run("status").want(t, 5, tt.why)
 	}
 	r.Stop()
 	writeFile(t, late, readFile(t, m.File))
 	r.serve("MBX_RELAY_RESTORE_FROM=" + late)
 	wantPull(t, r.beta, r.process, 3)
+	testkit.Equal(t, "the epoch", r.epoch, epoch)
 	r.run("status").want(t, 5, late+"@2")
 	r.Stop()
 	r.serve("MBX_RELAY_RESTORE_FROM=" + late + "@2")
-	wantPull(t, r.beta, r.process, 2)
+	wantPull(t, r.beta, r.process, 3)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 2, kept: 1})
 	r.awaitBackup()
 	r.run("status").want(t, 0, "")
 }

@@ -41,10 +41,15 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	m.keys("Escape")
 	m.awaitText("Backups (")
 	m.keys("1")
-	m.awaitText("1 queued")
+	m.awaitText("2 queued")
+	m.keys("o")
+	m.awaitText("to scroll")
+	m.keys("G")
+	m.awaitText(r.status().Epoch)
 
 	r.wantKeptOut(r.alpha)
-	wantPull(t, r.beta, r.process, 1)
+	wantPull(t, r.beta, r.process, 2)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 1})
 	if log := r.run("log", "--json").out + r.Output.String(); strings.Contains(log, r.identity.String()) {
 		t.Error("a log has the identity")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -66,6 +67,37 @@ func TestRestoreIntoDatabase(t *testing.T) {
 	if undone, err := r.restore(receipt.Rollback, RestoreOptions{}); err != nil || undone.BackupEpoch != before.Epoch {
 		t.Errorf("restore the rollback copy: got %+v, %v", undone, err)
 	}
+}
+
+//test:slow
+func TestRestoreIntoDatabaseKeepsNewerMail(t *testing.T) {
+	r := newFixtureRelay(t)
+	r.migrate(ToPostgres)
+	target, sender := storetest.Key("new target"), storetest.Key("new sender")
+	ids := []string{"one", "two", "three"}
+	for _, id := range ids {
+		r.editDatabase(func(tx store.Tx) error {
+			_, err := tx.Insert(storetest.Mail(target, sender, id, 100))
+			return err
+		})
+	}
+	for _, o := range []RestoreOptions{{DryRun: true}, {}} {
+		receipt, err := r.restore(r.backup(), o)
+		testkit.NoError(t, err)
+		testkit.Equal(t, "kept", receipt.Carried.Mail, 3)
+		testkit.Equal(t, "to resend", receipt.NewerMail, 0)
+		testkit.Equal(t, "restored", r.info().Epoch == receipt.To, !o.DryRun)
+	}
+	var queued []string
+	r.editDatabase(func(tx store.Tx) error {
+		for _, id := range ids {
+			if _, err := tx.Dedup(sender, id, target); err != nil {
+				t.Errorf("the dedup row of %s: %v", id, err)
+			}
+		}
+		return tx.Page(target, 0, 10, func(it store.Item) bool { queued = append(queued, it.ID); return true })
+	})
+	testkit.EqualSlices(t, "the queue", queued, ids)
 }
 
 //test:slow
