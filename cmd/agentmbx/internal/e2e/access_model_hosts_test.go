@@ -203,7 +203,8 @@ func (s *scenario) check() {
 			sent = append(sent, s.sendUnconfirmed(h.current())...)
 		}
 	}
-	s.checkDelivery(sent)
+	s.checkDelivery(append(sent, s.preserved...))
+	s.preserved = nil
 	s.replayLeaves()
 	s.checkBystanders(1)
 }
@@ -331,10 +332,18 @@ func (s *scenario) deliverable() []relayclient.PulledItem {
 	return items
 }
 
-func (s *scenario) checkDelivery(sent []*modelMail) {
+// queuedMail returns the messages among the deliverable items.
+func (s *scenario) queuedMail() []*modelMail {
 	items := s.deliverable()
+	return matching(s.mail, func(m *modelMail) bool {
+		return slices.ContainsFunc(items, func(it relayclient.PulledItem) bool { return it.ID == m.id })
+	})
+}
+
+func (s *scenario) checkDelivery(sent []*modelMail) {
+	queued := s.queuedMail()
 	for i, m := range s.mail {
-		delivered := slices.ContainsFunc(items, func(it relayclient.PulledItem) bool { return it.ID == m.id })
+		delivered := slices.Contains(queued, m)
 		if delivered && s.model.mustWithhold(m.id, s.recipient.current()) {
 			s.t.Fatalf("message %d from %s is delivered, although it was held or discarded", i, m.sender)
 		}

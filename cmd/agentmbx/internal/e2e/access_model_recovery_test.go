@@ -233,6 +233,7 @@ func (s *scenario) restore() bool {
 	if b.source == "" {
 		return false
 	}
+	s.preserved = s.queuedMail()
 	s.stop()
 	s.logf("restore backup %d over the store", b.number)
 	s.restoreOver(b, settings)

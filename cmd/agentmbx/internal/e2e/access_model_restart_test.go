@@ -58,6 +58,7 @@ func (s *scenario) restartInto(b storeCopy, meanwhile func()) {
 	action := admin.RestoreAction{Action: admin.Action{Actor: "test"}, File: b.source}
 	receipt, err := workflow.Restore(s.t.Context(), api.At(d.dir), action, func(backup.RestoreReceipt) error {
 		meanwhile()
+		s.preserved = s.queuedMail()
 		s.logf("restart and restore")
 		d.client.Close()
 		d.started = time.Now().Truncate(time.Millisecond)

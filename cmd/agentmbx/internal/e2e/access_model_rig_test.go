@@ -39,6 +39,7 @@ type modelRelay struct {
 	key        wire.PrivateKey
 	identity   *age.X25519Identity
 	issuer     string
+	keep       int            // backups
 	bucket     *s3test.Server // nil if it has none
 	bucketDown bool
 	database   *modelDatabase // nil if it never uses PostgreSQL
@@ -54,7 +55,7 @@ type startSettings struct {
 }
 
 func newModelRelay(t *testing.T, withDatabase, withBucket bool) *modelRelay {
-	d := &modelRelay{t: t, dir: filepath.Join(t.TempDir(), "volume"), key: newRelayKey(t), identity: newIdentity(t)}
+	d := &modelRelay{t: t, dir: filepath.Join(t.TempDir(), "volume"), key: newRelayKey(t), identity: newIdentity(t), keep: 100}
 	if withDatabase {
 		d.database = newModelDatabase(t)
 	}
@@ -76,7 +77,7 @@ func (d *modelRelay) env() []string {
 	env := []string{
 		"GOMAXPROCS=1", // many short processes run at once
 		"MBX_RELAY_DIR=" + d.dir, "MBX_RELAY_PORT=0", "MBX_RELAY_KEY=" + d.key.Seed(), "MBX_RELAY_PUBLIC_URL=" + tokenAudience,
-		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", "MBX_BACKUP_KEEP=100", "MBX_ADMIN_LISTEN=127.0.0.1:0",
+		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", fmt.Sprint("MBX_BACKUP_KEEP=", d.keep), "MBX_ADMIN_LISTEN=127.0.0.1:0",
 		"MBX_BACKUP_AGE_RECIPIENT=" + d.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + d.identity.String(),
 		fmt.Sprint("MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=", accountQuota),
 	}

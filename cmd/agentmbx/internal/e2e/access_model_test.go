@@ -49,6 +49,7 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //   - a revoked admin token is refused, and every other one has exactly its access;
 //   - held and discarded mail is not delivered;
 //   - admitted hosts work, and their other mail is delivered;
+//   - a restore over the store keeps the queued mail, even if its sender stays away;
 //   - a request to leave lifts no restriction, and its replay ends no enrolment;
 //   - a host that took the name of a lost or departed one keeps it;
 //   - whatever the hosts of an unpaired account do, mail between another account's hosts is accepted;
@@ -104,6 +105,11 @@ func seedsFromEnvironment(t *testing.T) (seeds []int) {
 
 // runSeeds runs each seed as a subtest and returns the situations that they reached.
 func runSeeds(t *testing.T, seeds []int) (reached []string) {
+	return runSeedsWith(t, "TestAccessModel", seeds, (*scenario).run)
+}
+
+// runSeedsWith is runSeeds for any kind of scenario. test names the test that repeats a seed.
+func runSeedsWith(t *testing.T, test string, seeds []int, run func(*scenario)) (reached []string) {
 	testkit.Program(t) // if the test is skipped, start no server
 	var mu sync.Mutex
 	var group errgroup.Group
@@ -112,9 +118,9 @@ func runSeeds(t *testing.T, seeds []int) (reached []string) {
 		group.Go(func() error {
 			t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 				s := newScenario(t, seed)
-				defer t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^TestAccessModel$' ./cmd/agentmbx/internal/e2e", s.seed)
+				defer t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^%s$' ./cmd/agentmbx/internal/e2e", s.seed, test)
 				defer s.printSteps()
-				s.run()
+				run(s)
 				mu.Lock()
 				defer mu.Unlock()
 				reached = append(reached, s.reached...)
@@ -146,6 +152,7 @@ type scenario struct {
 	stranger  *modelHost // is never let in
 	invites   []*modelInvite
 	mail      []*modelMail
+	preserved []*modelMail // queued before this step's restore
 	backups   []storeCopy
 	snapshots []storeCopy
 
