@@ -44,8 +44,8 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 		name       string
 		free, kept int64
 	}{
-		{"enough space", MailSpace(0) + 20<<20, 10},
-		{"the relay would remove backups", MailSpace(0) + 5<<20, 0},
+		{"enough space", reservedSpace(0) + 20<<20, 10},
+		{"hardly any new mail would fit", reservedSpace(0) + 12<<20, 0},
 		{"the relay would refuse mail", reservedSpace(0) + 5<<20, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

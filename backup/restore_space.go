@@ -33,7 +33,7 @@ func (job *restoreJob) currentSize() (size int64) {
 }
 
 // spaceForMail returns the bytes that the current store's queued mail may add to the new store.
-// That mail must not make the relay remove backups or refuse new mail.
+// It leaves some space for new mail, which the relay would otherwise refuse or remove backups for.
 func (job *restoreJob) spaceForMail() (int64, error) {
 	free, err := job.Free(job.StoreDir)
 	if err != nil {
@@ -44,10 +44,7 @@ func (job *restoreJob) spaceForMail() (int64, error) {
 		free -= job.currentSize()
 	}
 	_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
-	keepFree := MailSpace(disk)
-	if free < keepFree { // leaving the mail out would save no backup
-		keepFree = reservedSpace(disk)
-	}
+	keepFree := reservedSpace(disk) * 5 / 4
 	return max(free-keepFree-journalEstimate, minSpaceForMail), nil
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	incidentVolumeMiB = 100
+	incidentVolumeMiB = 64
 	incidentKeep      = 3
 )
 
@@ -84,6 +84,7 @@ func runIncident(s *scenario) {
 	}
 	for i := range 14 {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
+		in.tight = in.tight || in.spareBytes() < 8<<20 // replaced stores can fill the volume too
 		for !pick(s, incidentSteps)(in) {
 		}
 		s.relay.awaitIdle()
@@ -162,7 +163,7 @@ func (in *incident) allowRemovals() {
 		return
 	}
 	in.logf("free space")
-	testkit.NoError(in.t, os.Remove(in.ballastFile()))
+	testkit.NoError(in.t, os.RemoveAll(in.ballastFile()))
 	in.stop()
 	in.files, in.tight = in.listBackups(), false
 	in.launchAndSettle()
@@ -174,7 +175,7 @@ func (in *incident) sendAndVanish() bool {
 	h := in.hosts[len(in.hosts)-1]
 	h.gone = true
 	testkit.Succeeds(in.t, "enrol", in.enrolKey(h.current(), ""))
-	body := strings.Repeat("x", pick(in.scenario, []int{10, 200_000}))
+	body := strings.Repeat("x", pick(in.scenario, []int{10, 200_000, 200_000}))
 	for range 1 + in.rand.IntN(4) {
 		id, sealed := h.current().Envelope(in.recipient.current().Host, "subject", body)
 		m := &modelMail{id, sealed, h.current()}
