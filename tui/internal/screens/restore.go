@@ -217,7 +217,7 @@ func restoreSteps(e kit.Env, b backup.Entry) []string {
 	for _, l := range widget.Wrap(command, max(1, e.Width-4), 20) {
 		lines = append(lines, "    "+e.Theme.Chart(l))
 	}
-	advice := "Senders resend mail that is newer than the backup, and revocations are preserved."
+	advice := "Revocations and readable queued mail are preserved."
 	switch {
 	case step == "" && e.StoreDir+e.ContextFlag == "":
 		advice = "Add your --token-file. It shows the plan and asks. " + advice

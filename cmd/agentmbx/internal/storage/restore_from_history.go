@@ -86,7 +86,7 @@ func readUsedValues(r store.Reader) (usedValues, error) {
 }
 
 // recordUsedValue adds MBX_RELAY_RESTORE_FROM to the record of a store that is about to be
-// served, and so to its backups. From then on, the value would discard newer mail.
+// served, and so to its backups. From then on, the value would take the store back in time.
 func recordUsedValue(ctx context.Context, s config.Settings, st Store) error {
 	if s.RestoreFrom == "" {
 		return nil

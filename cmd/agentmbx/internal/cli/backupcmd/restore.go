@@ -52,7 +52,7 @@ with --restart in a terminal.
 The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
 read their queues from the start, and duplicates are dropped.
 
-Revocations, denials, key rotations and held items are merged from the current store,
+Revocations, denials, key rotations and mail are merged from the current store,
 as are newer sender lists, encryption keys and the relay log. Sequence numbers continue
 above those of both stores. Enrolments are not merged: hosts that enrolled after the
 backup enrol again automatically.
