@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -34,10 +35,11 @@ var bucketName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-\d+\.db(\.age)?$`)
 // ResolveBackup returns the absolute path or s3:// URL of the backup that name means: a
 // path, a URL, a name that "relay backups" lists, or [admin.LatestBackup]. A file with that name
 // in the working directory or the backup folder comes first. A path or URL need not exist.
+// For warnings, see [FindBackup].
 //
 // It asks the running relay, which may be alone in having the bucket's credentials, and needs no
 // store otherwise. A caller that holds the store's lock uses resolveBackupAs instead.
-func ResolveBackup(ctx context.Context, s config.Settings, name string) (string, error) {
+func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, name string) (string, error) {
 	return resolveName(s, name, func() (string, error) {
 		location := Locate(s)
 		running, err := location.FindRelay(ctx)
@@ -45,7 +47,7 @@ func ResolveBackup(ctx context.Context, s config.Settings, name string) (string,
 			return "", err
 		}
 		if running.ServesStore {
-			return findInRelay(ctx, s, running.Client, name)
+			return findInRelay(ctx, warnings, s, running.Client, name)
 		}
 		// A lost or damaged store is when backups are needed, so go on without it.
 		key, states, _ := location.peekStates(ctx, offsite.StateName, store.StateBackupWarnings)
@@ -63,7 +65,7 @@ func ResolveBackup(ctx context.Context, s config.Settings, name string) (string,
 				return "", err
 			}
 		}
-		return resolveBackupAs(ctx, s, name, key, lineage)
+		return resolveBackupAs(ctx, warnings, s, name, key, lineage)
 	})
 }
 
@@ -92,20 +94,20 @@ func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicK
 
 // resolveBackupAs is ResolveBackup for the relay with this key and offsite.StateName. Either
 // may be zero if it is unknown. It uses neither the store nor the admin socket.
-func resolveBackupAs(ctx context.Context, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
+func resolveBackupAs(ctx context.Context, warnings io.Writer, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
 	return resolveName(s, name, func() (string, error) {
 		if name != admin.LatestBackup {
 			list, err := ListBackups(ctx, s, key)
 			if err != nil {
 				return "", err
 			}
-			return findListed(list, name)
+			return findListed(warnings, list, name)
 		}
 		list, err := listOwnBackups(ctx, s, key, lineage)
 		if err != nil {
 			return "", fmt.Errorf("cannot tell which backup is the latest: %w; name a backup from agentmbx relay backups instead", err)
 		}
-		return findListed(list, name)
+		return findListed(warnings, list, name)
 	})
 }
 
@@ -137,12 +139,12 @@ func isFileEntry(path string) bool {
 	return err == nil && !info.IsDir()
 }
 
-func findInRelay(ctx context.Context, s config.Settings, svc admin.API, name string) (string, error) {
+func findInRelay(ctx context.Context, warnings io.Writer, s config.Settings, svc admin.API, name string) (string, error) {
 	list, err := svc.Backups(ctx)
 	if err != nil {
 		return "", err
 	}
-	path, err := findListed(list, name)
+	path, err := findListed(warnings, list, name)
 	if err != nil || offsite.IsURL(path) {
 		return path, err
 	}
@@ -153,10 +155,23 @@ func findInRelay(ctx context.Context, s config.Settings, svc admin.API, name str
 	return path, nil
 }
 
-// findListed is like admin.FindBackup, but a full name also finds another relay's or key's
-// backup in the bucket, as its URL would.
-func findListed(list []backup.Entry, name string) (string, error) {
+// FindBackup is like admin.FindBackup, and warns of each newer backup that "latest" skips. A restore
+// discards these warnings, because its receipt has them.
+func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.Entry, error) {
 	e, err := admin.FindBackup(list, name)
+	if err != nil || !MeansLatest(name, e.Path) {
+		return e, err
+	}
+	for _, skipped := range admin.SkippedBackups(list, e) {
+		fmt.Fprintf(warnings, "agentmbx: warning: the newer backup %s is damaged and was skipped\n", cmdutil.Printable(skipped.Path))
+	}
+	return e, nil
+}
+
+// findListed is like FindBackup, but a full name also finds another relay's or key's
+// backup in the bucket, as its URL would.
+func findListed(warnings io.Writer, list []backup.Entry, name string) (string, error) {
+	e, err := FindBackup(warnings, list, name)
 	if name == admin.LatestBackup || filepath.Base(e.Path) == name {
 		return e.Path, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -239,14 +240,14 @@ func (r *restorer) resolveSetting(ctx context.Context) (string, error) {
 	if name == filepath.Join(r.s.StoreDir, sqlite.FileName) && r.hadStore && !Locate(r.s).Shared() {
 		return "", fmt.Errorf("%s: %w", name, errOwnFile)
 	}
-	source, err := resolveBackupAs(ctx, r.s, name, r.o.Key, r.lineage)
+	source, err := resolveBackupAs(ctx, io.Discard, r.s, name, r.o.Key, r.lineage)
 	if errors.Is(err, admin.ErrNotFound) && name == admin.LatestBackup && r.s.RekeyFrom != "" { // the new key has no backup yet
 		keys, listErr := backupKeys(ctx, r.s)
 		if listErr != nil {
 			return "", listErr
 		}
 		if old, ok := keys[r.s.RekeyFrom]; ok {
-			source, err = resolveBackupAs(ctx, r.s, name, old, r.lineage)
+			source, err = resolveBackupAs(ctx, io.Discard, r.s, name, old, r.lineage)
 		}
 	}
 	if errors.Is(err, admin.ErrNotFound) {

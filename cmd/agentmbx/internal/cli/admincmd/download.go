@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
@@ -51,14 +52,9 @@ Over TCP this requires the full token. The download is recorded in the relay log
 		if err != nil {
 			return nil, err
 		}
-		entry, err := admin.FindBackup(list, args[0])
+		entry, err := storage.FindBackup(e.Err, list, args[0])
 		if err != nil {
 			return nil, err
-		}
-		if args[0] == admin.LatestBackup {
-			for _, skipped := range admin.SkippedBackups(list, entry) {
-				fmt.Fprintf(e.Err, "agentmbx: warning: the newer backup %s is damaged and was skipped\n", cmdutil.Printable(skipped.Path))
-			}
 		}
 		entry.Receipt.File = entry.Path
 		m, err := backupcmd.Download(ctx, e, svc, admin.DownloadAction{Action: *action, Name: entry.Path}, entry.Receipt, file)

@@ -63,7 +63,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{File: cmp.Or(args...), Identity: identity}
 		if a.File != "" && !target.Remote() { // absolute, because the relay runs in another directory
-			a.File, err = storage.ResolveBackup(ctx, s, a.File)
+			a.File, err = storage.ResolveBackup(ctx, e.Err, s, a.File)
 		}
 		if err == nil && a.Identity != "" {
 			a.Identity, err = filepath.Abs(a.Identity)
@@ -74,7 +74,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if target.Remote() {
 			noteRemoteFile(e, target, a.File)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if a.File, err = remoteDrillFile(ctx, svc, a.File); err != nil {
+				if a.File, err = remoteDrillFile(ctx, e, svc, a.File); err != nil {
 					return err
 				}
 				return drillViaService(ctx, e, svc, a, *asJSON)
@@ -95,12 +95,12 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 }
 
 // remoteDrillFile returns FILE as a URL or an absolute path, which relays before 0.10.0 require.
-func remoteDrillFile(ctx context.Context, svc admin.API, name string) (string, error) {
+func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name string) (string, error) {
 	if name == "" || offsite.IsURL(name) {
 		return name, nil
 	}
 	if name == filepath.Base(name) {
-		path, err := findListed(ctx, svc, name)
+		path, err := findListed(ctx, e, svc, name)
 		if name == admin.LatestBackup || !errors.Is(err, admin.ErrNotFound) {
 			return path, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -149,7 +150,7 @@ func (c *restoreCommand) onRemote(ctx context.Context, name string) error {
 
 // onStore restores the store of a stopped relay.
 func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name string) error {
-	file, err := storage.ResolveBackup(ctx, s, name)
+	file, err := storage.ResolveBackup(ctx, io.Discard, s, name)
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ import (
 // viaSocket has the relay on the admin socket restore the backup that name means to this process.
 func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay *api.Client, name string) (err error) {
 	c.useShellIdentity(s)
-	file, err := storage.ResolveBackup(ctx, s, name)
+	file, err := storage.ResolveBackup(ctx, io.Discard, s, name)
 	if err != nil {
 		return err
 	}

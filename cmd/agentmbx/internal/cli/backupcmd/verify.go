@@ -78,7 +78,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 			noteRemoteFile(e, target, name)
 			return target.With(ctx, e, func(svc admin.API) error {
 				if name == admin.LatestBackup { // a relay before 0.10.0 does not know this name
-					if name, err = findListed(ctx, svc, name); err != nil {
+					if name, err = findListed(ctx, e, svc, name); err != nil {
 						return err
 					}
 				} else if ok, err := connect.CanRead(ctx, svc, name); err != nil {
@@ -89,7 +89,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 				return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: name, Identity: identity}, *asJSON)
 			})
 		}
-		path, err := storage.ResolveBackup(ctx, s, name)
+		path, err := storage.ResolveBackup(ctx, e.Err, s, name)
 		if err != nil {
 			return err
 		}
@@ -104,12 +104,12 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 }
 
 // findListed returns the path or URL under which svc lists the named backup.
-func findListed(ctx context.Context, svc admin.API, name string) (string, error) {
+func findListed(ctx context.Context, e cmdutil.Streams, svc admin.API, name string) (string, error) {
 	list, err := svc.Backups(ctx)
 	if err != nil {
 		return "", errkind.FromAdmin(err)
 	}
-	entry, err := admin.FindBackup(list, name)
+	entry, err := storage.FindBackup(e.Err, list, name)
 	return entry.Path, errkind.FromAdmin(err)
 }
 
