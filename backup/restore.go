@@ -271,6 +271,9 @@ func (job *restoreJob) buildNewStore(ctx context.Context) (err error) {
 	if err := job.prepareCopy(ctx); err != nil {
 		return err
 	}
+	if err := job.warnIfFull(); err != nil {
+		return err
+	}
 	job.Progress("merge", 0, 0)
 	job.earlyWarnings = job.receipt.Warnings
 	if err := job.runStep("renew", func() error { return job.mergeIntoCopy(ctx) }); err != nil {

@@ -47,6 +47,7 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 		{"enough space", reservedSpace(0) + 20<<20, 10},
 		{"hardly any new mail would fit", reservedSpace(0) + 12<<20, 0},
 		{"the relay would refuse mail", reservedSpace(0) + 5<<20, 0},
+		{"the disk is full even without it", 5 << 20, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := copyDir(t, base)
@@ -56,6 +57,7 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 					o.Free = func(string) (int64, error) { return tt.free, nil }
 				}))
 				wantKeptMail(t, r, tt.kept)
+				testkit.Equal(t, "warned of a full disk", strings.Contains(fmt.Sprint(r.Warnings), "nearly full"), tt.free < reservedSpace(0))
 			}
 			undone := testkit.Must(restoreInto(t, dir, r.Rollback, nil))
 			testkit.Equal(t, "items after the undo", undone.After.Items, r.Before.Items)

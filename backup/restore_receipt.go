@@ -104,9 +104,9 @@ func (job *restoreJob) mailWarnings(c sqlite.MergeResult) (warnings []string) {
 	if n := c.NewerMail - c.DamagedMail; n > 0 {
 		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: senders must resend that mail", display.Plural(n, "queued item"))
 		if job.dryRun {
-			text += "; to keep it, free up space first"
+			text += "; to keep it, free up space first" + ReplacedNote(job.StoreDir)
 		} else if job.receipt.Undo != "" {
-			text += "; to get it back, free up space and undo the restore"
+			text += "; to get it back, keep the replaced store, free up other space, and undo the restore"
 		}
 		warnings = append(warnings, text)
 	}

@@ -32,19 +32,40 @@ func (job *restoreJob) currentSize() (size int64) {
 	return size
 }
 
+// warnIfFull adds a warning if the copy of the backup has left too little space for new mail.
+func (job *restoreJob) warnIfFull() error {
+	if !job.current.exists || job.Remote != nil {
+		return nil
+	}
+	free, reserved, err := job.measureSpace()
+	if err == nil && free < reserved {
+		job.addWarning("the restore leaves the disk nearly full: free up %s, or new mail will be refused or displace older backups%s",
+			mebibytes(2*reserved-free), ReplacedNote(job.StoreDir))
+	}
+	return err
+}
+
+// measureSpace returns the free bytes on the store's disk, and the level below which mail is refused.
+func (job *restoreJob) measureSpace() (free, reserved int64, err error) {
+	if free, err = job.Free(job.StoreDir); err != nil {
+		return 0, 0, fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
+	}
+	_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
+	return free, reservedSpace(disk), nil
+}
+
 // spaceForMail returns the bytes that the current store's queued mail may add to the new store.
 // It leaves some space for new mail, which the relay would otherwise refuse or remove backups for.
 func (job *restoreJob) spaceForMail() (int64, error) {
-	free, err := job.Free(job.StoreDir)
+	free, reserved, err := job.measureSpace()
 	if err != nil {
-		return 0, fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
+		return 0, err
 	}
 	free -= sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
 	if !job.current.copied && !job.canLink() { // the rollback copy is written later
 		free -= job.currentSize()
 	}
-	_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
-	keepFree := reservedSpace(disk) * 5 / 4
+	keepFree := reserved * 5 / 4
 	return max(free-keepFree-journalEstimate, minSpaceForMail), nil
 }
 
@@ -64,13 +85,12 @@ func (job *restoreJob) mustCopyCurrent() bool {
 const journalEstimate = 1 << 20
 
 func (job *restoreJob) requireFree(need int64) error {
-	free, err := job.Free(job.StoreDir)
+	free, reserved, err := job.measureSpace()
 	if err != nil {
-		return fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
+		return err
 	}
 	if job.Serving != nil {
-		_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
-		need += reservedSpace(disk)
+		need += reserved
 	}
 	if free < need {
 		return fmt.Errorf("%w; free up space there and try again", noSpaceError(job.StoreDir, need, free, "for a restore"))

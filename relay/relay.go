@@ -98,6 +98,7 @@ type Relay struct {
 	skew        atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration
 	outage      atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
 	accepting   atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
+	neededSpace atomic.Bool  // see HasNeededSpace
 	storeLost   atomic.Bool  // the last check found the store moved or replaced
 	awaitsMerge atomic.Bool  // as of the last Status
 }

@@ -133,3 +133,7 @@ func (s Status) PublicProblems() []string {
 	}
 	return list
 }
+
+// HasNeededSpace reports whether the relay has accepted mail since it started, or has refused a
+// write for lack of disk space.
+func (r *Relay) HasNeededSpace() bool { return r.neededSpace.Load() }

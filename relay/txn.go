@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -38,6 +39,9 @@ func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 	})
 	if err == nil {
 		r.countEffects(effects)
+	}
+	if errors.Is(err, store.ErrFull) || slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == Accepted }) {
+		r.neededSpace.Store(true)
 	}
 	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
 		r.storeLost.Store(gone)

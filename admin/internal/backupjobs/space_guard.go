@@ -55,6 +55,9 @@ func (g *spaceGuard) checkSpace(ctx context.Context) time.Duration {
 	}
 	// A restore takes space too. Until the next backup, it is enough that as much mail fits as has arrived.
 	mailFits := !size.Low && aboveFull >= used-g.leastUsed
+	if !g.Relay.HasNeededSpace() { // the operator can still free space, even if the restore has filled the disk
+		mailFits = true
+	}
 	switch spare := free - backup.MailSpace(size.Disk); {
 	case spare >= 0:
 		return min(longestPause, shortestPause+time.Duration(spare/(maxMailRate/1000))*time.Millisecond)

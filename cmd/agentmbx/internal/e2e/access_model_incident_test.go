@@ -17,6 +17,7 @@ import (
 
 const (
 	incidentVolumeMiB = 64
+	tightSpace        = 8 << 20 // with fewer spare bytes, a command may fail for lack of space
 	incidentKeep      = 3
 )
 
@@ -59,6 +60,7 @@ type incident struct {
 	damaged  []string     // those of them that cannot be restored
 	replaced string       // the store that the last restore replaced, or ""
 	first    string       // the store from before the first restore, or ""
+	leftOut  int64        // items for which this step's restore had no space
 	tight    bool
 }
 
@@ -84,17 +86,27 @@ func runIncident(s *scenario) {
 	}
 	for i := range 14 {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
-		in.tight = in.tight || in.spareBytes() < 8<<20 // replaced stores can fill the volume too
+		in.tight = in.tight || in.spareBytes() < tightSpace // replaced stores can fill the volume too
 		for !pick(s, incidentSteps)(in) {
 		}
 		s.relay.awaitIdle()
+		in.checkFiles()
+		if in.spareBytes() < -3<<20 { // the next mail or enrolment might be refused
+			in.freeSpace()
+		}
 		s.check()
 		in.checkMail()
-		in.checkFiles()
 	}
 }
 
 func (in *incident) checkMail() {
+	queued := in.queuedMail()
+	kept := matching(in.pending, func(m *modelMail) bool { return slices.Contains(queued, m) })
+	if int64(len(in.pending)-len(kept)) <= in.leftOut {
+		in.pending = kept
+	}
+	in.leftOut = 0
+
 	var got, want []int
 	seen := map[string]bool{}
 	for _, it := range in.deliverable() {
@@ -156,17 +168,25 @@ func (in *incident) tightenVolume() bool {
 	return true
 }
 
-// allowRemovals follows a step that may cost backups if space is short. The operator then frees
-// space and restarts the relay, so that no late removal is blamed on the next step.
+// allowRemovals follows a step whose mail may cost backups if space is short.
 func (in *incident) allowRemovals() {
-	if !in.tight {
-		return
+	if in.tight {
+		in.freeSpace()
 	}
+}
+
+// freeSpace also restarts the relay, so that no late removal is blamed on the next step.
+func (in *incident) freeSpace() {
 	in.logf("free space")
 	testkit.NoError(in.t, os.RemoveAll(in.ballastFile()))
+	if in.spareBytes() < tightSpace {
+		in.logf("remove the replaced stores")
+		in.relay.online("backups", "prune", "--replaced", "--yes").want(in.t, 0, "")
+		in.first, in.replaced = "", ""
+	}
 	in.stop()
-	in.files, in.tight = in.listBackups(), false
 	in.launchAndSettle()
+	in.files, in.tight = in.listBackups(), false
 }
 
 // sendAndVanish has a new host send mail, like a CI job.
@@ -228,7 +248,8 @@ func (in *incident) addBackup() bool {
 	in.logf("take a backup")
 	in.allowRemovals()
 	manifest := in.relay.backUp()
-	in.files = matching(in.files, func(file string) bool { return !slices.Contains(manifest.Pruned, file) })
+	removed := slices.Concat(manifest.Pruned, manifest.Removed)
+	in.files = matching(in.files, func(file string) bool { return !slices.Contains(removed, file) })
 	in.files = append(in.files, manifest.File)
 	return true
 }
@@ -271,7 +292,8 @@ func (in *incident) checkBackup() bool {
 	file := pick(in.scenario, in.files)
 	args := pick(in.scenario, [][]string{{"verify"}, {"drill"}, {"restore", "--dry-run"}})
 	in.logf("%s %s", args, filepath.Base(file))
-	if in.succeeded(file, in.relay.online(append(args, file)...)) && in.tight {
+	got := runProgram(in.t, in.relay.env(), slices.Concat([]string{"relay"}, args, []string{file})...)
+	if in.succeeded(file, got) && in.tight {
 		in.reach(checkedWhenTight)
 	}
 	return true
@@ -349,11 +371,5 @@ func (in *incident) noteRestore(r backup.RestoreReceipt, situation string) {
 	}
 	in.wantReport("it left mail out", strings.Join(r.Warnings, "\n"), "too little disk space")
 	in.reach(mailLeftOut)
-	in.check() // the recipient may have to enrol again
-	queued := in.queuedMail()
-	kept := matching(in.pending, func(m *modelMail) bool { return slices.Contains(queued, m) })
-	if lost := len(in.pending) - len(kept); int64(lost) > r.NewerMail {
-		in.t.Fatalf("%d messages are missing, but the restore counted %d", lost, r.NewerMail)
-	}
-	in.pending = kept
+	in.leftOut = r.NewerMail
 }
