@@ -13,9 +13,10 @@ import (
 )
 
 // mergeIntoCopy gives the copy a new epoch and merges the current store's changes into it.
-// If the queued mail does not fit, it tries again without that. With Force, a current store that
+// If the queued mail twice fails to fit, it is left out. With Force, a current store that
 // turns out to be damaged is salvaged. An error in the new file is never blamed on the current store.
 func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
+	wasFull := false
 	for {
 		o, err := job.mergeOptions()
 		if err != nil {
@@ -26,8 +27,9 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		case err == nil:
 			job.receipt.Carried, job.receipt.After = result, result.After
 			return nil
-		case isDiskFull(err) && job.current.exists && !job.withoutMail:
-			job.withoutMail = true
+		case errors.Is(err, store.ErrFull) && job.current.exists && !job.withoutMail: // a failed sync is not retried
+			job.withoutMail = wasFull // a passing shortage must not cost the mail
+			wasFull = true
 		case errors.Is(err, sqlite.ErrReplaced) && o.Salvage == nil && job.current.path != "":
 			if err := job.handleCurrentError(ctx, err, job.current.path); err != nil {
 				return err

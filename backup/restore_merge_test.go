@@ -78,3 +78,20 @@ func TestRestoreLeavesMailOutIfTheDiskFills(t *testing.T) {
 	wantKeptMail(t, r, 0)
 	testkit.Equal(t, "epoch", readState(t, dir).epoch, r.To)
 }
+
+func TestRestoreKeepsMailAfterAPassingShortage(t *testing.T) {
+	t.Parallel()
+	dir, file := storeWithNewerChanges(t)
+	failed := false
+	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+		o.onStep = func(name string, _ bool) error {
+			if name != "renewing" || failed {
+				return nil
+			}
+			failed = true
+			return store.ErrFull
+		}
+	})
+	testkit.NoError(t, err)
+	testkit.Equal(t, "failed, kept and to resend", fmt.Sprint(failed, r.Carried.Mail, r.NewerMail), "true 1 0")
+}
