@@ -17,6 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // tightRig has two backups on a device that refuses mail below 32 MiB, and removes backups below 64.
@@ -119,6 +121,21 @@ func TestRestoreOnATightVolumeRemovesNoBackup(t *testing.T) {
 	testkit.Contains(t, "error", run.Detail, note)
 	r.wantBothKept()
 	testkit.Contains(t, "shortfall", r.MustRunJob(admin.JobBackup, nil).Detail, note)
+}
+
+func TestOnlyMailRemovesABackupAfterARestoreFillsTheDisk(t *testing.T) {
+	t.Parallel()
+	r := newTightRig(t)
+	r.free.Store(32<<20 - 1)
+	r.backUpAfterRestore(func() { r.RunScheduler() })
+	r.wantBothKept()
+
+	h := wiretest.NewHost("desk")
+	testkit.NoError(t, r.Enrol(h, h.Name))
+	id, sealed := h.Envelope(h, "subject", "body")
+	to := []wire.PushTarget{{Key: h.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}
+	testkit.Must(r.Relay.Push(t.Context(), callerOf(h), []wire.PushItem{{ID: id, IDOK: true, Kind: wire.KindEnvelope, Targets: to, TargetsOK: true}}))
+	testkit.WaitUntil(t, "a backup makes way for mail", func() bool { return len(r.logged("backup-prune")) > 0 })
 }
 
 func TestBackupsAfterRestoresDisplaceNoOthers(t *testing.T) {

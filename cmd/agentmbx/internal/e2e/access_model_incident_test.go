@@ -21,7 +21,7 @@ const (
 	incidentKeep      = 3
 )
 
-var quickIncidentSeeds = []int{1, 2, 3}
+var quickIncidentSeeds = []int{14, 15, 24}
 
 // The quick seeds must reach these situations between them.
 const (
