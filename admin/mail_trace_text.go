@@ -214,7 +214,7 @@ func (snap *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, er
 	restores, err := snap.Log("restore", 0, 1)
 	switch {
 	case len(restores) > 0 && snap.now.Sub(restores[0].At) < horizon:
-		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", display.Time(restores[0].At))
+		text += fmt.Sprintf(", and the restore at %s may have lost the record of mail that is newer than its backup", display.Time(restores[0].At))
 	case !wire.ValidID(t.ID):
 		text += ", and a message ID has 26 letters and digits (without one, search by sender, target or time)"
 	}
