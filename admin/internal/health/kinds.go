@@ -144,7 +144,7 @@ var (
 	// Only the status lists BackupsNeverPruned, so it raises no alert.
 	BackupsNeverPruned = declare(Kind{ID: "backups-never-pruned", Severity: Notice, Private: true,
 		Summary: "there is no backup schedule, so the earlier scheduled backups stay for ever",
-		Next:    "set MBX_BACKUP_SCHEDULE, or delete those that agentmbx relay backups prune --dry-run shows as scheduled", Docs: "docs/operate/backups.md#retention"})
+		Next:    "set MBX_BACKUP_SCHEDULE, or delete them: see agentmbx relay backups prune --dry-run", Docs: "docs/operate/backups.md#retention"})
 	BackupUnencrypted = declare(Kind{ID: "backup-recipient", Severity: Warning, Private: true,
 		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "docs/operate/backups.md#encrypt-backups"})
 	BackupRecipientChanged = declare(Kind{ID: "backup-recipient-changed", Severity: Warning, Shared: true, Private: true, AlertAfter: time.Hour,

@@ -255,14 +255,15 @@ func TestLeftoverRestoreFromDoesNotHideNewerBackups(t *testing.T) {
 	r.loseVolume()
 	r.env = append(r.env, "MBX_RELAY_RESTORE_FROM="+old.Offsite)
 	r.serve()
-	wantPull(t, r.beta, r.process, 0) // restored from the old backup this first time
+	wantRestored(t, r.dir, restoredMail{kept: 1}) // the old backup this first time, with the newest one's mail
 	r.awaitBackup()
 	r.push()
 	r.push()
 	r.backup()
 	r.loseVolume()
 	r.serve()
-	wantPull(t, r.beta, r.process, 2)
+	wantRestored(t, r.dir, restoredMail{fromBackup: 3})
+	wantPull(t, r.beta, r.process, 3)
 }
 
 func TestLostVolumeRightAfterARekey(t *testing.T) {
