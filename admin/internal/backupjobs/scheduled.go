@@ -34,8 +34,8 @@ func (e *env) awaitsBackupAfterRestore(ctx context.Context) bool {
 	return err != nil || j.Wanted == whyRestored
 }
 
-// followsRestore reports whether t is the backup after a restore, or a retry of it. That ends with
-// the first scheduled time while the relay runs, or a full volume would stop backups for good.
+// followsRestore reports whether t is the backup after a restore, or a retry of it. It returns false
+// once a scheduled backup is due, because otherwise a full volume would stop backups permanently.
 func (m *Manager) followsRestore(ctx context.Context, t *jobs.Task) bool {
 	schedule := m.Policy().Backup
 	if next := jobs.NextAfter(schedule.Spec, schedule.Since); !next.IsZero() && !next.After(t.Started) {

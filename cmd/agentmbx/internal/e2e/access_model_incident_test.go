@@ -128,8 +128,10 @@ func (in *incident) checkMail() {
 }
 
 func (in *incident) checkFiles() {
-	if in.tight {
-		time.Sleep(time.Second) // the longest that the relay takes to notice the shortage
+	if in.spareBytes() < 0 {
+		// The relay's process reports nothing when it decides to keep its backups, so there is no
+		// condition to wait for. It decides at least once a second while space is this short.
+		time.Sleep(time.Second)
 	}
 	now := in.listBackups()
 	for _, file := range in.files {

@@ -116,6 +116,8 @@ func TestRestoreOfAnOlderBackupIsReported(t *testing.T) {
 	r.run("admin", "backups", "download", "latest", t.TempDir()).want(t, 0, skipped)
 	r.run("verify", "latest").want(t, 0, skipped)
 	r.run("drill", "latest").want(t, 0, skipped)
+	r.run("verify", "latest", "--quiet").want(t, 0, skipped)
+	r.run("drill", "latest", "--quiet").want(t, 0, skipped)
 	r.run("restore", newer.File).want(t, 5, "its other copy failed too")
 
 	flipBitInFile(t, newer.File)

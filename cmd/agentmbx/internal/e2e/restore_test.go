@@ -61,8 +61,8 @@ func restoresOf(t *testing.T, dir string) []backup.RestoreReceipt {
 	return receipts
 }
 
-// wantRestored checks a running relay's last restore. A pull cannot tell which backup was restored,
-// if any, because a restore keeps the newer mail.
+// wantRestored checks a running relay's last restore. A restore keeps the newer mail, so a pull
+// returns the same items whichever backup was restored.
 func wantRestored(t *testing.T, dir string, want restoredMail) {
 	t.Helper()
 	receipts := restoresOf(t, dir)

@@ -163,7 +163,7 @@ func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.En
 		return e, err
 	}
 	for _, skipped := range admin.SkippedBackups(list, e) {
-		fmt.Fprintf(warnings, "agentmbx: warning: the newer backup %s is damaged and was skipped\n", cmdutil.Printable(skipped.Path))
+		cmdutil.WarnEvenIfQuiet(cmdutil.Streams{Err: warnings}, describeSkipped(skipped.Path))
 	}
 	return e, nil
 }

@@ -137,9 +137,13 @@ func (r *restorer) skipIfDamaged(path string, err error) bool {
 	return true
 }
 
+func describeSkipped(path string) string {
+	return fmt.Sprintf("the newer backup %s is damaged and was skipped", filepath.Base(path))
+}
+
 // warnOfSkipped warns once that the restore uses an older backup than the one at path.
 func (r *restorer) warnOfSkipped(path string, why error) {
-	warning := fmt.Sprintf("the newer backup %s is damaged and was skipped", filepath.Base(path))
+	warning := describeSkipped(path)
 	if !slices.Contains(r.warnings, warning) {
 		r.o.Log.Error("skipping a damaged backup", "backup", path, "err", why)
 		r.warnings = append(r.warnings, warning)

@@ -108,8 +108,8 @@ func (mm mailMerger) mergeItem(row tables.Row) error {
 	return mm.checkSize()
 }
 
-// isInBackup reports whether the backup has an item, or knows what became of it. That is not so for
-// a redelivery of an item that the backup knows as acked.
+// isInBackup reports whether the backup has a dedup row for an item. It returns false if that row
+// is for an acked copy, and the item is a later redelivery.
 func (mm mailMerger) isInBackup(it store.Item, currentSender wire.PublicKey) (bool, error) {
 	if d, err := mm.tx.DedupRow(it.Sender, it.ID, it.Target); err == nil && !it.AcceptedAt.After(d.AcceptedAt) {
 		return true, nil // the usual case, in one query
