@@ -42,7 +42,14 @@ type RestoreReceipt struct {
 	Degraded []string `json:"degraded,omitempty"`
 	// Removed lists the older rollback copies that were removed afterwards or, in a plan, would be.
 	Removed []string `json:"removed,omitempty"`
+	// LostHosts counts the live hosts of the replaced store that must enrol again, and
+	// LostHostNames has the first 20 of their names. Relays up to 0.10.0 set neither.
+	LostHosts     *int64   `json:"lost_hosts,omitempty"`
+	LostHostNames []string `json:"lost_host_names,omitempty"`
 }
+
+// maxLostHostNames bounds the size of a receipt in the relay log.
+const maxLostHostNames = 20
 
 func (job *restoreJob) addWarning(format string, args ...any) {
 	job.receipt.Warnings = append(job.receipt.Warnings, fmt.Sprintf(format, args...))
@@ -53,6 +60,8 @@ func (job *restoreJob) addWarning(format string, args ...any) {
 func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	job.receipt.Warnings = slices.Clone(job.earlyWarnings) // it is called again when a merge is retried
 	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
+	job.receipt.LostHosts = new(int64(len(c.LostHosts)))
+	job.receipt.LostHostNames = c.LostHosts[:min(len(c.LostHosts), maxLostHostNames)]
 	why := "there was no current store to merge from"
 	if job.current.damage != nil {
 		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))

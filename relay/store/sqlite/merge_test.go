@@ -71,7 +71,7 @@ func TestMerge(t *testing.T) {
 					t.Errorf("got %+v, %v; want it revoked, with what was known of it", e, err)
 				}
 			}},
-		{name: "a host that enrolled after the backup is not merged", before: enrolThreeHosts, after: enrolHost("delta"), check: func(t *testing.T, r store.Reader) {
+		{name: "a host that enrolled after the backup is not merged", want: MergeResult{LostHosts: []string{"delta"}}, before: enrolThreeHosts, after: enrolHost("delta"), check: func(t *testing.T, r store.Reader) {
 			wantLive(t, r, "delta", false)
 		}},
 		{name: "a rotation", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "gamma", "m2"), putSenderList("beta", early, "alpha", "gamma"),
@@ -108,7 +108,8 @@ func TestMerge(t *testing.T) {
 				wantQueue(t, r, "a", "m1")
 			}},
 		{name: "a rotation of a host that the backup does not know", before: inSequence(enrolThreeHosts, putSenderList("alpha", early, "delta")),
-			after: inSequence(enrolHost("delta"), rotateKey("delta", "delta2", late)), want: MergeResult{Rotations: 1}, check: func(t *testing.T, r store.Reader) {
+			after: inSequence(enrolHost("delta"), rotateKey("delta", "delta2", late)),
+			want:  MergeResult{Rotations: 1, LostHosts: []string{"delta"}}, check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "delta", false)
 				wantLive(t, r, "delta2", false)
 				if _, err := r.Enrolment(key("delta2")); !errors.Is(err, store.ErrNotFound) {

@@ -4,12 +4,32 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// findLostHosts names the live hosts of the replaced store that the merged store does not know.
+func (m *merger) findLostHosts() error {
+	known := map[wire.PublicKey]bool{}
+	if err := m.tx.Conn.Query(func(r tables.Row) error {
+		known[r.Key(0)] = true
+		return nil
+	}, "SELECT host_pubkey FROM enrolments"); err != nil {
+		return err
+	}
+	err := m.replaced.Conn.Query(func(r tables.Row) error {
+		if !known[r.Key(0)] {
+			m.result.LostHosts = append(m.result.LostHosts, r.Text(1))
+		}
+		return nil
+	}, "SELECT host_pubkey, host_name FROM enrolments WHERE revoked_at IS NULL")
+	slices.Sort(m.result.LostHosts)
+	return err
+}
 
 // mergeSenderLists copies the sender lists that are newer than the backup's.
 func (m *merger) mergeSenderLists() error {

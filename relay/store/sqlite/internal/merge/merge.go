@@ -67,6 +67,7 @@ type Result struct {
 	After     store.Totals `json:"-"` // totals of the restored store
 	NewerMail int64        `json:"-"` // queued in the replaced store, but neither in the backup nor merged
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
+	LostHosts []string     `json:"-"` // sorted names of the replaced store's live hosts that must enrol again
 	Warnings  []string     `json:"-"`
 	Losses    []string     `json:"-"` // the warnings about rows of the replaced store that were not merged
 }
@@ -214,6 +215,7 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "log", m.mergeLog),
 		m.record.LogSteps(),
 		m.record.IndexSteps(),
+		m.stepSince(1, "hosts", m.findLostHosts),
 	)
 }
 
